@@ -20,6 +20,7 @@
 //! | [`parts`] | what makes each ceremony one of its own |
 //! | [`lease`] | address indexes from t members |
 //! | [`names`] | users' own names for payments, leased from t members |
+//! | [`hearsay`] | what others say was paid under which name, for when those who signed are away |
 //! | [`nonces`] | nonces of taproot signatures in one round: one's own for each coordinator, and what others told |
 //! | [`check`], [`dummy`] | what a co-signer checks before it signs |
 //! | [`guard`], [`approvals`] | one share's policy, memory, log; what waits for its operator |
@@ -45,6 +46,7 @@ mod early;
 pub mod error;
 pub mod fence;
 pub mod guard;
+pub mod hearsay;
 pub mod holding;
 pub mod judge;
 pub mod keygen;

@@ -16,10 +16,11 @@ use super::participant;
 
 /// How long a coin stays taken while its payment is being signed: as long as any coordinator may try.
 const WHILE_SIGNING: Duration = participant::MAX_PATIENCE;
-/// How long after the signature: by then the payment is in every member's mempool.
-const AFTER_SIGNING: Duration = Duration::from_secs(10);
+/// How long after the signature: by then the payment is in every member's mempool. Whoever withholds it can make others
+/// wait so long twice, at their coordinator and at a signer, which has to be less than a payment may take.
+const AFTER_SIGNING: Duration = Duration::from_secs(4);
 /// How long a member is refused coins of payments that others make, with more for each of their coins, and at most. A signed
-/// one has until its coins would be free.
+/// one has the first of these once more, to be sent.
 const PATIENCE: Duration = Duration::from_secs(2);
 const PATIENCE_PER_COIN: Duration = Duration::from_millis(30);
 const MAX_PATIENCE: Duration = Duration::from_secs(6);
@@ -79,12 +80,10 @@ impl CoinClaims {
 
     /// How long others wait for a payment.
     fn patience(&self, of: &Taken) -> Duration {
-        if of.signed {
-            return AFTER_SIGNING;
-        }
         let coins = self.taken.values().filter(|taken| taken.txid == of.txid).count();
         let coins = u32::try_from(coins).unwrap_or(u32::MAX);
-        (PATIENCE.saturating_add(PATIENCE_PER_COIN.saturating_mul(coins))).min(MAX_PATIENCE)
+        let unsigned = PATIENCE.saturating_add(PATIENCE_PER_COIN.saturating_mul(coins)).min(MAX_PATIENCE);
+        if of.signed { unsigned + PATIENCE } else { unsigned }
     }
 
     /// An attempt has ended with the payment signed.

@@ -13,7 +13,6 @@ mod rosters;
 mod sealed;
 mod suspensions;
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -87,8 +86,8 @@ pub struct Holding {
     db: Arc<WalletDb>,
     store: ShareStore,
     marks: Arc<Mutex<Marks>>,
-    /// Names under which a share has left, since the start. Held over every change of what is noted of names.
-    payments: Arc<Mutex<HashSet<[u8; 32]>>>,
+    /// Held over every change of what is noted of names.
+    payments: Arc<Mutex<()>>,
     names: Arc<Mutex<Holds>>,
     /// Of this epoch alone.
     nonces: Nonces,

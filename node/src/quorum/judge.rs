@@ -215,7 +215,7 @@ fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Check
     // One wait for the disk, where what the policy reserves had to be written anyway.
     holding.guard().settle_up_to(allowed.count).map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
-    match holding.release_payment(name, *txid, &checked.own) {
+    match holding.remember_payment(name, *txid, &checked.own) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Refusal::OtherTransaction),
         Err(error) => Err(Refusal::Storage(error.to_string())),

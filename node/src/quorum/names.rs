@@ -2,7 +2,7 @@
 //!
 //! Any two sets of t members share one, so whoever holds the lease of a name has heard of every payment that t members
 //! signed under it, and no other coordinator pays under it meanwhile: nobody signs for one ([`admit`]). What keeps a name
-//! from paying twice is what each signer remembers as its share leaves ([`Holding::release_payment`]); the lease lets every
+//! from paying twice is what each signer remembers as its share leaves ([`Holding::remember_payment`]); the lease lets every
 //! member give the same answer. A member can delay others by holding a name, for no longer than a signature may take, or
 //! than an operator has who is being asked: then whoever has asked for it all along gets it.
 //!
@@ -316,15 +316,17 @@ impl NameLease<'_> {
     }
 
     /// Waits until nobody says that another one holds the name, or for as long as it takes until such a one has to stand back.
-    pub fn outlast(&mut self) -> Result<(), QuorumError> {
+    /// Gives up once the payment is to be made no more.
+    pub fn outlast(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), QuorumError> {
         let started = Instant::now();
-        loop {
+        while !is_over() {
             let round = self.ask_once()?;
             if round.granted == round.answered || started.elapsed() >= self.core.signing_timeout + ANSWER {
                 return Ok(());
             }
             std::thread::sleep(ASK_AGAIN);
         }
+        Err(QuorumError::Stopped)
     }
 
     /// Asks once more what was signed under it.

@@ -22,7 +22,7 @@ use super::holding::{Holding, HoldingError};
 use super::refusal::Refusal;
 use super::unplaced::Unplaced;
 use super::wire::{Blob, Message, Topic};
-use super::{fence, judge, lease};
+use super::{fence, hearsay, judge, lease};
 
 /// Labels in one message.
 const MAX_LABELS: usize = 500;
@@ -151,6 +151,7 @@ fn tell(core: &Core, holding: &Holding, member: MemberId) {
     if let Some(ban) = holding.store().bans().ok().and_then(|bans| bans.get(&member).cloned()) {
         core.send(&core.fresh_topic(holding.wallet(), holding.epoch()), 0, member, &Message::Apart(ban.epoch));
     }
+    hearsay::tell(core, holding, [member]);
     let Some(host) = core.host() else { return };
     let (wallet, epoch) = (holding.wallet(), holding.epoch());
     let transactions: Vec<Blob> = host.unconfirmed(wallet).iter().map(|tx| Blob(serialize(tx))).collect();

@@ -15,6 +15,7 @@ pub use blob::Blob;
 use blob::few;
 
 use super::fence::Mark;
+use super::hearsay::NamedPayment;
 use super::keygen::Kept;
 use super::names::{NameAnswer, NameRequest};
 use super::parts::Parts;
@@ -22,7 +23,7 @@ use super::refusal::Refusal;
 use super::sharing::AddressLabel;
 
 /// Of frames and the messages below: members with different ones do not connect.
-pub const PROTOCOL_VERSION: u32 = 10;
+pub const PROTOCOL_VERSION: u32 = 11;
 /// Chains that differ in so few last blocks are one chain, on which miners have met.
 pub const MAX_FORK: u32 = 6;
 
@@ -318,6 +319,8 @@ pub enum Message {
     /// Belongs to one: two things that a member of the ceremony has signed, and that contradict each other
     /// ([`tss_wallet::Redeal::judge`]).
     Complaint(Blob),
+    /// Opens a session: the latest payments with a name that the sender has signed or heard of.
+    NamedPayments(#[serde(deserialize_with = "few")] Vec<NamedPayment>),
 }
 
 impl Message {
@@ -343,6 +346,7 @@ impl Message {
                 | Self::NameDone(_)
                 | Self::Suspensions { .. }
                 | Self::Finished(_)
+                | Self::NamedPayments(_)
         )
     }
 }

@@ -6,9 +6,9 @@
 //! knows nothing of it has not. Where one member speaks of a payment that too few can know of, nothing is paid and the
 //! user decides: it may be a liar, or the last honest witness. So it is where a block has spent the payment's coins:
 //! what did may have paid in its place. A name that was used for something else is refused with the transaction that
-//! has it.
+//! has it. What members said before they went away or lost their disks ([`hearsay`]) is such a doubt, too.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
@@ -20,6 +20,7 @@ use tss_wallet::wallet::record::TxRecord;
 use super::loaded::{Keys, Loaded, storage_error};
 use super::sign::quorum_error;
 use crate::quorum::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use crate::quorum::hearsay;
 use crate::quorum::names::{self, Claim, NameLease};
 use crate::quorum::refusal::Refusal;
 
@@ -49,6 +50,14 @@ fn in_doubt(name: &str, tx: &Transaction, said: usize) -> RpcError {
     RpcError::wallet(format!(
         "Error: {said} of the co-signers take {txid} for the payment of idempotency_key \"{name}\", and the others know nothing \
          of it. Nothing was paid now: if that is not the payment, use another key"
+    ))
+}
+
+fn forgotten(name: &str, tx: &Transaction) -> RpcError {
+    let txid = tx.compute_txid();
+    RpcError::wallet(format!(
+        "Error: a co-signer took {txid} for the payment of idempotency_key \"{name}\", and none that is there remembers \
+         signing it. Nothing was paid now: if that is not the payment, use another key"
     ))
 }
 
@@ -90,21 +99,23 @@ impl Loaded {
         }
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let core = keys.quorum.core();
-        let mut lease = names::lease(core, &keys.holding, name, approval, &|| self.is_over(note.session))
-            .map_err(|error| quorum_error(&error))?;
+        let is_over = || self.is_over(note.session);
+        let mut lease =
+            names::lease(core, &keys.holding, name, approval, &is_over).map_err(|error| quorum_error(&error))?;
         let mut tries = 0;
         loop {
             if let Some(txid) = self.payment_of(request, name, keys, &lease)? {
                 return made(txid);
             }
+            let heard_of = self.heard_of(request, name, keys)?;
             let before = lease.claims().clone();
-            match self.send_with(request, note, &self.coins_of(request, name, keys, &lease)?) {
+            match self.send_with(request, note, &self.coins_of(request, name, keys, &lease, &heard_of)?) {
                 Ok(sent) => return Ok(sent),
                 Err(error) => {
                     tries += 1;
                     // A member that is needed keeps the name for another one, who has it from too few to pay.
                     if tries < MAX_TRIES && error.message.contains(&Refusal::NameHeld.to_string()) {
-                        lease.outlast().map_err(|error| quorum_error(&error))?;
+                        lease.outlast(&is_over).map_err(|error| quorum_error(&error))?;
                         continue;
                     }
                     let news = tries < MAX_TRIES && lease.ask().is_ok() && *lease.claims() != before;
@@ -137,6 +148,22 @@ impl Loaded {
             let now = outcome(wallet.ledger(), record)?;
             Some((record.tx.as_ref().clone(), now.tx.as_ref().clone()))
         })
+    }
+
+    /// Coins of a name that has no witness now, by hearsay. Refuses where one of them has paid what is asked for.
+    fn heard_of(&self, request: &SpendRequest, name: &str, keys: &Keys) -> Result<BTreeSet<OutPoint>, RpcError> {
+        let coins = hearsay::coins_of(&keys.holding, name).map_err(storage_error)?;
+        if !coins.is_empty() {
+            self.sync();
+        }
+        let wallet = self.wallet();
+        let ledger = wallet.ledger();
+        let spenders = coins.iter().flat_map(|coin| ledger.spenders(*coin));
+        let made = spenders
+            .filter(|record| ledger.is_from_me(&record.tx, wallet.keys()))
+            .filter(|record| pays(&record.tx, request, self.options.max_tx_fee))
+            .find_map(|record| outcome(ledger, record));
+        made.map_or(Ok(coins), |record| Err(forgotten(name, &record.tx)))
     }
 
     /// The payment that was made under a name, here or by another member.
@@ -187,8 +214,9 @@ impl Loaded {
         name: &str,
         keys: &Keys,
         lease: &NameLease<'_>,
+        heard_of: &BTreeSet<OutPoint>,
     ) -> Result<Vec<OutPoint>, RpcError> {
-        if lease.claims().is_empty() {
+        if lease.claims().is_empty() && heard_of.is_empty() {
             return Ok(Vec::new());
         }
         // What is wrong with the request is said when it is paid.
@@ -218,9 +246,10 @@ impl Loaded {
             }
             coins.extend(coin);
         }
-        for claim in lease.claims().values() {
-            if !claim.inputs.iter().any(|input| coins.contains(input)) {
-                coins.extend(claim.inputs.iter().find(|input| offered.contains(*input)));
+        let claimed = lease.claims().values().map(|claim| claim.inputs.as_slice());
+        for inputs in claimed.chain(heard_of.iter().map(std::slice::from_ref)) {
+            if !inputs.iter().any(|input| coins.contains(input)) {
+                coins.extend(inputs.iter().find(|input| offered.contains(*input)));
             }
         }
         Ok(coins)

@@ -16,6 +16,7 @@ mod floods;
 mod forged;
 mod frames;
 mod guards;
+mod hearsay;
 mod hostage;
 mod invitations;
 mod judged;

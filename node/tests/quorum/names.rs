@@ -26,7 +26,7 @@ use crate::refusals::{Asker, edit, nobodys};
 
 const ONE: Amount = Amount::ONE_BTC;
 
-async fn pay(wallet: &Arc<dyn WalletHandle>, amount: Amount) -> Result<Txid, RpcError> {
+pub async fn pay(wallet: &Arc<dyn WalletHandle>, amount: Amount) -> Result<Txid, RpcError> {
     pay_under("invoice 7", wallet, amount).await
 }
 
@@ -196,7 +196,7 @@ async fn a_name_cannot_be_spoilt_for_its_payment() {
     tokio::time::timeout(Duration::from_secs(10), freed).await.unwrap();
     assert_eq!(holding.payment("invoice 7"), None, "no share has left");
     let known = Txid::from_byte_array([1; 32]);
-    assert!(holding.release_payment("invoice 7", known, &[nobodys()]).unwrap());
+    assert!(holding.remember_payment("invoice 7", known, &[nobodys()]).unwrap());
     assert_eq!(asker.refused(with_nobodys).await, Refusal::OtherTransaction);
     drop(holding);
     asker.cluster.shutdown().await;

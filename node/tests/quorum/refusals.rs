@@ -262,7 +262,7 @@ async fn what_a_member_has_promised_or_forbidden_stands_before_a_request() {
         batch.put(Family::Claims, key.to_vec(), b"?".as_slice());
     }
     holding.db().write(&batch, Sync::Yes).unwrap();
-    let damaged = holding.release_payment("rent", Txid::from_byte_array([1; 32]), &[nobodys()]).unwrap_err();
+    let damaged = holding.remember_payment("rent", Txid::from_byte_array([1; 32]), &[nobodys()]).unwrap_err();
     assert!(damaged.to_string().contains("a payment cannot be read"), "{damaged}");
     // A coin that somebody else is spending.
     let third = holding.others().find(|member| *member != me).unwrap();
@@ -278,17 +278,11 @@ async fn what_a_member_has_promised_or_forbidden_stands_before_a_request() {
     };
     assert_eq!(asker.refused(change).await, Refusal::CoinTaken(0));
     assert_eq!(holding.payment("bread"), known);
-    // A note is taken back if nothing came of it, and not once a share has left.
+    // No payment that could confirm beside a known one takes its place.
     let txid = Txid::from_byte_array([4; 32]);
-    holding.remember_payment("salt", txid, &[coin]).unwrap();
-    holding.forget_payment("salt", txid, None).unwrap();
-    assert_eq!(holding.payment("salt"), None);
-    assert!(holding.release_payment("salt", txid, &[coin]).unwrap());
-    holding.forget_payment("salt", txid, None).unwrap();
+    assert!(holding.remember_payment("salt", txid, &[coin]).unwrap());
     assert_eq!(holding.payment("salt"), Some(Claim { txid, inputs: vec![coin] }));
-    assert!(!holding.release_payment("salt", Txid::from_byte_array([5; 32]), &[nobodys()]).unwrap());
-    holding.forget_payment("bread", Txid::from_byte_array([9; 32]), None).unwrap();
-    assert_eq!(holding.payment("bread"), known, "another one's");
+    assert!(!holding.remember_payment("salt", Txid::from_byte_array([5; 32]), &[nobodys()]).unwrap());
     asker.accepted(|_| {}).await;
     drop(taken);
     asker.accepted(|request| request.coins = CoinChoice::Wallet).await;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bitcoin::{Amount, ScriptBuf};
 use keyless_node::quorum::blame::accusations;
 use keyless_node::quorum::fence::{Mark, Reached};
+use keyless_node::quorum::hearsay::NamedPayment;
 use keyless_node::quorum::names::{NameAnswer, NameRequest};
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::sharing::AddressLabel;
@@ -31,7 +32,7 @@ use crate::node::{Cluster, Node, fund, send};
 use crate::switch::wait_for;
 
 /// Kinds of messages ([`Message`]).
-const KINDS: usize = 41;
+const KINDS: usize = 42;
 /// Of the changed messages of a kind that can be read, the first is said to a member, and another one after so many.
 const SAID_EVERY: usize = 500;
 /// Where an envelope has its round, behind the frame's own bytes: after magic, wallet, epoch, session and attempt.
@@ -267,6 +268,7 @@ fn rare() -> Vec<Message> {
         Message::Mark(mark),
         Message::Name(name),
         Message::NameDone(name),
+        Message::NamedPayments(vec![NamedPayment { name: name.name, input: bitcoin::OutPoint::null() }]),
         Message::Accept,
         Message::Refuse(Refusal::Busy),
         Message::Nonces(bytes()),

@@ -114,6 +114,23 @@ async fn a_coordinator_that_takes_all_coins_and_pays_nothing_delays_others_by_se
     }
 }
 
+/// Both honest members have signed for it with all coins of the wallet, and the payment never comes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_that_withholds_what_was_signed_stops_no_payment() {
+    let asker = Asker::new(AddressType::Bech32).await;
+    let mut coins = Vec::new();
+    asker.wallet().read(&mut |ledger| coins = ledger.unspent(&UnspentFilter::default()));
+    let coins: Vec<_> = coins.iter().map(|coin| coin.outpoint).collect();
+    let started = Instant::now();
+    for node in [0, 1] {
+        let holding = crate::fence::holding(&asker.cluster, node);
+        holding.take_coins(asker.raw.me, Hash::all_zeros(), &coins).unwrap().signed();
+    }
+    send(&asker.wallet(), Amount::from_sat(100_000)).await.unwrap();
+    assert!(started.elapsed() < asker.cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
+    asker.cluster.shutdown().await;
+}
+
 /// Looking at a request costs more than asking, and may come to nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_of_one_member_are_looked_at_one_after_the_other() {

@@ -396,6 +396,23 @@ async fn a_backup_sealed_with_a_passphrase_opens_with_no_other_one() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_that_waits_is_not_taken_by_force_with_a_wrong_passphrase() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    cluster.nodes[0].wallet("w").encrypt("right").await.unwrap();
+    let kept = tempfile::tempdir().unwrap();
+    let file = back_up(&cluster, kept.path(), "sealed").await.remove(0);
+    lose_all(&mut cluster).await;
+    restore(&cluster.nodes[0], &file, false).await.unwrap();
+    for (passphrase, refused) in [("wrong", Some(-14)), ("right", None)] {
+        let (name, file, passphrase) = ("w".to_owned(), file.clone(), Some(passphrase.to_owned()));
+        let request = RestoreWallet { name, file, passphrase, force: true, ..RestoreWallet::default() };
+        assert_eq!(cluster.nodes[0].manager.restore(request).await.err().map(|error| error.code), refused);
+        assert_eq!(holding(&cluster, 0).is_unconfirmed(), refused.is_some());
+    }
+    cluster.shutdown().await;
+}
+
 /// While not all have the new epoch, the old share still lies beside the new one: t copies of both would outlive a refresh.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_has_the_present_share_alone() {

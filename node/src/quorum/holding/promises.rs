@@ -1,19 +1,20 @@
 //! What this member has promised of payments: those it signed for by name, and coins being spent.
 
-use std::collections::HashSet;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
 use bitcoin::{OutPoint, Txid};
-use tss_wallet::store::{Batch, Sync};
+use serde::Serialize;
+use tss_wallet::store::Batch;
 use tss_wallet::{Family, MemberId};
 
 use super::{Holding, HoldingError, PAYMENT_PREFIX, Payment};
 use crate::quorum::coins::TakenCoins;
+use crate::quorum::hearsay::NamedPayment;
 use crate::quorum::names::{self, Claim};
 use crate::quorum::refusal::Refusal;
 
-/// Names of payments kept in mind; beyond that no note is taken back.
-const MAX_RELEASED: usize = 100_000;
+/// Named payments once more, in the order of their signing.
+const ORDER_PREFIX: &[u8] = b"named/";
 
 fn payment_key(name: &[u8; 32]) -> Vec<u8> {
     [PAYMENT_PREFIX, name.as_slice()].concat()
@@ -38,51 +39,17 @@ impl Holding {
         Some(Claim { txid: known.txid, inputs: known.inputs })
     }
 
+    /// All that were signed under a name, the latest first.
+    pub(in crate::quorum) fn named_payments(&self) -> Result<Vec<NamedPayment>, HoldingError> {
+        let rows = self.db.rows_with_prefix(Family::Claims, ORDER_PREFIX)?;
+        let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a payment cannot be read");
+        rows.iter().rev().map(|(_, stored)| postcard::from_bytes(stored).map_err(damaged)).collect()
+    }
+
     /// Notes that a transaction is to be signed under a user's own name for the payment; durable when this returns. False
     /// if another one was signed under it that could confirm beside this one.
     pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, HoldingError> {
-        let _guard = self.released();
-        self.remember(name, txid, inputs)
-    }
-
-    /// The same as this member's share leaves: what is noted now stays.
-    pub fn release_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, HoldingError> {
-        let mut released = self.released();
-        let remembered = self.remember(name, txid, inputs)?;
-        if remembered && released.len() < MAX_RELEASED {
-            released.insert(names::digest(name));
-        }
-        Ok(remembered)
-    }
-
-    /// Takes a note back of which nothing came: if no share has left this member under the name, what was known before
-    /// is known again.
-    pub fn forget_payment(&self, name: &str, txid: Txid, before: Option<&Claim>) -> Result<(), HoldingError> {
-        let released = self.released();
-        let noted = self.payment(name).is_some_and(|claim| claim.txid == txid);
-        let was_known = before.is_some_and(|before| before.txid == txid);
-        if !noted || was_known || released.contains(&names::digest(name)) || released.len() >= MAX_RELEASED {
-            return Ok(());
-        }
-        let key = payment_key(&names::digest(name));
-        let mut batch = Batch::new();
-        match before {
-            Some(Claim { txid, inputs }) => batch.put(Family::Claims, key, self.encoded(*txid, inputs.clone())?),
-            None => batch.delete(Family::Claims, key),
-        };
-        Ok(self.db.write(&batch, Sync::No)?)
-    }
-
-    fn released(&self) -> MutexGuard<'_, HashSet<[u8; 32]>> {
-        self.payments.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn encoded(&self, txid: Txid, inputs: Vec<OutPoint>) -> Result<Vec<u8>, HoldingError> {
-        let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a payment cannot be written");
-        postcard::to_allocvec(&Payment { txid, inputs }).map_err(damaged)
-    }
-
-    fn remember(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, HoldingError> {
+        let _one_at_a_time = self.payments.lock().unwrap_or_else(PoisonError::into_inner);
         let key = payment_key(&names::digest(name));
         let mut common = inputs.to_vec();
         if let Some(stored) = self.db.get(Family::Claims, &key)? {
@@ -97,8 +64,18 @@ impl Holding {
             }
         }
         let mut batch = Batch::new();
-        batch.put(Family::Claims, key, self.encoded(txid, common)?);
+        if let Some(&input) = common.first() {
+            // The count grows with this very write.
+            let place = [ORDER_PREFIX, &self.guard().settled_count().to_be_bytes()].concat();
+            batch.put(Family::Claims, place, self.encoded(&NamedPayment { name: names::digest(name), input })?);
+        }
+        batch.put(Family::Claims, key, self.encoded(&Payment { txid, inputs: common })?);
         self.guard().write_counted(batch)?;
         Ok(true)
+    }
+
+    fn encoded(&self, row: &impl Serialize) -> Result<Vec<u8>, HoldingError> {
+        let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a payment cannot be written");
+        postcard::to_allocvec(row).map_err(damaged)
     }
 }

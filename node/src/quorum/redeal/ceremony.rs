@@ -11,6 +11,7 @@ use super::super::blame::{self, Accusation};
 use super::super::core::Core;
 use super::super::early::Early;
 use super::super::error::{Missing, QuorumError, peer_name, with_culprit};
+use super::super::hearsay;
 use super::super::holding::{self, Holding, HoldingError, nonce};
 use super::super::link::{Heard, Link};
 use super::super::refusal::Refusal;
@@ -88,6 +89,8 @@ impl Ceremony<'_> {
     /// have said that it is there too. A wallet that is new to this node is to be opened, once all else is let go.
     pub fn run(self, early: Early) -> Result<Dealt, QuorumError> {
         let key = self.holding.map(|holding| holding.seal_key()).transpose().map_err(storage)?.flatten();
+        // Signers of the next epoch need have no member in common with those of this one.
+        self.holding.iter().for_each(|holding| hearsay::tell(self.core, holding, self.link.others().iter().copied()));
         let mut written = Written { key, ..Written::default() };
         let (machine, mut switched) = self.drive(early, &mut written)?;
         let keys = machine.finished().cloned().ok_or_else(|| failed("the machine lost its result"))?;

@@ -108,9 +108,7 @@ impl WalletManager {
                 facts.name
             )));
         }
-        if request.passphrase.is_some() {
-            share.prove(request.passphrase.as_deref()).map_err(|error| unproven(dir, &share.member, &error))?;
-        }
+        check_passphrase(dir, &share, request)?;
         let me = MemberId(self.options.identity.public_key());
         let mut loaded = if share.member == me && locked(&self.becomes).is_none() {
             let wallet = self.take_up(dir, share, request)?;
@@ -170,9 +168,11 @@ impl WalletManager {
         drop(waiting);
         let failed = |error: &dyn Display| unusable(&dir, error);
         let core = self.core.get().ok_or_else(|| RpcError::wallet(NO_NETWORK))?;
-        let whose = |copy: &Path| Unpacked::open(copy).map(|share| (share.member, share.keys.statement()));
-        let copied = self.look_into(&request.file, whose);
-        let copied = copied.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+        let whose = |copy: &Path| {
+            let share = Unpacked::open(copy).map_err(|error| failed(&error))?;
+            check_passphrase(&dir, &share, request).map(|()| (share.member, share.keys.statement()))
+        };
+        let copied = self.look_into(&request.file, whose).map_err(|error| failed(&error))??;
         if copied != (core.me(), keys.statement()) {
             let text = format!(
                 "Failed to restore wallet. Another share is here, which was restored before and waits for others. \
@@ -293,6 +293,12 @@ impl WalletManager {
         let text = |peer| format!("Error: this node is member {peer} from its next start on: restart it first");
         becomes.map_or(Ok(()), |peer| Err(RpcError::wallet(text(peer))))
     }
+}
+
+/// A passphrase that is given has to be the copy's, whether it is needed or not.
+fn check_passphrase(dir: &Path, share: &Unpacked, request: &RestoreWallet) -> Result<()> {
+    let Some(passphrase) = request.passphrase.as_deref() else { return Ok(()) };
+    share.prove(Some(passphrase)).map(drop).map_err(|error| unproven(dir, &share.member, &error))
 }
 
 /// Why the identity in a copy cannot be had.
