@@ -30,7 +30,8 @@ impl Events {
     }
 
     pub fn attach_wallets(&self, wallets: ChainFeed) {
-        let _ = self.wallets.set(wallets);
+        // Since they were loaded, `mempool.dat` and other members have added to the mempool.
+        self.wallets.get_or_init(|| wallets).resync();
     }
 
     pub fn attach_publisher(&self, publisher: Arc<Publisher>) {

@@ -202,7 +202,7 @@ pub enum PolicyError {
     Name(usize),
     #[error("rule \"{0}\" has more than {1} destinations")]
     Destinations(String, usize),
-    #[error("rule \"{0}\": an hour of the day is between 00:00 and 24:00")]
+    #[error("rule \"{0}\": hours are two different times between 00:00 and 24:00")]
     Hours(String),
 }
 

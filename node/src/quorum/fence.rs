@@ -5,7 +5,8 @@
 //! before a share leaves. Whoever connects gets its latest mark back. One above its own count, or of a later epoch, proves that
 //! this member has forgotten some of that: it signs, leases and deals nothing in this epoch any more. Only a new epoch, with a
 //! share and pairs of its own, ends that: its share is repaired like a lost one. Nobody else can fence a member: only its own
-//! signature counts.
+//! signature counts. A mark also names the run of the process that counted: a member that has counted as far again while the only
+//! witness was away is found out by that.
 //!
 //! Where too few are left that were not rolled back, those that were deal for that repair, too. A new epoch makes
 //! nonces and pairs void, and the other end of a ban tells of it again. What a member forgot of its limits and of named
@@ -34,10 +35,12 @@ use super::refusal::Refusal;
 use super::sessions::SessionKind;
 use super::wire::{Blob, Message, NO_WALLET};
 
-pub(super) const OWN_KEY: &[u8] = b"fence/2/own";
-const MARK_PREFIX: &[u8] = b"fence/2/of/";
+pub(super) const OWN_KEY: &[u8] = b"fence/3/own";
+const MARK_PREFIX: &[u8] = b"fence/3/of/";
 const SIGNATURE_BYTES: usize = 64;
-const TAG: &[u8] = b"keyless/mark/v2";
+const TAG: &[u8] = b"keyless/mark/v3";
+/// Runs that are remembered. A mark from before them is judged by its count alone.
+const MAX_RUNS: usize = 32;
 /// How long others may take to say what they hold of this member: less than a coordinator waits for an answer.
 const ANSWER: Duration = Duration::from_millis(1_000);
 
@@ -46,6 +49,8 @@ const ANSWER: Duration = Duration::from_millis(1_000);
 pub struct Reached {
     pub epoch: Epoch,
     pub count: u64,
+    /// The random number of the run that came to this count; 0 before the first.
+    pub run: u64,
 }
 
 /// The same in its own word.
@@ -69,14 +74,20 @@ impl Mark {
 
 /// What is signed. Nothing else that members sign begins like it.
 fn statement(reached: &Reached, wallet: &WalletId) -> Vec<u8> {
-    [TAG, wallet.as_bytes(), &reached.epoch.0.to_be_bytes(), &reached.count.to_be_bytes()].concat()
+    let Reached { epoch, count, run } = reached;
+    [TAG, wallet.as_bytes(), &epoch.0.to_be_bytes(), &count.to_be_bytes(), &run.to_be_bytes()].concat()
 }
 
 /// This member's own count, and what its peers know that it has forgotten.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fence {
     count: u64,
-    /// The highest mark that peers hold, while it is above one's own; or an epoch after that of a share restored by force.
+    /// The first count and the number of each of the last runs that counted something, oldest first.
+    runs: Vec<(u64, u64)>,
+    /// The number of this run, drawn as the share is opened.
+    #[serde(skip)]
+    run: u64,
+    /// The highest mark that peers hold and this member has forgotten; or an epoch after that of a share restored by force.
     behind: Option<Reached>,
     /// The epoch of a share that was restored by force, or goes on by its operator's word, until there is another one.
     forced: Option<Epoch>,
@@ -91,7 +102,23 @@ impl Fence {
 
     /// One more request that this member signs.
     pub fn next(&self) -> Self {
-        Self { count: self.count.saturating_add(1), ..self.clone() }
+        let mut next = Self { count: self.count.saturating_add(1), ..self.clone() };
+        if self.run_at(self.count) != Some(self.run) {
+            next.runs.push((next.count, self.run));
+            next.runs.drain(..next.runs.len().saturating_sub(MAX_RUNS));
+        }
+        next
+    }
+
+    /// The run that came to a count, if it is remembered.
+    fn run_at(&self, count: u64) -> Option<u64> {
+        self.runs.iter().rfind(|(first, _)| *first <= count).map(|(_, run)| *run)
+    }
+
+    /// Whether a mark speaks of something that this member, with a share of this epoch, knows nothing of.
+    fn has_forgotten(&self, known: Reached, epoch: Epoch) -> bool {
+        let is_another_run = self.run_at(known.count).is_some_and(|run| run != known.run);
+        (known.epoch, known.count) > (epoch, self.count) || (known.epoch == epoch && is_another_run)
     }
 
     /// Whether this member, with a share of this epoch, was rolled back.
@@ -105,7 +132,7 @@ impl Fence {
             return false;
         }
         let was_shut = self.is_shut(epoch);
-        if known > (Reached { epoch, count: self.count }) {
+        if self.has_forgotten(known, epoch) {
             self.behind = self.behind.max(Some(known));
         }
         self.is_shut(epoch) && !was_shut
@@ -122,7 +149,7 @@ impl Fence {
     /// Somebody of a later epoch is there, whatever this member had said in that: one that was restored by force is shut.
     fn see_later(&mut self, epoch: Epoch, later: Epoch) {
         if self.is_restored(epoch) {
-            self.behind = self.behind.max(Some(Reached { epoch: later, count: 0 }));
+            self.behind = self.behind.max(Some(Reached { epoch: later, count: 0, run: 0 }));
         }
     }
 
@@ -148,8 +175,9 @@ fn mark_key(member: &MemberId) -> Vec<u8> {
 
 impl Guard {
     pub(super) fn open_fence(db: &tss_wallet::WalletDb) -> Result<Fence, HoldingError> {
-        let Some(stored) = db.get(Family::Claims, OWN_KEY)? else { return Ok(Fence::default()) };
-        postcard::from_bytes(&stored).map_err(|_| HoldingError::Guard(db.path().to_owned(), GuardError::Fence))
+        let stored = db.get(Family::Claims, OWN_KEY)?.map(|stored| postcard::from_bytes(&stored)).transpose();
+        let stored = stored.map_err(|_| HoldingError::Guard(db.path().to_owned(), GuardError::Fence))?;
+        Ok(Fence { run: rand::random(), ..stored.unwrap_or_default() })
     }
 
     /// Notes in the database of a restored share that it was restored by force.
@@ -257,7 +285,8 @@ impl Guard {
 
 /// How much this member has signed, as far as that is on its disk.
 fn settled(holding: &Holding) -> Reached {
-    Reached { epoch: holding.epoch(), count: holding.guard().settled_count() }
+    let state = holding.guard().state();
+    Reached { epoch: holding.epoch(), count: state.settled, run: state.fence.run_at(state.settled).unwrap_or(0) }
 }
 
 /// Before a share leaves, and after a ban or a word of the operator: the others are told how much this member has signed.
@@ -355,19 +384,21 @@ pub fn of(holding: &Holding, member: &MemberId) -> Option<Mark> {
 /// A peer has told the mark that it holds of this member, if it holds one. It is told the present one if that is higher.
 pub fn compare(core: &Core, holding: &Holding, from: MemberId, mine: Option<&Mark>) {
     let known = mine.filter(|mark| mark.is_of(&holding.wallet(), &core.me()));
-    let Reached { epoch, count } = known.map_or(Reached { epoch: Epoch(0), count: 0 }, |mark| mark.reached);
-    match holding.guard().change_fence(|fence| fence.hear(Reached { epoch, count }, holding.epoch())) {
+    let known = known.map_or(Reached { epoch: Epoch(0), count: 0, run: 0 }, |mark| mark.reached);
+    let Reached { epoch, count, .. } = known;
+    match holding.guard().change_fence(|fence| fence.hear(known, holding.epoch())) {
         Ok(false) => {
             // In a later epoch it kept nothing of this one.
             holding.guard().state().told.insert(from, epoch <= holding.epoch());
-            if settled(holding) > (Reached { epoch, count }) {
+            if settled(holding) > known {
                 tell(core, holding, std::iter::once(from));
             }
         }
         Ok(true) => {
             let wallet = holding.name();
-            tracing::error!(wallet, %epoch, count, "this member was rolled back: it has signed more than it remembers");
-            let detail = format!("it had signed {count} requests up to epoch {epoch}, and remembers fewer");
+            tracing::error!(wallet, %epoch, count, "this member was rolled back: it has signed what it does not remember");
+            let detail =
+                format!("it had signed {count} requests up to epoch {epoch}, and does not remember all of them");
             note(core, holding, Some(from), "shut", detail);
         }
         Err(error) => tracing::error!(wallet = holding.name(), %error, "the fence could not be stored"),
@@ -379,6 +410,10 @@ pub fn settle(core: &Core, holding: &Holding) {
     match holding.guard().change_fence(|fence| fence.open(holding.epoch())) {
         Ok(false) => {}
         Ok(true) => {
+            tracing::warn!(
+                wallet = holding.name(),
+                "this member signs again by the policy, limits and suspensions of its old disk: set again what was changed since"
+            );
             note(core, holding, None, "open", format!("epoch {} has a share and pairs of its own", holding.epoch()))
         }
         Err(error) => tracing::error!(wallet = holding.name(), %error, "the fence could not be stored"),
@@ -406,7 +441,7 @@ mod tests {
     use super::*;
 
     fn reached(epoch: u32, count: u64) -> Reached {
-        Reached { epoch: Epoch(epoch), count }
+        Reached { epoch: Epoch(epoch), count, run: 0 }
     }
 
     #[test]
@@ -428,10 +463,29 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_has_counted_as_far_again_is_shut_by_a_mark_of_the_run_that_it_forgot() {
+        let now = Epoch(1);
+        let copy = Fence { run: 7, ..Fence::default() }.next();
+        let set_back = Fence { run: 9, ..copy }.next().next().next();
+        let shuts = |epoch, count, run| set_back.clone().hear(Reached { epoch: Epoch(epoch), count, run }, now);
+        assert!(!shuts(1, 0, 0) && !shuts(1, 1, 7) && !shuts(1, 2, 9) && !shuts(1, 4, 9));
+        assert!(shuts(1, 2, 7), "the run went on after the copy was made");
+        assert!(shuts(1, 2, 8), "another one came between");
+        assert!(!shuts(0, 2, 8), "a new share has mended that");
+    }
+
+    #[test]
+    fn marks_of_very_old_runs_shut_nobody() {
+        let mut fence = (1..=100).fold(Fence::default(), |fence, run| Fence { run, ..fence }.next());
+        assert_eq!(fence.runs.len(), MAX_RUNS);
+        assert!((1..=100).all(|run| !fence.hear(Reached { epoch: Epoch(1), count: run, run }, Epoch(1))));
+    }
+
+    #[test]
     fn a_share_restored_by_force_goes_on_beside_later_epochs_by_its_operators_word_alone() {
         let forced = Fence { count: 5, forced: Some(Epoch(1)), ..Fence::default() };
         assert!(forced.clone().hear(reached(2, 9), Epoch(1)), "nobody has said so");
-        let mut beyond = Fence { behind: Some(reached(502, 9)), ..forced };
+        let mut beyond = Fence { behind: Some(reached(502, 9)), ..forced.clone() };
         beyond.go_on(Epoch(1), Epoch(501));
         assert!(beyond.is_shut(Epoch(1)), "the word is about epochs up to 501");
         let mut fence = Fence { behind: Some(reached(2, 9)), ..forced };
@@ -469,6 +523,7 @@ mod tests {
         assert!(mark.is_of(&wallet, &me));
         assert!(!Mark { reached: reached(3, 8), ..mark.clone() }.is_of(&wallet, &me));
         assert!(!Mark { reached: reached(4, 7), ..mark.clone() }.is_of(&wallet, &me));
+        assert!(!Mark { reached: Reached { run: 1, ..mark.reached }, ..mark.clone() }.is_of(&wallet, &me));
         assert!(!mark.is_of(&WalletId([9; 32]), &me));
         assert!(!mark.is_of(&wallet, &MemberId([1; 32])));
         assert!(!Mark { signature: Blob(vec![0; 63]), ..mark.clone() }.is_of(&wallet, &me));

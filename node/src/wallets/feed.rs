@@ -123,6 +123,15 @@ impl ChainFeed {
         self.shared.changed.notify_all();
     }
 
+    /// Events may have been missed: the wallets read chain and mempool again.
+    pub fn resync(&self) {
+        let mut queue = self.queue();
+        queue.events.push_back(Queued::Resync);
+        queue.pushed += 1;
+        drop(queue);
+        self.shared.changed.notify_all();
+    }
+
     /// Returns when everything queued before this call has been applied. Blocks.
     pub fn settle(&self) {
         let mut queue = self.queue();

@@ -77,6 +77,11 @@ pub(super) fn missed(holding: &Holding, later: Epoch) -> QuorumError {
 
 /// Why other members that are there would sign nothing, by their PeerIds.
 pub(super) fn unready(keys: &Keys) -> BTreeMap<String, String> {
+    // They tell a member that has left nothing of the wallet, which would look like their having no share.
+    if keys.holding.is_out() {
+        let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
+        return keys.holding.others().map(why).collect();
+    }
     let unready = readiness::unready(keys.quorum.core(), &keys.holding);
     unready.into_iter().map(|(member, why)| (peer_name(&member), why)).collect()
 }

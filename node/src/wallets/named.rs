@@ -14,6 +14,7 @@ use std::time::Duration;
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::ledger::Ledger;
 use tss_wallet::wallet::record::TxRecord;
 
@@ -53,18 +54,20 @@ fn in_doubt(name: &str, tx: &Transaction, said: usize) -> RpcError {
     ))
 }
 
-fn forgotten(name: &str, tx: &Transaction) -> RpcError {
-    let txid = tx.compute_txid();
+fn forgotten(name: &str, txid: Txid) -> RpcError {
     RpcError::wallet(format!(
         "Error: a co-signer took {txid} for the payment of idempotency_key \"{name}\", and none that is there remembers \
          signing it. Nothing was paid now: if that is not the payment, use another key"
     ))
 }
 
-fn used_up(name: &str) -> RpcError {
+fn used_up(name: &str, in_its_place: Option<Txid>) -> RpcError {
+    let why = match in_its_place {
+        Some(txid) => format!("{txid} has spent its coins, and pays the same. If that is not the payment"),
+        None => "a block has spent its coins. If listtransactions shows no other payment in its place".to_owned(),
+    };
     RpcError::wallet(format!(
-        "Error: the payment of idempotency_key \"{name}\" can no longer confirm: a block has spent its coins. If \
-         listtransactions shows no other payment in its place, use another key"
+        "Error: the payment of idempotency_key \"{name}\" can no longer confirm: {why}, use another key"
     ))
 }
 
@@ -156,14 +159,24 @@ impl Loaded {
         if !coins.is_empty() {
             self.sync();
         }
-        let wallet = self.wallet();
+        let made = self.paid_with(&self.wallet(), request, coins.iter().copied());
+        made.map_or(Ok(coins), |txid| Err(forgotten(name, txid)))
+    }
+
+    /// A payment of this wallet that pays what is asked for with one of these coins, and has confirmed or still may.
+    fn paid_with(
+        &self,
+        wallet: &Wallet,
+        request: &SpendRequest,
+        coins: impl Iterator<Item = OutPoint>,
+    ) -> Option<Txid> {
         let ledger = wallet.ledger();
-        let spenders = coins.iter().flat_map(|coin| ledger.spenders(*coin));
-        let made = spenders
+        coins
+            .flat_map(|coin| ledger.spenders(coin))
             .filter(|record| ledger.is_from_me(&record.tx, wallet.keys()))
             .filter(|record| pays(&record.tx, request, self.options.max_tx_fee))
-            .find_map(|record| outcome(ledger, record));
-        made.map_or(Ok(coins), |record| Err(forgotten(name, &record.tx)))
+            .find_map(|record| outcome(ledger, record))
+            .map(|record| record.txid)
     }
 
     /// The payment that was made under a name, here or by another member.
@@ -234,7 +247,8 @@ impl Loaded {
                 || impossible.any(|record| names::unsigned_txid(&record.tx) == claim.txid)
         };
         if lease.is_used_up(is_lost) {
-            return Err(used_up(name));
+            let coins = lease.claims().values().flat_map(|claim| claim.inputs.iter().copied());
+            return Err(used_up(name, self.paid_with(&wallet, request, coins)));
         }
         let offered: HashSet<OutPoint> =
             wallet.unspent(&params.coin_filter()).into_iter().map(|coin| coin.outpoint).collect();

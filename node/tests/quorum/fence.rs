@@ -39,12 +39,13 @@ pub fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
 
 /// A member's own word of more than it remembers: whoever holds this can tell that it was rolled back.
 pub fn forgotten(holding: &Holding, by: &SigningIdentity) -> fence::Mark {
-    let reached = fence::Reached { epoch: holding.epoch(), count: 99 };
+    let reached = fence::Reached { epoch: holding.epoch(), count: 99, run: 0 };
     let statement = [
-        b"keyless/mark/v2".as_slice(),
+        b"keyless/mark/v3".as_slice(),
         holding.wallet().as_bytes(),
         &reached.epoch.0.to_be_bytes(),
         &reached.count.to_be_bytes(),
+        &reached.run.to_be_bytes(),
     ]
     .concat();
     fence::Mark { reached, signature: Blob(by.sign(&statement).to_vec()) }

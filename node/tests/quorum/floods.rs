@@ -139,7 +139,7 @@ async fn news_uses_up_no_requests_and_each_request_too_many_is_answered() {
     let asker = Asker::new(AddressType::Bech32).await;
     let (core, topic) = (asker.core(), asker.raw.topic());
     let answers = Answers::count(&asker, &topic);
-    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 0 }, signature: Blob(Vec::new()) };
+    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 0, run: 0 }, signature: Blob(Vec::new()) };
     let mut asked = 0;
     for (news, requests) in [(AT_ONCE, 1), (0, AT_ONCE)] {
         for _ in 0..TIMES {

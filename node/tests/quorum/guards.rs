@@ -300,7 +300,7 @@ fn a_guard_that_cannot_be_read_is_not_opened_and_says_which() {
         (Family::Claims, b"policy", &[0xff], GuardError::Policy),
         (Family::Claims, b"spend/1", &[0], GuardError::Book),
         (Family::Claims, b"approval/1", &[0], GuardError::Approval),
-        (Family::Claims, b"fence/2/own", &[0xff], GuardError::Fence),
+        (Family::Claims, b"fence/3/own", &[0xff], GuardError::Fence),
         (Family::Claims, b"audit-head", &[0xff], GuardError::Audit(AuditError::Missing(0))),
         (Family::Audit, &second, &[], GuardError::Audit(AuditError::Missing(1))),
         (Family::Audit, &second, &[1; 40], GuardError::Audit(AuditError::Unreadable(1))),

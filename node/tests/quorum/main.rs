@@ -47,6 +47,7 @@ mod reserved;
 mod restore;
 mod roast;
 mod slow;
+mod starts;
 mod strangers;
 mod switch;
 mod tampering;

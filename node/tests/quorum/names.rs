@@ -382,7 +382,8 @@ async fn the_answer_for_a_payment_that_was_replaced_is_the_one_in_its_place() {
     assert_eq!(pay(&wallets[0], ONE).await.unwrap(), now);
     // Another member cannot tell it from a payment for something else.
     wallets[1].synced().await.unwrap();
-    is_used_up("invoice 7", &wallets[1]).await;
+    let error = pay(&wallets[1], ONE).await.unwrap_err();
+    assert!(error.message.contains(&format!("no longer confirm: {now} has spent its coins, and pays")), "{error}");
     assert_eq!(cluster.chain.mempool_len(), 0);
     cluster.shutdown().await;
 }

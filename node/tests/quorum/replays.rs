@@ -255,7 +255,7 @@ fn rare() -> Vec<Message> {
     let bytes = || Blob((0..200).collect());
     let key = KeyId { chain: ChainId { address_type: AddressType::Bech32, branch: Branch::External }, index: 3 };
     let name = NameRequest { name: [1; 32], token: SessionId([2; 32]), seconds: 30 };
-    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 9 }, signature: bytes() };
+    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 9, run: 1 }, signature: bytes() };
     vec![
         Message::AskOutcome(SessionId([3; 32])),
         Message::Sent(vec![bytes()]),

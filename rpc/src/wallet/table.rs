@@ -299,8 +299,8 @@ const SPENDING: &[Method] = &[
             WAIT,
         ],
         "Pays an amount to an address; the quorum signs. Returns the txid, or {\"txid\":hex,\"fee_reason\":str}.\n\
-         With an idempotency_key, a repeated call returns the same txid and never pays twice. With wait=false it \
-         returns {\"session\":hex} at once, which listsigningsessions follows.",
+         With an idempotency_key that is not empty, a repeated call returns the same txid, or an error, and does not \
+         pay again. With wait=false it returns {\"session\":hex} at once, which listsigningsessions follows.",
         local!(spending::sendtoaddress),
     ),
     Method::wallet(

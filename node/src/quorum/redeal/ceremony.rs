@@ -11,11 +11,11 @@ use super::super::blame::{self, Accusation};
 use super::super::core::Core;
 use super::super::early::Early;
 use super::super::error::{Missing, QuorumError, peer_name, with_culprit};
-use super::super::hearsay;
 use super::super::holding::{self, Holding, HoldingError, nonce};
 use super::super::link::{Heard, Link};
 use super::super::refusal::Refusal;
 use super::super::wire::{Blob, Message, Proposal};
+use super::super::{fence, hearsay};
 use super::join::{self, Join};
 use super::{bans, failed, note, settle};
 
@@ -315,6 +315,7 @@ impl Ceremony<'_> {
         }
         tracing::info!(wallet = self.proposal.facts.name, epoch = %keys.epoch, "new epoch in force");
         if let Some(holding) = self.core.holding(&keys.wallet) {
+            fence::settle(self.core, &holding);
             bans::settle(self.core, &holding);
         }
         Ok(())

@@ -24,7 +24,8 @@ pub(super) const MAX_EPOCH_JUMP: u32 = 2_000;
 
 /// What the operator of a member that was rolled back has to know of a new share for it.
 pub(super) const FORGETS: &str = "; this member was rolled back, and signs again after that: what it has forgotten \
-                                  counts neither towards its limits nor against a second payment under one name";
+                                  counts neither towards its limits nor against a second payment under one name, and \
+                                  its policy and suspensions are the old ones: set again what was changed since";
 
 /// Refuses to deal again while an earlier attempt, which this member signed for, may have come into force among members
 /// that take no part: with t of them outside, two quorums could sign side by side. Where they will never take part again,
@@ -240,13 +241,14 @@ impl<'a> Change<'a> {
 }
 
 /// What a member with a share agrees to without its operator: its own repair, and a refresh by which nobody loses a share.
-/// Whoever leaves a member out and then goes silent could stop the wallet, so the operator hears of that first.
-fn is_granted(core: &Core, change: &Change<'_>) -> bool {
+/// Whoever leaves a member out and then goes silent could stop the wallet, so the operator hears of that first. So it does
+/// of a repair after a rollback, which puts an old policy in force.
+fn is_granted(core: &Core, change: &Change<'_>, holding: &Holding) -> bool {
     match change.kind {
         // It says so itself, and nobody else can tell.
         RedealKind::Replace { .. } => core.policy().accepts_any,
         _ if asks_nobody(core) => true,
-        RedealKind::Repair(target) => target == core.me(),
+        RedealKind::Repair(target) => target == core.me() && !holding.is_fenced(),
         RedealKind::Refresh => change.left_out.is_empty(),
         // The list of co-signers is for the whole node, and says nothing about this wallet.
         RedealKind::Reshare => false,
@@ -256,7 +258,7 @@ fn is_granted(core: &Core, change: &Change<'_>) -> bool {
 /// Roster changes and repairs are the operators' affair, and so is who is left out. The operator is asked about what is not
 /// granted, and the coordinator tries again once it was answered.
 pub(super) fn consents(core: &Core, from: &MemberId, change: &Change<'_>, holding: &Holding) -> Result<(), Refusal> {
-    if is_granted(core, change) {
+    if is_granted(core, change, holding) {
         return Ok(());
     }
     let (request, question) = question(core, from, change, holding);

@@ -201,6 +201,10 @@ fn split(spec: &QuorumSpec) -> Split {
 pub(in crate::wallets) fn bad_quorum(error: &RosterError) -> RpcError {
     let why = match error {
         RosterError::DuplicateMember(member) => format!("{} is named twice", peer_name(member)),
+        // Any larger one was cut to this.
+        RosterError::ThresholdAboveMembers { threshold: u8::MAX, members } => {
+            format!("the threshold is above the number of members {members}")
+        }
         other => other.to_string(),
     };
     RpcError::invalid_parameter(format!("Invalid quorum: {why}"))

@@ -31,7 +31,8 @@ use crate::wallets::unpacked::{Unpacked, UnpackedError};
 use crate::wallets::{durable, names};
 
 const OLD_RULES: &str = "The signing policy and the suspensions of this member are those of the backup: set again what was changed since \
-                         (getsigningpolicy, getquoruminfo)";
+                         (getsigningpolicy, getquoruminfo). It knows no idempotency_key of since then: while a member is away, \
+                         look into listtransactions before you ask for such a payment again";
 const WAITS: &str = "Until enough others have confirmed this share it signs nothing. If they are lost too, restore the \
                      same backup once more with force";
 /// The name of the identity's file in the node's own directory.
