@@ -7,6 +7,8 @@ mod kills;
 mod operator;
 #[path = "quorum/roster.rs"]
 mod roster;
+#[path = "quorum/syncs.rs"]
+mod syncs;
 
 use std::io::Write;
 use std::net::TcpStream;

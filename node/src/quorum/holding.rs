@@ -27,8 +27,8 @@ use tss_wallet::{Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Shar
 
 use bans::Bans;
 pub use directory::{
-    adopt_share, has_share, is_complete, is_ours, set_complete, set_forced, set_unconfirmed, store_facts, stored_facts,
-    unset_complete, wallet_of,
+    adopt_share, has_share, is_complete, is_ours, is_vacant, set_complete, set_forced, set_unconfirmed, store_facts,
+    stored_facts, unset_complete, wallet_of,
 };
 use marks::Marks;
 use sealed::Share;

@@ -115,6 +115,7 @@ async fn key_generation_names_who_is_absent_or_unwilling() {
     cluster.hub.attach(&peer);
 
     std::fs::create_dir(cluster.nodes[1].options.wallets_dir.join("taken")).unwrap();
+    std::fs::write(cluster.nodes[1].options.wallets_dir.join("taken/wallet.dat"), "of Core").unwrap();
     let error = cluster.nodes[0].create("taken").await.unwrap_err();
     assert!(error.message.contains("already has a wallet"), "{error}");
 

@@ -357,6 +357,23 @@ async fn a_directory_that_a_ceremony_had_only_begun_is_no_wallet_and_stops_no_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_a_crash_cut_off_before_its_first_row_stops_no_repair() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    let db = node.options.wallets_dir.join("w/db");
+    std::fs::create_dir_all(&db).unwrap();
+    for file in ["LOCK", "LOG", "MANIFEST-000001", "000001.dbtmp", "000004.log"] {
+        std::fs::write(db.join(file), "").unwrap();
+    }
+    // What may have rows in it is left alone.
+    let error = node.manager.repair_share("w", None).await.unwrap_err();
+    assert!(error.message.contains("already has a wallet"), "{error}");
+    std::fs::remove_file(db.join("000004.log")).unwrap();
+    wait_for("it is repaired", async || node.manager.repair_share("w", None).await.is_ok()).await;
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_its_disk_gets_its_share_back() {
     let (mut cluster, node) = with_a_lost_disk().await;
     let hub = cluster.hub.clone();

@@ -14,6 +14,8 @@ use crate::quorum::wire::Invitation;
 
 /// The file that says that all members hold their shares: the wallet lives.
 const COMPLETE: &str = "complete";
+/// What RocksDB writes before `CURRENT`, and so before any row.
+const FIRST_FILES: [&str; 4] = ["LOCK", "LOG", "IDENTITY", "MANIFEST-"];
 const FACTS_KEY: &[u8] = b"invitation";
 const CEREMONY_KEY: &[u8] = b"ceremony";
 /// What stands under the key of a restored share.
@@ -28,6 +30,19 @@ pub fn is_complete(dir: &Path) -> bool {
 /// A directory holds a database of ours, complete or not.
 pub fn is_ours(dir: &Path) -> bool {
     dir.join("db").join("CURRENT").is_file()
+}
+
+/// Nothing is in a wallet's place, but for what a crash leaves of a database that was being made.
+pub fn is_vacant(dir: &Path) -> bool {
+    let is_first = |name: &str| FIRST_FILES.iter().any(|first| name.starts_with(first)) || name.ends_with(".dbtmp");
+    has_only(dir, |name| name == "db") && has_only(&dir.join("db"), is_first)
+}
+
+fn has_only(dir: &Path, fits: impl Fn(&str) -> bool) -> bool {
+    match fs::read_dir(dir) {
+        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|entry| entry.file_name().to_str().is_some_and(&fits))),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    }
 }
 
 /// Makes a wallet live: durable when this returns.

@@ -10,7 +10,7 @@ use super::{WalletManager, locked};
 use crate::quorum::names::Claim;
 use crate::quorum::sharing::AddressLabel;
 use crate::quorum::wire::LeaseRange;
-use crate::quorum::{Holding, Host};
+use crate::quorum::{Holding, Host, holding};
 use crate::wallets::loaded::{Keys, Quorum};
 
 impl Host for WalletManager {
@@ -36,7 +36,7 @@ impl Host for WalletManager {
     }
 
     fn name_is_free(&self, name: &str) -> bool {
-        !self.options.wallet_dir(name).exists() && !locked(&self.busy).contains(name)
+        holding::is_vacant(&self.options.wallet_dir(name)) && !locked(&self.busy).contains(name)
     }
 
     fn has_blocks(&self, left: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {
