@@ -525,3 +525,14 @@ fn shared_item(
     let to_sign = Some(SigningItem { input: index, key: key.clone(), message, sighash });
     Ok(CheckedItem { key, message, to_sign })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_of_a_psbt_are_counted_and_the_ends_of_its_maps_are_not() {
+        let (entry, end) = ([1, 0xfc, 2, 7, 7].as_slice(), [0].as_slice());
+        assert_eq!(pairs(&[b"psbt\xff", entry, entry, entry, end, end, entry, end].concat()), 4);
+    }
+}
