@@ -361,7 +361,7 @@ impl Rollbacks {
         passed.lock().unwrap().frames = 0;
         self.cluster.hub.set_rule(move |from, to, bytes| {
             let mut passed = passed.lock().unwrap();
-            if passed.frames == frame && !old.exists() {
+            if passed.frames >= frame && !old.exists() {
                 copy(&dir, &old);
             }
             passed.frames += 1;
