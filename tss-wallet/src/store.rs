@@ -298,7 +298,18 @@ impl WalletDb {
         self.rows_from(family, prefix)
     }
 
-    /// The same without the values.
+    /// The last `count` of them, the last one first.
+    ///
+    /// # Errors
+    /// Fails when the database does.
+    pub fn last_rows_with_prefix(&self, family: Family, prefix: &[u8], count: usize) -> Result<Rows, StoreError> {
+        let mut within = rocksdb::ReadOptions::default();
+        within.set_iterate_range(rocksdb::PrefixRange(prefix));
+        let rows = self.db.iterator_cf_opt(self.family(family)?, within, IteratorMode::End).take(count);
+        Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+    }
+
+    /// The keys of all rows with a prefix, in order.
     ///
     /// # Errors
     /// Fails when the database does.
@@ -435,6 +446,18 @@ mod tests {
         assert_eq!(db.rows(Family::Label).unwrap().len(), 1);
         let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&path).unwrap()) & 0o777;
         assert_eq!(mode, 0o700);
+    }
+
+    #[test]
+    fn the_last_rows_of_a_prefix_come_last_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let (db, mut batch) = (WalletDb::open(dir.path()).unwrap(), Batch::new());
+        for key in ["a", "b1", "b2", "b3", "c"] {
+            batch.put(Family::Tx, key, key);
+        }
+        db.write(&batch, Sync::No).unwrap();
+        let last = |count| db.last_rows_with_prefix(Family::Tx, b"b", count).unwrap().into_iter().map(|row| row.1);
+        assert!(last(2).eq([b"b3", b"b2"]) && last(9).eq([b"b3", b"b2", b"b1"]));
     }
 
     #[test]

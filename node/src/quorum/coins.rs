@@ -5,7 +5,7 @@
 //! is the wallet's affair. Coins that a caller chose are not kept from it. Nor does a member that takes coins and pays nothing
 //! keep them from the others: whoever has been refused for longer than a payment takes gets them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -58,7 +58,8 @@ impl CoinClaims {
         self.waits.retain(|_, wait| now.saturating_duration_since(wait.last) < STILL_WAITS);
         let others = |coin: &OutPoint| self.taken.get(coin).filter(|taken| taken.by != by);
         if let Some(position) = coins.iter().position(|coin| others(coin).is_some()) {
-            let patience = coins.iter().filter_map(others).map(|taken| self.patience(taken)).max().unwrap_or_default();
+            let payments: HashSet<Txid> = coins.iter().filter_map(others).map(|taken| taken.txid).collect();
+            let patience = self.patience(&payments);
             let wait = self.waits.entry(by).or_insert(Wait { since: now, last: now });
             wait.last = now;
             if now.saturating_duration_since(wait.since) < patience {
@@ -78,12 +79,16 @@ impl CoinClaims {
         Ok(())
     }
 
-    /// How long others wait for a payment.
-    fn patience(&self, of: &Taken) -> Duration {
-        let coins = self.taken.values().filter(|taken| taken.txid == of.txid).count();
-        let coins = u32::try_from(coins).unwrap_or(u32::MAX);
-        let unsigned = PATIENCE.saturating_add(PATIENCE_PER_COIN.saturating_mul(coins)).min(MAX_PATIENCE);
-        if of.signed { unsigned + PATIENCE } else { unsigned }
+    /// How long others wait for the slowest of these payments.
+    fn patience(&self, payments: &HashSet<Txid>) -> Duration {
+        let mut of_each: HashMap<Txid, (Duration, bool)> = HashMap::new();
+        for taken in self.taken.values().filter(|taken| payments.contains(&taken.txid)) {
+            let (patience, signed) = of_each.entry(taken.txid).or_insert((PATIENCE, false));
+            *patience = (*patience + PATIENCE_PER_COIN).min(MAX_PATIENCE);
+            *signed |= taken.signed;
+        }
+        let in_all = |(patience, signed)| if signed { patience + PATIENCE } else { patience };
+        of_each.into_values().map(in_all).max().unwrap_or_default()
     }
 
     /// An attempt has ended with the payment signed.
@@ -194,6 +199,19 @@ mod tests {
         coins.take(ONE, txid(10), &[coin(1)], now + AFTER_SIGNING).unwrap();
         assert_eq!(coins.take(TWO, txid(11), &[coin(1)], now + AFTER_SIGNING), Err(0));
         coins.take(TWO, txid(11), &[coin(1)], now + AFTER_SIGNING + WHILE_SIGNING).unwrap();
+    }
+
+    #[test]
+    fn a_payment_that_is_signed_again_and_again_has_time_to_be_sent_and_no_more() {
+        let start = Instant::now();
+        let mut coins = CoinClaims::default();
+        let patience = 2 * PATIENCE + PATIENCE_PER_COIN;
+        for waited in [Duration::ZERO, PATIENCE, patience - Duration::from_millis(1)] {
+            coins.take(ONE, txid(10), &[coin(1)], start + waited).unwrap();
+            coins.signed(&txid(10), start + waited);
+            assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + waited), Err(0), "{waited:?}");
+        }
+        coins.take(TWO, txid(11), &[coin(1)], start + patience).unwrap();
     }
 
     #[test]

@@ -359,13 +359,21 @@ fn ask(core: &Core, holding: &Holding, needed: usize) {
 }
 
 /// Another member tells its mark: it is kept if it is its own and the highest. It also tells the epoch that its maker is in.
-pub fn heard(holding: &Holding, from: MemberId, mark: &Mark) {
+/// One that gives way to another run's goes back to its maker, who may have forgotten it, and not have asked yet.
+pub fn heard(core: &Core, holding: &Holding, from: MemberId, mark: &Mark) {
     if !mark.is_of(&holding.wallet(), &from) {
+        if mark.is_of(&holding.wallet(), &core.me()) {
+            compare(core, holding, from, Some(mark));
+        }
         return;
     }
     holding.heard_of_epoch(mark.reached.epoch);
-    if of(holding, &from).is_some_and(|known| known.reached >= mark.reached) {
-        return;
+    match of(holding, &from) {
+        Some(known) if known.reached >= mark.reached => return,
+        Some(known) if known.reached.epoch == mark.reached.epoch && known.reached.run != mark.reached.run => {
+            core.tell(&core.fresh_topic(holding.wallet(), holding.epoch()), from, &Message::Mark(known));
+        }
+        _ => {}
     }
     let Ok(stored) = encode(mark) else { return };
     let mut batch = Batch::new();

@@ -36,6 +36,7 @@ use suspensions::Suspensions;
 
 use super::coins::CoinClaims;
 use super::guard::{Guard, GuardError};
+use super::hearsay::Hearsay;
 use super::names::Holds;
 use super::nonces::Nonces;
 use super::pairs::PairLocks;
@@ -89,6 +90,7 @@ pub struct Holding {
     /// Held over every change of what is noted of names.
     payments: Arc<Mutex<()>>,
     names: Arc<Mutex<Holds>>,
+    hearsay: Arc<Mutex<Hearsay>>,
     /// Of this epoch alone.
     nonces: Nonces,
     failures: Failures,
@@ -146,6 +148,7 @@ impl Holding {
         let keys = Keychains::new(public.network, &accounts).map_err(|_| damaged("its accounts do not fit"))?;
         let marks = Marks::open(&db)?.ok_or_else(|| damaged("a lease cannot be read"))?;
         let suspensions = Suspensions::open(&db)?.ok_or_else(|| damaged("a suspension cannot be read"))?;
+        let hearsay = Hearsay::open(&db)?.ok_or_else(|| damaged("names of others' payments cannot be read"))?;
         Self::note_roster(&db, &public)?;
         let bans = Bans::of(store.bans()?, store.ended_bans()?);
         let guard = Arc::new(Guard::open(Arc::clone(&db), public.network)?);
@@ -164,6 +167,7 @@ impl Holding {
             marks: Arc::new(Mutex::new(marks)),
             payments: Arc::default(),
             names: Arc::default(),
+            hearsay: Arc::new(Mutex::new(hearsay)),
             nonces: Nonces::default(),
             failures: Failures::default(),
             suspensions: Arc::new(Mutex::new(suspensions)),
@@ -341,6 +345,7 @@ impl Holding {
             marks: Arc::clone(&self.marks),
             payments: Arc::clone(&self.payments),
             names: Arc::clone(&self.names),
+            hearsay: Arc::clone(&self.hearsay),
             nonces: Nonces::default(),
             failures: Failures::default(),
             suspensions: Arc::clone(&self.suspensions),

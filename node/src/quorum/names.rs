@@ -17,6 +17,7 @@ use bitcoin::hashes::{Hash, sha256};
 use bitcoin::{OutPoint, ScriptBuf, Transaction, Txid};
 use rand::Rng;
 use serde::{Deserialize, Serialize};
+use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::{MemberId, SessionId};
 
 use super::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
@@ -27,8 +28,8 @@ use super::holding::Holding;
 use super::link::{Heard, Link};
 use super::refusal::Refusal;
 use super::sessions::SessionKind;
-use super::sharing;
 use super::wire::{Blob, Message, Topic};
+use super::{hearsay, sharing};
 
 /// Names that one member may hold at a time, and as many that it may wait for; more are leased without a note.
 const MAX_HELD_PER_MEMBER: usize = 1_024;
@@ -85,6 +86,8 @@ pub struct NameAnswer {
     pub known: Option<Claim>,
     /// The payment itself, where the member has it.
     pub transaction: Option<Blob>,
+    /// Coins that others have told it of, see [`hearsay`]. As many count as a quorum can have members.
+    pub heard_of: BTreeSet<OutPoint>,
 }
 
 struct Hold {
@@ -209,7 +212,8 @@ fn answer(core: &Core, holding: &Holding, by: MemberId, request: &NameRequest) -
     let held = !holds(holding).take(request, by, Instant::now(), patience);
     let known = holding.payment_named(&request.name);
     let transaction = known.as_ref().and_then(|claim| core.host()?.payment(holding.wallet(), claim));
-    NameAnswer { held, asks, known, transaction: transaction.map(|transaction| Blob(serialize(&transaction))) }
+    let transaction = transaction.map(|transaction| Blob(serialize(&transaction)));
+    NameAnswer { held, asks, known, transaction, heard_of: hearsay::coins_of(holding, &request.name) }
 }
 
 /// Whether a payment may be signed for its coordinator under its name: no other one holds that, and see [`fits`].
@@ -251,6 +255,8 @@ pub struct NameLease<'a> {
     /// Who has said what it knows, at the last question.
     heard: BTreeSet<MemberId>,
     claims: BTreeMap<MemberId, Claim>,
+    /// What each member has heard of it.
+    heard_of: BTreeMap<MemberId, BTreeSet<OutPoint>>,
 }
 
 /// Leases a name from t members. Blocks while another payment of this name is being made: as long as a signature may
@@ -265,8 +271,8 @@ pub fn lease<'a>(
 ) -> Result<NameLease<'a>, QuorumError> {
     let seconds = u32::try_from((approval + core.signing_timeout).as_secs()).unwrap_or(u32::MAX);
     let request = NameRequest { name: digest(name), token: core.fresh_session(), seconds };
-    let (asked, heard, claims) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
-    let mut lease = NameLease { core, holding: Arc::clone(holding), request, asked, heard, claims };
+    let (asked, heard, claims, heard_of) = Default::default();
+    let mut lease = NameLease { core, holding: Arc::clone(holding), request, asked, heard, claims, heard_of };
     let needed = usize::from(holding.threshold());
     let started = Instant::now();
     for looks in 0.. {
@@ -291,6 +297,11 @@ impl NameLease<'_> {
     /// What members say was signed under the name.
     pub fn claims(&self) -> &BTreeMap<MemberId, Claim> {
         &self.claims
+    }
+
+    /// Coins that the payment of the name spends by what members have heard, this one among them.
+    pub fn heard_of(&self) -> BTreeSet<OutPoint> {
+        self.heard_of.values().flatten().copied().collect()
     }
 
     /// How many members say that this was signed under the name, and how many others may know of it, having said nothing.
@@ -340,6 +351,7 @@ impl NameLease<'_> {
         let mut round = Round { granted: usize::from(!own.held), answered: 1, asks: own.asks };
         self.heard = BTreeSet::from([core.me()]);
         self.claims.extend(own.known.map(|claim| (core.me(), claim)));
+        self.heard_of.insert(core.me(), own.heard_of);
         let topic = core.fresh_topic(holding.wallet(), holding.epoch());
         let info = core.session_info(&topic, SessionKind::Lease, core.me());
         let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
@@ -368,6 +380,7 @@ impl NameLease<'_> {
                         sharing::sent_by(core, from, link.topic(), &[transaction]);
                     }
                     self.claims.extend(answer.known.map(|claim| (from, claim)));
+                    self.heard_of.insert(from, answer.heard_of.into_iter().take(MAX_MEMBERS).collect());
                 }
                 Heard::Message(from, Message::Refuse(_)) | Heard::Down(from) => {
                     waiting.remove(&from);

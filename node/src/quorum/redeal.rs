@@ -166,7 +166,7 @@ impl Tries {
     fn settled(&self, request: &Request, holding: &Holding) -> Result<Option<Done>, QuorumError> {
         let now = &holding.public().roster;
         let wanted = match request.kind {
-            RedealKind::Refresh => true,
+            RedealKind::Refresh => !has_suspended_holder(holding),
             RedealKind::Reshare => *now == request.roster,
             RedealKind::Repair(_) | RedealKind::Replace { .. } => false,
         };
@@ -226,6 +226,21 @@ impl Tries {
     fn refused(&self, keys: &PublicKeys) -> Vec<Missing> {
         let absent = keys.absent.iter().filter_map(|party| keys.roster.member(*party));
         absent.filter_map(|member| self.said.get(member).cloned()).collect()
+    }
+}
+
+/// Whether a member has a share of this epoch that a refresh of this one's would have left out.
+fn has_suspended_holder(holding: &Holding) -> bool {
+    let (keys, suspended) = (holding.public(), holding.suspended());
+    keys.holders().filter_map(|party| keys.roster.member(party)).any(|member| suspended.contains(member))
+}
+
+/// Ends the ceremonies of a wallet in which a member takes part, as that one is suspended.
+pub(super) fn end_those_with(core: &Core, wallet: WalletId, member: &MemberId) {
+    for row in core.sessions.list() {
+        if row.kind == SessionKind::Redeal && row.wallet == Some(wallet) && row.signers.contains(member) {
+            core.sessions.stop(&row.id);
+        }
     }
 }
 

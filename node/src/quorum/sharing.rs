@@ -22,7 +22,7 @@ use super::holding::{Holding, HoldingError};
 use super::refusal::Refusal;
 use super::unplaced::Unplaced;
 use super::wire::{Blob, Message, Topic};
-use super::{fence, hearsay, judge, lease};
+use super::{fence, hearsay, judge, lease, redeal};
 
 /// Labels in one message.
 const MAX_LABELS: usize = 500;
@@ -83,6 +83,9 @@ pub fn label(core: &Core, holding: &Holding, label: AddressLabel) {
 /// the others are told.
 pub fn suspend(core: &Core, holding: &Holding, member: MemberId, reason: Option<&str>) -> Result<(), HoldingError> {
     holding.suspend(member, reason)?;
+    if reason.is_some() {
+        redeal::end_those_with(core, holding.wallet(), &member);
+    }
     core.limits.forgive(holding.wallet());
     holding.guard().log(&Entry {
         time: core.chain().now(),

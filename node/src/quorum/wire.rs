@@ -23,7 +23,7 @@ use super::refusal::Refusal;
 use super::sharing::AddressLabel;
 
 /// Of frames and the messages below: members with different ones do not connect.
-pub const PROTOCOL_VERSION: u32 = 11;
+pub const PROTOCOL_VERSION: u32 = 12;
 /// Chains that differ in so few last blocks are one chain, on which miners have met.
 pub const MAX_FORK: u32 = 6;
 

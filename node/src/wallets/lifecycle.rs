@@ -12,7 +12,7 @@ use tss_wallet::{MemberId, Roster, Split};
 
 use super::backup::BackupError;
 use super::loaded::{Keys, Loaded, Quorum, storage_error};
-use super::manager::{WalletManager, bad_quorum, unknown_member};
+use super::manager::{WalletManager, asked_roster, unknown_member};
 use super::sign::quorum_error;
 use super::unpacked::Unpacked;
 use super::{backup, guard, info};
@@ -104,8 +104,7 @@ impl Loaded {
             let text = "Invalid quorum: the node's own co-signer cannot leave a development quorum";
             return Err(RpcError::invalid_parameter(text));
         }
-        let threshold = u8::try_from(threshold).unwrap_or(u8::MAX);
-        let roster = Roster::new(threshold, members, Split::Refused).map_err(|error| bad_quorum(&error))?;
+        let roster = asked_roster(threshold, members, Split::Refused)?;
         let request = Request { kind: RedealKind::Reshare, roster: roster.clone(), unasked: false };
         let mut done = self.redeal(&keys, &request)?;
         done.warnings.extend(departed(&keys.holding, &roster));

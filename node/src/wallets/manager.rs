@@ -16,7 +16,7 @@ mod load;
 mod restore;
 mod serve;
 
-pub(super) use self::create::{bad_quorum, unknown_member};
+pub(super) use self::create::{asked_roster, unknown_member};
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -6,7 +6,8 @@
 //! knows nothing of it has not. Where one member speaks of a payment that too few can know of, nothing is paid and the
 //! user decides: it may be a liar, or the last honest witness. So it is where a block has spent the payment's coins:
 //! what did may have paid in its place. A name that was used for something else is refused with the transaction that
-//! has it. What members said before they went away or lost their disks ([`hearsay`]) is such a doubt, too.
+//! has it. What members said before they went away or lost their disks ([`crate::quorum::hearsay`]) is such a
+//! doubt, too.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -21,7 +22,6 @@ use tss_wallet::wallet::record::TxRecord;
 use super::loaded::{Keys, Loaded, storage_error};
 use super::sign::quorum_error;
 use crate::quorum::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use crate::quorum::hearsay;
 use crate::quorum::names::{self, Claim, NameLease};
 use crate::quorum::refusal::Refusal;
 
@@ -110,7 +110,7 @@ impl Loaded {
             if let Some(txid) = self.payment_of(request, name, keys, &lease)? {
                 return made(txid);
             }
-            let heard_of = self.heard_of(request, name, keys)?;
+            let heard_of = self.heard_of(request, name, &lease)?;
             let before = lease.claims().clone();
             match self.send_with(request, note, &self.coins_of(request, name, keys, &lease, &heard_of)?) {
                 Ok(sent) => return Ok(sent),
@@ -154,8 +154,13 @@ impl Loaded {
     }
 
     /// Coins of a name that has no witness now, by hearsay. Refuses where one of them has paid what is asked for.
-    fn heard_of(&self, request: &SpendRequest, name: &str, keys: &Keys) -> Result<BTreeSet<OutPoint>, RpcError> {
-        let coins = hearsay::coins_of(&keys.holding, name).map_err(storage_error)?;
+    fn heard_of(
+        &self,
+        request: &SpendRequest,
+        name: &str,
+        lease: &NameLease<'_>,
+    ) -> Result<BTreeSet<OutPoint>, RpcError> {
+        let coins = lease.heard_of();
         if !coins.is_empty() {
             self.sync();
         }

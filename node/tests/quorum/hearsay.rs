@@ -1,19 +1,24 @@
 //! Names of payments outlive the disks and the membership of those who signed.
 
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
 use bitcoin::{Amount, OutPoint, Txid};
 use keyless_node::quorum::hearsay::{self, NamedPayment};
-use keyless_node::quorum::names;
-use keyless_node::quorum::wire::Message;
+use keyless_node::quorum::wire::{Message, Topic};
+use keyless_node::quorum::{Holding, names};
 use keyless_node::wallets::ChainView;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::{MemberId, SessionId};
 
 use crate::chain::FakeChain;
 use crate::fence::holding;
 use crate::frames::{Raw, message};
 use crate::guards::funded;
 use crate::lifecycle::lose_a_disk;
-use crate::names::pay;
+use crate::names::{grant_names, pay};
 use crate::node::{Cluster, fund, until};
 use crate::turnover::{name, three_of_four};
 
@@ -34,7 +39,15 @@ async fn paid_without_the_second(cluster: &Cluster) -> Txid {
 
 async fn has_heard(cluster: &Cluster, node: usize, name: &str) {
     until("it has the wallet", || cluster.nodes[node].manager.list() == ["w"]).await;
-    until("it has heard of the name", || !hearsay::coins_of(&holding(cluster, node), name).unwrap().is_empty()).await;
+    until("it has heard of the name", || !coins_of(&holding(cluster, node), name).is_empty()).await;
+}
+
+fn coins_of(holding: &Holding, name: &str) -> BTreeSet<OutPoint> {
+    hearsay::coins_of(holding, &names::digest(name))
+}
+
+fn coin(vout: u32) -> OutPoint {
+    OutPoint { vout, ..OutPoint::null() }
 }
 
 async fn is_not_paid_again(cluster: &Cluster, node: usize, txid: Txid) {
@@ -50,12 +63,20 @@ async fn a_name_pays_once_though_one_signer_has_lost_its_disk_and_the_other_is_a
     let (mut cluster, wallets) = funded().await;
     drop(wallets);
     let txid = paid_without_the_second(&cluster).await;
+    // The one that is repaired pays before anybody has told it.
+    let third = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::NamedPayments(_))) if *to == third => Fate::Drop,
+        _ => Fate::Deliver,
+    });
     let node = lose_a_disk(&mut cluster).await;
     node.manager.repair_share("w", None).await.unwrap();
     cluster.nodes.push(node);
+    has_heard(&cluster, 1, NAME).await;
     cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
+    until("it has the wallet", || cluster.nodes[2].manager.list() == ["w"]).await;
+    assert_eq!(coins_of(&holding(&cluster, 2), NAME), [].into());
     for node in [1, 2] {
-        has_heard(&cluster, node, NAME).await;
         is_not_paid_again(&cluster, node, txid).await;
     }
     cluster.shutdown().await;
@@ -90,9 +111,51 @@ async fn hearsay_of_a_payment_that_nobody_has_seen_chooses_one_coin_and_stops_no
         raw.send(to, &raw.topic(), &Message::NamedPayments(coins.iter().map(|coin| told(name, *coin)).collect()));
         has_heard(&cluster, 0, name).await;
     }
-    assert_eq!(hearsay::coins_of(&holding(&cluster, 0), NAME).unwrap(), [coins[0]].into());
+    assert_eq!(coins_of(&holding(&cluster, 0), NAME), [coins[0]].into());
     let txid = pay(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
     assert_eq!(made.input.iter().map(|input| input.previous_output).collect::<Vec<_>>(), coins[..1]);
+    cluster.shutdown().await;
+}
+
+/// Whether the first node keeps what it is told of a payment with this number.
+fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
+    let (holding, name) = (holding(cluster, 0), number.to_string());
+    let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId([0; 32]) };
+    let payments = vec![NamedPayment { name: names::digest(&name), input: coin(number) }];
+    hearsay::told_by(cluster.nodes[0].manager.core().unwrap(), teller, &topic, payments);
+    !coins_of(&holding, &name).is_empty()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hearsay_is_kept_of_members_alone_that_are_not_suspended() {
+    let cluster = Cluster::with_wallet(3).await;
+    let [second, third] = [1, 2].map(|node| cluster.nodes[node].manager.core().unwrap().me());
+    cluster.nodes[0].wallet("w").suspend(&name(&cluster, 2), Some("stolen")).await.unwrap();
+    assert!(!is_kept(&cluster, MemberId([7; 32]), 0), "a stranger's");
+    assert!(!is_kept(&cluster, third, 1), "a suspended member's");
+    assert!(is_kept(&cluster, second, 2));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hearsay_without_end_is_written_now_and_then() {
+    let cluster = Cluster::with_wallet(3).await;
+    let (teller, started) = (cluster.nodes[1].manager.core().unwrap().me(), Instant::now());
+    let kept = (0..1_000).filter(|number| is_kept(&cluster, teller, *number)).count() as u64;
+    assert!((200..=257 + started.elapsed().as_secs()).contains(&kept), "{kept}");
+    cluster.shutdown().await;
+}
+
+/// Each of them would be spent, or could cast doubt on the name.
+#[tokio::test(flavor = "multi_thread")]
+async fn few_coins_count_of_one_that_says_it_has_heard_of_very_many() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let raw = Raw::replace(&mut cluster, 2).await;
+    let (core, liar) = (cluster.nodes[0].manager.core().unwrap(), raw.me);
+    grant_names(raw, (0..100).map(coin).collect());
+    until("the liar is there", || core.is_member_online(&liar)).await;
+    let lease = || names::lease(core, &holding(&cluster, 0), NAME, Duration::ZERO, &|| false).unwrap().heard_of();
+    assert_eq!(tokio::task::block_in_place(lease).len(), MAX_MEMBERS);
     cluster.shutdown().await;
 }

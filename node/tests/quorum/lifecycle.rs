@@ -505,8 +505,10 @@ async fn embedded_cosigners_refresh_and_change_their_threshold_and_open_again() 
     let done = wallet.reshare(3, &members).await.unwrap();
     assert_eq!((done.epoch, done.threshold), (2, 3));
     send(&wallet, Amount::from_int_btc(40)).await.unwrap();
-    let error = wallet.reshare(1, &members).await.unwrap_err();
-    assert_eq!((error.code, error.message.as_str()), (-8, "Invalid quorum: threshold 1 is below 2"));
+    for (threshold, why) in [(1, "is below 2"), (258, "is above the number of members 3")] {
+        let error = wallet.reshare(threshold, &members).await.unwrap_err();
+        assert_eq!((error.code, error.message), (-8, format!("Invalid quorum: threshold {threshold} {why}")));
+    }
     drop(wallet);
     node.manager.unload("w", None).await.unwrap();
     node.manager.load("w", None).await.unwrap();

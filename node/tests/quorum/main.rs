@@ -49,6 +49,7 @@ mod roast;
 mod slow;
 mod starts;
 mod strangers;
+mod suspensions;
 mod switch;
 mod tampering;
 mod turnover;

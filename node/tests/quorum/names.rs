@@ -18,7 +18,7 @@ use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
 
 use crate::chain::FakeChain;
-use crate::frames::{message, spend_to};
+use crate::frames::{Raw, message, spend_to};
 use crate::guards::{funded, strict};
 use crate::node::{Cluster, Node, payment};
 use crate::one_round::with_coins;
@@ -275,6 +275,21 @@ async fn what_a_member_takes_for_the_payment_of_a_name_is_believed_where_another
     cluster.shutdown().await;
 }
 
+/// From now on a liar grants every name, says that it has heard of these coins, and does nothing else.
+pub fn grant_names(mut raw: Raw, heard_of: BTreeSet<OutPoint>) {
+    let granted = Message::Named(NameAnswer { held: false, asks: false, known: None, transaction: None, heard_of });
+    tokio::spawn(async move {
+        while let Some(event) = raw.events.recv().await {
+            let Event::Frame { from, bytes } = event else { continue };
+            let from = MemberId(public_key_of(&from).unwrap());
+            let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, raw.me, from).ok());
+            if let Some((topic, Message::Name(_))) = opened {
+                raw.send(from, &topic, &granted);
+            }
+        }
+    });
+}
+
 /// It has the name from one member, grants it to the one that asks, and is silent when it should sign.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_that_a_liar_keeps_at_a_member_that_is_needed_is_outlasted() {
@@ -282,17 +297,7 @@ async fn a_name_that_a_liar_keeps_at_a_member_that_is_needed_is_outlasted() {
     let request = NameRequest { name: names::digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
     let taken = raw.ask(victim, &Message::Name(request)).await;
     assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
-    tokio::spawn(async move {
-        while let Some(event) = raw.events.recv().await {
-            let Event::Frame { from, bytes } = event else { continue };
-            let from = MemberId(public_key_of(&from).unwrap());
-            let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, raw.me, from).ok());
-            if let Some((topic, Message::Name(_))) = opened {
-                let granted = NameAnswer { held: false, asks: false, known: None, transaction: None };
-                raw.send(from, &topic, &Message::Named(granted));
-            }
-        }
-    });
+    grant_names(raw, BTreeSet::new());
     let (wallet, started) = (cluster.nodes[1].wallet("w"), std::time::Instant::now());
     wallet.synced().await.unwrap();
     pay(&wallet, ONE).await.unwrap();

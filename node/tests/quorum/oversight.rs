@@ -120,7 +120,8 @@ async fn members_that_are_there_and_would_sign_nothing_say_why() {
     let expected = expected.map(|(index, why)| (name(&cluster.nodes[index]), why.to_owned()));
     assert_eq!(said().await, expected.into());
     wallets[2].suspend(&name(&cluster.nodes[2]), None).await.unwrap();
-    cluster.nodes[2].manager.delete_share("w", true).await.unwrap();
+    let (log, _) = cluster.nodes[2].manager.delete_share("w", true).await.unwrap();
+    assert!(std::fs::read_to_string(log.unwrap()).unwrap().contains("\"erased\""), "its last entry is kept");
     wait_for("it is gone", async || {
         said().await.get(&name(&cluster.nodes[2])).is_some_and(|why| why == "it holds no share of this wallet")
     })

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bitcoin::{Amount, ScriptBuf};
+use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_node::quorum::blame::accusations;
 use keyless_node::quorum::fence::{Mark, Reached};
 use keyless_node::quorum::hearsay::NamedPayment;
@@ -268,7 +268,7 @@ fn rare() -> Vec<Message> {
         Message::Mark(mark),
         Message::Name(name),
         Message::NameDone(name),
-        Message::NamedPayments(vec![NamedPayment { name: name.name, input: bitcoin::OutPoint::null() }]),
+        Message::NamedPayments(vec![NamedPayment { name: name.name, input: OutPoint::null() }]),
         Message::Accept,
         Message::Refuse(Refusal::Busy),
         Message::Nonces(bytes()),
@@ -282,7 +282,13 @@ fn rare() -> Vec<Message> {
         Message::Making(Making::Signed),
         Message::Outcome(Outcome::Stored),
         Message::Earlier(vec![bytes()]),
-        Message::Named(NameAnswer { held: true, asks: false, known: None, transaction: Some(bytes()) }),
+        Message::Named(NameAnswer {
+            held: true,
+            asks: false,
+            known: None,
+            transaction: Some(bytes()),
+            heard_of: [OutPoint::null()].into(),
+        }),
         Message::Suspensions { entries: 7, members: vec![MemberId([6; 32])] },
         Message::Finished(bytes()),
         Message::Complaint(bytes()),

@@ -4,19 +4,23 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bitcoin::Amount;
+use bitcoin::secp256k1::Secp256k1;
+use bitcoin::sighash::{Prevouts, SighashCache};
+use bitcoin::{Amount, CompressedPublicKey, OutPoint, ScriptBuf, Transaction, TxOut, XOnlyPublicKey, ecdsa, taproot};
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::Message;
 use keyless_node::quorum::{Policy, fence};
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;
-use keyless_rpc::wallet::backend::{Loaded, RestoreWallet, Wallets};
+use keyless_rpc::wallet::backend::{Loaded, PsbtOptions, RestoreWallet, Wallets};
 use rand::seq::SliceRandom;
+use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{Epoch, MemberId, ShareStore};
+use tss_wallet::{Epoch, MemberId, ShareStore, WalletDb};
 
 use crate::chain::FakeChain;
 use crate::fence::holding;
+use crate::frames::spend_all;
 use crate::node::{Cluster, Node, fund, send, until, wait_for};
 use crate::switch::read;
 use crate::turnover::name;
@@ -38,6 +42,8 @@ pub async fn lose(node: Node, chain: &Arc<FakeChain>, hub: &Hub) -> Node {
     options.load.clear();
     let wallet = options.wallets_dir.join("w");
     if wallet.exists() {
+        // The last of its threads may still hold it, and then a new one in its place.
+        drop(WalletDb::open_when_free(&wallet.join("db"), LET_GO).unwrap());
         std::fs::remove_dir_all(wallet).unwrap();
     }
     Node::start(chain, dir, options, Some(hub))
@@ -72,37 +78,67 @@ async fn restore_error(node: &Node, file: &Path, force: bool) -> String {
     error.message
 }
 
-/// `KEYLESS_RESTORES=100`, `contrib/long restores`; a few here.
-#[tokio::test(flavor = "multi_thread")]
-async fn any_threshold_of_backups_brings_the_wallet_back() {
-    let times: usize = std::env::var("KEYLESS_RESTORES").ok().map_or(3, |text| text.parse().unwrap());
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+/// Checks the signatures of a bech32 coin and of a taproot one, by libsecp256k1 alone.
+fn verify(tx: &Transaction, spent: &[TxOut; 2]) {
+    let mut sighashes = SighashCache::new(tx);
+    let witness = &tx.input[0].witness;
+    let key = CompressedPublicKey::from_slice(&witness[1]).unwrap();
+    assert_eq!(ScriptBuf::new_p2wpkh(&key.wpubkey_hash()), spent[0].script_pubkey);
+    let signed = ecdsa::Signature::from_slice(&witness[0]).unwrap();
+    let hash = sighashes.p2wpkh_signature_hash(0, &spent[0].script_pubkey, spent[0].value, signed.sighash_type);
+    let secp = Secp256k1::verification_only();
+    secp.verify_ecdsa(&hash.unwrap().into(), &signed.signature, &key.0).unwrap();
+    let key = XOnlyPublicKey::from_slice(&spent[1].script_pubkey.as_bytes()[2..]).unwrap();
+    let signed = taproot::Signature::from_slice(&tx.input[1].witness[0]).unwrap();
+    let hash = sighashes.taproot_key_spend_signature_hash(1, &Prevouts::All(spent), signed.sighash_type);
+    secp.verify_schnorr(&signed.signature, &hash.unwrap().into(), &key).unwrap();
+}
+
+/// All disks are lost so many times; each time some threshold of the backups spends a coin of either key.
+async fn restore_again_and_again(members: usize, times: usize) {
+    let mut cluster = Cluster::with_wallet(members).await;
+    let mut coinbases = Vec::new();
+    for kind in [AddressType::Bech32, AddressType::Bech32m] {
+        let address = cluster.nodes[0].wallet("w").new_address("", kind).await.unwrap();
+        coinbases.push(cluster.chain.mine(&address.script_pubkey()).remove(0));
+    }
+    let coins = [0, 1].map(|kind| OutPoint::new(coinbases[kind].compute_txid(), 0));
+    let spent = [0, 1].map(|kind| coinbases[kind].output[0].clone());
     let kept = tempfile::tempdir().unwrap();
-    let first = cluster.nodes[0].wallet("w").new_address("", AddressType::Bech32m).await.unwrap();
     let files = back_up(&cluster, kept.path(), "all").await;
     let keys = cluster.nodes[0].wallet("w").quorum().await.unwrap().unwrap();
+    let (mut order, mut sets) = (Vec::from_iter(0..members), BTreeSet::new());
     for _ in 0..times {
         lose_all(&mut cluster).await;
-        let mut chosen = [0, 1, 2];
-        chosen.shuffle(&mut rand::thread_rng());
-        for index in &chosen[..2] {
+        let (chosen, _) = order.partial_shuffle(&mut rand::thread_rng(), usize::from(keys.threshold));
+        for index in &*chosen {
             restore(&cluster.nodes[*index], &files[*index], true).await.unwrap();
         }
         let wallet = cluster.nodes[chosen[0]].wallet("w");
         let now = wallet.quorum().await.unwrap().unwrap();
-        assert_eq!((now.ecdsa_xpub, now.schnorr_xpub), (keys.ecdsa_xpub.clone(), keys.schnorr_xpub.clone()));
-        let script = first.script_pubkey();
-        // How far addresses were handed out, one of the two knows; they tell each other.
-        wait_for("it is theirs", async || {
-            let mut mine = false;
-            wallet.read(&mut |ledger| mine = ledger.is_mine(&script));
-            mine
+        assert_eq!((&now.ecdsa_xpub, &now.schnorr_xpub), (&keys.ecdsa_xpub, &keys.schnorr_xpub));
+        // How far addresses were handed out, one of them knows; they tell each other.
+        wait_for("they sign", async || {
+            let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: true };
+            let signed = wallet.process_psbt(spend_all(&coins, Amount::from_int_btc(99)), options).await;
+            let Some(signed) = signed.ok().filter(|signed| signed.complete) else { return false };
+            verify(&signed.psbt.extract_tx_unchecked_fee_rate(), &spent);
+            true
         })
         .await;
-        wait_for("they sign", async || send(&wallet, SOME).await.is_ok()).await;
+        sets.insert(BTreeSet::from_iter(chosen.iter().copied()));
     }
+    println!("{}-of-{members}: {times} restores from {} sets of backups", keys.threshold, sets.len());
     cluster.shutdown().await;
+}
+
+/// `KEYLESS_RESTORES=100`, `contrib/long restores`; a few here.
+#[tokio::test(flavor = "multi_thread")]
+async fn any_threshold_of_backups_brings_the_wallet_back() {
+    let times: usize = std::env::var("KEYLESS_RESTORES").ok().map_or(2, |text| text.parse().unwrap());
+    for members in [3, 5] {
+        restore_again_and_again(members, times).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

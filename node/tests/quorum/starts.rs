@@ -5,11 +5,14 @@ use std::path::Path;
 use bitcoin::{Amount, Network};
 use keyless_node::events::Events;
 use keyless_node::quorum::fence;
+use keyless_node::quorum::wire::Message;
 use keyless_node::wallets::{WalletManager, WalletOptions};
+use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 
 use crate::chain::FakeChain;
 use crate::fence::{holding, replace, stopped};
+use crate::frames::message;
 use crate::guards::{funded, strict};
 use crate::node::{Cluster, Node, send, until, wait_for};
 use crate::ready::copy;
@@ -23,8 +26,8 @@ async fn decides_after_a_copy(cluster: &mut Cluster, old: &Path) {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_is_noticed_when_its_only_witness_is_back_however_much_was_signed_since() {
+/// The second member was set back and has signed more than before, while the first one, which alone can tell, is away.
+async fn overtaken_without_its_witness() -> Cluster {
     let (mut cluster, _) = funded().await;
     let [witness, third] = [0, 2].map(|node| cluster.nodes[node].options.identity.peer_id());
     cluster.hub.detach(&third);
@@ -36,7 +39,30 @@ async fn a_rollback_is_noticed_when_its_only_witness_is_back_however_much_was_si
     for _ in 0..3 {
         wait_for("it pays", async || send(&cluster.nodes[1].wallet("w"), Amount::ONE_BTC).await.is_ok()).await;
     }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_noticed_when_its_only_witness_is_back_however_much_was_signed_since() {
+    let cluster = overtaken_without_its_witness().await;
+    cluster.hub.attach(&cluster.nodes[0].options.identity.peer_id());
+    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_noticed_though_its_witness_hears_a_later_mark_before_it_is_asked() {
+    let cluster = overtaken_without_its_witness().await;
+    let witness = cluster.nodes[0].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::Status(_))) if *from == witness => Fate::Drop,
+        _ => Fate::Deliver,
+    });
     cluster.hub.attach(&witness);
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    until("the witness is there", || second.is_member_online(&first.me())).await;
+    assert!(!holding(&cluster, 1).is_fenced());
+    fence::announce(second, &holding(&cluster, 1));
     until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
     cluster.shutdown().await;
 }

@@ -6,7 +6,7 @@
 //! Meanwhile the majority signs. Once messages flow again all are in one epoch within one timeout, in the new one if
 //! anyone was, any two of three sign, and nobody is accused. `KEYLESS_SWITCHES=200` for many cases, as many of each kind
 //! (`contrib/long switches`), `KEYLESS_SWITCHES_OF=MadeUpKeys` for those of one kind; a few here. In each kind messages
-//! and changes of shares take turns; and among many cases of it, some must have had their fault.
+//! and changes of shares take turns. A case counts only if a message had its fault.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -40,8 +40,8 @@ const COMPARED: Duration = Duration::from_secs(30);
 /// Whoever has given up a ceremony asks the others within this time.
 const ASKED: Duration = Duration::from_secs(8);
 const STAYS: Duration = Duration::from_millis(800);
-/// Cases of a kind. In a single one the ceremony may be over before the message that is to have the fault.
-const ENOUGH: usize = 20;
+/// Draws for one case. The ceremony may be over before the message that is to have the fault.
+const MOST_DRAWS: usize = 20;
 
 /// Reads a frame as its receiver would.
 pub fn read(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(SessionId, Message)> {
@@ -308,14 +308,12 @@ pub async fn wait_for(case: &impl Debug, what: &str, patience: Duration, mut hol
     }
 }
 
-/// The longest time in different epochs, and how many messages or lies each case had.
-type Played = (Duration, Vec<(How, usize)>);
-
-/// Plays cases of these kinds and turns one after the other, with a quorum of its own and one more node.
-async fn lane(cases: Vec<(How, usize)>, seed: u64) -> Played {
-    let (mut longest, mut faults) = Played::default();
+/// Plays cases of these kinds and turns one after the other, with a quorum of its own and one more node. Gives the longest time
+/// in different epochs.
+async fn lane(cases: Vec<(How, usize)>, seed: u64) -> Duration {
+    let mut longest = Duration::ZERO;
     if cases.is_empty() {
-        return (longest, faults);
+        return longest;
     }
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = three_of_four(FakeChain::new()).await;
@@ -325,16 +323,21 @@ async fn lane(cases: Vec<(How, usize)>, seed: u64) -> Played {
     }
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     for (how, turn) in cases {
-        let members = quorum(&cluster, &how).await;
-        let case = Case::draw(how, turn, &cluster, &members, &mut random);
-        let Outcome { done, apart, caught, lies } = play(&mut cluster, &case, &mut random).await;
-        longest = longest.max(apart);
-        faults.push((how, if how.is_lie() { lies } else { caught }));
-        cluster.chain.mine(&ScriptBuf::new_op_return([]));
-        println!("{case:?}: {caught} messages caught, {lies} lies, done {done}, {apart:?} in different epochs after");
+        for draw in 0.. {
+            assert!(draw < MOST_DRAWS, "nothing comes of {how:?}");
+            let members = quorum(&cluster, &how).await;
+            let case = Case::draw(how, turn + draw, &cluster, &members, &mut random);
+            let Outcome { done, apart, caught, lies } = play(&mut cluster, &case, &mut random).await;
+            longest = longest.max(apart);
+            cluster.chain.mine(&ScriptBuf::new_op_return([]));
+            println!("{case:?}: {caught} messages caught, {lies} lies, done {done}, {apart:?} apart after");
+            if (if how.is_lie() { lies } else { caught }) > 0 {
+                break;
+            }
+        }
     }
     cluster.shutdown().await;
-    (longest, faults)
+    longest
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -357,12 +360,7 @@ async fn whatever_is_lost_at_the_switch_of_epochs_all_come_to_one_that_signs() {
     };
     let (a, b, c, d) =
         tokio::join!(lane(mine(0), seed), lane(mine(1), seed ^ 1), lane(mine(2), seed ^ 2), lane(mine(3), seed ^ 3));
-    let lanes = [a, b, c, d];
-    let longest = lanes.iter().map(|(longest, _)| *longest).max().unwrap();
-    println!("{count} cases; in different epochs at most {longest:?} after messages flowed again");
-    let had_fault = |how: &How| lanes.iter().flat_map(|(_, faults)| faults).any(|(of, count)| of == how && *count > 0);
-    let idle: Vec<&How> = kinds.iter().filter(|how| !had_fault(how)).collect();
-    assert!(idle.is_empty() || count < ENOUGH * kinds.len(), "nothing came of {idle:?} in any case");
+    println!("{count} cases; in different epochs at most {:?} after messages flowed again", a.max(b).max(c).max(d));
 }
 
 /// Member 0 alone sees the whole certificate, and is away from then on: its share of the new epoch has no partner. The two

@@ -352,6 +352,12 @@ fn a_wallet_is_made_with_what_was_asked() {
 }
 
 #[test]
+fn no_share_is_deleted_whose_wallet_is_not_named_twice() {
+    let text = "The name of the wallet must be given twice, to confirm the deletion";
+    assert_eq!(refused("deleteshare", r#"["w","v",true]"#), (-8, text.to_owned()));
+}
+
+#[test]
 fn private_descriptors_are_refused_one_by_one() {
     let params = r#"[[{"desc":"wpkh(tprv)#x","timestamp":"now"},{"desc":"wpkh(tpub)#x","timestamp":0},{"timestamp":0},
         {"desc":"wpkh(tpub)","timestamp":0},{"desc":"wpkh(tpub)#x","timestamp":0,"label":"*"}]]"#;

@@ -275,12 +275,27 @@ impl Life {
             None => ("refreshshares", json!([])),
             Some(plan) => ("resharequorum", self.params(plan)),
         };
+        let before = self.epoch();
         let (back, _) = self.kill_while(victim, self.wallet(coordinator), method, params);
-        self.come_together(back);
+        let dealt = self.come_together(back);
+        for (&epoch, holders) in dealt.range(before + 1..) {
+            assert!(
+                !holders.contains(&victim) || self.has_had_share(victim, epoch),
+                "{victim} lost a share of {epoch}"
+            );
+        }
         if let Some(plan) = plan {
             self.settle_roster(plan);
         }
         true
+    }
+
+    /// Whether a node's audit log has its share of an epoch. One that it had lost would be repaired in a later epoch.
+    fn has_had_share(&self, m: usize, epoch: u64) -> bool {
+        let log = self.wallet(m).call("getauditlog", json!([1_000]));
+        let is_of_epoch = |detail: &str| [',', ':'].iter().any(|end| detail.contains(&format!("epoch {epoch}{end}")));
+        let is_it = |entry: &Value| entry["outcome"] == "dealt" && entry["detail"].as_str().is_some_and(is_of_epoch);
+        log.as_array().expect("a list").iter().any(is_it)
     }
 
     /// One of those that were hit least, so that each is about equally often.
@@ -323,11 +338,19 @@ impl Life {
         (Instant::now(), went_through)
     }
 
-    /// Until all members are in one epoch, and stay there. Notes how long that took since a killed node was back.
-    fn come_together(&mut self, back: Instant) {
-        let mut together: Option<Instant> = None;
+    /// Until all members are in one epoch, and stay there. Notes how long that took since a killed node was back. Gives the
+    /// epochs that were seen meanwhile, with those who are said to have a share.
+    fn come_together(&mut self, back: Instant) -> BTreeMap<u64, BTreeSet<usize>> {
+        let (mut together, mut dealt): (Option<Instant>, _) = (None, BTreeMap::new());
         while together.is_none_or(|since| since.elapsed() < STAYS) {
-            if self.are_together() {
+            let runs = |m: &usize| self.quorum.members[*m].is_running();
+            let nodes = (0..self.quorum.members.len()).filter(runs);
+            let told: BTreeMap<usize, Value> = nodes.filter_map(|m| Some((m, self.info(m).ok()?))).collect();
+            for info in told.values() {
+                let holders = self.members_in(info, |member| member["share"] == true);
+                dealt.insert(info["epoch"].as_u64().expect("a number"), holders);
+            }
+            if self.are_together(&told) {
                 together.get_or_insert_with(Instant::now);
             } else {
                 together = None;
@@ -338,13 +361,12 @@ impl Life {
         let took = together.map_or(Duration::ZERO, |since| since - back);
         self.note(&format!("in one epoch {took:?} after the killed node was back"));
         self.slowest = self.slowest.max(took);
+        dealt
     }
 
     /// Whether all that run of the latest roster are in its epoch.
-    fn are_together(&self) -> bool {
+    fn are_together(&self, told: &BTreeMap<usize, Value>) -> bool {
         let runs = |m: &usize| self.quorum.members[*m].is_running();
-        let nodes = (0..self.quorum.members.len()).filter(runs);
-        let told: BTreeMap<usize, Value> = nodes.filter_map(|m| Some((m, self.info(m).ok()?))).collect();
         let Some(latest) = told.values().max_by_key(|info| info["epoch"].as_u64()) else { return false };
         let roster = self.roster_in(latest);
         let is_in = |info: &Value| info["epoch"] == latest["epoch"] && self.roster_in(info) == roster;
@@ -353,7 +375,11 @@ impl Life {
 
     /// The members that a node names.
     fn roster_in(&self, info: &Value) -> BTreeSet<usize> {
-        let members = info["members"].as_array().expect("a list").iter();
+        self.members_in(info, |_| true)
+    }
+
+    fn members_in(&self, info: &Value, counts: impl Fn(&Value) -> bool) -> BTreeSet<usize> {
+        let members = info["members"].as_array().expect("a list").iter().filter(|member| counts(member));
         let position = |member: &Value| self.quorum.peer_ids.iter().position(|id| json!(id) == member["peerid"]);
         members.map(|member| position(member).expect("a known member")).collect()
     }

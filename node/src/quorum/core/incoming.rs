@@ -141,7 +141,7 @@ impl Core {
             Message::AskEpoch(statement) => redeal::asked_for_epoch(self, from, topic, &statement),
             Message::Mark(mark) => {
                 let holding = self.holding(&topic.wallet).filter(|holding| holding.index_of(&from).is_some());
-                holding.iter().for_each(|holding| fence::heard(holding, from, &mark));
+                holding.iter().for_each(|holding| fence::heard(self, holding, from, &mark));
             }
             Message::Name(request) => names::asked(self, from, topic, &request),
             Message::NameDone(request) => names::done(self, from, topic, &request),

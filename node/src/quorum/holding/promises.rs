@@ -1,6 +1,6 @@
 //! What this member has promised of payments: those it signed for by name, and coins being spent.
 
-use std::sync::PoisonError;
+use std::sync::{Mutex, PoisonError};
 
 use bitcoin::{OutPoint, Txid};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use tss_wallet::{Family, MemberId};
 
 use super::{Holding, HoldingError, PAYMENT_PREFIX, Payment};
 use crate::quorum::coins::TakenCoins;
-use crate::quorum::hearsay::NamedPayment;
+use crate::quorum::hearsay::{Hearsay, NamedPayment};
 use crate::quorum::names::{self, Claim};
 use crate::quorum::refusal::Refusal;
 
@@ -39,11 +39,16 @@ impl Holding {
         Some(Claim { txid: known.txid, inputs: known.inputs })
     }
 
-    /// All that were signed under a name, the latest first.
-    pub(in crate::quorum) fn named_payments(&self) -> Result<Vec<NamedPayment>, HoldingError> {
-        let rows = self.db.rows_with_prefix(Family::Claims, ORDER_PREFIX)?;
+    /// The latest `count` that were signed under a name, the latest first.
+    pub(in crate::quorum) fn named_payments(&self, count: usize) -> Result<Vec<NamedPayment>, HoldingError> {
+        let rows = self.db.last_rows_with_prefix(Family::Claims, ORDER_PREFIX, count)?;
         let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a payment cannot be read");
-        rows.iter().rev().map(|(_, stored)| postcard::from_bytes(stored).map_err(damaged)).collect()
+        rows.iter().map(|(_, stored)| postcard::from_bytes(stored).map_err(damaged)).collect()
+    }
+
+    /// What others say that they have signed under which name.
+    pub(in crate::quorum) fn hearsay(&self) -> &Mutex<Hearsay> {
+        &self.hearsay
     }
 
     /// Notes that a transaction is to be signed under a user's own name for the payment; durable when this returns. False
@@ -74,7 +79,7 @@ impl Holding {
         Ok(true)
     }
 
-    fn encoded(&self, row: &impl Serialize) -> Result<Vec<u8>, HoldingError> {
+    pub(in crate::quorum) fn encoded(&self, row: &impl Serialize) -> Result<Vec<u8>, HoldingError> {
         let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a payment cannot be written");
         postcard::to_allocvec(row).map_err(damaged)
     }

@@ -69,6 +69,12 @@ struct Written {
     leaving: bool,
 }
 
+impl Written {
+    const fn has_signed(&self) -> bool {
+        self.place.is_some() || self.leaving
+    }
+}
+
 /// What `listsigningsessions` and the log say of a round.
 const fn step_of(round: u8) -> &'static str {
     match round {
@@ -166,7 +172,7 @@ impl Ceremony<'_> {
                 }
                 Heard::Message(..) => {}
                 Heard::Down(member) => return Err(failed(Missing::unreachable(self.core, member))),
-                Heard::Stop => return Err(QuorumError::Stopped),
+                Heard::Stop => return Err(self.suspension().unwrap_or(QuorumError::Stopped)),
                 Heard::Deadline => return Err(failed(self.link.missing(&machine.waiting_for()))),
             }
         }
@@ -192,6 +198,13 @@ impl Ceremony<'_> {
         None
     }
 
+    /// Why it must not go on, if the operator has suspended a participant since it began.
+    fn suspension(&self) -> Option<QuorumError> {
+        let suspended = self.holding?.suspended();
+        let member = self.params.participants().into_iter().find(|member| suspended.contains(member))?;
+        Some(failed(Missing::refused(self.core.me(), &Refusal::Suspended(peer_name(&member)))))
+    }
+
     /// True if the machine took something new.
     fn feed(
         &self,
@@ -206,6 +219,10 @@ impl Ceremony<'_> {
             match machine.receive(index, &body.0) {
                 Ok(outgoing) => {
                     is_new = true;
+                    // Once this member has signed, the epoch may be in force elsewhere: it has to follow.
+                    if let Some(error) = self.suspension().filter(|_| !written.has_signed()) {
+                        return Err(error);
+                    }
                     // On the disk before this member's signature leaves.
                     self.write_down(machine, written)?;
                     self.post(machine, &outgoing);

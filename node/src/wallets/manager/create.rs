@@ -145,10 +145,8 @@ impl WalletManager {
             return Err(unknown_member(member));
         }
         if let Some(threshold) = spec.threshold {
-            let threshold = u8::try_from(threshold).unwrap_or(u8::MAX);
             let members = (1..=devquorum.members).map(|id| MemberId([id; 32])).collect();
-            Roster::new(threshold, members, split(spec)).map_err(|error| bad_quorum(&error))?;
-            devquorum.threshold = threshold;
+            devquorum.threshold = asked_roster(threshold, members, split(spec))?.threshold();
         }
         Ok(devquorum)
     }
@@ -176,9 +174,8 @@ impl WalletManager {
         if !members.contains(&me) {
             members.push(me);
         }
-        let chosen = spec.threshold.map(|threshold| u8::try_from(threshold).unwrap_or(u8::MAX));
-        let threshold = chosen.or(self.options.threshold).unwrap_or_else(|| Roster::default_threshold(members.len()));
-        let roster = Roster::new(threshold, members, split(spec)).map_err(|error| bad_quorum(&error))?;
+        let configured = self.options.threshold.unwrap_or_else(|| Roster::default_threshold(members.len()));
+        let roster = asked_roster(spec.threshold.unwrap_or(configured.into()), members, split(spec))?;
         invitation.threshold = roster.threshold();
         invitation.members = roster.members().to_vec();
         Ok(invitation)
@@ -198,16 +195,14 @@ fn split(spec: &QuorumSpec) -> Split {
     if spec.split { Split::Accepted } else { Split::Refused }
 }
 
-pub(in crate::wallets) fn bad_quorum(error: &RosterError) -> RpcError {
-    let why = match error {
-        RosterError::DuplicateMember(member) => format!("{} is named twice", peer_name(member)),
-        // Any larger one was cut to this.
-        RosterError::ThresholdAboveMembers { threshold: u8::MAX, members } => {
-            format!("the threshold is above the number of members {members}")
-        }
-        other => other.to_string(),
-    };
-    RpcError::invalid_parameter(format!("Invalid quorum: {why}"))
+/// The roster that a caller asks for.
+pub(in crate::wallets) fn asked_roster(threshold: u16, members: Vec<MemberId>, split: Split) -> Result<Roster> {
+    let invalid = |why: String| RpcError::invalid_parameter(format!("Invalid quorum: {why}"));
+    let too_high = |_| invalid(format!("threshold {threshold} is above the number of members {}", members.len()));
+    Roster::new(u8::try_from(threshold).map_err(too_high)?, members, split).map_err(|error| match error {
+        RosterError::DuplicateMember(member) => invalid(format!("{} is named twice", peer_name(&member))),
+        other => invalid(other.to_string()),
+    })
 }
 
 pub(in crate::wallets) fn unknown_member(text: &str) -> RpcError {
