@@ -7,6 +7,7 @@
 //! protects nothing. The file is read with limits and checked by a hash.
 
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -57,6 +58,10 @@ pub(super) enum BackupError {
     Holding(#[from] HoldingError),
     #[error("it is the wallet's own file")]
     Itself,
+    #[error("{0} is one of this node's own files, and no backup")]
+    Needed(PathBuf),
+    #[error("This node's {SEAL_KEY} does not open its share, so no copy of it would: {0}")]
+    Unsealed(HoldingError),
     #[error("Data is not in recognized format.")]
     Damaged,
     #[error("Data is not in recognized format: the copy was changed or cut off since it was made.")]
@@ -112,6 +117,17 @@ fn is_same(one: &Path, other: &Path) -> bool {
     whole(one).is_some_and(|one| whole(other) == Some(one))
 }
 
+/// Refuses a file in one of these directories, unless it is an earlier copy: a share may be lost with it.
+fn ensure_replaceable(file: &Path, own: [&Path; 3]) -> Result<(), BackupError> {
+    let Some(file) = file.canonicalize().ok().filter(|file| file.is_file()) else { return Ok(()) };
+    let is_own = own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));
+    let is_copy = || {
+        let mut head = [0; MAGIC.len()];
+        fs::File::open(&file).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head == *MAGIC
+    };
+    if is_own && !is_copy() { Err(BackupError::Needed(file)) } else { Ok(()) }
+}
+
 fn io(path: &Path) -> impl FnOnce(std::io::Error) -> BackupError + '_ {
     |error| BackupError::Io { path: path.to_owned(), error }
 }
@@ -136,9 +152,11 @@ impl Loaded {
         if is_same(destination, &place.file) {
             return Err(BackupError::Itself);
         }
+        ensure_replaceable(destination, [&self.options.keyless_dir, self.options.wallets_dir(), &place.dir])?;
         let keys = self.keys();
         let own_seal = match &keys {
             Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.is_encrypted() => {
+                holding.check_key_file().map_err(BackupError::Unsealed)?;
                 let path = self.options.keyless_dir.join(SEAL_KEY);
                 Some((SEAL_KEY.to_owned(), fs::read(&path).map_err(io(&path))?))
             }

@@ -17,6 +17,7 @@ use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::keychain::{AddressType, ChainId};
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 
+use super::backup::BackupError;
 use super::loaded::{Keys, Loaded, Quorum, storage_error};
 use super::{fees, info};
 
@@ -282,7 +283,12 @@ impl WalletHandle for Handle {
             let place = loaded.options.place(&loaded.name);
             loaded.back_up(&place, &destination).map_err(|error| {
                 tracing::error!(wallet = loaded.name, %error, "the wallet could not be copied");
-                RpcError::wallet("Error: Wallet backup failed!")
+                // Core says no more than this of what can go wrong there too.
+                let failed = "Error: Wallet backup failed!";
+                match error {
+                    BackupError::Needed(_) | BackupError::Unsealed(_) => RpcError::wallet(format!("{failed} {error}")),
+                    _ => RpcError::wallet(failed),
+                }
             })
         })
         .await

@@ -143,6 +143,7 @@ impl WalletManager {
     /// `deleteshare`. Gives where the audit log is kept, and what the others have to know.
     pub(super) fn delete_now(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), RpcError> {
         let Some(loaded) = self.loaded(name) else {
+            self.ensure_same_member()?;
             if force && self.core().is_some_and(|core| keygen::give_up(core, name)) {
                 tracing::warn!(wallet = name, "a share is erased whose wallet was never finished");
                 return Ok((None, Vec::new()));
@@ -162,6 +163,10 @@ impl WalletManager {
             return Err(RpcError::wallet(warnings.join(". ")));
         }
         let core = Arc::clone(keys.quorum.core());
+        if force && !keys.holding.is_out() && !others_can_sign(&keys.holding) {
+            warnings
+                .push("The others have too few shares to sign without this one: only a backup brings it back".into());
+        }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };
             redeal::note(&core, &keys.holding, "erased", format!("by this operator's word, {why}"));
@@ -199,9 +204,7 @@ impl WalletManager {
         let core = keys.quorum.core();
         let holding = core.holding(&keys.holding.wallet()).unwrap_or_else(|| Arc::clone(&keys.holding));
         let public = holding.public();
-        let can_go_on =
-            public.holders().filter(|party| *party != holding.me()).count() >= usize::from(public.roster.threshold());
-        let advice = if can_go_on {
+        let advice = if others_can_sign(&holding) {
             "Try again when all are there. Only force erases the share without them"
         } else {
             "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good"
@@ -284,6 +287,10 @@ impl WalletManager {
         let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string())).or_else(newer);
         BackupCheck { wallet: name, peerid: Some(peer_name(&share.member)), epoch: Some(u64::from(epoch.0)), reason }
     }
+}
+
+fn others_can_sign(holding: &Holding) -> bool {
+    holding.public().holders().filter(|party| *party != holding.me()).count() >= usize::from(holding.threshold())
 }
 
 fn refused(error: &dyn std::fmt::Display) -> BackupCheck {

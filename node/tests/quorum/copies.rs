@@ -77,7 +77,12 @@ async fn the_copy_alone_brings_a_member_back_on_a_new_machine() {
     assert!(warning.starts_with("Restart") && warning.contains(&lost.identity.peer_id().to_string()), "{warning}");
     assert!(node.manager.list().is_empty());
     // Until then it is neither of the two.
-    for error in [node.create("v").await.unwrap_err(), node.manager.load("w", None).await.unwrap_err()] {
+    for error in [
+        node.create("v").await.unwrap_err(),
+        node.manager.load("w", None).await.unwrap_err(),
+        restore(&node, &file, true).await.unwrap_err(),
+        node.manager.delete_share("w", true).await.unwrap_err(),
+    ] {
         assert!(error.message.ends_with("restart it first"), "{error}");
     }
 
@@ -392,6 +397,30 @@ async fn a_share_whose_wallet_does_not_load_is_let_go_with_its_files() {
     assert!(node.manager.core().unwrap().holding_named("w").is_none(), "a share without a disk");
     restore(&node, &good, false).await.unwrap();
     cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_copy_takes_the_place_of_what_a_share_needs_and_none_is_made_that_would_not_open() {
+    let cluster = Cluster::with_wallet(3).await;
+    let (wallet, options) = (cluster.nodes[0].wallet("w"), &cluster.nodes[0].options);
+    let (seal_key, link) = (options.keyless_dir.join("seal.key"), cluster.nodes[1].dir.path().join("link"));
+    std::os::unix::fs::symlink(&seal_key, &link).unwrap();
+    for needed in [&seal_key, &link, &options.wallets_dir.join("w/db/CURRENT")] {
+        let before = std::fs::read(needed).unwrap();
+        let error = wallet.backup(needed).await.unwrap_err();
+        assert!(error.message.ends_with("is one of this node's own files, and no backup"), "{error}");
+        assert_eq!(std::fs::read(needed).unwrap(), before);
+    }
+    let file = options.wallets_dir.join("w.bak");
+    for _ in 0..2 {
+        wallet.backup(&file).await.unwrap();
+    }
+    std::fs::write(&seal_key, [7; 32]).unwrap();
+    let error = wallet.backup(&file).await.unwrap_err();
+    assert!(error.message.contains("seal.key does not open its share"), "{error}");
+    assert_eq!(cluster.nodes[1].manager.verify_backup(&file, None).await.unwrap().reason, None);
+    drop(wallet);
     cluster.shutdown().await;
 }
 

@@ -39,7 +39,8 @@ async fn a_member_that_deletes_its_share_leaves_a_quorum_that_goes_on() {
     assert_eq!(error.code, -8);
     assert!(error.message.contains("at least 2 members"), "{error}");
     assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
-    cluster.nodes[1].manager.delete_share("w", true).await.unwrap();
+    let (_, warnings) = cluster.nodes[1].manager.delete_share("w", true).await.unwrap();
+    assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
     assert!(send(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.is_err());
     cluster.shutdown().await;
 }

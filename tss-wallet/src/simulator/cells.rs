@@ -53,9 +53,9 @@ impl Cell {
         let signs = (compared + 2..last).contains(&self.round);
         match self.fault {
             Fault::Garbage => true,
-            // What is dealt or opened is not what was committed to; or the result is another one.
-            Fault::Lie => signs || (2..=compared).contains(&self.round),
-            Fault::TwoFaced => signs,
+            // What is dealt or opened is not what was committed to; or the result, or what is signed, is another one.
+            Fault::Lie => signs || self.round <= compared || self.round == last,
+            Fault::TwoFaced => signs || self.round == last,
             _ => false,
         }
     }

@@ -103,6 +103,15 @@ impl Holding {
         if held.encrypted { Ok(held.key.clone()) } else { Ok(Some(SealKey::load(&self.seal_key)?)) }
     }
 
+    /// Fails unless the share on the disk opens with the key file as that is now, or has a passphrase.
+    pub fn check_key_file(&self) -> Result<(), HoldingError> {
+        let held = self.held();
+        if !held.encrypted {
+            self.store.unlock(&SealKey::load(&self.seal_key)?)?;
+        }
+        Ok(())
+    }
+
     /// Keeps the node's identity beside the share, under the same seal, so that a copy of the wallet is the member.
     pub fn keep_identity(&self, seed: &[u8; 32]) -> Result<(), HoldingError> {
         if ShareStore::owner(&self.db)?.is_some() {

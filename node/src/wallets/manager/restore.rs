@@ -66,6 +66,7 @@ impl WalletManager {
             clear(dir);
         }
         if place.is_taken() {
+            self.ensure_same_member()?;
             let here = self.core.get().and_then(|core| core.holding_named(name));
             if let Some(waiting) = here.filter(|share| request.force && share.is_unconfirmed()) {
                 drop(busy);
@@ -289,7 +290,7 @@ impl WalletManager {
     }
 
     /// Refuses what needs this node's co-signer between a change of its identity and its next start.
-    pub(super) fn ensure_same_member(&self) -> Result<()> {
+    pub(in crate::wallets) fn ensure_same_member(&self) -> Result<()> {
         let becomes = locked(&self.becomes).as_ref().map(Identity::peer_id);
         let text = |peer| format!("Error: this node is member {peer} from its next start on: restart it first");
         becomes.map_or(Ok(()), |peer| Err(RpcError::wallet(text(peer))))
