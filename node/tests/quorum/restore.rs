@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bitcoin::secp256k1::Secp256k1;
 use bitcoin::sighash::{Prevouts, SighashCache};
@@ -14,7 +15,6 @@ use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Loaded, PsbtOptions, RestoreWallet, Wallets};
 use rand::seq::SliceRandom;
-use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{Epoch, MemberId, ShareStore, WalletDb};
 
@@ -43,7 +43,7 @@ pub async fn lose(node: Node, chain: &Arc<FakeChain>, hub: &Hub) -> Node {
     let wallet = options.wallets_dir.join("w");
     if wallet.exists() {
         // The last of its threads may still hold it, and then a new one in its place.
-        drop(WalletDb::open_when_free(&wallet.join("db"), LET_GO).unwrap());
+        drop(WalletDb::open_when_free(&wallet.join("db"), Duration::from_secs(20)).unwrap());
         std::fs::remove_dir_all(wallet).unwrap();
     }
     Node::start(chain, dir, options, Some(hub))
