@@ -37,6 +37,8 @@ use super::wire::{Blob, Message, NO_WALLET};
 
 pub(super) const OWN_KEY: &[u8] = b"fence/3/own";
 const MARK_PREFIX: &[u8] = b"fence/3/of/";
+/// The last mark of the run before that of a member's present mark.
+const REPLACED_PREFIX: &[u8] = b"fence/3/replaced/";
 const SIGNATURE_BYTES: usize = 64;
 const TAG: &[u8] = b"keyless/mark/v3";
 /// Runs that are remembered. A mark from before them is judged by its count alone.
@@ -169,8 +171,8 @@ impl Fence {
     }
 }
 
-fn mark_key(member: &MemberId) -> Vec<u8> {
-    [MARK_PREFIX, member.as_bytes().as_slice()].concat()
+fn mark_key(prefix: &[u8], member: &MemberId) -> Vec<u8> {
+    [prefix, member.as_bytes().as_slice()].concat()
 }
 
 impl Guard {
@@ -359,33 +361,53 @@ fn ask(core: &Core, holding: &Holding, needed: usize) {
 }
 
 /// Another member tells its mark: it is kept if it is its own and the highest. It also tells the epoch that its maker is in.
-/// One that gives way to another run's goes back to its maker, who may have forgotten it, and not have asked yet.
+/// One that gives way to another run's is kept beside it, and goes back to its maker, who may have forgotten it.
 pub fn heard(core: &Core, holding: &Holding, from: MemberId, mark: &Mark) {
     if !mark.is_of(&holding.wallet(), &from) {
+        // It need not be the highest that its sender holds: nothing is confirmed by it.
         if mark.is_of(&holding.wallet(), &core.me()) {
-            compare(core, holding, from, Some(mark));
+            shuts(core, holding, from, mark.reached);
         }
         return;
     }
     holding.heard_of_epoch(mark.reached.epoch);
-    match of(holding, &from) {
-        Some(known) if known.reached >= mark.reached => return,
-        Some(known) if known.reached.epoch == mark.reached.epoch && known.reached.run != mark.reached.run => {
-            core.tell(&core.fresh_topic(holding.wallet(), holding.epoch()), from, &Message::Mark(known));
-        }
-        _ => {}
+    let known = of(holding, &from);
+    if known.as_ref().is_some_and(|known| known.reached >= mark.reached) {
+        return;
     }
-    let Ok(stored) = encode(mark) else { return };
+    let replaced = known.filter(|known| known.reached.run != mark.reached.run);
     let mut batch = Batch::new();
-    batch.put(Family::Claims, mark_key(&from), stored);
+    for (prefix, mark) in [(MARK_PREFIX, Some(mark)), (REPLACED_PREFIX, replaced.as_ref())] {
+        if let Some(Ok(stored)) = mark.map(encode) {
+            batch.put(Family::Claims, mark_key(prefix, &from), stored);
+        }
+    }
     if let Err(error) = holding.db().write(&batch, Sync::No) {
         tracing::warn!(wallet = holding.name(), %error, "a member's mark could not be stored");
+    }
+    if replaced.is_some() {
+        give_back(core, holding, from);
+    }
+}
+
+/// Tells a member the last mark of its run before, when that is replaced and whenever it connects: a frame may be lost.
+/// What it forgot of an earlier epoch is mended by its share of now.
+pub fn give_back(core: &Core, holding: &Holding, member: MemberId) {
+    let (Some(replaced), Some(latest)) = (stored(holding, REPLACED_PREFIX, &member), of(holding, &member)) else {
+        return;
+    };
+    if replaced.reached.epoch == latest.reached.epoch {
+        core.tell(&core.fresh_topic(holding.wallet(), holding.epoch()), member, &Message::Mark(replaced));
     }
 }
 
 /// The mark that this member holds of another one.
 pub fn of(holding: &Holding, member: &MemberId) -> Option<Mark> {
-    let stored = holding.db().get(Family::Claims, &mark_key(member)).ok().flatten()?;
+    stored(holding, MARK_PREFIX, member)
+}
+
+fn stored(holding: &Holding, prefix: &[u8], member: &MemberId) -> Option<Mark> {
+    let stored = holding.db().get(Family::Claims, &mark_key(prefix, member)).ok().flatten()?;
     postcard::from_bytes(&stored).ok()
 }
 
@@ -393,24 +415,29 @@ pub fn of(holding: &Holding, member: &MemberId) -> Option<Mark> {
 pub fn compare(core: &Core, holding: &Holding, from: MemberId, mine: Option<&Mark>) {
     let known = mine.filter(|mark| mark.is_of(&holding.wallet(), &core.me()));
     let known = known.map_or(Reached { epoch: Epoch(0), count: 0, run: 0 }, |mark| mark.reached);
-    let Reached { epoch, count, .. } = known;
-    match holding.guard().change_fence(|fence| fence.hear(known, holding.epoch())) {
-        Ok(false) => {
-            // In a later epoch it kept nothing of this one.
-            holding.guard().state().told.insert(from, epoch <= holding.epoch());
-            if settled(holding) > known {
-                tell(core, holding, std::iter::once(from));
-            }
+    if !shuts(core, holding, from, known) {
+        // In a later epoch it kept nothing of this one.
+        holding.guard().state().told.insert(from, known.epoch <= holding.epoch());
+        if settled(holding) > known {
+            tell(core, holding, std::iter::once(from));
         }
+    }
+}
+
+/// Holds a mark of this member's own against what it remembers. True if that shuts it now, or could not be stored.
+fn shuts(core: &Core, holding: &Holding, from: MemberId, known: Reached) -> bool {
+    let (wallet, Reached { epoch, count, .. }) = (holding.name(), known);
+    match holding.guard().change_fence(|fence| fence.hear(known, holding.epoch())) {
+        Ok(false) => return false,
         Ok(true) => {
-            let wallet = holding.name();
             tracing::error!(wallet, %epoch, count, "this member was rolled back: it has signed what it does not remember");
             let detail =
                 format!("it had signed {count} requests up to epoch {epoch}, and does not remember all of them");
             note(core, holding, Some(from), "shut", detail);
         }
-        Err(error) => tracing::error!(wallet = holding.name(), %error, "the fence could not be stored"),
+        Err(error) => tracing::error!(wallet, %error, "the fence could not be stored"),
     }
+    true
 }
 
 /// A member that was rolled back and has been dealt a new share takes part again.

@@ -150,6 +150,7 @@ pub fn catch_up(core: &Core, member: MemberId) {
 }
 
 fn tell(core: &Core, holding: &Holding, member: MemberId) {
+    fence::give_back(core, holding, member);
     tell_suspensions(core, holding, member);
     if let Some(ban) = holding.store().bans().ok().and_then(|bans| bans.get(&member).cloned()) {
         core.send(&core.fresh_topic(holding.wallet(), holding.epoch()), 0, member, &Message::Apart(ban.epoch));

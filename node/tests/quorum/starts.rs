@@ -1,14 +1,18 @@
 //! What a start must not overlook: a rollback whose witness comes late, an old policy, a payment that came meanwhile.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bitcoin::{Amount, Network};
 use keyless_node::events::Events;
-use keyless_node::quorum::fence;
 use keyless_node::quorum::wire::Message;
+use keyless_node::quorum::{Holding, fence};
 use keyless_node::wallets::{WalletManager, WalletOptions};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use tss_wallet::Family;
+use tss_wallet::store::{Batch, Sync};
 
 use crate::chain::FakeChain;
 use crate::fence::{holding, replace, stopped};
@@ -68,6 +72,66 @@ async fn a_rollback_is_noticed_though_its_witness_hears_a_later_mark_before_it_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_noticed_though_the_mark_that_shows_it_was_replaced_and_lost_on_its_way_back() {
+    let cluster = overtaken_without_its_witness().await;
+    let witness = cluster.nodes[0].options.identity.peer_id();
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    let run = || fence::of(&holding(&cluster, 0), &second.me()).unwrap().reached.run;
+    let (forgotten, lost) = (run(), Arc::new(AtomicBool::new(false)));
+    let (is_lost, maker) = (Arc::clone(&lost), second.me());
+    let wallet = holding(&cluster, 1).wallet();
+    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::Status(_))) if *from == witness => Fate::Drop,
+        Some((_, Message::Mark(mark))) if *from == witness && mark.is_of(&wallet, &maker) => {
+            is_lost.store(true, Ordering::Relaxed);
+            Fate::Drop
+        }
+        _ => Fate::Deliver,
+    });
+    cluster.hub.attach(&witness);
+    until("the witness is there", || second.is_member_online(&first.me())).await;
+    fence::announce(second, &holding(&cluster, 1));
+    until("the mark was replaced, and is lost", || run() != forgotten && lost.load(Ordering::Relaxed)).await;
+    cluster.hub.detach(&witness);
+    assert!(!holding(&cluster, 1).is_fenced());
+    cluster.hub.clear_rule();
+    cluster.hub.attach(&witness);
+    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_mark_goes_back_to_a_member_that_has_a_later_share() {
+    let (mut cluster, _) = funded().await;
+    decides_after_a_copy(&mut cluster, tempfile::tempdir().unwrap().path()).await;
+    stopped(&mut cluster, 1, false, |_| {}).await;
+    wait_for("it is refreshed", async || cluster.nodes[1].wallet("w").refresh_shares().await.is_ok()).await;
+    cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
+    let (witness, maker) = (cluster.nodes[0].options.identity.peer_id(), cluster.nodes[1].manager.core().unwrap().me());
+    let is_later = |mark: fence::Mark| mark.reached.epoch.0 > 0;
+    until("the first knows", || fence::of(&holding(&cluster, 0), &maker).is_some_and(is_later)).await;
+    cluster.hub.detach(&witness);
+    let (wallet, receiver) = (holding(&cluster, 0).wallet(), cluster.nodes[1].options.identity.peer_id());
+    let (said, mut heard) = tokio::sync::mpsc::unbounded_channel();
+    cluster.hub.set_rule(move |from, to, bytes| {
+        if (*from, *to) == (witness, receiver) {
+            said.send(message(from, to, bytes)).ok();
+        }
+        Fate::Deliver
+    });
+    cluster.hub.attach(&witness);
+    // Suspensions are told right after it.
+    loop {
+        match heard.recv().await.unwrap() {
+            Some((_, Message::Mark(mark))) => assert!(!mark.is_of(&wallet, &maker), "{mark:?}"),
+            Some((_, Message::Suspensions { .. })) => break,
+            _ => {}
+        }
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn off_regtest_an_old_policy_comes_into_force_again_by_its_own_operators_word_alone() {
     let mut cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
     let old = tempfile::tempdir().unwrap();
@@ -104,13 +168,30 @@ async fn what_enters_the_mempool_while_a_node_starts_is_in_its_wallet() {
     let manager =
         WalletManager::new(options.clone(), cluster.chain.clone(), tokio::runtime::Handle::current()).unwrap();
     let (carrier, events) = cluster.hub.member(options.identity.peer_id());
-    let feed =
-        tokio::task::block_in_place(|| manager.start_over(Some((std::sync::Arc::new(carrier), events)))).unwrap();
+    let feed = tokio::task::block_in_place(|| manager.start_over(Some((Arc::new(carrier), events)))).unwrap();
     cluster.nodes.push(Node { manager, options, dir });
     send(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap();
     let balance = cluster.nodes[0].balance("w").await;
     assert_ne!(cluster.nodes[2].balance("w").await, balance);
     Events::default().attach_wallets(feed);
     assert_eq!(cluster.nodes[2].balance("w").await, balance);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_is_not_opened_beside_a_row_that_cannot_be_read() {
+    let cluster = Cluster::with_wallet(3).await;
+    let (node, held) = (&cluster.nodes[0], holding(&cluster, 0));
+    let (seal_key, me) = (node.options.keyless_dir.join("seal.key"), node.manager.core().unwrap().me());
+    let open = || Holding::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
+    let rows = [("mark/", "a lease"), ("held/", "a lease"), ("suspended/", "a suspension"), ("hearsay/", "payments")];
+    for (key, what) in rows {
+        open().unwrap();
+        held.db().write(Batch::new().put(Family::Claims, key, [0xff]), Sync::No).unwrap();
+        let error = open().unwrap_err().to_string();
+        assert!(error.contains(&format!("{what} cannot be read")), "{error}");
+        held.db().write(Batch::new().delete(Family::Claims, key), Sync::No).unwrap();
+    }
+    drop(held);
     cluster.shutdown().await;
 }
