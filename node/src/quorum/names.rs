@@ -28,7 +28,7 @@ use super::holding::Holding;
 use super::link::{Heard, Link};
 use super::refusal::Refusal;
 use super::sessions::SessionKind;
-use super::wire::{Blob, Message, Topic};
+use super::wire::{Blob, Message, Topic, at_most};
 use super::{hearsay, sharing};
 
 /// Names that one member may hold at a time, and as many that it may wait for; more are leased without a note.
@@ -86,8 +86,9 @@ pub struct NameAnswer {
     pub known: Option<Claim>,
     /// The payment itself, where the member has it.
     pub transaction: Option<Blob>,
-    /// Coins that others have told it of, see [`hearsay`]. As many count as a quorum can have members.
-    pub heard_of: BTreeSet<OutPoint>,
+    /// Coins that others have told it of, see [`hearsay`]: at most as many as a quorum can have members.
+    #[serde(deserialize_with = "at_most::<MAX_MEMBERS, _, _>")]
+    pub heard_of: Vec<OutPoint>,
 }
 
 struct Hold {
@@ -200,7 +201,10 @@ pub fn asked(core: &Core, from: MemberId, topic: Topic, request: &NameRequest) {
     if holding.suspended().contains(&from) {
         return core.refuse(&topic, from, Refusal::Suspended(peer_name(&from)));
     }
-    core.send(&topic, 0, from, &Message::Named(answer(core, &holding, from, request)));
+    let mut answer = answer(core, &holding, from, request);
+    // Over the years there may be more tellers than members.
+    answer.heard_of.truncate(MAX_MEMBERS);
+    core.send(&topic, 0, from, &Message::Named(answer));
 }
 
 fn answer(core: &Core, holding: &Holding, by: MemberId, request: &NameRequest) -> NameAnswer {
@@ -213,7 +217,8 @@ fn answer(core: &Core, holding: &Holding, by: MemberId, request: &NameRequest) -
     let known = holding.payment_named(&request.name);
     let transaction = known.as_ref().and_then(|claim| core.host()?.payment(holding.wallet(), claim));
     let transaction = transaction.map(|transaction| Blob(serialize(&transaction)));
-    NameAnswer { held, asks, known, transaction, heard_of: hearsay::coins_of(holding, &request.name) }
+    let heard_of = hearsay::coins_of(holding, &request.name).into_iter().collect();
+    NameAnswer { held, asks, known, transaction, heard_of }
 }
 
 /// Whether a payment may be signed for its coordinator under its name: no other one holds that, and see [`fits`].
@@ -256,7 +261,7 @@ pub struct NameLease<'a> {
     heard: BTreeSet<MemberId>,
     claims: BTreeMap<MemberId, Claim>,
     /// What each member has heard of it.
-    heard_of: BTreeMap<MemberId, BTreeSet<OutPoint>>,
+    heard_of: BTreeMap<MemberId, Vec<OutPoint>>,
 }
 
 /// Leases a name from t members. Blocks while another payment of this name is being made: as long as a signature may
@@ -380,7 +385,7 @@ impl NameLease<'_> {
                         sharing::sent_by(core, from, link.topic(), &[transaction]);
                     }
                     self.claims.extend(answer.known.map(|claim| (from, claim)));
-                    self.heard_of.insert(from, answer.heard_of.into_iter().take(MAX_MEMBERS).collect());
+                    self.heard_of.insert(from, answer.heard_of);
                 }
                 Heard::Message(from, Message::Refuse(_)) | Heard::Down(from) => {
                     waiting.remove(&from);

@@ -12,6 +12,7 @@ use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
 pub use blob::Blob;
+pub(super) use blob::at_most;
 use blob::few;
 
 use super::fence::Mark;

@@ -149,13 +149,15 @@ async fn hearsay_without_end_is_written_now_and_then() {
 
 /// Each of them would be spent, or could cast doubt on the name.
 #[tokio::test(flavor = "multi_thread")]
-async fn few_coins_count_of_one_that_says_it_has_heard_of_very_many() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    let raw = Raw::replace(&mut cluster, 2).await;
-    let (core, liar) = (cluster.nodes[0].manager.core().unwrap(), raw.me);
-    grant_names(raw, (0..100).map(coin).collect());
-    until("the liar is there", || core.is_member_online(&liar)).await;
-    let lease = || names::lease(core, &holding(&cluster, 0), NAME, Duration::ZERO, &|| false).unwrap().heard_of();
-    assert_eq!(tokio::task::block_in_place(lease).len(), MAX_MEMBERS);
-    cluster.shutdown().await;
+async fn no_coin_counts_of_one_that_says_it_has_heard_of_more_than_there_can_be_members() {
+    for (said, counted) in [(15, MAX_MEMBERS), (16, 0)] {
+        let mut cluster = Cluster::with_wallet(3).await;
+        let raw = Raw::replace(&mut cluster, 2).await;
+        let (core, liar) = (cluster.nodes[0].manager.core().unwrap(), raw.me);
+        grant_names(raw, (0..said).map(coin).collect());
+        until("the liar is there", || core.is_member_online(&liar)).await;
+        let lease = || names::lease(core, &holding(&cluster, 0), NAME, Duration::ZERO, &|| false).unwrap().heard_of();
+        assert_eq!(tokio::task::block_in_place(lease).len(), counted);
+        cluster.shutdown().await;
+    }
 }

@@ -276,7 +276,7 @@ async fn what_a_member_takes_for_the_payment_of_a_name_is_believed_where_another
 }
 
 /// From now on a liar grants every name, says that it has heard of these coins, and does nothing else.
-pub fn grant_names(mut raw: Raw, heard_of: BTreeSet<OutPoint>) {
+pub fn grant_names(mut raw: Raw, heard_of: Vec<OutPoint>) {
     let granted = Message::Named(NameAnswer { held: false, asks: false, known: None, transaction: None, heard_of });
     tokio::spawn(async move {
         while let Some(event) = raw.events.recv().await {
@@ -297,7 +297,7 @@ async fn a_name_that_a_liar_keeps_at_a_member_that_is_needed_is_outlasted() {
     let request = NameRequest { name: names::digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
     let taken = raw.ask(victim, &Message::Name(request)).await;
     assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
-    grant_names(raw, BTreeSet::new());
+    grant_names(raw, Vec::new());
     let (wallet, started) = (cluster.nodes[1].wallet("w"), std::time::Instant::now());
     wallet.synced().await.unwrap();
     pay(&wallet, ONE).await.unwrap();

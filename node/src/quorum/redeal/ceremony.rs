@@ -220,7 +220,9 @@ impl Ceremony<'_> {
                 Ok(outgoing) => {
                     is_new = true;
                     // Once this member has signed, the epoch may be in force elsewhere: it has to follow.
-                    if let Some(error) = self.suspension().filter(|_| !written.has_signed()) {
+                    if !written.has_signed()
+                        && let Some(error) = self.suspension()
+                    {
                         return Err(error);
                     }
                     // On the disk before this member's signature leaves.

@@ -43,16 +43,23 @@ pub(super) const MAX_BLOBS: usize = 8_192;
 
 /// Reads a list of them, as far as it is not longer than honest members send.
 pub(super) fn few<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
-    struct Few<T>(PhantomData<T>);
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for Few<T> {
+    at_most::<MAX_BLOBS, T, D>(deserializer)
+}
+
+/// Reads a list, and refuses it at its first piece too many.
+pub(in crate::quorum) fn at_most<'de, const MOST: usize, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    struct Bounded<T>(usize, PhantomData<T>);
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Bounded<T> {
         type Value = Vec<T>;
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            write!(f, "at most {MAX_BLOBS} pieces")
+            write!(f, "at most {} pieces", self.0)
         }
         fn visit_seq<A: SeqAccess<'de>>(self, mut pieces: A) -> Result<Vec<T>, A::Error> {
             let mut all = Vec::new();
             while let Some(piece) = pieces.next_element()? {
-                if all.len() == MAX_BLOBS {
+                if all.len() == self.0 {
                     return Err(de::Error::custom("too many pieces"));
                 }
                 all.push(piece);
@@ -60,5 +67,5 @@ pub(super) fn few<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: 
             Ok(all)
         }
     }
-    deserializer.deserialize_seq(Few(PhantomData))
+    deserializer.deserialize_seq(Bounded(MOST, PhantomData))
 }
