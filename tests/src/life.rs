@@ -63,6 +63,8 @@ pub struct Life {
     generation: Duration,
     /// The same of the last call of each method that nobody disturbed: a kill comes within it.
     pace: BTreeMap<&'static str, Duration>,
+    /// No reshare makes a roster larger than this.
+    pub most_members: usize,
     /// How often each node was killed before the end of the call that it was killed in.
     pub hits: BTreeMap<usize, u64>,
     /// The longest that members took to agree on the epoch, from the first answer of one that had been killed.
@@ -122,6 +124,7 @@ impl Life {
             started: Instant::now(),
             generation,
             pace: BTreeMap::new(),
+            most_members: n + SPARES,
             hits: BTreeMap::new(),
             slowest: Duration::ZERO,
         };

@@ -38,18 +38,21 @@ fn the_addresses_and_the_coins_outlive_every_member() {
 }
 
 /// kill -9 at random moments of each ceremony: all agree on the epoch within one timeout. `contrib/long kills` does 200 of
-/// each, `KEYLESS_KILLS_IN=Repair` those of one alone. A kill counts if the ceremony had not ended.
+/// each member, `KEYLESS_KILLS_IN=Repair` those of one ceremony. A kill counts if the ceremony had not ended.
 #[test]
 fn kill_9_in_a_ceremony_loses_no_share() {
-    let times = number("KEYLESS_KILLS", 1);
+    let of_three = number("KEYLESS_KILLS", 1);
     let only = std::env::var("KEYLESS_KILLS_IN").unwrap_or_default();
     let mut life = Life::begin(2, 3, number("KEYLESS_LIFE_SEED", 7));
+    life.most_members = usize::try_from(number("KEYLESS_KILLS_AMONG", 5)).unwrap();
     let ceremonies = [
-        (Step::KilledInRefresh, Step::Refresh),
-        (Step::KilledInReshare, Step::Reshare),
-        (Step::KilledInRepair, Step::Lose),
+        (Step::KilledInRefresh, Step::Refresh, of_three),
+        (Step::KilledInRepair, Step::Lose, of_three),
+        // The two spares come and go.
+        (Step::KilledInReshare, Step::Reshare, of_three * 5 / 3),
     ];
-    for (killed, undisturbed) in ceremonies.into_iter().filter(|(step, _)| format!("{step:?}").ends_with(&only)) {
+    for (killed, undisturbed, times) in ceremonies.into_iter().filter(|(step, ..)| format!("{step:?}").ends_with(&only))
+    {
         life.slowest = Duration::ZERO;
         life.hits.clear();
         let mut tries: u64 = 0;

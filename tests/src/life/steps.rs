@@ -141,7 +141,7 @@ impl Life {
         }
         let n = members.len();
         let least = (n / 2 + 1).max(2);
-        if n < 2 || least > n {
+        if n < 2 || least > n || n > self.most_members {
             return None;
         }
         let threshold = self.rng.gen_range(least..=n.min(least + 1));
