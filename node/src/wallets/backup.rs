@@ -7,7 +7,6 @@
 //! protects nothing. The file is read with limits and checked by a hash.
 
 use std::fs;
-use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -19,7 +18,7 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::storage::StorageError;
 use tss_wallet::{Family, ShareStore, WalletDb};
 
-use super::container::{FILE, Place};
+use super::container::{self, FILE, PART, Place};
 use super::loaded::{Keys, Loaded, Quorum};
 use super::{durable, imports};
 use crate::quorum::holding::{self, HoldingError};
@@ -117,15 +116,16 @@ fn is_same(one: &Path, other: &Path) -> bool {
     whole(one).is_some_and(|one| whole(other) == Some(one))
 }
 
-/// Refuses a file in one of these directories, unless it is an earlier copy: a share may be lost with it.
-fn ensure_replaceable(file: &Path, own: [&Path; 3]) -> Result<(), BackupError> {
+/// Refuses a file that a share may be lost with: one in these directories or in that of any wallet, unless it is an earlier
+/// copy. A wallet at rest is a copy too, and known by its name.
+fn ensure_replaceable(file: &Path, own: [&Path; 2]) -> Result<(), BackupError> {
     let Some(file) = file.canonicalize().ok().filter(|file| file.is_file()) else { return Ok(()) };
     let is_own = own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));
-    let is_copy = || {
-        let mut head = [0; MAGIC.len()];
-        fs::File::open(&file).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head == *MAGIC
-    };
-    if is_own && !is_copy() { Err(BackupError::Needed(file)) } else { Ok(()) }
+    // Beside a wallet's database, or in it.
+    let is_of_wallet = file.ancestors().skip(1).take(2).any(holding::is_ours);
+    let is_at_rest = file.file_name().is_some_and(|name| name == FILE || name == PART);
+    let is_copy = || !is_at_rest && container::is_container(&file).unwrap_or(false);
+    if (is_own || is_of_wallet) && !is_copy() { Err(BackupError::Needed(file)) } else { Ok(()) }
 }
 
 fn io(path: &Path) -> impl FnOnce(std::io::Error) -> BackupError + '_ {
@@ -152,7 +152,7 @@ impl Loaded {
         if is_same(destination, &place.file) {
             return Err(BackupError::Itself);
         }
-        ensure_replaceable(destination, [&self.options.keyless_dir, self.options.wallets_dir(), &place.dir])?;
+        ensure_replaceable(destination, [&self.options.keyless_dir, self.options.wallets_dir()])?;
         let keys = self.keys();
         let own_seal = match &keys {
             Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.is_encrypted() => {

@@ -21,7 +21,7 @@ use crate::quorum::holding::{self, HoldingError};
 
 /// The name of the file, which is Core's.
 pub(super) const FILE: &str = "wallet.dat";
-const PART: &str = "wallet.dat.part";
+pub(super) const PART: &str = "wallet.dat.part";
 /// Where the wallet without a name is unpacked, under the directory of all wallets.
 const UNNAMED: &str = ".unnamed";
 /// How long the last user of a wallet that is put into its file may take to let go of it.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use keyless_p2p::cosigners::{PeerId, public_key_of};
 use keyless_rpc::error::{RpcError, code};
@@ -23,6 +23,9 @@ use crate::quorum::{Core, Holding, QuorumError, holding, keygen, peer_name, shar
 
 /// Audit logs of wallets that this member has left, beside what the node needs.
 const LEFT: &str = "left";
+/// How long `repairshare` waits for a wallet that was lost to read the chain. Years of blocks are read in the background.
+const READS_CHAIN: Duration = Duration::from_secs(10);
+const READS_CHAIN_POLL: Duration = Duration::from_millis(10);
 
 fn member_of(text: &str) -> Option<MemberId> {
     PeerId::from_str(text).ok().and_then(|peer| public_key_of(&peer)).map(MemberId)
@@ -136,8 +139,27 @@ impl WalletManager {
         });
         let started = Instant::now();
         let core = self.core().ok_or_else(|| RpcError::wallet("Error: this node has no co-signers (-cosigner)"))?;
+        let was_lost = core.holding_named(name).is_none();
         let done = redeal::repair_here(core, name, lost.transpose()?).map_err(|error| quorum_error(&error))?;
-        Ok(redealt(&done, started))
+        let mut repaired = redealt(&done, started);
+        if was_lost && !self.is_loaded_soon(core, name) {
+            let text =
+                "The share is here, but its wallet is not loaded yet: listwallets has it once it has read the chain";
+            repaired.warnings.push(text.to_owned());
+        }
+        Ok(repaired)
+    }
+
+    /// Waits for a wallet whose share has just come: whoever repairs it sets a policy and a passphrase next.
+    fn is_loaded_soon(&self, core: &Core, name: &str) -> bool {
+        let deadline = Instant::now() + READS_CHAIN;
+        while self.loaded(name).is_none() {
+            if core.is_stopping() || Instant::now() >= deadline {
+                return false;
+            }
+            std::thread::sleep(READS_CHAIN_POLL);
+        }
+        true
     }
 
     /// `deleteshare`. Gives where the audit log is kept, and what the others have to know.

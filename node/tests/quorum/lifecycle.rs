@@ -315,7 +315,9 @@ pub async fn lose_a_disk(cluster: &mut Cluster) -> Node {
 async fn the_next_ceremony_does_not_wait_until_a_new_members_wallet_has_read_the_chain() {
     let (mut cluster, node) = with_a_lost_disk().await;
     cluster.chain.hold_blocks(true);
-    assert_eq!(node.manager.repair_share("w", None).await.unwrap().epoch, 1);
+    let repaired = node.manager.repair_share("w", None).await.unwrap();
+    assert_eq!(repaired.epoch, 1);
+    assert!(repaired.warnings[0].contains("its wallet is not loaded yet"), "{:?}", repaired.warnings);
     cluster.nodes.push(node);
     let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
     assert!(core.holding_named("w").is_some() && cluster.nodes[2].manager.list().is_empty());
@@ -378,9 +380,9 @@ async fn a_member_that_lost_its_disk_gets_its_share_back() {
     let (mut cluster, node) = with_a_lost_disk().await;
     let hub = cluster.hub.clone();
     let repaired = node.manager.repair_share("w", None).await.unwrap();
-    assert_eq!(repaired.epoch, 1);
+    assert_eq!((repaired.epoch, repaired.warnings), (1, Vec::new()));
     cluster.nodes.push(node);
-    wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;
+    assert_eq!(cluster.nodes[2].manager.list(), ["w"], "the next command finds the wallet");
     assert_eq!(cluster.nodes[2].balance("w").await, Amount::from_int_btc(200));
     hub.detach(&cluster.nodes[0].options.identity.peer_id());
     send(&cluster.nodes[2].wallet("w"), ONE).await.unwrap();

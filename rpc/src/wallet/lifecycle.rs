@@ -45,9 +45,10 @@ pub(super) const METHODS: &[Method] = &[
         "On a member that has lost its share of a wallet, or slept through a change of shares: the others deal it a \
          new one, once their operators have agreed (on regtest at once). On a new node whose predecessor has lost its identity too, \"lost\" is the peerid of that one: the new node \
          takes its place. Then the operators of all members that deal are asked, on every network. Where the share was lost with its disk, the new one \
-         has no passphrase: encryptwallet sets one.\n\
+         has no passphrase: encryptwallet sets one. Its wallet is loaded when this returns, unless \"warnings\" says that it \
+         still reads the chain.\n\
          Returns {\"epoch\":n,\"helpers\":[\"peerid\",...],\"seconds\":n,\"absent\":[\"peerid\",...],\"warnings\":[str,...]}, \
-         the last two only where some were left out.",
+         the last two only where there is something to say.",
         local!(repairshare),
     ),
     Method::ours(
