@@ -38,7 +38,8 @@ fn the_addresses_and_the_coins_outlive_every_member() {
 }
 
 /// kill -9 at random moments of each ceremony: all agree on the epoch within one timeout. `contrib/long kills` does 200 of
-/// each member, `KEYLESS_KILLS_IN=Repair` those of one ceremony. A kill counts if the ceremony had not ended.
+/// each member, `KEYLESS_KILLS_IN=Repair` those of one ceremony. A kill counts if the call had not ended;
+/// that of a repair ends when the wallet is loaded.
 #[test]
 fn kill_9_in_a_ceremony_loses_no_share() {
     let of_three = number("KEYLESS_KILLS", 1);

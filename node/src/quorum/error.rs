@@ -144,3 +144,13 @@ pub enum QuorumError {
     #[error("{0}")]
     Internal(String),
 }
+
+impl QuorumError {
+    /// For other members, who say themselves what came of it.
+    pub(super) fn reason(&self) -> String {
+        match self {
+            Self::Redeal(why) => why.clone(),
+            other => other.to_string(),
+        }
+    }
+}

@@ -376,6 +376,10 @@ pub fn heard(core: &Core, holding: &Holding, from: MemberId, mark: &Mark) {
         return;
     }
     let replaced = known.filter(|known| known.reached.run != mark.reached.run);
+    if replaced.is_some() {
+        // The one that is kept now is forgotten next, and its maker may not have been told since it connected.
+        give_back(core, holding, from);
+    }
     let mut batch = Batch::new();
     for (prefix, mark) in [(MARK_PREFIX, Some(mark)), (REPLACED_PREFIX, replaced.as_ref())] {
         if let Some(Ok(stored)) = mark.map(encode) {

@@ -334,7 +334,7 @@ fn attempt(core: &Arc<Core>, holding: &Arc<Holding>, request: &Request, tries: &
             let (Failure::Again(error) | Failure::Over(error)) = &failure else { return Err(failure) };
             tracing::warn!(wallet = holding.name(), %error, "the shares were not dealt again");
             note(core, holding, "failed", error.to_string());
-            link.give_up(Refusal::Aborted(error.to_string()));
+            link.give_up(Refusal::Aborted(error.reason()));
             // Whether it can be done without those who refuse is known at once.
             plan::plan(core, holding, request, &field, &tries.unwilling)?;
             Err(failure)
@@ -434,7 +434,7 @@ pub fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Propo
                     core.limits.note_unended(holding.wallet(), from);
                 }
             }
-            link.give_up(Refusal::Failed(error.to_string()));
+            link.give_up(Refusal::Failed(error.reason()));
         }
     }
 }

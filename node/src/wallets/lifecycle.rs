@@ -144,7 +144,7 @@ impl WalletManager {
         let mut repaired = redealt(&done, started);
         if was_lost && !self.is_loaded_soon(core, name) {
             let text =
-                "The share is here, but its wallet is not loaded yet: listwallets has it once it has read the chain";
+                "The share is here, but its wallet is not loaded yet: it reads the chain, or the log says why not";
             repaired.warnings.push(text.to_owned());
         }
         Ok(repaired)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use keyless_node::quorum::refusal::Refusal;
@@ -86,15 +86,15 @@ async fn a_member_that_missed_a_refresh_in_silence_has_a_share_again_in_seconds(
 async fn a_member_that_missed_why_its_repair_failed_asks_again() {
     let (cluster, node) = with_a_lost_disk().await;
     let lost = node.options.identity.peer_id();
-    let (parted, told) = (AtomicBool::new(false), Arc::new(AtomicBool::new(false)));
+    let (parted, told) = (AtomicBool::new(false), Arc::new(OnceLock::new()));
     let has_told = Arc::clone(&told);
     cluster.hub.set_rule(move |from, to, bytes| {
-        if ![from, to].contains(&&lost) || told.load(Ordering::Relaxed) {
+        if ![from, to].contains(&&lost) || told.get().is_some() {
             return Fate::Deliver;
         }
         match read(from, to, bytes) {
             Some((_, Message::Redeal(_))) => parted.store(true, Ordering::Relaxed),
-            Some((_, Message::Refuse(Refusal::Failed(_)))) if *to == lost => told.store(true, Ordering::Relaxed),
+            Some((_, Message::Refuse(Refusal::Failed(why)))) if *to == lost => told.set(why).unwrap(),
             _ => {}
         }
         if parted.load(Ordering::Relaxed) { Fate::Drop } else { Fate::Deliver }
@@ -103,7 +103,8 @@ async fn a_member_that_missed_why_its_repair_failed_asks_again() {
         let manager = Arc::clone(&node.manager);
         tokio::spawn(async move { manager.repair_share("w", None).await })
     };
-    until("the repair has failed", || has_told.load(Ordering::Relaxed)).await;
+    until("the repair has failed", || has_told.get().is_some()).await;
+    assert!(!has_told.get().unwrap().contains("not dealt again"), "each member would say so once more: {has_told:?}");
     let failed = Instant::now();
     assert_eq!(repair.await.unwrap().unwrap().epoch, 1);
     // It asks every 3 s, and another one deals.

@@ -148,7 +148,7 @@ pub fn asked_to_repair(core: &Arc<Core>, from: MemberId, topic: Topic, (name, lo
         Err(error) => {
             let why = match error {
                 QuorumError::OwnRefusal(refusal) => refusal,
-                error => Refusal::Failed(error.to_string()),
+                error => Refusal::Failed(error.reason()),
             };
             core.given_up.keep(&topic, &[from].into(), why.clone());
             core.refuse(&topic, from, why);
