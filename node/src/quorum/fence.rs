@@ -395,7 +395,8 @@ pub fn heard(core: &Core, holding: &Holding, from: MemberId, mark: &Mark) {
 }
 
 /// Tells a member the last mark of its run before, when that is replaced and whenever it connects: a frame may be lost.
-/// What it forgot of an earlier epoch is mended by its share of now.
+/// What it forgot of an earlier epoch is mended by its share of now. One run is kept: a rollback that no other member can
+/// tell of is missed where this frame is lost each time until its maker has counted in a third run.
 pub fn give_back(core: &Core, holding: &Holding, member: MemberId) {
     let (Some(replaced), Some(latest)) = (stored(holding, REPLACED_PREFIX, &member), of(holding, &member)) else {
         return;

@@ -116,9 +116,9 @@ fn is_same(one: &Path, other: &Path) -> bool {
     whole(one).is_some_and(|one| whole(other) == Some(one))
 }
 
-/// Refuses a file that a share may be lost with: one in these directories or in that of any wallet, unless it is an earlier
-/// copy. A wallet at rest is a copy too, and known by its name.
-fn ensure_replaceable(file: &Path, own: [&Path; 2]) -> Result<(), BackupError> {
+/// Refuses a file that a share may be lost with: one in these directories or beside the database of any open wallet, unless
+/// it is an earlier copy. A wallet at rest is a copy too, and known by its name.
+fn ensure_replaceable(file: &Path, own: [&Path; 3]) -> Result<(), BackupError> {
     let Some(file) = file.canonicalize().ok().filter(|file| file.is_file()) else { return Ok(()) };
     let is_own = own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));
     // Beside a wallet's database, or in it.
@@ -152,7 +152,7 @@ impl Loaded {
         if is_same(destination, &place.file) {
             return Err(BackupError::Itself);
         }
-        ensure_replaceable(destination, [&self.options.keyless_dir, self.options.wallets_dir()])?;
+        ensure_replaceable(destination, [&self.options.keyless_dir, self.options.wallets_dir(), &place.dir])?;
         let keys = self.keys();
         let own_seal = match &keys {
             Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.is_encrypted() => {

@@ -226,7 +226,7 @@ impl WalletManager {
         core.listen(events);
     }
 
-    /// Shares without a ledger are of wallets that had only just come to live here when the last process ended.
+    /// Shares without a ledger are of wallets that had only just been made when the last process ended.
     fn note_unloaded(&self) {
         let Some(core) = self.core.get() else { return };
         for holding in core.holdings() {

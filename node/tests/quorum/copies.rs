@@ -410,9 +410,11 @@ async fn no_copy_takes_the_place_of_what_a_share_needs_and_none_is_made_that_wou
     let (closed, elsewhere) = (options.wallets_dir.join("closed/wallet.dat"), &cluster.nodes[1].options.wallets_dir);
     std::fs::create_dir(closed.parent().unwrap()).unwrap();
     wallet.backup(&closed).await.unwrap();
+    let closing = closed.with_extension("dat.part");
+    std::fs::copy(&closed, &closing).unwrap();
     let of_wallets =
         [options.wallets_dir.join("w/db/CURRENT"), elsewhere.join("w/db/CURRENT"), elsewhere.join("w/complete")];
-    for needed in [&seal_key, &link, &closed].into_iter().chain(&of_wallets) {
+    for needed in [&seal_key, &link, &closed, &closing].into_iter().chain(&of_wallets) {
         let before = std::fs::read(needed).unwrap();
         let error = wallet.backup(needed).await.unwrap_err();
         assert!(error.message.ends_with("is one of this node's own files, and no backup"), "{error}");

@@ -11,10 +11,11 @@ use keyless_node::wallets::ChainView;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::{MemberId, SessionId};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId, SessionId};
 
 use crate::chain::FakeChain;
-use crate::fence::holding;
+use crate::fence::{holding, stopped};
 use crate::frames::{Raw, message};
 use crate::guards::funded;
 use crate::lifecycle::lose_a_disk;
@@ -160,4 +161,27 @@ async fn no_coin_counts_of_one_that_says_it_has_heard_of_more_than_there_can_be_
         assert_eq!(tokio::task::block_in_place(lease).len(), counted);
         cluster.shutdown().await;
     }
+}
+
+/// Its answer would not be read.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_heard_from_more_than_there_can_be_members_still_grants_the_name() {
+    let mut cluster = Cluster::with_wallet(2).await;
+    let mut batch = Batch::new();
+    for teller in 0..20_u8 {
+        let told = vec![NamedPayment { name: names::digest(NAME), input: coin(teller.into()) }];
+        batch.put(Family::Claims, [b"hearsay/", &[teller; 32][..]].concat(), postcard::to_allocvec(&told).unwrap());
+    }
+    let first = cluster.nodes[0].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::NamedPayments(_))) if *to == first => Fate::Drop,
+        _ => Fate::Deliver,
+    });
+    holding(&cluster, 1).db().write(&batch, Sync::Yes).unwrap();
+    stopped(&mut cluster, 1, true, |_| {}).await;
+    let [core, other] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    until("it is back", || core.is_member_online(&other.me())).await;
+    let lease = || names::lease(core, &holding(&cluster, 0), NAME, Duration::ZERO, &|| false).unwrap().heard_of();
+    assert_eq!(tokio::task::block_in_place(lease).len(), MAX_MEMBERS);
+    cluster.shutdown().await;
 }

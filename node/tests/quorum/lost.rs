@@ -94,7 +94,7 @@ async fn a_member_that_missed_why_its_repair_failed_asks_again() {
         }
         match read(from, to, bytes) {
             Some((_, Message::Redeal(_))) => parted.store(true, Ordering::Relaxed),
-            Some((_, Message::Refuse(Refusal::Failed(why)))) if *to == lost => told.set(why).unwrap(),
+            Some((_, Message::Refuse(Refusal::Failed(why)))) if *to == lost => drop(told.set(why)),
             _ => {}
         }
         if parted.load(Ordering::Relaxed) { Fate::Drop } else { Fate::Deliver }

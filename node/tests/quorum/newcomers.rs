@@ -1,6 +1,7 @@
 //! What binds a node before it has a share of a wallet: its operator's word, and what it has signed for.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::{Amount, Network};
@@ -19,11 +20,13 @@ use tss_wallet::{
 };
 
 use crate::chain::FakeChain;
+use crate::fence::replace;
 use crate::frames::Raw;
 use crate::liars::liar;
 use crate::lifecycle::with_a_lost_disk;
 use crate::node::{Cluster, Node, fund, send, wait_for};
 use crate::proposals::{Proposer, deal};
+use crate::ready::copy;
 use crate::restore::{back_up, lose, restore};
 use crate::switch::read;
 use crate::turnover::{give_up, is_of_round, name, three_of_four};
@@ -230,25 +233,65 @@ async fn a_later_epoch_that_one_member_made_up_stops_no_restore() {
 async fn a_wallet_that_its_new_member_had_no_time_to_load_is_loaded_at_the_next_start() {
     let mut cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    // As a kill leaves it between the mark that the wallet lives and the first loading.
+    restart_last(&mut cluster, |dir| {
+        let db = Arc::new(WalletDb::open(&dir.join("db")).unwrap());
+        for table in Table::ALL {
+            let rows = Storage::rows(&db, table).unwrap().into_iter();
+            let gone: Vec<Write> = rows.map(|(key, _)| Write { table, key, value: None }).collect();
+            Storage::write(&db, &gone, Durability::Promise).unwrap();
+        }
+    })
+    .await;
+    wait_for("the new member has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
+    assert_eq!(cluster.chain.startup(), ["w"]);
+    assert_eq!(cluster.nodes[2].balance("w").await, Amount::from_int_btc(200));
+    send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
+    cluster.shutdown().await;
+}
+
+/// Stops the last node, and starts it with nothing to load.
+async fn restart_last(cluster: &mut Cluster, change: impl FnOnce(&Path)) {
     let Node { manager, mut options, dir } = cluster.nodes.pop().unwrap();
     options.load = Vec::new();
     cluster.hub.detach(&options.identity.peer_id());
     manager.shutdown().await;
     drop(manager);
-    // As a kill leaves it between the mark that the wallet lives and the first loading.
-    let db = Arc::new(WalletDb::open_when_free(&options.wallets_dir.join("w/db"), LET_GO).unwrap());
-    for table in Table::ALL {
-        let rows = Storage::rows(&db, table).unwrap().into_iter();
-        let gone: Vec<Write> = rows.map(|(key, _)| Write { table, key, value: None }).collect();
-        Storage::write(&db, &gone, Durability::Promise).unwrap();
-    }
-    drop(db);
+    let wallet = options.wallets_dir.join("w");
+    drop(WalletDb::open_when_free(&wallet.join("db"), LET_GO).unwrap());
+    change(&wallet);
     cluster.chain.set_load_on_startup("w", false);
-
     cluster.nodes.push(Node::start(&cluster.chain, dir, options, Some(&cluster.hub)));
-    wait_for("the new member has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wallet_that_a_former_member_had_no_time_to_load_again_is_loaded_at_the_next_start_alone() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let (wallet, all) = (cluster.nodes[0].wallet("w"), [0, 1, 2].map(|index| name(&cluster, index)));
+    wallet.reshare(2, &all[..2]).await.unwrap();
+    wait_for("it has left", async || cluster.nodes[2].manager.list().is_empty()).await;
+    // Its disk as a kill leaves it while it waits for the others to switch.
+    let back = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
+        Some((_, Message::Stored)) if *to == back => Fate::Drop,
+        _ => Fate::Deliver,
+    });
+    wait_for("it is dealt a share", async || wallet.reshare(2, &all).await.is_ok()).await;
+    let killed = tempfile::tempdir().unwrap();
+    copy(&cluster.nodes[2].options.wallets_dir.join("w"), killed.path());
+    assert!(cluster.nodes[2].manager.list().is_empty());
+    restart_last(&mut cluster, |dir| replace(dir, killed.path())).await;
+    wait_for("it has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
     assert_eq!(cluster.chain.startup(), ["w"]);
-    assert_eq!(cluster.nodes[2].balance("w").await, Amount::from_int_btc(200));
     send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
+
+    // Once its operator has unloaded it, it stays so.
+    restart_last(&mut cluster, |_| {}).await;
+    let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
+    assert!(core.holding_named("w").is_some());
+    wait_for("it is refreshed", async || wallet.refresh_shares().await.is_ok()).await;
+    assert!(cluster.nodes[2].manager.list().is_empty());
+    drop((wallet, core));
     cluster.shutdown().await;
 }

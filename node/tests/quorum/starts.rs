@@ -3,14 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bitcoin::{Amount, Network};
 use keyless_node::events::Events;
 use keyless_node::quorum::wire::Message;
 use keyless_node::quorum::{Holding, fence};
 use keyless_node::wallets::{WalletManager, WalletOptions};
+use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use tokio::time::timeout;
 use tss_wallet::Family;
 use tss_wallet::store::{Batch, Sync};
 
@@ -101,6 +104,40 @@ async fn a_rollback_is_noticed_though_the_mark_that_shows_it_was_replaced_and_lo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_mark_that_shows_a_rollback_goes_back_once_more_before_it_is_forgotten() {
+    let mut cluster = overtaken_without_its_witness().await;
+    let [witness, second] = [0, 1].map(|node| cluster.nodes[node].options.identity.peer_id());
+    let (wallet, maker) = (holding(&cluster, 1).wallet(), cluster.nodes[1].manager.core().unwrap().me());
+    let run = |cluster: &Cluster| fence::of(&holding(cluster, 0), &maker).unwrap().reached.run;
+    let (forgotten, lost) = (run(&cluster), Arc::new(AtomicBool::new(false)));
+    let rule = |lost: Option<Arc<AtomicBool>>| {
+        move |from: &PeerId, to: &PeerId, bytes: &[u8]| match (message(from, to, bytes), &lost) {
+            _ if (*from, *to) != (witness, second) => Fate::Deliver,
+            (Some((_, Message::Status(_))), _) => Fate::Drop,
+            (Some((_, Message::Mark(mark))), Some(lost)) if mark.is_of(&wallet, &maker) => {
+                lost.store(true, Ordering::Relaxed);
+                Fate::Drop
+            }
+            _ => Fate::Deliver,
+        }
+    };
+    cluster.hub.set_rule(rule(Some(Arc::clone(&lost))));
+    cluster.hub.attach(&witness);
+    until("the mark was replaced, and is lost", || {
+        fence::announce(cluster.nodes[1].manager.core().unwrap(), &holding(&cluster, 1));
+        run(&cluster) != forgotten && lost.load(Ordering::Relaxed)
+    })
+    .await;
+    stopped(&mut cluster, 1, false, |_| lost.store(false, Ordering::Relaxed)).await;
+    until("it is lost at the next connection too", || lost.load(Ordering::Relaxed)).await;
+    cluster.hub.set_rule(rule(None));
+    assert!(!holding(&cluster, 1).is_fenced());
+    cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
+    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_mark_goes_back_to_a_member_that_has_a_later_share() {
     let (mut cluster, _) = funded().await;
     decides_after_a_copy(&mut cluster, tempfile::tempdir().unwrap().path()).await;
@@ -122,7 +159,7 @@ async fn no_mark_goes_back_to_a_member_that_has_a_later_share() {
     cluster.hub.attach(&witness);
     // Suspensions are told right after it.
     loop {
-        match heard.recv().await.unwrap() {
+        match timeout(Duration::from_secs(60), heard.recv()).await.unwrap().unwrap() {
             Some((_, Message::Mark(mark))) => assert!(!mark.is_of(&wallet, &maker), "{mark:?}"),
             Some((_, Message::Suspensions { .. })) => break,
             _ => {}

@@ -46,7 +46,7 @@ pub(super) const METHODS: &[Method] = &[
          new one, once their operators have agreed (on regtest at once). On a new node whose predecessor has lost its identity too, \"lost\" is the peerid of that one: the new node \
          takes its place. Then the operators of all members that deal are asked, on every network. Where the share was lost with its disk, the new one \
          has no passphrase: encryptwallet sets one. Its wallet is loaded when this returns, unless \"warnings\" says that it \
-         still reads the chain.\n\
+         is not: it still reads the chain, or the log tells why it could not be loaded.\n\
          Returns {\"epoch\":n,\"helpers\":[\"peerid\",...],\"seconds\":n,\"absent\":[\"peerid\",...],\"warnings\":[str,...]}, \
          the last two only where there is something to say.",
         local!(repairshare),

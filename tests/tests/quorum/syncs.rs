@@ -27,16 +27,19 @@ enum Ceremony {
     Refresh,
     /// A reshare without the victim, which is taken in again afterwards.
     Leave,
+    /// A reshare that takes it in again, with what it has kept of the wallet.
+    Return,
 }
 
 impl Ceremony {
-    const ALL: [Self; 4] = [Self::Repair, Self::Generate, Self::Refresh, Self::Leave];
+    const ALL: [Self; 5] = [Self::Repair, Self::Generate, Self::Refresh, Self::Leave, Self::Return];
 
     fn prepare(self, quorum: &Quorum) {
         let without_share = match self {
             Self::Repair => &quorum.members[VICTIM..],
             Self::Generate => &quorum.members[..],
             Self::Refresh | Self::Leave => &[],
+            Self::Return => return drop(eventually("it has left", || Self::Leave.ask(quorum))),
         };
         for member in without_share {
             eventually("its share is deleted", || member.rpc().try_call("deleteshare", json!(["w", "w", true])));
@@ -49,12 +52,15 @@ impl Ceremony {
             Self::Generate => quorum.members[0].rpc().try_call("createwallet", json!(["w"])),
             Self::Refresh => quorum.wallet(0, "w").try_call("refreshshares", json!([])),
             Self::Leave => quorum.members[VICTIM].rpc().try_call("deleteshare", json!(["w", "w"])),
+            Self::Return => quorum.wallet(0, "w").try_call("resharequorum", json!([2, quorum.peer_ids])),
         }
     }
 
     /// What an operator does until all three have the wallet in one epoch. Then the victim signs.
     fn recover(self, quorum: &Quorum) {
-        let epoch = |m: usize| quorum.wallet(m, "w").try_call("getquoruminfo", json!([])).ok()?["epoch"].as_u64();
+        let info = |m: usize| quorum.wallet(m, "w").try_call("getquoruminfo", json!([])).ok();
+        let epoch = |m: usize| info(m)?["epoch"].as_u64();
+        let is_out = || info(0).is_some_and(|info| info["members"].as_array().unwrap().len() == 2);
         eventually("all are in one epoch", || {
             let epochs = [0, 1, 2].map(epoch);
             if epochs.iter().all(|epoch| epoch.is_some() && *epoch == epochs[0]) {
@@ -62,7 +68,8 @@ impl Ceremony {
             }
             let asked = match self {
                 Self::Repair | Self::Generate => Some(self.ask(quorum)),
-                Self::Leave => Some(quorum.wallet(0, "w").try_call("resharequorum", json!([2, quorum.peer_ids]))),
+                Self::Leave => Some(Self::Return.ask(quorum)),
+                Self::Return => is_out().then(|| self.ask(quorum)),
                 Self::Refresh => None,
             };
             Err(format!("epochs {epochs:?}, asked again: {asked:?}"))

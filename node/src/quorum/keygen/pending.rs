@@ -16,7 +16,7 @@ use tss_wallet::{Epoch, MemberId, SessionId, ShareStore, WalletDb, WalletId};
 use super::super::core::Core;
 use super::super::holding::{self, Holding, HoldingError, nonce};
 use super::super::link::{Heard, Link};
-use super::super::redeal::join::Join;
+use super::super::redeal::join::{self, Join};
 use super::super::redeal::note_once;
 use super::super::refusal::Refusal;
 use super::super::sessions::{SessionInfo, SessionKind};
@@ -350,7 +350,7 @@ pub fn open_one(core: &Core, name: &str, dir: &Path) -> Result<(), HoldingError>
     if holding::has_share(&db, core.me())? && store.has_share()? {
         let wallet = holding::wallet_of(&db, core.me())?;
         let is_made = store.public()?.is_some_and(|keys| keys.epoch > Epoch(0));
-        if complete {
+        if complete && !join::is_unfinished(&db)? {
             core.hold(Arc::new(Holding::open(name, dir, db, &core.layout.seal_key(), core.me())?));
         } else if is_made {
             // A share dealt to this member came into force just before its process ended.

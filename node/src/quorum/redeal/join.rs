@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tss_wallet::seal::SealKey;
-use tss_wallet::store::{Batch, Sync};
+use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Epoch, Family, MemberId, PublicKeys, RedealParams, ShareStore, WalletDb, WalletId};
 
 use super::super::core::Core;
@@ -21,6 +21,9 @@ use super::note_once;
 
 /// Who dealt this member shares of a wallet that it was new to, by the statement that it signed.
 const DEALERS_PREFIX: &[u8] = b"dealers/";
+/// There from before this member signs for a share until the wallet is loaded with it. Neither the mark of a complete wallet
+/// nor a ledger tells that: an earlier membership leaves both.
+const JOINING_KEY: &[u8] = b"joining";
 
 /// The wallet's directory with its open database.
 pub struct Join {
@@ -58,14 +61,14 @@ impl Join {
         Ok(made)
     }
 
-    /// Notes who deals. Before this member's signature leaves.
+    /// Notes that this member joins, and who deals. Before this member's signature leaves.
     pub(super) fn note_dealers(&self, keys: &PublicKeys, params: &RedealParams) -> Result<(), HoldingError> {
         let threshold = params.old.roster.threshold();
         let dealers = Dealers { threshold, members: params.dealers.iter().copied().collect() };
         let encoded = postcard::to_allocvec(&dealers)
             .map_err(|_| HoldingError::Damaged(self.dir.clone(), "the dealers of a share cannot be written"))?;
         let mut batch = Batch::new();
-        batch.put(Family::Claims, dealers_key(keys), encoded);
+        batch.put(Family::Claims, dealers_key(keys), encoded).put(Family::Claims, JOINING_KEY, []);
         Ok(self.db.write(&batch, Sync::Yes)?)
     }
 
@@ -85,6 +88,19 @@ pub(super) struct Dealers {
 
 fn dealers_key(keys: &PublicKeys) -> Vec<u8> {
     [DEALERS_PREFIX, keys.statement().as_slice()].concat()
+}
+
+/// Whether this member has begun to join, and the wallet was not loaded since.
+pub fn is_unfinished(db: &WalletDb) -> Result<bool, StoreError> {
+    Ok(db.get(Family::Claims, JOINING_KEY)?.is_some())
+}
+
+/// The wallet is being loaded: from now on that is its operator's to say, as of any other.
+pub fn finish(db: &WalletDb) -> Result<(), StoreError> {
+    if is_unfinished(db)? {
+        db.write(Batch::new().delete(Family::Claims, JOINING_KEY), Sync::Yes)?;
+    }
+    Ok(())
 }
 
 /// Whether a member dealt this one a share when it was new to the wallet.

@@ -192,14 +192,14 @@ fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
     let lives = match certified {
         Some(keys) => join.come_true(core, keys),
         None if !is_over => return,
-        // It came into force, and this member's process or disk failed before the wallet was marked.
+        // It came into force, and this member's process or disk failed before the wallet was loaded.
         None if join.store(core).has_share().unwrap_or(true) => join.live(core),
         None => return join::give_up(core, join),
     };
     match lives {
         Ok(holding) => {
             core.end_join(&join);
-            core.spawn(move |core| join::open(core, holding.public()));
+            core.note_unloaded(holding.wallet());
         }
         Err(error) => tracing::error!(wallet = join.name, %error, "a share could not be put in force"),
     }

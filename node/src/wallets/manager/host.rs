@@ -8,6 +8,7 @@ use tss_wallet::{WalletDb, WalletId};
 
 use super::{WalletManager, locked};
 use crate::quorum::names::Claim;
+use crate::quorum::redeal::join;
 use crate::quorum::sharing::AddressLabel;
 use crate::quorum::wire::LeaseRange;
 use crate::quorum::{Holding, Host, holding};
@@ -49,8 +50,14 @@ impl Host for WalletManager {
 
     fn wallet_made(&self, holding: &Arc<Holding>) {
         let name = holding.name().to_owned();
-        let Ok(busy) = self.reserve(&name) else { return };
         let Some(core) = self.core.get() else { return };
+        let Ok(busy) = self.reserve(&name) else {
+            // Whoever has the name may have looked for the share a moment too early.
+            if join::is_unfinished(holding.db()).unwrap_or(false) {
+                core.note_unloaded(holding.wallet());
+            }
+            return;
+        };
         if self.loaded(&name).is_some() {
             return;
         }

@@ -14,6 +14,7 @@ use tss_wallet::{MemberId, ShareStore, WalletDb};
 
 use super::{Busy, OTHER_CHAIN, PRUNED, UNVERIFIED, WalletManager, locked, unverified};
 use crate::quorum::devquorum::{Embedded, EmbeddedError};
+use crate::quorum::redeal::join;
 use crate::quorum::{Core, Holding, holding, keygen};
 use crate::wallets::container::ContainerError;
 use crate::wallets::follow::FollowError;
@@ -193,6 +194,7 @@ impl WalletManager {
     ) -> Result<Arc<Loaded>> {
         if let Some(Keys { quorum: Quorum::Network(_), holding }) = &keys {
             holding.keep_identity(self.options.identity.seed()).map_err(storage_error)?;
+            join::finish(&db).map_err(storage_error)?;
         }
         let storage = Box::new(Arc::clone(&db));
         let options = LedgerOptions {
