@@ -389,6 +389,11 @@ pub fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Propo
         tracing::info!(wallet = proposal.facts.name, ?open, "a proposal meets another ceremony");
         return core.refuse(&topic, from, Refusal::UnderWay);
     };
+    // The directory of a wallet that is new here is made late: no other wallet may come to have its name meanwhile.
+    let own_name = core.holding(&params.old.wallet).is_none().then(|| core.reserve(&proposal.facts.name));
+    if matches!(own_name, Some(None)) {
+        return core.refuse(&topic, from, Refusal::NameTaken(proposal.facts.name.clone()));
+    }
     let holding = match consent::present(core, &from, proposal, &params) {
         Ok(holding) => holding,
         Err(refusal) => return core.refuse(&topic, from, refusal),
@@ -421,7 +426,7 @@ pub fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Propo
     match result {
         Ok(Dealt { keys, joined }) => {
             // The next ceremony need not wait until the chain was read.
-            drop((link, one_at_a_time));
+            drop((link, own_name, one_at_a_time));
             if joined {
                 join::open(core, &keys);
             }

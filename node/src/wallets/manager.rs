@@ -39,6 +39,7 @@ use super::options::WalletOptions;
 use super::{backup, info};
 use crate::metrics::Snapshot;
 use crate::quorum::devquorum::Surroundings;
+use crate::quorum::redeal::join;
 use crate::quorum::sharing;
 use crate::quorum::{Core, CoreConfig, Host, Layout, Policy, holding, keygen};
 
@@ -226,11 +227,14 @@ impl WalletManager {
         core.listen(events);
     }
 
-    /// Shares without a ledger are of wallets that had only just been made when the last process ended.
+    /// Notes the wallets that had only just been made, or been joined, when the last process ended.
     fn note_unloaded(&self) {
         let Some(core) = self.core.get() else { return };
         for holding in core.holdings() {
-            if self.loaded(holding.name()).is_none() && matches!(Wallet::exists(holding.db()), Ok(false)) {
+            let is_new = || {
+                matches!(Wallet::exists(holding.db()), Ok(false)) || join::is_unfinished(holding.db()).unwrap_or(false)
+            };
+            if self.loaded(holding.name()).is_none() && is_new() {
                 core.note_unloaded(holding.wallet());
             }
         }

@@ -282,6 +282,7 @@ async fn a_wallet_that_a_former_member_had_no_time_to_load_again_is_loaded_at_th
     copy(&cluster.nodes[2].options.wallets_dir.join("w"), killed.path());
     assert!(cluster.nodes[2].manager.list().is_empty());
     restart_last(&mut cluster, |dir| replace(dir, killed.path())).await;
+    assert!(cluster.nodes[2].manager.core().unwrap().holding_named("w").is_some(), "its share waits for nobody");
     wait_for("it has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
     assert_eq!(cluster.chain.startup(), ["w"]);
     send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
@@ -293,5 +294,33 @@ async fn a_wallet_that_a_former_member_had_no_time_to_load_again_is_loaded_at_th
     wait_for("it is refreshed", async || wallet.refresh_shares().await.is_ok()).await;
     assert!(cluster.nodes[2].manager.list().is_empty());
     drop((wallet, core));
+    cluster.shutdown().await;
+}
+
+/// Their shares would lie in one place, and the later switch would erase the other one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_not_dealt_shares_of_two_wallets_of_one_name_at_once() {
+    let cluster = Cluster::over(FakeChain::new(), 5);
+    for pair in [[0, 1], [2, 3]] {
+        configure(&cluster, &pair);
+        cluster.nodes[pair[0]].create("w").await.unwrap();
+    }
+    configure(&cluster, &[0, 1, 2, 3, 4]);
+    let reshare = |members: [usize; 3]| {
+        let (wallet, next) = (cluster.nodes[members[0]].wallet("w"), members.map(|index| name(&cluster, index)));
+        tokio::spawn(async move { wallet.reshare(2, &next).await })
+    };
+    let [dealer, newcomer] = [0, 4].map(|node| cluster.nodes[node].options.identity.peer_id());
+    cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
+        Some((_, Message::Protocol(_))) if (*from, *to) == (dealer, newcomer) => Fate::Drop,
+        _ => Fate::Deliver,
+    });
+    let (first, core) = (reshare([0, 1, 4]), Arc::clone(cluster.nodes[4].manager.core().unwrap()));
+    wait_for("it takes part", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
+    let error = reshare([2, 3, 4]).await.unwrap().unwrap_err();
+    assert!(error.message.contains(&Refusal::NameTaken("w".to_owned()).to_string()), "{error}");
+    cluster.hub.clear_rule();
+    first.await.unwrap().unwrap();
+    drop(core);
     cluster.shutdown().await;
 }

@@ -353,8 +353,9 @@ pub fn open_one(core: &Core, name: &str, dir: &Path) -> Result<(), HoldingError>
         if complete && !join::is_unfinished(&db)? {
             core.hold(Arc::new(Holding::open(name, dir, db, &core.layout.seal_key(), core.me())?));
         } else if is_made {
-            // A share dealt to this member came into force just before its process ended.
-            core.add_join(Arc::new(Join { name: name.to_owned(), wallet, dir: dir.to_owned(), db }));
+            // A share dealt to this member came into force just before its process ended. It waits for nothing that
+            // was signed for since.
+            Join { name: name.to_owned(), wallet, dir: dir.to_owned(), db }.live(core)?;
         } else {
             making(wallet)?;
         }

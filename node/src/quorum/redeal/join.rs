@@ -50,7 +50,7 @@ impl Join {
     }
 
     /// Notes that this member has joined, marks the directory as a wallet that lives, and holds its share.
-    pub(super) fn live(&self, core: &Core) -> Result<Arc<Holding>, HoldingError> {
+    pub(in crate::quorum) fn live(&self, core: &Core) -> Result<Arc<Holding>, HoldingError> {
         let db = Arc::clone(&self.db);
         let made = Arc::new(Holding::open(&self.name, &self.dir, db, &core.layout.seal_key(), core.me())?);
         let (epoch, roster) = (made.epoch(), &made.public().roster);

@@ -186,13 +186,15 @@ fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
     let is_over = certified.is_none() && asked.iter().all(|keys| is_void(core, &join, keys));
     let Some(_one_at_a_time) = core.reserve(&guard_name(&join.wallet)) else { return };
     let statements = |all: &[PublicKeys]| all.iter().map(PublicKeys::statement).collect::<Vec<_>>();
-    if promised().is_none_or(|now| statements(&now) != statements(&asked)) {
+    // A ceremony may have ended it while others were asked, about this wallet or another.
+    let is_open = core.join(&join.name).is_some_and(|now| Arc::ptr_eq(&now, &join));
+    if !is_open || promised().is_none_or(|now| statements(&now) != statements(&asked)) {
         return;
     }
     let lives = match certified {
         Some(keys) => join.come_true(core, keys),
         None if !is_over => return,
-        // It came into force, and this member's process or disk failed before the wallet was loaded.
+        // It came into force, and this member's disk failed before the wallet was marked.
         None if join.store(core).has_share().unwrap_or(true) => join.live(core),
         None => return join::give_up(core, join),
     };
