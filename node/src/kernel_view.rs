@@ -170,6 +170,10 @@ impl ChainView for KernelView {
         or_empty(self.kernel.mempool_tx(txid)).map(|entry| entry.tx)
     }
 
+    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction> {
+        self.mempool_transaction(&or_empty(self.kernel.mempool_spender(coin))?)
+    }
+
     fn mempool_ancestry(&self, txid: &Txid) -> Option<Ancestry> {
         let found = or_empty(self.kernel.mempool_ancestry(txid))?;
         let MempoolAncestry { ancestors, cluster, size_vbytes, fees } = found;

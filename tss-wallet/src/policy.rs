@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use book::{Reservation, SpendBook};
 pub use rule::{Action, Conditions, Destination, DestinationError, Hours, Rule};
 
+use self::rule::Fit;
 use crate::ids::MemberId;
 
 /// Requests that spend one coin and are signed without a word of the operator: each is remembered, and looked through at
@@ -93,6 +94,8 @@ pub struct Spend {
     pub unproven_prevout: Option<u32>,
     /// A signature is asked for a coin of no value that this member's node does not know. So BIP322 signs texts.
     pub may_sign_text: bool,
+    /// One of the coins that a transaction in this member's mempool spends without making these payments, whoever signed it.
+    pub redirected: Option<OutPoint>,
 }
 
 impl Spend {
@@ -118,6 +121,7 @@ fn saturating(one: Amount, other: Amount) -> Amount {
 
 /// What is to be signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "one for each request, and nearly all are transactions")]
 pub enum Subject {
     Transaction(Spend),
     Message,
@@ -169,7 +173,7 @@ pub enum Denial {
     Sighash(u32),
     #[error("its node does not know the output that input {0} spends")]
     UnknownPrevout(u32),
-    #[error("it has signed {0} before, for other recipients")]
+    #[error("{0} was signed before, for other recipients")]
     Resign(String),
     #[error("its policy signs no messages")]
     Messages,
@@ -285,11 +289,15 @@ impl Policy {
         if let Err(denial) = self.guard(facts, book) {
             return Verdict::Refuse(denial);
         }
+        // A rule that asks about a recipient is not escaped by paying somebody else too, nor does it allow that.
+        let mut asks = None;
         for rule in &self.rules {
             match rule.fits(facts, book) {
-                Ok(false) => {}
+                Ok(Fit::No) => {}
+                Ok(Fit::InPart) => asks = asks.or(Some(rule)),
                 Err(what) => return Verdict::Refuse(Denial::Missing { what: what.to_owned() }),
-                Ok(true) => {
+                Ok(Fit::Whole) => {
+                    let rule = asks.filter(|_| rule.action == Action::Sign).unwrap_or(rule);
                     return match rule.action {
                         Action::Refuse => Verdict::Refuse(Denial::Rule(rule.name.clone())),
                         Action::Ask => Verdict::Ask { rule: rule.name.clone(), why: self.doubt(facts, book) },
@@ -358,7 +366,7 @@ impl Policy {
     /// The coin for whose sake the operator would be asked, as it was signed for others before.
     pub fn signed_for_others(&self, facts: &Facts, book: &SpendBook) -> Option<OutPoint> {
         let Subject::Transaction(spend) = &facts.subject else { return None };
-        if self.resign { None } else { book.signed_for_others(facts, spend) }
+        if self.resign { None } else { book.signed_for_others(facts, spend).or(spend.redirected) }
     }
 
     fn guard_fees(&self, spend: &Spend) -> Result<(), Denial> {

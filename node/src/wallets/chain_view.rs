@@ -116,6 +116,8 @@ pub trait ChainView: Send + Sync + 'static {
 
     fn mempool(&self) -> Vec<MempoolEntry>;
     fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction>;
+    /// The transaction in the mempool that spends a coin.
+    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction>;
     fn mempool_ancestry(&self, txid: &Txid) -> Option<Ancestry>;
     fn has_mempool_descendants(&self, txid: &Txid) -> bool;
     /// What the unconfirmed ancestors of each coin lack at a rate, each coin looked at alone.

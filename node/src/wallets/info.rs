@@ -109,15 +109,19 @@ pub(super) fn not_ready(keys: &Keys) -> Option<String> {
     let (core, holding) = (keys.quorum.core(), &keys.holding);
     let is_ready = |member: &MemberId| has_share(holding, member) && core.is_member_online(member);
     let ready = 1 + holding.others().filter(is_ready).count();
-    let needed = usize::from(holding.threshold());
+    let (needed, name) = (usize::from(holding.threshold()), holding.name());
     if ready < needed {
-        let name = holding.name();
         return Some(format!("wallet \"{name}\": {ready} of {needed} needed members are online and have a share"));
     }
     if let Some(why) = refuses(keys) {
-        return Some(format!("wallet \"{}\": {why}", holding.name()));
+        return Some(format!("wallet \"{name}\": {why}"));
     }
-    holding.share().is_none().then(|| format!("wallet \"{}\": its share is locked", holding.name()))
+    let suspended = holding.suspended();
+    let left = 1 + holding.others().filter(|member| is_ready(member) && !suspended.contains(member)).count();
+    if left < needed {
+        return Some(format!("wallet \"{name}\": {left} of {needed} needed members are there and not suspended"));
+    }
+    holding.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))
 }
 
 /// Figures of one wallet for [`crate::metrics`].

@@ -286,6 +286,10 @@ impl ChainView for FakeChain {
         self.state().mempool.get(txid).cloned()
     }
 
+    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction> {
+        self.state().mempool.values().find(|tx| tx.input.iter().any(|input| input.previous_output == *coin)).cloned()
+    }
+
     fn mempool_ancestry(&self, _: &Txid) -> Option<Ancestry> {
         None
     }

@@ -14,6 +14,7 @@ use keyless_node::quorum::check::{Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_I
 use keyless_node::quorum::names::MAX_NAME_BYTES;
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::{Blob, InputKey, OutputKey, Subject};
+use keyless_node::wallets::ChainView;
 use tss_wallet::policy::{self, Action, Denial, Facts, Policy, SpendBook, Verdict};
 use tss_wallet::wallet::keychain::{AccountXpub, AddressType, Branch, ChainId, KeyId, KeyInfo, Keychains};
 use tss_wallet::{MemberId, WalletId};
@@ -484,4 +485,24 @@ fn what_signatures_of_the_old_kind_would_have_hashed_is_bounded() {
     };
     assert_eq!(with(Builder::new().push_opcode(OP_CHECKMULTISIG).into_script()), why);
     assert_ne!(with(member.script(new)), why);
+}
+
+#[test]
+fn a_coin_that_pays_others_in_the_mempool_is_noticed_whoever_signed_that() {
+    let (member, key) = (Member::new(), key(AddressType::Bech32, 0));
+    let coins = [(); 3].map(|()| member.coin(&member.script(key)));
+    let (paid, other) = (nobody(ONE), TxOut { value: ONE, script_pubkey: ScriptBuf::new_op_return([1]) });
+    let mut first = spending(&coins[1..], vec![paid.clone(), nobody(FEE)]).unsigned_tx;
+    first.input.iter_mut().for_each(|input| input.witness.push([1]));
+    member.chain.submit(&first, false).unwrap();
+    let redirected = |outputs: &[&TxOut], sighash| {
+        let psbt = spending(&coins, outputs.iter().copied().cloned().collect());
+        let inputs = [0, 1, 2].map(|input| InputKey { input, key, sighash });
+        member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap().redirected
+    };
+    assert_eq!(redirected(&[&paid], 1), None, "a higher fee");
+    for outputs in [&[&other][..], &[&paid, &other], &[&paid, &paid], &[&nobody(ONE * 2)]] {
+        assert_eq!(redirected(outputs, 1), Some(coins[1]), "{outputs:?}");
+    }
+    assert_eq!(redirected(&[&paid], 2), Some(coins[1]), "whoever has these signatures chooses the outputs");
 }

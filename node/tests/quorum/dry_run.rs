@@ -82,7 +82,7 @@ async fn a_dry_run_says_what_would_be_decided_and_why_and_writes_nothing() {
     sign(&wallet, whole).await.unwrap();
     let again = spend_to(coins[0], value - FEE * 2);
     let said = wallet.test_signing_policy(again.clone(), None).await.unwrap();
-    let reason = format!("it has signed {} before, for other recipients", coins[0]);
+    let reason = format!("{} was signed before, for other recipients", coins[0]);
     assert_eq!((said.decision.as_str(), said.reason), ("ask", Some(reason)));
     // A coin that the node does not know.
     wallet.set_signing_policy(Policy { test_acceptance: false, ..all(Action::Sign) }).await.unwrap();

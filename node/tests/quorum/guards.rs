@@ -351,6 +351,7 @@ fn payment(number: u8, amount: Amount) -> Facts {
         unknown_prevout: None,
         unproven_prevout: None,
         may_sign_text: false,
+        redirected: None,
     };
     Facts {
         request: [number; 32],

@@ -97,6 +97,9 @@ async fn whoever_was_left_out_of_a_refresh_is_shown_without_a_share_and_counts_f
     }
     let not_ready = || tokio::task::block_in_place(|| cluster.nodes[0].manager.not_ready());
     assert_eq!(not_ready(), None);
+    wallet.suspend(&second.to_string(), Some("stolen")).await.unwrap();
+    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are there and not suspended");
+    wallet.suspend(&second.to_string(), None).await.unwrap();
     cluster.hub.detach(&second);
     assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are online and have a share");
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();

@@ -38,9 +38,10 @@ pub(super) const METHODS: &[Method] = &[
          \"max_tip_age\":seconds,\"rules\":[rule,...]}. A rule is {\"name\":str,\"action\":\"sign\"|\"ask\"|\"refuse\",\
          \"max_amount\":amount,\"recipients\":[\"address or descriptor\",...],\"coordinators\":[\"peerid\",...],\
          \"hours\":\"HH:MM-HH:MM\",\"limit\":{\"amount\":amount,\"seconds\":n}}: the first whose conditions all hold \
-         decides, and where none does the answer is no. Hours are UTC; a limit counts by the time of blocks, fees \
-         included. With any_sighash, a coin whose signature leaves outputs open (NONE, SINGLE) counts as paid away, and to \
-         nobody in recipients. With unknown_prevouts, a coin that this node does not know counts for what its previous \
+         decides, and where none does the answer is no. To sign, all payments must go to its recipients; to refuse, one; \
+         to ask, all, or one where a later rule would sign. Hours are UTC; a limit counts all that left, by whatever rule, \
+         by the time of blocks, fees included. With any_sighash, a coin whose signature leaves outputs open (NONE, SINGLE) \
+         counts as paid away, to anybody. With unknown_prevouts, a coin that this node does not know counts for what its previous \
          transaction in the PSBT, or the signatures themselves, prove; on regtest for what the request says.\n\
          Returns as getsigningpolicy does.",
         local!(setsigningpolicy),
@@ -195,6 +196,10 @@ fn rule(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     ];
     check_options(value, &known)?;
     require_members(value, &[("name", "string"), ("action", "string")])?;
+    // A value that a script failed to fill in must not make a rule that fits everything.
+    if let Some((name, _)) = known.iter().find(|(name, _)| matches!(given(value, name), Some(None))) {
+        return Err(RpcError::invalid_parameter(format!("Invalid {name}: null. Leave out what is no condition")));
+    }
     let action = match args::str_of(value.member("action"))? {
         "sign" => Action::Sign,
         "ask" => Action::Ask,

@@ -6,7 +6,7 @@ use bitcoin::{Address, Amount, Network, Script, ScriptBuf};
 use miniscript::{Descriptor, DescriptorPublicKey, ForEachKey};
 use serde::{Deserialize, Serialize};
 
-use super::{Facts, Limit, SpendBook, Subject};
+use super::{Facts, Limit, Spend, SpendBook, Subject};
 use crate::ids::MemberId;
 
 /// Scripts of a ranged descriptor that an allow-list covers, from index 0.
@@ -53,7 +53,7 @@ pub enum DestinationError {
     Underivable(String),
 }
 
-/// Whom a rule lets be paid: an address, or all scripts of a descriptor in its window.
+/// Whom a rule is about: an address, or all scripts of a descriptor in its window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
     /// As the operator wrote it.
@@ -101,7 +101,8 @@ pub struct Conditions {
     /// The payments sum up to no more.
     #[serde(with = "bitcoin::amount::serde::as_sat::opt")]
     pub max_amount: Option<Amount>,
-    /// Every payment goes to one of these, and nobody can change that.
+    /// Every payment goes to one of these, and nobody can change that. For a rule that refuses it is enough that one may;
+    /// and for one that asks, where a later rule would sign.
     pub recipients: Option<Vec<Destination>>,
     /// One of these asks.
     pub coordinators: Option<BTreeSet<MemberId>>,
@@ -118,36 +119,54 @@ pub struct Rule {
     pub action: Action,
 }
 
+/// How far the conditions of a rule hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fit {
+    No,
+    /// The rule asks, and some of the payments go to its recipients.
+    InPart,
+    Whole,
+}
+
 impl Rule {
     /// Whether all conditions hold; the error names what is not known.
-    pub(super) fn fits(&self, facts: &Facts, book: &SpendBook) -> Result<bool, &'static str> {
+    pub(super) fn fits(&self, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
         let Conditions { max_amount, recipients, coordinators, hours, limit } = &self.conditions;
         if coordinators.as_ref().is_some_and(|list| !list.contains(&facts.coordinator)) {
-            return Ok(false);
+            return Ok(Fit::No);
         }
         if let Some(hours) = hours
             && !hours.hold(facts.time_of_day.ok_or("the time of day")?)
         {
-            return Ok(false);
+            return Ok(Fit::No);
         }
         let spend = match &facts.subject {
             Subject::Transaction(spend) => spend,
-            Subject::Message => return Ok(max_amount.is_none() && recipients.is_none() && limit.is_none()),
+            Subject::Message if max_amount.is_none() && recipients.is_none() && limit.is_none() => {
+                return Ok(Fit::Whole);
+            }
+            Subject::Message => return Ok(Fit::No),
         };
-        if max_amount.is_some_and(|most| spend.amount() > most) {
-            return Ok(false);
-        }
-        if recipients.is_some() && spend.exposed > Amount::ZERO {
-            return Ok(false);
-        }
-        if let Some(list) = recipients
-            && !spend.recipients.iter().all(|(script, _)| list.iter().any(|allowed| allowed.covers(script)))
-        {
-            return Ok(false);
+        let fit = recipients.as_ref().map_or(Fit::Whole, |list| self.pays(list, spend));
+        if fit == Fit::No || max_amount.is_some_and(|most| spend.amount() > most) {
+            return Ok(Fit::No);
         }
         match limit {
-            Some(limit) => Ok(book.total_with(facts, spend, limit)? <= limit.amount),
-            None => Ok(true),
+            Some(limit) if book.total_with(facts, spend, limit)? > limit.amount => Ok(Fit::No),
+            _ => Ok(fit),
+        }
+    }
+
+    /// How far a spend goes to these. What is exposed may go to anybody.
+    fn pays(&self, list: &[Destination], spend: &Spend) -> Fit {
+        let listed = || spend.recipients.iter().map(|(script, _)| list.iter().any(|one| one.covers(script)));
+        let is_exposed = spend.exposed > Amount::ZERO;
+        let (all, any) = (!is_exposed && listed().all(|is| is), is_exposed || listed().any(|is| is));
+        match self.action {
+            Action::Sign | Action::Ask if all => Fit::Whole,
+            Action::Ask if any => Fit::InPart,
+            Action::Refuse if any => Fit::Whole,
+            _ => Fit::No,
         }
     }
 }

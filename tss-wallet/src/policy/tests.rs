@@ -30,6 +30,7 @@ fn spend(coins: &[u8], to: u8, sat: u64) -> Spend {
         unknown_prevout: None,
         unproven_prevout: None,
         may_sign_text: false,
+        redirected: None,
     }
 }
 
@@ -307,6 +308,33 @@ fn coordinators_hours_and_recipients_are_conditions() {
 }
 
 #[test]
+fn a_rule_that_refuses_or_asks_is_not_escaped_by_paying_somebody_else_too() {
+    let address = bitcoin::Address::from_script(&script(1), Network::Regtest).unwrap().to_string();
+    let recipients = Some(vec![Destination::parse(&address, Network::Regtest).unwrap()]);
+    let about = |action| rule("one", Conditions { recipients: recipients.clone(), ..Conditions::default() }, action);
+    let judge = |action, rest: Option<Action>, to: &[u8], exposed| {
+        let rules = [about(action)].into_iter().chain(rest.map(|rest| rule("rest", Conditions::default(), rest)));
+        let recipients = to.iter().map(|to| (script(*to), Amount::ONE_SAT)).collect();
+        let spend = Spend { recipients, exposed: Amount::from_sat(exposed), ..spend(&[1], 1, 0) };
+        Policy { rules: rules.collect(), ..open() }.judge(&facts(1, spend), &SpendBook::default())
+    };
+    let refused = |name: &str| Verdict::Refuse(Denial::Rule(name.to_owned()));
+    let (asked, signed) = (Verdict::Ask { rule: "one".into(), why: None }, Verdict::Sign { rule: "rest".into() });
+    for (to, exposed) in [(&[2, 1][..], 0), (&[2], 1)] {
+        assert_eq!(judge(Action::Refuse, Some(Action::Sign), to, exposed), refused("one"));
+        assert_eq!(judge(Action::Ask, Some(Action::Sign), to, exposed), asked);
+        assert_eq!(judge(Action::Ask, Some(Action::Refuse), to, exposed), refused("rest"));
+        assert_eq!(judge(Action::Ask, None, to, exposed), Verdict::Refuse(Denial::NoRule));
+    }
+    assert_eq!(judge(Action::Ask, Some(Action::Refuse), &[1], 0), asked);
+    for (action, to) in
+        [(Action::Refuse, &[2][..]), (Action::Refuse, &[]), (Action::Ask, &[2]), (Action::Sign, &[1, 2])]
+    {
+        assert_eq!(judge(action, Some(Action::Sign), to, 0), signed);
+    }
+}
+
+#[test]
 fn an_allow_list_takes_addresses_of_the_network_and_descriptors() {
     let xpub = "tpubD6NzVbkrYhZ4WaWSyoBvQwbpLkojyoTZPRsgXELWz3Popb3qkjcJyJUGLnL4qHHoQvao8ESaAstxYSnhyswJ76uZPStJRJCTKvosUCJZL5B";
     let ranged = Destination::parse(&format!("wpkh({xpub}/0/*)"), Network::Regtest).unwrap();
@@ -420,6 +448,9 @@ fn a_signed_coin_goes_to_no_other_recipients_unless_allowed() {
     assert!(!signs(&open(), &facts(3, spend(&[2], 1, 1_001)), &book));
     assert!(signs(&open(), &first, &book), "the same request again");
     assert!(signs(&open(), &facts(4, spend(&[3], 2, 1_000)), &book), "another coin");
+    let seen = facts(5, Spend { redirected: Some(coin(3)), ..spend(&[3], 2, 1_000) });
+    assert_eq!(doubt(&open(), &seen, &book), Denial::Resign(coin(3).to_string()), "others signed for it");
+    assert!(signs(&Policy { resign: true, ..open() }, &seen, &book));
 }
 
 #[test]

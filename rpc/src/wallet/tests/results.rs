@@ -446,6 +446,7 @@ fn a_policy_that_makes_no_sense_is_refused_by_what_is_wrong() {
         (r#"{"max_fee":"x"}"#, -3, "Invalid amount"),
         (r#"{"rules":[{"name":"a","action":"maybe"}]}"#, -8, "rules[0]: Invalid action \"maybe\", must be one of"),
         (r#"{"rules":[{"name":"a","action":"ask"},{"action":"sign"}]}"#, -3, "rules[1]: Missing name"),
+        (r#"{"rules":[{"name":"a","action":"sign","max_amount":null}]}"#, -8, "rules[0]: Invalid max_amount: null"),
         (r#"{"limits":[{"amount":1}]}"#, -3, "limits[0]: Missing seconds"),
         (r#"{"rules":[{"name":"","action":"ask"}]}"#, -8, "Invalid policy: the name of a rule"),
         (r#"{"rules":[{"name":"a","action":"ask","hours":"8-9"}]}"#, -8, "Invalid hours \"8-9\""),
