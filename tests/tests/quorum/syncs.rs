@@ -39,7 +39,7 @@ impl Ceremony {
             Self::Repair => &quorum.members[VICTIM..],
             Self::Generate => &quorum.members[..],
             Self::Refresh | Self::Leave => &[],
-            Self::Return => return drop(eventually("it has left", || Self::Leave.ask(quorum))),
+            Self::Return => return leave_out(quorum),
         };
         for member in without_share {
             eventually("its share is deleted", || member.rpc().try_call("deleteshare", json!(["w", "w", true])));
@@ -79,6 +79,14 @@ impl Ceremony {
         let signature = eventually("it signs", || wallet.try_call("signmessage", json!([signer, "back"])));
         assert_eq!(wallet.call("verifymessage", json!([signer, signature, "back"])), json!(true));
     }
+}
+
+/// The others go on without the victim. Unlike `deleteshare`, that leaves it the wallet's directory.
+fn leave_out(quorum: &Quorum) {
+    let others = &quorum.peer_ids[..VICTIM];
+    eventually("it is left out", || quorum.wallet(0, "w").try_call("resharequorum", json!([2, others])));
+    let is_unloaded = || quorum.members[VICTIM].rpc().call("listwallets", json!([])) == json!([]);
+    until_polling("it has left", ASK_AGAIN, SETTLED, || is_unloaded().then_some(()));
 }
 
 fn eventually<T, E: std::fmt::Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
