@@ -94,8 +94,6 @@ pub struct Spend {
     pub unproven_prevout: Option<u32>,
     /// A signature is asked for a coin of no value that this member's node does not know. So BIP322 signs texts.
     pub may_sign_text: bool,
-    /// One of the coins that a transaction in this member's mempool spends without making these payments, whoever signed it.
-    pub redirected: Option<OutPoint>,
 }
 
 impl Spend {
@@ -121,7 +119,6 @@ fn saturating(one: Amount, other: Amount) -> Amount {
 
 /// What is to be signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant, reason = "one for each request, and nearly all are transactions")]
 pub enum Subject {
     Transaction(Spend),
     Message,
@@ -140,6 +137,8 @@ pub struct Facts {
     pub tip_age_seconds: Option<u64>,
     /// Seconds since midnight, UTC.
     pub time_of_day: Option<u32>,
+    /// One of the coins that a transaction in this member's mempool spends without making these payments, whoever signed it.
+    pub redirected: Option<OutPoint>,
 }
 
 /// What a policy says to a request.
@@ -363,10 +362,10 @@ impl Policy {
         (times >= MAX_SPENDS_OF_A_COIN).then(|| Denial::Often(coin.to_string(), times))
     }
 
-    /// The coin for whose sake the operator would be asked, as it was signed for others before.
+    /// The coin for whose sake the operator would be asked, as it was signed for others before, here or elsewhere.
     pub fn signed_for_others(&self, facts: &Facts, book: &SpendBook) -> Option<OutPoint> {
         let Subject::Transaction(spend) = &facts.subject else { return None };
-        if self.resign { None } else { book.signed_for_others(facts, spend).or(spend.redirected) }
+        if self.resign { None } else { book.signed_for_others(facts, spend).or(facts.redirected) }
     }
 
     fn guard_fees(&self, spend: &Spend) -> Result<(), Denial> {

@@ -5,7 +5,7 @@
 //! back to what the PSBT says, as Core's signing does; off regtest a policy hears what of that nothing proves. Source:
 //! BIP143, BIP341, BIP174.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::BTreeSet;
 
 use bitcoin::consensus::Decodable;
 use bitcoin::consensus::encode::VarInt;
@@ -124,19 +124,17 @@ fn check_transaction(
     let txid = tx.compute_txid();
     let odd_sighashes = odd_sighashes(inputs);
     let coins: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
-    // Each of the types that are left leaves outputs or other inputs open.
-    let (asked_for, is_loose) = (named_coins(tx, inputs), !odd_sighashes.is_empty());
     let spend = Spend {
         txid,
-        redirected: redirected(own.chain, &asked_for, &recipients, is_loose),
-        inputs: asked_for,
+        inputs: named_coins(tx, inputs),
         recipients,
         fee: fee(tx, &prevouts),
         fee_at_most: fee_at_most(tx, &prevouts),
         vsize: u64::try_from(dummy.own_vsize).ok(),
         odd_sighash: odd_sighashes.first().map(|(input, _)| *input),
         exposed: exposed(&odd_sighashes, &prevouts),
-        is_loose,
+        // Each of the types that are left leaves outputs or other inputs open.
+        is_loose: !odd_sighashes.is_empty(),
         // A transaction has fewer inputs than u32 counts.
         unknown_prevout: prevouts.iter().position(|prevout| !prevout.own).map(|index| index as u32),
         unproven_prevout: unproven(own.keys.network(), &prevouts, inputs, &items),
@@ -234,7 +232,7 @@ fn pairs(psbt: &[u8]) -> usize {
 /// No input is named twice for one key; and what has to be hashed for each signature of the old kind, which is the whole
 /// transaction, is bounded before anything is.
 fn hashes_little(psbt: &Psbt, inputs: &[InputKey]) -> Result<(), Refusal> {
-    let mut seen = HashSet::new();
+    let mut seen = std::collections::HashSet::new();
     if let Some(again) = inputs.iter().find(|item| !seen.insert((item.input, item.key))) {
         return Err(Refusal::Malformed(format!("input {} is named twice", again.input)));
     }
@@ -251,7 +249,7 @@ fn hashes_little(psbt: &Psbt, inputs: &[InputKey]) -> Result<(), Refusal> {
 
 /// Such a transaction is never valid, and its fee and amounts would be counted twice.
 fn no_coin_twice(tx: &Transaction) -> Result<(), Refusal> {
-    let mut seen = HashSet::new();
+    let mut seen = std::collections::HashSet::new();
     let again = tx.input.iter().find(|input| !seen.insert(input.previous_output));
     again.map_or(Ok(()), |input| Err(Refusal::Malformed(format!("coin {} is spent twice", input.previous_output))))
 }
@@ -331,30 +329,8 @@ fn transaction_items(
 
 /// The coins that a request wants signatures for, each once: what it adds of others is not the wallet's to remember.
 fn named_coins(tx: &Transaction, inputs: &[InputKey]) -> Vec<OutPoint> {
-    let numbers: BTreeSet<u32> = inputs.iter().map(|named| named.input).collect();
+    let numbers: std::collections::BTreeSet<u32> = inputs.iter().map(|named| named.input).collect();
     numbers.iter().filter_map(|number| tx.input.get(*number as usize)).map(|input| input.previous_output).collect()
-}
-
-/// A coin that a transaction in the mempool spends which lacks one of these payments; any, where others can change them. Members
-/// that did not sign that transaction know of it by this alone.
-fn redirected(
-    chain: &dyn ChainView,
-    coins: &[OutPoint],
-    payments: &[(ScriptBuf, Amount)],
-    is_loose: bool,
-) -> Option<OutPoint> {
-    let mut cleared = HashSet::new();
-    coins.iter().copied().find(|coin| {
-        let Some(rival) = (!cleared.contains(coin)).then(|| chain.mempool_spender(coin)).flatten() else {
-            return false;
-        };
-        // A large one is looked at once.
-        cleared.extend(rival.input.iter().map(|input| input.previous_output));
-        let mut made: HashMap<_, usize> = HashMap::new();
-        rival.output.into_iter().for_each(|output| *made.entry((output.script_pubkey, output.value)).or_default() += 1);
-        let is_made = |payment| made.get_mut(payment).filter(|left| **left > 0).map(|left| *left -= 1).is_some();
-        is_loose || !payments.iter().all(is_made)
-    })
 }
 
 /// Inputs less outputs; none unless every amount is certain.
@@ -413,7 +389,7 @@ struct Outputs {
 
 /// Tells payments from change, which is what this member derives on the internal branch, in its window.
 fn outputs(own: Own<'_>, tx: &Transaction, change: &[OutputKey]) -> Result<Outputs, Refusal> {
-    let mut proven = HashSet::new();
+    let mut proven = std::collections::HashSet::new();
     let (mut sum, mut reach) = (Amount::ZERO, Vec::new());
     for claim in change {
         let refused = || Refusal::NotChange(claim.output);

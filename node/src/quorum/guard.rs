@@ -207,7 +207,7 @@ impl Guard {
         }
     }
 
-    /// A coin that this member signed for others before, so that its operator would be asked.
+    /// A coin that was signed for others before, so that this member's operator would be asked.
     pub fn signed_for_others(&self, facts: &Facts) -> Option<OutPoint> {
         let state = self.state();
         state.policy.policy.as_ref()?.signed_for_others(facts, &state.book)

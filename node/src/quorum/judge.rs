@@ -3,14 +3,15 @@
 //! Owns no state; what is decided is written by [`Guard`](super::guard::Guard). Used alike by the coordinator for its
 //! own share and by every participant, and by the dry run, which writes nothing.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::psbt::PsbtSighashType;
-use bitcoin::{Psbt, Transaction, Txid};
+use bitcoin::{OutPoint, Psbt, Transaction, Txid};
 use tss_wallet::audit::{Entry, Kind};
-use tss_wallet::policy::{Facts, Subject, Verdict};
+use tss_wallet::policy::{Facts, Spend, Subject, Verdict};
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::wallet::signing::{GroupSignature, SigningItem, apply_signatures};
 use tss_wallet::{MemberId, PartyIndex, SessionId, Signature};
@@ -24,7 +25,7 @@ use super::holding::marks::MAX_HEARD;
 use super::refusal::Refusal;
 use super::{fence, lease, names, participant, sharing};
 use crate::metrics::metrics;
-use crate::wallets::chain_view::{PoolMark, Tested};
+use crate::wallets::chain_view::{ChainView, PoolMark, Tested};
 
 /// A parent that was sent a moment ago may not have arrived here yet.
 const PARENT_POLL: Duration = Duration::from_millis(40);
@@ -67,7 +68,25 @@ pub fn facts(core: &Core, coordinator: MemberId, checked: &Checked) -> Facts {
         block_time: tip.map(|tip| u64::from(tip.median_time)),
         tip_age_seconds: tip.filter(|_| current).map(|tip| now.saturating_sub(u64::from(tip.time))),
         time_of_day: u32::try_from(now % SECONDS_OF_DAY).ok(),
+        redirected: checked.spend.as_ref().and_then(|spend| redirected(chain.as_ref(), spend)),
     }
+}
+
+/// A coin that a transaction in the mempool spends which lacks one of these payments; any, where others can change what is
+/// signed. Members that did not sign that transaction know of it by this alone.
+pub fn redirected(chain: &dyn ChainView, spend: &Spend) -> Option<OutPoint> {
+    let mut cleared = HashSet::new();
+    spend.inputs.iter().copied().find(|coin| {
+        let Some(rival) = (!cleared.contains(coin)).then(|| chain.mempool_spender(coin)).flatten() else {
+            return false;
+        };
+        // A large one is looked at once.
+        cleared.extend(rival.input.iter().map(|input| input.previous_output));
+        let mut made: HashMap<_, usize> = HashMap::new();
+        rival.output.into_iter().for_each(|output| *made.entry((output.script_pubkey, output.value)).or_default() += 1);
+        let is_made = |payment| made.get_mut(payment).filter(|left| **left > 0).map(|left| *left -= 1).is_some();
+        spend.is_loose || !spend.recipients.iter().all(is_made)
+    })
 }
 
 /// A request that was allowed, and what that rests on. What it reserves is free again when this is dropped, unless a share

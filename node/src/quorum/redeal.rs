@@ -389,7 +389,7 @@ pub fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Propo
         tracing::info!(wallet = proposal.facts.name, ?open, "a proposal meets another ceremony");
         return core.refuse(&topic, from, Refusal::UnderWay);
     };
-    // The directory of a wallet that is new here is made late: no other wallet may come to have its name meanwhile.
+    // The directory of a wallet that is new here is made late: no other ceremony may take its name meanwhile.
     let own_name = core.holding(&params.old.wallet).is_none().then(|| core.reserve(&proposal.facts.name));
     if matches!(own_name, Some(None)) {
         return core.refuse(&topic, from, Refusal::NameTaken(proposal.facts.name.clone()));

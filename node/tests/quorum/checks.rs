@@ -11,6 +11,7 @@ use bitcoin::{
     Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness, transaction,
 };
 use keyless_node::quorum::check::{Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check};
+use keyless_node::quorum::judge;
 use keyless_node::quorum::names::MAX_NAME_BYTES;
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::{Blob, InputKey, OutputKey, Subject};
@@ -359,6 +360,7 @@ fn a_text_in_the_form_of_a_transaction_is_signed_by_those_alone_who_sign_texts()
                 block_time: Some(1),
                 tip_age_seconds: Some(0),
                 time_of_day: Some(0),
+                redirected: None,
             };
             Policy { unknown_prevouts: true, messages, ..small.clone() }.judge(&facts, &SpendBook::default())
         };
@@ -498,7 +500,7 @@ fn a_coin_that_pays_others_in_the_mempool_is_noticed_whoever_signed_that() {
     let redirected = |outputs: &[&TxOut], sighash| {
         let psbt = spending(&coins, outputs.iter().copied().cloned().collect());
         let inputs = [0, 1, 2].map(|input| InputKey { input, key, sighash });
-        member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap().redirected
+        judge::redirected(&member.chain, &member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap())
     };
     assert_eq!(redirected(&[&paid], 1), None, "a higher fee");
     for outputs in [&[&other][..], &[&paid, &other], &[&paid, &paid], &[&nobody(ONE * 2)]] {

@@ -122,3 +122,20 @@ async fn a_dry_run_says_no_to_whom_the_member_signs_nothing_with() {
     assert_eq!(told(None).await, Refusal::Locked.to_string());
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_did_not_sign_a_payment_in_its_mempool_asks_before_its_coin_goes_elsewhere() {
+    let (cluster, coins) = funded(2).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    wallet.set_signing_policy(limited("all", Conditions::default())).await.unwrap();
+    let elsewhere = spend_to(coins[0], ONE * 50 - FEE * 2);
+    assert_eq!(wallet.test_signing_policy(elsewhere.clone(), None).await.unwrap().decision, "sign");
+    let mut paid = spend_to(coins[0], ONE * 50 - FEE).unsigned_tx;
+    paid.input[0].witness.push([1]);
+    cluster.chain.submit(&paid, false).unwrap();
+    let said = wallet.test_signing_policy(elsewhere, None).await.unwrap();
+    let reason = format!("{} was signed before, for other recipients", coins[0]);
+    assert_eq!((said.decision.as_str(), said.reason), ("ask", Some(reason)));
+    drop(wallet);
+    cluster.shutdown().await;
+}

@@ -351,7 +351,6 @@ fn payment(number: u8, amount: Amount) -> Facts {
         unknown_prevout: None,
         unproven_prevout: None,
         may_sign_text: false,
-        redirected: None,
     };
     Facts {
         request: [number; 32],
@@ -360,6 +359,7 @@ fn payment(number: u8, amount: Amount) -> Facts {
         block_time: Some(1_000_000),
         tip_age_seconds: Some(0),
         time_of_day: Some(0),
+        redirected: None,
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) const METHODS: &[Method] = &[
          \"hours\":\"HH:MM-HH:MM\",\"limit\":{\"amount\":amount,\"seconds\":n}}: the first whose conditions all hold \
          decides, and where none does the answer is no. To sign, all payments must go to its recipients; to refuse, one; \
          to ask, all, or one where a later rule would sign. Hours are UTC; a limit counts all that left, by whatever rule, \
-         by the time of blocks, fees included. With any_sighash, a coin whose signature leaves outputs open (NONE, SINGLE) \
+         by the time of blocks, fees included. With any_sighash, a coin whose signature leaves outputs or other coins open \
          counts as paid away, to anybody. With unknown_prevouts, a coin that this node does not know counts for what its previous \
          transaction in the PSBT, or the signatures themselves, prove; on regtest for what the request says.\n\
          Returns as getsigningpolicy does.",

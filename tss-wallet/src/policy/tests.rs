@@ -30,7 +30,6 @@ fn spend(coins: &[u8], to: u8, sat: u64) -> Spend {
         unknown_prevout: None,
         unproven_prevout: None,
         may_sign_text: false,
-        redirected: None,
     }
 }
 
@@ -42,6 +41,7 @@ fn facts(request: u8, spend: Spend) -> Facts {
         block_time: Some(NOW),
         tip_age_seconds: Some(60),
         time_of_day: Some(12 * 3_600),
+        redirected: None,
     }
 }
 
@@ -448,7 +448,7 @@ fn a_signed_coin_goes_to_no_other_recipients_unless_allowed() {
     assert!(!signs(&open(), &facts(3, spend(&[2], 1, 1_001)), &book));
     assert!(signs(&open(), &first, &book), "the same request again");
     assert!(signs(&open(), &facts(4, spend(&[3], 2, 1_000)), &book), "another coin");
-    let seen = facts(5, Spend { redirected: Some(coin(3)), ..spend(&[3], 2, 1_000) });
+    let seen = Facts { redirected: Some(coin(3)), ..facts(5, spend(&[3], 2, 1_000)) };
     assert_eq!(doubt(&open(), &seen, &book), Denial::Resign(coin(3).to_string()), "others signed for it");
     assert!(signs(&Policy { resign: true, ..open() }, &seen, &book));
 }
