@@ -127,7 +127,9 @@ async fn a_dry_run_says_no_to_whom_the_member_signs_nothing_with() {
 async fn a_member_that_did_not_sign_a_payment_in_its_mempool_asks_before_its_coin_goes_elsewhere() {
     let (cluster, coins) = funded(2).await;
     let wallet = cluster.nodes[0].wallet("w");
-    wallet.set_signing_policy(limited("all", Conditions::default())).await.unwrap();
+    // This chain's mempool would try no replacement.
+    let policy = Policy { test_acceptance: false, ..limited("all", Conditions::default()) };
+    wallet.set_signing_policy(policy).await.unwrap();
     let elsewhere = spend_to(coins[0], ONE * 50 - FEE * 2);
     assert_eq!(wallet.test_signing_policy(elsewhere.clone(), None).await.unwrap().decision, "sign");
     let mut paid = spend_to(coins[0], ONE * 50 - FEE).unsigned_tx;

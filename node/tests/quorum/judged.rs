@@ -116,7 +116,9 @@ async fn what_has_changed_since_a_yes_is_refused_before_a_share_leaves() {
     rival.input[0].witness.push([1_u8]);
     cluster.chain.submit(&rival, true).unwrap();
     assert_eq!(release(&checked), Err(Refusal::Mempool("txn-mempool-conflict".to_owned())));
-    let trusting = Policy { test_acceptance: false, ..open };
+    member.follow(&Policy { test_acceptance: false, ..open.clone() }).await;
+    assert_eq!(release(&checked), Err(Refusal::Policy(Denial::Resign(coin.to_string()))));
+    let trusting = Policy { test_acceptance: false, resign: true, ..open };
     member.follow(&trusting).await;
     assert_eq!(release(&checked), Ok(()));
     member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
