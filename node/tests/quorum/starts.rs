@@ -232,3 +232,21 @@ async fn a_share_is_not_opened_beside_a_row_that_cannot_be_read() {
     drop(held);
     cluster.shutdown().await;
 }
+
+/// It need not be the highest that its sender holds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mark_that_comes_back_by_itself_confirms_no_start() {
+    let (mut cluster, _) = funded().await;
+    decides_after_a_copy(&mut cluster, tempfile::tempdir().unwrap().path()).await;
+    [0, 2].iter().for_each(|node| cluster.hub.detach(&cluster.nodes[*node].options.identity.peer_id()));
+    stopped(&mut cluster, 1, false, |_| {}).await;
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    let (mark, held) = (fence::of(&holding(&cluster, 0), &second.me()).unwrap(), holding(&cluster, 1));
+    let is_confirmed = || tokio::task::block_in_place(|| fence::confirmed(second, &held)).is_ok();
+    fence::heard(second, &held, first.me(), &mark);
+    assert!(!is_confirmed() && !held.is_fenced());
+    fence::compare(second, &held, first.me(), Some(&mark));
+    assert!(is_confirmed(), "as the answer to its question it does");
+    drop(held);
+    cluster.shutdown().await;
+}
