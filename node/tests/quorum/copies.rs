@@ -433,6 +433,20 @@ async fn no_copy_takes_the_place_of_what_a_share_needs_and_none_is_made_that_wou
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_copy_takes_the_place_of_a_closed_wallet_below_one_that_lies_elsewhere() {
+    let node = Node::embedded(&Arc::new(FakeChain::new()));
+    let elsewhere = tempfile::tempdir().unwrap();
+    let (name, closed) = (elsewhere.path().join("w"), elsewhere.path().join("w/far/below/wallet.dat"));
+    let name = name.to_str().unwrap();
+    node.create(name).await.unwrap();
+    std::fs::create_dir_all(closed.parent().unwrap()).unwrap();
+    node.wallet(name).backup(&closed).await.unwrap();
+    let error = node.wallet(name).backup(&closed).await.unwrap_err();
+    assert!(error.message.ends_with("is one of this node's own files, and no backup"), "{error}");
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_takes_the_place_of_the_last_one_when_it_is_whole() {
     let cluster = Cluster::with_wallet(3).await;
     let kept = tempfile::tempdir().unwrap();

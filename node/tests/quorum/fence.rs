@@ -9,6 +9,7 @@ use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::{Blob, Message};
 use keyless_node::quorum::{Holding, fence};
+use keyless_node::wallets::WalletOptions;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use rand::rngs::StdRng;
@@ -53,6 +54,16 @@ pub fn forgotten(holding: &Holding, by: &SigningIdentity) -> fence::Mark {
 
 /// Stops a node, changes its wallet's directory, and starts it again.
 pub async fn stopped(cluster: &mut Cluster, index: usize, repair_shares: bool, change: impl FnOnce(&Path)) {
+    reconfigured(cluster, index, |dir, options| {
+        change(dir);
+        options.repair_shares = repair_shares;
+    })
+    .await;
+    wait_for("the wallet is loaded", async || cluster.nodes[index].manager.list() == ["w"]).await;
+}
+
+/// The same, where its options may be changed too, and nothing is waited for. They name the wallets that were loaded.
+pub async fn reconfigured(cluster: &mut Cluster, index: usize, change: impl FnOnce(&Path, &mut WalletOptions)) {
     let hub = cluster.hub.clone();
     let node = cluster.nodes.remove(index);
     hub.detach(&node.options.identity.peer_id());
@@ -63,11 +74,10 @@ pub async fn stopped(cluster: &mut Cluster, index: usize, repair_shares: bool, c
     let wallet = options.wallets_dir.join("w");
     // The last of its threads may still write there.
     drop(WalletDb::open_when_free(&wallet.join("db"), Duration::from_secs(20)).unwrap());
-    change(&wallet);
-    (options.load, options.repair_shares) = (loaded, repair_shares);
+    options.load = loaded;
+    change(&wallet, &mut options);
     let node = Node::start(&cluster.chain, dir, options, Some(&hub));
     cluster.nodes.insert(index, node);
-    wait_for("the wallet is loaded", async || cluster.nodes[index].manager.list() == ["w"]).await;
 }
 
 /// A quorum whose second member has signed something that it does not remember.

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use bitcoin::Amount;
-use keyless_node::quorum::peer_name;
-use keyless_p2p::cosigners::memory::Hub;
+use keyless_node::quorum::wire::Message;
+use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
 use tss_wallet::MemberId;
 
 use crate::chain::FakeChain;
 use crate::log::Log;
 use crate::node::{Cluster, Node, fund, send, wait_for};
-
-fn name(cluster: &Cluster, index: usize) -> String {
-    peer_name(&MemberId(cluster.nodes[index].options.identity.public_key()))
-}
+use crate::switch::read;
+use crate::turnover::{name, three_of_four};
 
 /// The node again, with this wallet in its settings.
 async fn started_with(node: Node, wallet: &str, chain: &Arc<FakeChain>, hub: Option<&Hub>) -> Node {
@@ -104,6 +102,26 @@ async fn a_member_that_the_others_went_on_without_erases_its_share_once_they_sho
     cluster.hub.attach(&second);
     let (log, _) = left.manager.delete_share("w", false).await.unwrap();
     assert!(log.unwrap().is_file() && left.manager.list().is_empty() && !left.options.wallets_dir.join("w").exists());
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_two_that_has_handed_its_place_on_is_not_told_that_the_others_need_its_share() {
+    let cluster = three_of_four(FakeChain::new()).await;
+    let (first, leaver) = (cluster.nodes[0].wallet("w"), &cluster.nodes[1]);
+    first.reshare(2, &[0, 1].map(|index| name(&cluster, index))).await.unwrap();
+    // It keeps its share for as long as it does not hear that the newcomer has one.
+    let [leaves, joins] = [1, 3].map(|index| cluster.nodes[index].options.identity.peer_id());
+    cluster.hub.set_rule(move |from, to, bytes| {
+        let has_share = || matches!(read(from, to, bytes), Some((_, Message::Stored | Message::Keys(_))));
+        if (*from, *to) == (joins, leaves) && has_share() { Fate::Drop } else { Fate::Deliver }
+    });
+    first.reshare(2, &[0, 3].map(|index| name(&cluster, index))).await.unwrap();
+    let is_out = async || leaver.manager.core().unwrap().holding_named("w").unwrap().is_out();
+    wait_for("it knows that the others go on", is_out).await;
+    let (_, warnings) = leaver.manager.delete_share("w", true).await.unwrap();
+    assert_eq!(warnings, [""; 0]);
+    drop(first);
     cluster.shutdown().await;
 }
 

@@ -16,15 +16,12 @@ use tss_wallet::{Family, MemberId, WalletDb};
 use crate::chain::FakeChain;
 use crate::log::Log;
 use crate::node::{Cluster, Node, fund, send, wait_for};
+use crate::turnover::name;
 
 const ONE: Amount = Amount::ONE_BTC;
 
 fn member(cluster: &Cluster, index: usize) -> MemberId {
     MemberId(cluster.nodes[index].options.identity.public_key())
-}
-
-fn name(cluster: &Cluster, index: usize) -> String {
-    peer_name(&member(cluster, index))
 }
 
 async fn epoch(node: &Node) -> u64 {

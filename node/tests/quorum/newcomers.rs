@@ -13,18 +13,17 @@ use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
 use tss_wallet::seal::SealKey;
-use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::storage::{Durability, Storage, Table, Write};
 use tss_wallet::{
     Epoch, MemberId, PublicKeys, RedealParams, Roster, SessionId, ShareStore, SigningIdentity, Split, WalletDb,
 };
 
 use crate::chain::FakeChain;
-use crate::fence::replace;
+use crate::fence::{reconfigured, replace};
 use crate::frames::Raw;
 use crate::liars::liar;
 use crate::lifecycle::with_a_lost_disk;
-use crate::node::{Cluster, Node, fund, send, wait_for};
+use crate::node::{Cluster, fund, send, wait_for};
 use crate::proposals::{Proposer, deal};
 use crate::ready::copy;
 use crate::restore::{back_up, lose, restore};
@@ -252,16 +251,13 @@ async fn a_wallet_that_its_new_member_had_no_time_to_load_is_loaded_at_the_next_
 
 /// Stops the last node, and starts it with nothing to load.
 async fn restart_last(cluster: &mut Cluster, change: impl FnOnce(&Path)) {
-    let Node { manager, mut options, dir } = cluster.nodes.pop().unwrap();
-    options.load = Vec::new();
-    cluster.hub.detach(&options.identity.peer_id());
-    manager.shutdown().await;
-    drop(manager);
-    let wallet = options.wallets_dir.join("w");
-    drop(WalletDb::open_when_free(&wallet.join("db"), LET_GO).unwrap());
-    change(&wallet);
-    cluster.chain.set_load_on_startup("w", false);
-    cluster.nodes.push(Node::start(&cluster.chain, dir, options, Some(&cluster.hub)));
+    let chain = Arc::clone(&cluster.chain);
+    reconfigured(cluster, cluster.nodes.len() - 1, |dir, options| {
+        change(dir);
+        options.load.clear();
+        chain.set_load_on_startup("w", false);
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Daemon, Quorum, RpcClient};
 use serde_json::{Value, json};
 
-use super::{DEADLINE, address, mine};
+use super::{DEADLINE, RELAY_DEADLINE, address, mine};
 
 /// A coordinator has put its request again by then.
 const ASKED_AGAIN: Duration = Duration::from_secs(4);
@@ -162,4 +162,29 @@ fn a_payment_that_nobody_waits_for_is_followed_to_its_end() {
     let told = row(&wallet, &cut_off);
     assert!(told["state"] == "failed" && told["error"].as_str().unwrap().contains("the node stopped"), "{told}");
     assert_eq!(row(&wallet, &session)["txid"], done["txid"]);
+}
+
+#[test]
+fn a_member_that_did_not_sign_a_payment_knows_from_its_mempool_whom_the_coin_was_signed_for() {
+    let quorum = Quorum::start(2, 3, Discovery::Static);
+    quorum.create_wallet("w");
+    let (wallet, bystander) = (quorum.wallet(0, "w"), quorum.wallet(2, "w"));
+    mine(&quorum, 0, 101, &address(&wallet, "bech32m"));
+    let policy = |rules: Value| json!([{"max_fee": 0.01, "max_tip_age": null, "resign": false, "rules": rules}]);
+    bystander.call("setsigningpolicy", policy(json!([{"name": "nothing", "action": "refuse"}])));
+    let [payee, other] = ["51", "52"].map(|script| wallet.call("decodescript", json!([script]))["p2sh"].clone());
+    // One coin is mature, so both spend it; at this rate either would replace the payment.
+    let [same, redirected] = [&payee, &other].map(|to| {
+        let outputs = json!([{to.as_str().unwrap(): 1}]);
+        wallet.call("walletcreatefundedpsbt", json!([[], outputs, 0, {"fee_rate": 50}]))["psbt"].clone()
+    });
+    let txid = wallet.call("sendtoaddress", json!({"address": payee, "amount": 1, "fee_rate": 2}));
+    until_true("it has the payment", RELAY_DEADLINE, || bystander.try_call("getmempoolentry", json!([txid])).is_ok());
+
+    bystander.call("setsigningpolicy", policy(json!([{"name": "all", "action": "sign"}])));
+    let answer = bystander.call("testsigningpolicy", json!([same]));
+    assert_eq!(answer["decision"], "sign", "{answer}");
+    let answer = bystander.call("testsigningpolicy", json!([redirected]));
+    assert_eq!(answer["decision"], "ask", "{answer}");
+    assert!(answer["reason"].as_str().unwrap().contains("was signed before, for other recipients"), "{answer}");
 }
