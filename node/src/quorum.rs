@@ -68,6 +68,6 @@ pub mod switching;
 mod unplaced;
 pub mod wire;
 
-pub use self::core::{Core, CoreConfig, Host, Layout, Policy};
+pub use self::core::{Core, CoreConfig, Host, Layout, Policy, ReservedName};
 pub use self::error::{QuorumError, peer_name};
 pub use self::holding::Holding;

@@ -324,7 +324,7 @@ impl Core {
     }
 
     /// Takes a name for a wallet that is being made; none if it is taken.
-    pub(super) fn reserve(self: &Arc<Self>, name: &str) -> Option<ReservedName> {
+    pub fn reserve(self: &Arc<Self>, name: &str) -> Option<ReservedName> {
         let fresh = locked(&self.names).insert(name.to_owned());
         fresh.then(|| ReservedName { core: Arc::clone(self), name: name.to_owned() })
     }
@@ -512,8 +512,9 @@ impl Core {
 
     /// Ends the sessions of one wallet and closes its share.
     pub fn release(&self, wallet: WalletId) {
-        let holding = locked(&self.holdings).remove(&wallet);
-        if let Some(holding) = holding {
+        let take = || locked(&self.holdings).remove(&wallet);
+        // A ceremony that was at its last step has put another in its place.
+        while let Some(holding) = take() {
             self.sessions.stop_all(Some(wallet), STOP_PATIENCE);
             holding.nonces().clear();
         }
@@ -553,7 +554,7 @@ impl Drop for Tending<'_> {
 }
 
 /// A name that no other ceremony may use meanwhile.
-pub(super) struct ReservedName {
+pub struct ReservedName {
     core: Arc<Core>,
     name: String,
 }

@@ -347,6 +347,10 @@ fn store(
     share: &Arc<KeyShare>,
 ) -> Result<Arc<Pending>, QuorumError> {
     let dir = core.layout.wallet_dir(&invitation.name);
+    // The name was free when it was looked at, a moment before it was reserved.
+    if holding::is_ours(&dir) {
+        return Err(ceremony_failed(Refusal::NameTaken(invitation.name.clone())));
+    }
     let mut unfinished = Unfinished { dir: dir.clone(), keep: false };
     let result = (|| {
         let db = Arc::new(WalletDb::open(&dir.join("db"))?);

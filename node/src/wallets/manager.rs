@@ -6,11 +6,13 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`create`], [`load`], [`restore`] | new wallets, wallets on the disk, wallets from a copy |
+//! | [`directory`] | where a wallet may be made, and what is removed where that fails |
 //! | [`allowlist`] | co-signers added and removed while the node runs |
 //! | [`serve`], [`host`] | what RPC asks of the set; what the node's co-signer asks of it |
 
 mod allowlist;
 mod create;
+mod directory;
 mod host;
 mod load;
 mod restore;
@@ -31,6 +33,7 @@ use keyless_rpc::wallet::backend::Result;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::{MemberId, SigningIdentity, WalletDb, WalletId};
 
+use self::directory::clear;
 use super::chain_view::ChainView;
 use super::container::{ContainerError, Place};
 use super::feed::{ChainFeed, FeedEvent, Queued};
@@ -473,14 +476,4 @@ fn unverified(text: String) -> RpcError {
 
 fn last_step(name: &str) -> &str {
     name.trim_end_matches('/').rsplit('/').next().unwrap_or(name)
-}
-
-/// Removes what a wallet that was not made or restored left in its directory, and nothing else.
-fn clear(dir: &Path) {
-    let parts = std::fs::read_dir(dir).into_iter().flatten().filter_map(std::result::Result::ok);
-    for path in backup::parts_in(parts) {
-        if let Err(error) = backup::remove(&path) {
-            tracing::warn!(path = %path.display(), %error, "a wallet that was not made could not be removed");
-        }
-    }
 }

@@ -43,6 +43,7 @@ pub struct FakeChain {
     /// Whoever reads a block, or tries a transaction, waits.
     unreadable: Mutex<bool>,
     readable: Condvar,
+    waiting: AtomicU32,
     /// How long it takes to look up a coin.
     slowness: Mutex<Duration>,
     /// How many look one up at this moment, and the most that did.
@@ -70,6 +71,7 @@ impl FakeChain {
             lowest: AtomicU32::new(0),
             unreadable: Mutex::new(false),
             readable: Condvar::new(),
+            waiting: AtomicU32::new(0),
             slowness: Mutex::default(),
             looking: Mutex::default(),
         }
@@ -84,6 +86,11 @@ impl FakeChain {
     pub fn hold_blocks(&self, hold: bool) {
         *self.unreadable.lock().unwrap_or_else(PoisonError::into_inner) = hold;
         self.readable.notify_all();
+    }
+
+    /// How many wait so.
+    pub fn held(&self) -> u32 {
+        self.waiting.load(Ordering::Relaxed)
     }
 
     /// From now on it takes so long to look up a coin.
@@ -112,7 +119,9 @@ impl FakeChain {
 
     fn wait_while_held(&self) {
         let unreadable = self.unreadable.lock().unwrap_or_else(PoisonError::into_inner);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
         drop(self.readable.wait_while(unreadable, |held| *held));
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

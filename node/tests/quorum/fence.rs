@@ -66,11 +66,8 @@ pub async fn stopped(cluster: &mut Cluster, index: usize, repair_shares: bool, c
 pub async fn reconfigured(cluster: &mut Cluster, index: usize, change: impl FnOnce(&Path, &mut WalletOptions)) {
     let hub = cluster.hub.clone();
     let node = cluster.nodes.remove(index);
-    hub.detach(&node.options.identity.peer_id());
     let loaded = node.manager.list();
-    node.manager.shutdown().await;
-    let Node { manager, mut options, dir } = node;
-    drop(manager);
+    let (dir, mut options) = node.stop(Some(&hub)).await;
     let wallet = options.wallets_dir.join("w");
     // The last of its threads may still write there.
     drop(WalletDb::open_when_free(&wallet.join("db"), Duration::from_secs(20)).unwrap());

@@ -16,9 +16,7 @@ use crate::turnover::{name, three_of_four};
 
 /// The node again, with this wallet in its settings.
 async fn started_with(node: Node, wallet: &str, chain: &Arc<FakeChain>, hub: Option<&Hub>) -> Node {
-    let Node { manager, mut options, dir } = node;
-    manager.shutdown().await;
-    drop(manager);
+    let (dir, mut options) = node.stop(hub).await;
     options.load = vec![wallet.to_owned()];
     Node::start(chain, dir, options, hub)
 }
@@ -116,7 +114,8 @@ async fn one_of_two_that_has_handed_its_place_on_is_not_told_that_the_others_nee
         let has_share = || matches!(read(from, to, bytes), Some((_, Message::Stored | Message::Keys(_))));
         if (*from, *to) == (joins, leaves) && has_share() { Fate::Drop } else { Fate::Deliver }
     });
-    first.reshare(2, &[0, 3].map(|index| name(&cluster, index))).await.unwrap();
+    let next = [0, 3].map(|index| name(&cluster, index));
+    wait_for("the place is handed on", async || first.reshare(2, &next).await.is_ok()).await;
     let is_out = async || leaver.manager.core().unwrap().holding_named("w").unwrap().is_out();
     wait_for("it knows that the others go on", is_out).await;
     let (_, warnings) = leaver.manager.delete_share("w", true).await.unwrap();
@@ -136,7 +135,6 @@ async fn a_node_starts_though_the_others_went_on_without_it_while_its_wallet_was
     let core = Arc::clone(left.manager.core().unwrap());
     wait_for("its share is erased", async || core.holding_named("w").is_none()).await;
     drop(core);
-    cluster.hub.detach(&left.options.identity.peer_id());
     let left = started_with(left, "w", &cluster.chain, Some(&cluster.hub)).await;
     assert!(left.manager.list().is_empty());
     assert_eq!(log.count("Skipping -wallet w: this node has left its quorum"), 1);

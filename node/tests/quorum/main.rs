@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod absent;
+mod arrivals;
 mod bans;
 mod chain;
 mod checks;

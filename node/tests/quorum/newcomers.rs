@@ -28,13 +28,10 @@ use crate::proposals::{Proposer, deal};
 use crate::ready::copy;
 use crate::restore::{back_up, lose, restore};
 use crate::switch::read;
-use crate::turnover::{give_up, is_of_round, name, three_of_four};
-
-/// The round of the last test signatures.
-const LAST_TRIAL: u8 = 6;
+use crate::turnover::{LAST_TRIAL, give_up, is_of_round, name, three_of_four};
 
 /// These are each other's co-signers.
-fn configure(cluster: &Cluster, members: &[usize]) {
+pub fn configure(cluster: &Cluster, members: &[usize]) {
     for index in members {
         let core = cluster.nodes[*index].manager.core().unwrap();
         let others = members.iter().filter(|other| *other != index);

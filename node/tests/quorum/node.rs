@@ -92,22 +92,23 @@ impl Node {
 
     /// Ends the node and starts it again on its directory, with its wallets of before.
     pub async fn restart(self, chain: &Arc<FakeChain>, hub: Option<&Hub>) -> Self {
-        let Self { manager, mut options, dir } = self;
-        options.load = manager.list();
+        let loaded = self.manager.list();
+        let (dir, options) = self.stop(hub).await;
+        Self::start(chain, dir, WalletOptions { load: loaded, ..options }, hub)
+    }
+
+    /// Ends the node. Gives what it is started again with.
+    pub async fn stop(self, hub: Option<&Hub>) -> (TempDir, WalletOptions) {
         if let Some(hub) = hub {
-            hub.detach(&options.identity.peer_id());
+            hub.detach(&self.options.identity.peer_id());
         }
-        manager.shutdown().await;
-        drop(manager);
-        Self::start(chain, dir, options, hub)
+        self.manager.shutdown().await;
+        (self.dir, self.options)
     }
 
     /// Ends the node and starts it again without what it had of a wallet.
     pub async fn without(self, name: &str, chain: &Arc<FakeChain>, hub: &Hub) -> Self {
-        let Self { manager, options, dir } = self;
-        hub.detach(&options.identity.peer_id());
-        manager.shutdown().await;
-        drop(manager);
+        let (dir, options) = self.stop(Some(hub)).await;
         // The last of its threads may still write there.
         until("the wallet's directory is gone", || std::fs::remove_dir_all(options.wallets_dir.join(name)).is_ok())
             .await;

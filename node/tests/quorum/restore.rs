@@ -35,10 +35,7 @@ pub async fn restore(node: &Node, file: &Path, force: bool) -> Result<Loaded, Rp
 
 /// The node again, with its identity and without its wallet.
 pub async fn lose(node: Node, chain: &Arc<FakeChain>, hub: &Hub) -> Node {
-    hub.detach(&node.options.identity.peer_id());
-    node.manager.shutdown().await;
-    let Node { manager, mut options, dir } = node;
-    drop(manager);
+    let (dir, mut options) = node.stop(Some(hub)).await;
     options.load.clear();
     let wallet = options.wallets_dir.join("w");
     if wallet.exists() {

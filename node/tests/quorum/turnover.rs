@@ -17,8 +17,8 @@ use crate::node::{Cluster, Node, until};
 use crate::switch::read;
 
 /// Rounds of the last test signatures, and of the certificate.
-const LAST_TRIAL: u8 = 6;
-const CERTIFICATE: u8 = 7;
+pub const LAST_TRIAL: u8 = 6;
+pub const CERTIFICATE: u8 = 7;
 /// Larger frames are of earlier rounds.
 const LOOKED_AT: usize = 16 << 10;
 

@@ -114,11 +114,8 @@ impl Plan {
         let mut random = StdRng::seed_from_u64(seed);
         let each = asked("KEYLESS_CELLS").map(|count| count as usize);
         let mut all = Cell::all();
-        if let Ok(ceremony) = std::env::var("KEYLESS_CELLS_OF") {
-            all.retain(|cell| format!("{:?}", cell.ceremony) == ceremony);
-            assert!(!all.is_empty(), "no ceremony {ceremony}");
-        } else if each.is_none() {
-            let ceremony = *short.choose(&mut random).unwrap();
+        let any = || each.is_none().then(|| *short.choose(&mut random).unwrap());
+        if let Some(ceremony) = Ceremony::asked("KEYLESS_CELLS_OF").or_else(any) {
             all.retain(|cell| cell.ceremony == ceremony);
         }
         if each.is_none() {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use rand::Rng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 
 use super::stage::Started;
 use crate::ids::{Epoch, PartyIndex, SessionId};
@@ -26,6 +28,22 @@ pub enum Ceremony {
 
 impl Ceremony {
     pub const ALL: [Self; 4] = [Self::Generate, Self::Refresh, Self::Reshare, Self::Repair];
+
+    /// The one that a variable of the environment names, if it is set.
+    pub fn asked(variable: &str) -> Option<Self> {
+        let name = std::env::var(variable).ok()?;
+        let named = Self::ALL.into_iter().find(|ceremony| format!("{ceremony:?}") == name);
+        Some(named.unwrap_or_else(|| panic!("{variable}: {name} is none of {:?}", Self::ALL)))
+    }
+
+    /// That one. Else all in the long form of a test, and any one in the short form.
+    pub fn chosen(variable: &str, is_long: bool, random: &mut StdRng) -> Vec<Self> {
+        match Self::asked(variable) {
+            Some(only) => vec![only],
+            None if is_long => Self::ALL.to_vec(),
+            None => vec![*Self::ALL.choose(random).unwrap()],
+        }
+    }
 }
 
 /// CPU time of this thread.

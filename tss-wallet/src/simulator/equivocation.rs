@@ -4,8 +4,8 @@
 //! two broadcasts show all others whose they are. A lie in one round is found by a check, as what follows does not fit
 //! it. One that goes on until the echo, with all that follows from it, is found by comparing. After the echo nothing
 //! that is said can change the result. `KEYLESS_EQUIVOCATIONS=500` runs so many of each ceremony and size
-//! (`contrib/long equivocations`), `KEYLESS_EQUIVOCATIONS_AMONG=7` of that size alone; the short form is of one ceremony
-//! among three, drawn at random.
+//! (`contrib/long equivocations`), `KEYLESS_EQUIVOCATIONS_AMONG=7` of that size alone, `KEYLESS_EQUIVOCATIONS_OF=Refresh` of
+//! that ceremony; the short form is of one ceremony among three, drawn at random.
 
 use std::collections::BTreeSet;
 
@@ -151,19 +151,17 @@ fn whoever_says_two_things_in_one_broadcast_leaves_no_two_results_and_no_share()
         None => vec![3],
     };
     let runs = long.unwrap_or(SHORT);
-    let mut ceremonies = Ceremony::ALL;
-    ceremonies.shuffle(random);
-    let count = if long.is_some() { ceremonies.len() } else { 1 };
+    let ceremonies = Ceremony::chosen("KEYLESS_EQUIVOCATIONS_OF", long.is_some(), random);
     for members in sizes {
-        for ceremony in ceremonies.into_iter().take(count) {
+        for ceremony in ceremonies.iter().copied() {
             let what = format!("{ceremony:?} of {members}");
             match ceremony {
                 Ceremony::Generate => run_all(&what, runs, random, || {
-                    Scene::new(|session| generation_of(members, session), Dkg::ECHO - 1)
+                    Scene::of_one_session(|session| generation_of(members, session), Dkg::ECHO - 1)
                 }),
                 _ => run_all(&what, runs, random, || {
                     let old = shares_by_hand(members);
-                    Scene::new(|session| dealing_again(ceremony, &old, session, 1), Redeal::ECHO - 1)
+                    Scene::of_one_session(|session| dealing_again(ceremony, &old, session, 1), Redeal::ECHO - 1)
                 }),
             }
         }

@@ -304,14 +304,7 @@ fn no_mutant_of_a_ceremony_makes_other_shares_or_frames_an_honest_member() {
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let old = by_seed(&Stage::run(generation(6)).unwrap().shares);
-    let mut ceremonies = Ceremony::ALL.to_vec();
-    ceremonies.shuffle(&mut random);
-    if let Ok(only) = std::env::var("KEYLESS_MUTANTS_OF") {
-        ceremonies.retain(|ceremony| format!("{ceremony:?}") == only);
-        assert!(!ceremonies.is_empty(), "no ceremony {only}");
-    }
-    let count = if asked("KEYLESS_MUTANTS").is_some() { ceremonies.len() } else { 1 };
-    for ceremony in ceremonies.into_iter().take(count) {
+    for ceremony in Ceremony::chosen("KEYLESS_MUTANTS_OF", asked("KEYLESS_MUTANTS").is_some(), &mut random) {
         match ceremony {
             Ceremony::Generate => try_all(ceremony, || Stage::run(generation(7)).unwrap(), &mut random),
             _ => try_all(ceremony, || Stage::run(dealing_again(ceremony, &old, 7, 1)).unwrap(), &mut random),

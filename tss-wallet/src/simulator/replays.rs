@@ -132,9 +132,7 @@ fn no_replay_into_a_ceremony_is_accepted() {
     let dealt = |ceremony, session, ahead| Stage::run(dealing_again(ceremony, &old, session, ahead)).unwrap();
     let made = |session| Stage::run(generation(session)).unwrap();
     let long = asked("KEYLESS_REPLAYS").map(|count| count as usize);
-    let mut ceremonies = Ceremony::ALL;
-    ceremonies.shuffle(&mut random);
-    for ceremony in ceremonies.into_iter().take(if long.is_some() { ceremonies.len() } else { 1 }) {
+    for ceremony in Ceremony::chosen("KEYLESS_MUTANTS_OF", long.is_some(), &mut random) {
         let wanted = long.unwrap_or(SHORT);
         let another = if ceremony == Ceremony::Refresh { Ceremony::Repair } else { Ceremony::Refresh };
         match ceremony {

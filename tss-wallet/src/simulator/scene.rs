@@ -31,8 +31,13 @@ pub enum Staged {
 impl<M: Machine> Scene<M> {
     /// Other runs are heard up to a round: from the dealing on, each costs nearly what the stage does.
     pub fn new(started: impl Fn(u8) -> Started<M>, heard: u8) -> Self {
-        let stage = Stage::run(started(7)).unwrap();
         let another_session = said_until(started(8), heard.min(M::LAST)).unwrap();
+        Self { another_session, ..Self::of_one_session(started, heard) }
+    }
+
+    /// The same where nothing is replayed from another session.
+    pub fn of_one_session(started: impl Fn(u8) -> Started<M>, heard: u8) -> Self {
+        let stage = Stage::run(started(7)).unwrap();
         let mut drawn_otherwise = said_until(started(7), heard.min(M::ECHO - 1)).unwrap();
         // Test signatures of the same shares, with other nonces.
         let mut net = Net::begin(&stage, M::ECHO, true);
@@ -49,7 +54,7 @@ impl<M: Machine> Scene<M> {
             body[STATEMENT].iter_mut().for_each(|byte| *byte ^= 1);
             drawn_otherwise.insert(*place, body);
         }
-        Self { stage, drawn_otherwise, another_session }
+        Self { stage, drawn_otherwise, another_session: Said::new() }
     }
 
     /// What arrives in place of a message.

@@ -28,7 +28,7 @@ pub(super) fn refresh_when_due(core: &Arc<Core>, holding: &Arc<Holding>) {
         }
     };
     let head_start = HEAD_START.min(interval / 4) * u32::try_from(holding.me().position()).unwrap_or(0);
-    let due = since.saturating_add((interval + head_start).as_secs());
+    let due = since.saturating_add(interval.saturating_add(head_start).as_secs());
     let Some(late) = core.chain().now().checked_sub(due) else { return };
     let missed = late / interval.as_secs().max(1) + 1;
     if holding.share().is_none() {

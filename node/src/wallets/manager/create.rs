@@ -10,13 +10,13 @@ use keyless_rpc::error::{RpcError, code};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadedName, QuorumSpec, Result};
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
-use super::{WalletManager, clear, last_step, unverified};
+use super::directory::{clear, ensure_room};
+use super::{WalletManager, last_step, unverified};
 use crate::quorum::devquorum::{Devquorum, Embedded, EmbeddedError};
 use crate::quorum::wire::{Invitation, PROTOCOL_VERSION};
 use crate::quorum::{Core, QuorumError, keygen, peer_name};
 use crate::wallets::imports::make_plain;
 use crate::wallets::loaded::{Keys, Quorum};
-use crate::wallets::names;
 use crate::wallets::sign::quorum_error;
 
 impl WalletManager {
@@ -24,13 +24,19 @@ impl WalletManager {
         let name = request.name.as_str();
         self.check_request(request)?;
         let _busy = self.reserve(name)?;
+        let is_plain = request.disable_private_keys || request.blank;
+        let networked = self.core.get().filter(|_| !is_plain && self.is_networked());
+        // A key generation does that itself.
+        let directory = if networked.is_none() { self.reserve_directory(name) } else { Ok(None) };
         let place = self.options.place(name);
         let dir = place.dir.clone();
         if place.is_taken() || self.loaded(name).is_some() {
             let text = format!("Failed to create database path '{}'. Database already exists.", dir.display());
             return Err(unverified(text));
         }
-        if request.disable_private_keys || request.blank {
+        let _directory = directory?;
+        ensure_room(&dir)?;
+        if is_plain {
             return self.create_plain(request, &dir);
         }
         let tip = self.chain.tip();
@@ -47,7 +53,6 @@ impl WalletManager {
             birth_height: tip.height,
             avoid_reuse: request.avoid_reuse,
         };
-        let networked = self.core.get().filter(|_| self.is_networked());
         let (quorum, holding, on_startup) = match networked {
             Some(core) => {
                 self.ensure_same_member()?;
@@ -102,7 +107,7 @@ impl WalletManager {
         if request.name.is_empty() {
             return Err(RpcError::invalid_parameter("Wallet name cannot be empty"));
         }
-        names::check(self.options.wallets_dir(), &request.name).map_err(unverified)?;
+        self.check_name(&request.name)?;
         let shared = !request.disable_private_keys && !request.blank && self.is_networked();
         if (shared && !keygen::is_safe_name(&request.name)) || !keygen::is_safe_name(last_step(&request.name)) {
             return Err(unverified(format!(

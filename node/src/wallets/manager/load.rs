@@ -16,11 +16,11 @@ use super::{Busy, OTHER_CHAIN, PRUNED, UNVERIFIED, WalletManager, locked, unveri
 use crate::quorum::devquorum::{Embedded, EmbeddedError};
 use crate::quorum::redeal::join;
 use crate::quorum::{Core, Holding, holding, keygen};
+use crate::wallets::backup;
 use crate::wallets::container::ContainerError;
 use crate::wallets::follow::FollowError;
 use crate::wallets::imports::{is_plain, open_plain};
 use crate::wallets::loaded::{Keys, Loaded, Quorum, storage_error};
-use crate::wallets::{backup, names};
 
 const UNKNOWN_FORMAT: &str = "Data is not in recognized format.";
 pub(super) const NO_SHARE: &str =
@@ -58,7 +58,7 @@ impl WalletManager {
             let text = format!("Wallet \"{name}\" is already loaded.");
             return Err(RpcError::new(code::RPC_WALLET_ALREADY_LOADED, text));
         }
-        names::check(self.options.wallets_dir(), name).map_err(unverified)?;
+        self.check_name(name)?;
         let place = self.options.place(name);
         let dir = place.dir.clone();
         let missing = |why: &str| {

@@ -20,8 +20,9 @@ use keyless_rpc::wallet::backend::{Loaded as LoadedName, RestoreWallet, Result};
 use tss_wallet::store::LET_GO;
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
+use super::directory::{clear, ensure_room};
 use super::load::{NO_NETWORK, NO_SHARE};
-use super::{Busy, PRUNED, UNVERIFIED, WalletManager, clear, locked, unverified};
+use super::{Busy, PRUNED, UNVERIFIED, WalletManager, locked};
 use crate::quorum::guard::Guard;
 use crate::quorum::holding::{self, HoldingError};
 use crate::quorum::redeal::restore;
@@ -54,7 +55,7 @@ impl WalletManager {
         if !request.file.exists() {
             return Err(RpcError::invalid_parameter("Backup file does not exist"));
         }
-        names::check(self.options.wallets_dir(), name).map_err(unverified)?;
+        self.check_name(name)?;
         let busy = self.reserve(name)?;
         let place = self.options.place(name);
         let dir = &place.dir;
@@ -62,18 +63,21 @@ impl WalletManager {
         if dir.exists() && !dir.is_dir() {
             return exists(format!("Failed to restore wallet. Database file exists '{}'.", dir.display()));
         }
-        if backup::is_cut_off(dir) {
+        let directory = self.reserve_directory(name);
+        if directory.is_ok() && backup::is_cut_off(dir) {
             clear(dir);
         }
         if place.is_taken() {
             self.ensure_same_member()?;
             let here = self.core.get().and_then(|core| core.holding_named(name));
             if let Some(waiting) = here.filter(|share| request.force && share.is_unconfirmed()) {
-                drop(busy);
+                drop((directory, busy));
                 return self.take_by_force(waiting, request);
             }
             return exists(format!("Failed to restore wallet. Database file exists in '{}'.", place.file.display()));
         }
+        let _directory = directory?;
+        ensure_room(dir)?;
         let there = dir.exists();
         let restored = self.restore_to(dir, &busy, request);
         if restored.is_err() {
