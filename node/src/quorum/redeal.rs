@@ -36,7 +36,7 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, WalletId};
 pub use bans::set_apart;
 pub(super) use consent::asks_nobody;
 pub use repair::{asked_to_repair, repair_here};
-pub use settle::{asked_for_epoch, asked_for_keys, is_left_behind, taken, tend};
+pub use settle::{asked_for_epoch, asked_for_keys, is_left_behind, others_can_sign, taken, tend};
 
 use super::core::Core;
 use super::early::Early;

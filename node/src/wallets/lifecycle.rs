@@ -26,6 +26,11 @@ const LEFT: &str = "left";
 /// How long `repairshare` waits for a wallet that was lost to read the chain. Years of blocks are read in the background.
 const READS_CHAIN: Duration = Duration::from_secs(10);
 const READS_CHAIN_POLL: Duration = Duration::from_millis(10);
+/// What `deleteshare` advises where the others cannot deal again without this member.
+const TRY_AGAIN: &str = "Try again when all are there. Only force erases the share without them, which is safe only if they \
+                         still have theirs";
+const NO_FORCE: &str =
+    "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good";
 
 fn member_of(text: &str) -> Option<MemberId> {
     PeerId::from_str(text).ok().and_then(|peer| public_key_of(&peer)).map(MemberId)
@@ -185,7 +190,7 @@ impl WalletManager {
             return Err(RpcError::wallet(warnings.join(". ")));
         }
         let core = Arc::clone(keys.quorum.core());
-        if force && !keys.holding.is_out() && !others_can_sign(&keys.holding) {
+        if force && !keys.holding.is_out() && !redeal::others_can_sign(&core, &keys.holding) {
             warnings
                 .push("The others have too few shares to sign without this one: only a backup brings it back".into());
         }
@@ -226,12 +231,10 @@ impl WalletManager {
         let core = keys.quorum.core();
         let holding = core.holding(&keys.holding.wallet()).unwrap_or_else(|| Arc::clone(&keys.holding));
         let public = holding.public();
-        let advice = if others_can_sign(&holding) {
-            "Try again when all are there. Only force erases the share without them"
-        } else {
-            "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good"
+        let refused = |text: String| {
+            let advice = if redeal::others_can_sign(core, &holding) { TRY_AGAIN } else { NO_FORCE };
+            RpcError::invalid_parameter(format!("{text}. {advice}"))
         };
-        let refused = |text: String| RpcError::invalid_parameter(format!("{text}. {advice}"));
         let others: Vec<MemberId> = holding.others().collect();
         let roster = Roster::new(public.roster.threshold(), others, Split::Accepted)
             .map_err(|error| refused(format!("The others cannot go on without this member: {error}")))?;
@@ -309,10 +312,6 @@ impl WalletManager {
         let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string())).or_else(newer);
         BackupCheck { wallet: name, peerid: Some(peer_name(&share.member)), epoch: Some(u64::from(epoch.0)), reason }
     }
-}
-
-fn others_can_sign(holding: &Holding) -> bool {
-    holding.public().holders().filter(|party| *party != holding.me()).count() >= usize::from(holding.threshold())
 }
 
 fn refused(error: &dyn std::fmt::Display) -> BackupCheck {

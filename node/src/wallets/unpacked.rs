@@ -22,6 +22,8 @@ pub(super) enum UnpackedError {
     Locked,
     #[error("it does not open with this passphrase")]
     WrongPassphrase,
+    #[error("a passphrase was given, but it is sealed with none: whoever has the file is this member")]
+    NotSealed,
     #[error("it is the share of another member than the one it names")]
     OtherMember,
     #[error(transparent)]
@@ -73,6 +75,10 @@ impl Unpacked {
         let key = match self.store.protection()? {
             Protection::Passphrase(params) => {
                 SealKey::from_passphrase(passphrase.ok_or(UnpackedError::Locked)?.as_bytes(), params)?
+            }
+            // Whoever tries one believes that it protects the copy.
+            Protection::KeyFile if passphrase.is_some_and(|given| !given.is_empty()) => {
+                return Err(UnpackedError::NotSealed);
             }
             Protection::KeyFile => SealKey::load(&self.seal_key())?,
         };

@@ -9,6 +9,7 @@ use keyless_rpc::wallet::backend::Wallets;
 use tss_wallet::MemberId;
 
 use crate::chain::FakeChain;
+use crate::lifecycle::with_a_lost_disk;
 use crate::log::Log;
 use crate::node::{Cluster, Node, fund, send, wait_for};
 use crate::switch::read;
@@ -75,10 +76,21 @@ async fn a_share_is_not_deleted_while_the_others_cannot_be_reached() {
     others.iter().for_each(|peer| cluster.hub.detach(peer));
     let error = cluster.nodes[2].manager.delete_share("w", false).await.unwrap_err();
     assert_eq!(error.code, -8);
-    assert!(error.message.ends_with("Only force erases the share without them"), "{error}");
+    assert!(error.message.ends_with("without them, which is safe only if they still have theirs"), "{error}");
     assert!(error.message.contains(&name(&cluster, 0)) && error.message.contains(&name(&cluster, 1)), "{error}");
     others.iter().for_each(|peer| cluster.hub.attach(peer));
     wait_for("it signs as before", async || send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.is_ok()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whoever_deletes_a_share_is_warned_where_another_member_has_lost_its_own() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    cluster.nodes.push(node);
+    let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();
+    assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
+    let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
+    assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
     cluster.shutdown().await;
 }
 

@@ -430,6 +430,24 @@ async fn a_backup_sealed_with_a_passphrase_opens_with_no_other_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_without_a_passphrase_does_not_pass_for_one_that_has_one() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let kept = tempfile::tempdir().unwrap();
+    let file = back_up(&cluster, kept.path(), "open").await.remove(0);
+    let node = lose(cluster.nodes.remove(0), &cluster.chain, &cluster.hub).await;
+    let reason = node.manager.verify_backup(&file, Some("words")).await.unwrap().reason.unwrap();
+    assert!(reason.contains("it is sealed with none"), "{reason}");
+    let (name, passphrase) = ("w".to_owned(), Some("words".to_owned()));
+    let request = RestoreWallet { name, file: file.clone(), passphrase, ..RestoreWallet::default() };
+    let error = node.manager.restore(request).await.unwrap_err();
+    assert!(error.message.contains(&reason), "{error}");
+    assert_eq!(node.manager.verify_backup(&file, Some("")).await.unwrap().reason, None);
+    restore(&node, &file, false).await.unwrap();
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_that_waits_is_not_taken_by_force_with_a_wrong_passphrase() {
     let mut cluster = Cluster::with_wallet(3).await;
     cluster.nodes[0].wallet("w").encrypt("right").await.unwrap();

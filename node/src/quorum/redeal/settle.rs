@@ -16,11 +16,11 @@ use super::super::core::Core;
 use super::super::fence;
 use super::super::holding::{Holding, HoldingError, nonce};
 use super::super::keygen::outcomes;
-use super::super::wire::{Message, Outcome, Topic};
+use super::super::wire::{Message, Outcome, Status, Topic};
 use super::consent::MAX_EPOCH_JUMP;
 use super::join::{self, Join};
 use super::survey::{self, ANSWER, believed};
-use super::{bans, encode_keys, guard_name, note, note_once, repair, restore, schedule};
+use super::{bans, encode_keys, guard_name, note, note_once, plan, repair, restore, schedule};
 
 /// Changes of shares that others may have made between a backup and its restore by force. Twice as many are still believed.
 const FORCED_JUMP: u32 = MAX_EPOCH_JUMP / 4;
@@ -151,6 +151,19 @@ pub fn is_left_behind(core: &Core, holding: &Holding) -> bool {
         let alive = survey::witnesses(&shown, keys, &keys.roster);
         keys.roster.index_of(&core.me()).is_none() && alive >= usize::from(keys.roster.threshold())
     })
+}
+
+/// Whether as many others as sign together were dealt a share of this epoch, and do not say that they have none. Blocks for
+/// a second at most.
+pub fn others_can_sign(core: &Core, holding: &Holding) -> bool {
+    let (keys, wallet) = (holding.public(), holding.wallet());
+    let dealt = keys.holders().filter(|party| *party != holding.me());
+    let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
+    let has_none = |status: &&Status| {
+        status.wallets.iter().all(|row| row.wallet != wallet) && status.joining.iter().all(|(of, _)| *of != wallet)
+    };
+    let lost = plan::probe(core, &dealt).map_or(0, |field| field.ready.values().filter(has_none).count());
+    dealt.len() - lost >= usize::from(holding.threshold())
 }
 
 /// Later keys of the same wallet first to last, of all who answered.
