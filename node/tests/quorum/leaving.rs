@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use bitcoin::Amount;
+use bitcoin::{Amount, Network};
 use keyless_node::quorum::wire::Message;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
 use tss_wallet::MemberId;
 
 use crate::chain::FakeChain;
-use crate::lifecycle::with_a_lost_disk;
+use crate::lifecycle::lose_a_disk;
 use crate::log::Log;
 use crate::node::{Cluster, Node, fund, send, wait_for};
 use crate::switch::read;
@@ -85,7 +85,10 @@ async fn a_share_is_not_deleted_while_the_others_cannot_be_reached() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_deletes_a_share_is_warned_where_another_member_has_lost_its_own() {
-    let (mut cluster, node) = with_a_lost_disk().await;
+    // On regtest that one would be dealt a new share in passing.
+    let mut cluster = Cluster::over(FakeChain::on(Network::Signet), 3);
+    cluster.nodes[0].create("w").await.unwrap();
+    let node = lose_a_disk(&mut cluster).await;
     cluster.nodes.push(node);
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();
     assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
