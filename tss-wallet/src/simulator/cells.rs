@@ -146,7 +146,10 @@ impl Plan {
                     let mut deck = cells.repeat(at_once);
                     deck.shuffle(&mut self.random);
                     for drawn in deck.chunks(at_once) {
-                        self.run_once(drawn, &mut tallies, |random| run(&staged, drawn, number, random));
+                        // One that does has a run for each of its places.
+                        for _ in drawn.iter().filter(|cell| **cell == drawn[0]) {
+                            self.run_once(drawn, &mut tallies, |random| run(&staged, drawn, number, random));
+                        }
                     }
                 }
             }
