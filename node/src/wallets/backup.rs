@@ -7,6 +7,7 @@
 //! protects nothing. The file is read with limits and checked by a hash.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -361,8 +362,12 @@ pub(super) fn is_cut_off(dir: &Path) -> bool {
 }
 
 /// What [`unpack`] made in a directory that was there before; wallets below it stay, whatever they are called.
-pub(super) fn parts_in(entries: impl Iterator<Item = fs::DirEntry>) -> Vec<PathBuf> {
-    let made = entries.filter(|entry| {
+pub(super) fn parts_in(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let made = entries.flatten().filter(|entry| {
         let (name, path) = (entry.file_name(), entry.path());
         let name = name.to_string_lossy();
         if path.is_dir() {
@@ -371,7 +376,7 @@ pub(super) fn parts_in(entries: impl Iterator<Item = fs::DirEntry>) -> Vec<PathB
             name == BEGUN || FILES.contains(&name.as_ref())
         }
     });
-    made.map(|entry| entry.path()).collect()
+    Ok(made.map(|entry| entry.path()).collect())
 }
 
 /// Removes a file, or a directory in which a database that somebody still has open may make files meanwhile.
@@ -382,7 +387,7 @@ pub(super) fn remove(path: &Path) -> std::io::Result<()> {
     let deadline = Instant::now() + LET_GO;
     loop {
         match fs::remove_dir_all(path) {
-            Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty && Instant::now() < deadline => {
+            Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty && Instant::now() < deadline => {
                 std::thread::sleep(LET_GO_POLL);
             }
             removed => return removed,

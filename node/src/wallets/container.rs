@@ -178,15 +178,10 @@ impl Place {
 
 /// Removes what [`backup::unpack`] makes, and the directory if nothing else is in it and no file of ours.
 fn remove_parts(dir: &Path) -> Result<(), ContainerError> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries.filter_map(Result::ok),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(ContainerError::Io { path: dir.to_owned(), error }),
-    };
-    for path in backup::parts_in(entries) {
+    for path in backup::parts_in(dir).map_err(io(dir))? {
         backup::remove(&path).map_err(io(&path))?;
     }
-    if dir.file_name().is_some_and(|name| name == UNNAMED) {
+    if dir.file_name().is_some_and(|name| name == UNNAMED) && dir.exists() {
         fs::remove_dir(dir).map_err(io(dir))?;
     }
     Ok(())

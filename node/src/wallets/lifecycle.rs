@@ -212,8 +212,7 @@ impl WalletManager {
         // Other wallets may lie below it.
         let (dir, file) = (self.options.wallet_dir(name), self.options.place(name).file);
         let failed = |error| storage_error(format!("{}: {error}", dir.display()));
-        // Closed, a wallet may have no directory of its own.
-        let mut parts = backup::parts_in(std::fs::read_dir(&dir).into_iter().flatten().flatten());
+        let mut parts = backup::parts_in(&dir).map_err(failed)?;
         // A development quorum that was closed is one file.
         parts.extend(Some(file).filter(|file| file.exists()));
         parts.iter().try_for_each(|part| backup::remove(part)).map_err(failed)?;

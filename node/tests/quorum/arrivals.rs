@@ -20,7 +20,7 @@ use crate::chain::FakeChain;
 use crate::fence::holding;
 use crate::lifecycle::{lose_a_disk, with_a_lost_disk};
 use crate::newcomers::configure;
-use crate::node::{Cluster, Node, fund, send, until, wait_for};
+use crate::node::{Cluster, Node, PATIENCE, fund, send, until, wait_for};
 use crate::restore::back_up;
 use crate::switch::{opened, read};
 use crate::turnover::{CERTIFICATE, LAST_TRIAL, give_up, is_of_round, name, three_of_four};
@@ -53,6 +53,10 @@ async fn no_wallet_comes_to_lie_where_other_files_would_be_taken_for_its_parts()
     for error in refusals(node, elsewhere.path().to_str().unwrap(), &notes).await {
         assert!(error.ends_with("/db' is there, and would be taken for a part of the wallet."), "{error}");
     }
+    // What a crash leaves of a database that was being made is in nobody's way.
+    let begun = node.options.wallets_dir.join("blank/db");
+    std::fs::create_dir_all(&begun).unwrap();
+    std::fs::write(begun.join("LOCK"), []).unwrap();
     // A closed wallet is unpacked in the place of whatever has the names of its parts.
     let blank = CreateWallet { name: "blank".to_owned(), blank: true, ..CreateWallet::default() };
     node.manager.create(blank).await.unwrap();
@@ -104,7 +108,9 @@ async fn a_share_that_is_let_go_at_the_last_step_of_a_ceremony_is_not_held_again
         if let Some(core) = once.take_if(|_| *from == last && is_of_round(CERTIFICATE, from, to, bytes)) {
             let releases = Arc::clone(&core);
             let _ = told.send(std::thread::spawn(move || releases.release(id)));
+            let deadline = Instant::now() + PATIENCE;
             while core.holding(&id).is_some() {
+                assert!(Instant::now() < deadline, "it is let go");
                 std::thread::yield_now();
             }
         }
@@ -146,6 +152,12 @@ async fn no_wallet_is_made_or_restored_under_the_name_of_a_share_that_is_being_d
         }
     }
     assert!(!dir.exists());
+    // Nor is a restore that was cut off there cleared away meanwhile.
+    std::fs::create_dir_all(dir.join("db")).unwrap();
+    std::fs::write(dir.join("restoring"), []).unwrap();
+    refusals(&node, "w", &files[2]).await;
+    assert!(dir.join("db").is_dir());
+    std::fs::remove_dir_all(&dir).unwrap();
     cluster.hub.clear_rule();
     cluster.hub.release();
     assert_eq!(repair.await.unwrap().unwrap().epoch, 1);

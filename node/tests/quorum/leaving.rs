@@ -13,7 +13,7 @@ use crate::lifecycle::lose_a_disk;
 use crate::log::Log;
 use crate::node::{Cluster, Node, fund, send, wait_for};
 use crate::switch::read;
-use crate::turnover::{name, three_of_four};
+use crate::turnover::{CERTIFICATE, is_of_round, name, three_of_four};
 
 /// The node again, with this wallet in its settings.
 async fn started_with(node: Node, wallet: &str, chain: &Arc<FakeChain>, hub: Option<&Hub>) -> Node {
@@ -94,6 +94,23 @@ async fn whoever_deletes_a_share_is_warned_where_another_member_has_lost_its_own
     assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
     let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
     assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_whose_share_waits_for_the_certificate_has_not_lost_it() {
+    let cluster = three_of_four(FakeChain::new()).await;
+    let joins = cluster.nodes[3].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| {
+        let asks = || matches!(read(from, to, bytes), Some((_, Message::AskKeys | Message::AskEpoch(_))));
+        let tells = *from == joins && asks() || *to == joins && is_of_round(CERTIFICATE, from, to, bytes);
+        if tells { Fate::Drop } else { Fate::Deliver }
+    });
+    let next = [0, 1, 3].map(|index| name(&cluster, index));
+    assert_eq!(cluster.nodes[0].wallet("w").reshare(2, &next).await.unwrap().epoch, 1);
+    let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
+    assert!(!warnings.concat().contains("only a backup brings it back"), "{warnings:?}");
+    assert!(cluster.nodes[3].manager.core().unwrap().is_joining("w"));
     cluster.shutdown().await;
 }
 

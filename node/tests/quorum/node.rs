@@ -185,6 +185,15 @@ impl Cluster {
     }
 }
 
+impl Drop for Cluster {
+    /// A test that has failed would otherwise not end before the calls that it began, which may wait for an operator.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.nodes.iter().filter_map(|node| node.manager.core()).for_each(|core| core.stop());
+        }
+    }
+}
+
 /// Mines to an address of each type, and 100 blocks on top.
 pub async fn fund(chain: &FakeChain, wallet: &Arc<dyn WalletHandle>) {
     for kind in AddressType::ALL {
@@ -208,7 +217,7 @@ pub async fn send(wallet: &Arc<dyn WalletHandle>, amount: Amount) -> Result<Txid
 }
 
 /// How long whatever is waited for may take: far longer than it does on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, async || holds()).await;

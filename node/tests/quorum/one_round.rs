@@ -23,7 +23,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{MemberId, SessionId, SignItem, Signature};
 
 use crate::frames::{self, Raw, spend, spend_all, spend_to};
-use crate::node::{Cluster, until};
+use crate::node::{Cluster, PATIENCE, until};
 
 fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
     cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
@@ -50,8 +50,8 @@ pub async fn with_coins(cluster: Cluster, coins: usize) -> (Cluster, Vec<OutPoin
 pub async fn sign(wallet: &Arc<dyn WalletHandle>, psbt: Psbt) -> Result<Duration, String> {
     let started = Instant::now();
     let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: true };
-    let processed = wallet.process_psbt(psbt, options).await.map_err(|error| error.message)?;
-    assert!(processed.complete);
+    let processed = tokio::time::timeout(PATIENCE, wallet.process_psbt(psbt, options)).await.expect("an answer");
+    assert!(processed.map_err(|error| error.message)?.complete);
     Ok(started.elapsed())
 }
 

@@ -48,7 +48,7 @@ fn kept(network: Network, count: usize) -> PathBuf {
 }
 
 async fn make(network: Network, count: usize, kept: &Path) {
-    let cluster = Cluster::over(FakeChain::on(network), count);
+    let mut cluster = Cluster::over(FakeChain::on(network), count);
     cluster.nodes[0].create(WALLET).await.unwrap();
     wait_for("all have the wallet", async || cluster.nodes.iter().all(|node| node.manager.list() == [WALLET])).await;
     // Else each test would begin with addresses being leased.
@@ -58,7 +58,7 @@ async fn make(network: Network, count: usize, kept: &Path) {
     let place = kept.parent().unwrap();
     std::fs::create_dir_all(place).unwrap();
     let new = tempfile::tempdir_in(place).unwrap();
-    for (index, node) in cluster.nodes.into_iter().enumerate() {
+    for (index, node) in std::mem::take(&mut cluster.nodes).into_iter().enumerate() {
         node.manager.shutdown().await;
         let to = new.path().join(index.to_string());
         copy(node.dir.path(), &to);

@@ -27,9 +27,7 @@ pub(super) fn refresh_when_due(core: &Arc<Core>, holding: &Arc<Holding>) {
             return tracing::error!(wallet = holding.name(), %error, "the time of the last refresh is unknown");
         }
     };
-    let head_start = HEAD_START.min(interval / 4) * u32::try_from(holding.me().position()).unwrap_or(0);
-    let due = since.saturating_add(interval.saturating_add(head_start).as_secs());
-    let Some(late) = core.chain().now().checked_sub(due) else { return };
+    let Some(late) = core.chain().now().checked_sub(due(since, interval, holding.me().position())) else { return };
     let missed = late / interval.as_secs().max(1) + 1;
     if holding.share().is_none() {
         if holding.tells_missed(missed) {
@@ -43,6 +41,12 @@ pub(super) fn refresh_when_due(core: &Arc<Core>, holding: &Arc<Holding>) {
     if core.limits.may_try(holding.wallet(), Unasked::Refresh) {
         refresh(core, holding, missed);
     }
+}
+
+/// When it is time for the member at this position, in seconds as `since`.
+fn due(since: u64, interval: Duration, position: usize) -> u64 {
+    let head_start = HEAD_START.min(interval / 4) * u32::try_from(position).unwrap_or(0);
+    since.saturating_add(interval.saturating_add(head_start).as_secs())
 }
 
 /// `missed`: how many times have come in this epoch.
@@ -62,5 +66,18 @@ fn refresh(core: &Arc<Core>, holding: &Arc<Holding>, missed: u64) {
         Err(error) => {
             tracing::warn!(wallet = holding.name(), %error, "the scheduled refresh failed; trying again later")
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_are_due_one_after_the_other_and_never_with_the_longest_interval() {
+        let of_three = |seconds| [0, 1, 2].map(|position| due(1_000, Duration::from_secs(seconds), position));
+        assert_eq!(of_three(40), [1_040, 1_050, 1_060]);
+        assert_eq!(of_three(9_000), [10_000, 10_060, 10_120]);
+        assert_eq!(of_three(u64::MAX), [u64::MAX; 3]);
     }
 }

@@ -42,13 +42,9 @@ fn resolved(path: &Path) -> PathBuf {
     })
 }
 
-fn parts(dir: &Path) -> Vec<PathBuf> {
-    backup::parts_in(std::fs::read_dir(dir).into_iter().flatten().flatten())
-}
-
 /// Refuses a directory without a wallet in which there is something that [`clear`] would remove.
 pub(super) fn ensure_room(dir: &Path) -> Result<()> {
-    match parts(dir).first().filter(|_| !holding::is_vacant(dir)) {
+    match backup::parts_in(dir).unwrap_or_default().first().filter(|_| !holding::is_vacant(dir)) {
         Some(part) => Err(unverified(format!(
             "Failed to create database path '{}'. '{}' is there, and would be taken for a part of the wallet.",
             dir.display(),
@@ -60,7 +56,7 @@ pub(super) fn ensure_room(dir: &Path) -> Result<()> {
 
 /// Removes what was made of a wallet that came to nothing. What else is in its directory stays.
 pub(super) fn clear(dir: &Path) {
-    for path in parts(dir) {
+    for path in backup::parts_in(dir).unwrap_or_default() {
         if let Err(error) = backup::remove(&path) {
             tracing::warn!(path = %path.display(), %error, "a wallet that was not made could not be removed");
         }
