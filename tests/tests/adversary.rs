@@ -4,9 +4,13 @@
 //! | --- | --- |
 //! | `coordinator` | a coordinator that asks for what it must not get |
 //! | `signer` | a member that is asked to sign, with two honest ones |
+//! | `policies` | either of them, where members have limits and ask their operators |
 //! | `five` | one or two of five, as coordinator and as signers, where three sign |
 //! | `ceremonies` | a member where a wallet is made, and where its shares are dealt again |
 //! | `crowd` | strangers, who are no members at all |
+//!
+//! Those who are no members have tests elsewhere: on the network and in discovery `p2p/tests/cosigners`, at the RPC port
+//! `node/hostile.rs`, with a disk `secrets.rs`; a member that was rolled back is in `node/tests/quorum/fence.rs`.
 //!
 //! Nothing that members tell a liar holds a share of theirs (`shares`).
 //!
@@ -21,12 +25,14 @@ mod coordinator;
 mod crowd;
 #[path = "adversary/five.rs"]
 mod five;
+#[path = "adversary/policies.rs"]
+mod policies;
 #[path = "adversary/shares.rs"]
 mod shares;
 #[path = "adversary/signer.rs"]
 mod signer;
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bitcoin::absolute::LockTime;
@@ -205,7 +211,10 @@ fn pays_beside(
     kind: AddressType,
 ) -> (Duration, u32) {
     let wallet = quorum.wallet(payer, liars[0].holding().name());
-    let (psbt, _, _) = payment(&liars[0], &coins(&wallet, kind)[0], PAID_SAT);
+    // Each is another one: an operator's yes holds for the same payment again.
+    static PAYMENTS: AtomicU64 = AtomicU64::new(0);
+    let sat = PAID_SAT + PAYMENTS.fetch_add(1, Ordering::Relaxed);
+    let (psbt, _, _) = payment(&liars[0], &coins(&wallet, kind)[0], sat);
     let hex = serialize_hex(&psbt.unsigned_tx);
     let stop = AtomicBool::new(false);
     let asked: Vec<AtomicUsize> = liars.iter().map(|_| AtomicUsize::new(0)).collect();

@@ -20,6 +20,8 @@ use crate::ids::MemberId;
 /// Requests that spend one coin and are signed without a word of the operator: each is remembered, and looked through at
 /// every decision.
 pub const MAX_SPENDS_OF_A_COIN: usize = 32;
+/// Coins in the book from which the operator is asked about those that its node does not know: anybody can make them up.
+pub const MAX_REMEMBERED_COINS: usize = 100_000;
 /// Rules of one policy, rolling limits of one policy, destinations of one rule.
 pub const MAX_RULES: usize = 64;
 pub const MAX_LIMITS: usize = 8;
@@ -188,6 +190,8 @@ pub enum Denial {
     UnprovenPrevout(u32),
     #[error("it has signed for {0} {1} times before")]
     Often(String, usize),
+    #[error("its node does not know the output that input {0} spends, and it remembers very many coins")]
+    ManyCoins(u32),
 }
 
 /// Why a policy cannot be set.
@@ -357,6 +361,9 @@ impl Policy {
         self.memory_seconds()?;
         if let Some(coin) = self.signed_for_others(facts, book) {
             return Some(Denial::Resign(coin.to_string()));
+        }
+        if let Some(input) = spend.unknown_prevout.filter(|_| book.coins_beside(facts) >= MAX_REMEMBERED_COINS) {
+            return Some(Denial::ManyCoins(input));
         }
         let (coin, times) = book.most_signed(facts, spend)?;
         (times >= MAX_SPENDS_OF_A_COIN).then(|| Denial::Often(coin.to_string(), times))

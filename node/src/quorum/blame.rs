@@ -203,9 +203,12 @@ pub fn accusations(holding: &Holding) -> Result<Vec<Accusation>, HoldingError> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use tss_wallet::{Epoch, PartyIndex, SigningIdentity, WalletId};
+    use tss_wallet::sign::largest_message;
+    use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+    use tss_wallet::{Epoch, PartyIndex, SignItem, SigningIdentity, WalletId};
 
     use super::super::rate::{MEMBER_BYTES, Room, SPARE_BYTES};
+    use super::super::sessions::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER};
     use super::super::wire::{self, Blob, Frame, Message, Topic};
     use super::*;
 
@@ -240,6 +243,18 @@ mod tests {
         evidence.keep(room.admit(LIAR, vec![0; 100], MEMBER_BYTES).unwrap(), vec![1; 7]);
         assert_eq!((shown(&evidence), room.of(&LIAR)), (vec![7], SPARE_BYTES));
         drop(waiting);
+    }
+
+    #[test]
+    fn what_is_kept_of_a_signer_in_the_sessions_of_a_liar_leaves_room_for_its_own_requests() {
+        let (room, honest) = (Room::default(), MemberId([3; 32]));
+        let mut open: Vec<Evidence> = (0..MAX_SESSIONS_PER_PEER).map(|_| Evidence::default()).collect();
+        for evidence in &mut open {
+            evidence.keep(room.admit(honest, vec![0; EVIDENCE_BYTES], MEMBER_BYTES).unwrap(), vec![1; 7]);
+        }
+        let key = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
+        let own = CONCURRENT_SIGNATURES * largest_message(&[SignItem { key, message: [0; 32] }]);
+        assert!(room.take(honest, own, SPARE_BYTES).is_some(), "{} bytes are kept", room.of(&honest));
     }
 
     #[test]

@@ -53,6 +53,8 @@ pub enum Decision {
     Wait(Asked),
     /// Its operator would be asked, but for too many questions of this coordinator.
     Crowded,
+    /// It was signed before, and its coordinator asks for such too often.
+    Repeated,
     Refuse(Denial),
 }
 
@@ -239,6 +241,10 @@ impl Guard {
                 }
             },
         };
+        let is_repeated = decision == SIGN && state.book.has_left(&facts.request);
+        if is_repeated && !state.refusals.admit(Decided::Repeated, &mut entry, Instant::now()) {
+            return Ok(Decision::Repeated);
+        }
         outcome.clone_into(&mut entry.outcome);
         add_reason(&mut entry, &reason);
         let (mut head, mut fence) = (state.head, state.fence.clone());

@@ -3,7 +3,7 @@
 //! Owns no state; what is decided is written by [`Guard`](super::guard::Guard). Used alike by the coordinator for its
 //! own share and by every participant, and by the dry run, which writes nothing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -162,6 +162,10 @@ pub fn decide(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked
         }
         Ok(Decision::Refuse(denial)) => Err(Refusal::Policy(denial)),
         Ok(Decision::Crowded) => Err(Refusal::TooManyQuestions),
+        Ok(Decision::Repeated) => {
+            refused(holding, entry, &Refusal::Busy);
+            Err(Refusal::Busy)
+        }
         Ok(Decision::Wait(asked)) => {
             // The question is put again every few moments.
             if asked.opened {
@@ -231,8 +235,10 @@ fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Check
     names::fits(holding, checked)?;
     let entry = share_left(&allowed.entry, allowed.logged, core.chain().now());
     holding.guard().release(&facts(core, coordinator, checked), allowed.entry.time, &entry)?;
-    // One wait for the disk, where what the policy reserves had to be written anyway.
-    holding.guard().settle_up_to(allowed.count).map_err(|error| Refusal::Storage(error.to_string()))?;
+    // One wait for the disk, where what the policy reserves had to be written anyway. Of a decision that is not in the log,
+    // the entry of now is the only one.
+    let settled = if allowed.logged { holding.guard().settle_up_to(allowed.count) } else { holding.guard().settle() };
+    settled.map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
     match holding.remember_payment(name, *txid, &checked.own) {
         Ok(true) => Ok(()),
@@ -431,6 +437,14 @@ fn described(core: &Core, checked: &Checked) -> String {
     match spend.fee {
         Some(fee) => out.push_str(&format!("; fee {}", fee.display_in(bitcoin::Denomination::Bitcoin))),
         None => out.push_str("; fee unknown"),
+    }
+    let types: BTreeSet<String> = checked.odd_sighashes.iter().map(|(_, byte)| format!("{byte:#04x}")).collect();
+    if !types.is_empty() {
+        let exposed = spend.exposed.display_in(bitcoin::Denomination::Bitcoin);
+        out.push_str(&format!(
+            "; by sighash type {} others can pay {exposed} to anyone",
+            Vec::from_iter(types).join(", ")
+        ));
     }
     out
 }

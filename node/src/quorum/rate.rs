@@ -21,6 +21,9 @@ const READ: u32 = 8;
 pub const MEMBER_BYTES: usize = 96 << 20;
 /// Of these, for what can wait: frames of sessions under way always find room.
 pub const SPARE_BYTES: usize = MEMBER_BYTES / 2;
+/// Of those, for what is kept without need. Its sender cannot end that: a coordinator that leaves its sessions open has
+/// the signers keep each other's messages, and must leave room for their own requests.
+pub const KEPT_BYTES: usize = SPARE_BYTES / 2;
 
 const NANOS: u128 = 1_000_000_000;
 
@@ -151,7 +154,7 @@ impl Parcel {
 
     /// Whether its sender has so much here that nothing of it should be kept without need.
     pub fn is_scarce(&self) -> bool {
-        self.taken.room.of(&self.taken.by) > SPARE_BYTES
+        self.taken.room.of(&self.taken.by) > KEPT_BYTES
     }
 }
 

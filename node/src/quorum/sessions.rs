@@ -32,6 +32,8 @@ pub const MAX_SESSIONS: usize = 4 * MAX_SESSIONS_PER_PEER;
 /// steps cost it as much as they cost this member.
 const OWN_STEP: Duration = Duration::from_secs(3);
 const STEP: Duration = Duration::from_secs(1);
+/// Sessions of another member that count as at work, however many are: half a second for a liar that it keeps waiting for.
+const MAX_AT_WORK: usize = 32;
 
 /// What a session does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,7 +129,11 @@ impl Table {
             let is_at_work = entry.at_work_until.is_some_and(|until| until > now);
             is_at_work && !beside.contains(id) && !is_waited_for(&entry.info.coordinator)
         });
-        u32::try_from(others.count()).unwrap_or(u32::MAX)
+        let mut counts: HashMap<MemberId, usize> = HashMap::new();
+        others.for_each(|(_, entry)| *counts.entry(entry.info.coordinator).or_default() += 1);
+        let counted =
+            |(member, count): (MemberId, usize)| if self.me == Some(member) { count } else { count.min(MAX_AT_WORK) };
+        u32::try_from(counts.into_iter().map(counted).sum::<usize>()).unwrap_or(u32::MAX)
     }
 
     /// What others send for a signature that has ended must not be taken for a part of another one of the same name.

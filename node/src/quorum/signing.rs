@@ -363,7 +363,8 @@ impl Request<'_> {
     /// Nobody else can sign: waits until an operator may have answered, and forgets who was waited for.
     fn wait_for_answers(&self, field: &mut Field, error: QuorumError) -> Result<(), QuorumError> {
         let missing = match error {
-            QuorumError::NotEnough { missing, .. } => missing,
+            // A liar that uses up the time takes none from the operators.
+            QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing,
             // Its operator may be about to open it again.
             QuorumError::Locked => MissingList(vec![Missing::refused(self.core.me(), &Refusal::Locked)]),
             error => return Err(error),

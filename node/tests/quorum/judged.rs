@@ -168,6 +168,16 @@ async fn what_is_signed_asked_and_refused_is_written_down_in_full() {
         assert_eq!((detail.contains(" more"), detail.contains(" and 1 more;")), (count == 21, count == 21), "{detail}");
     }
 
+    // What is paid says little of a signature that leaves it open.
+    member.follow(&Policy { any_sighash: true, ..all(Action::Sign) }).await;
+    let (psbt, inputs) =
+        (Blob(paying(&[ONE, ONE * 2]).serialize()), vec![InputKey { input: 0, key: KEY, sighash: 0x82 }]);
+    member
+        .decide(&member.subject(&Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 }, None))
+        .unwrap();
+    let open = format!("by sighash type 0x82 others can pay {} to anyone", shown(ONE * 50));
+    assert_eq!(member.logged().1, format!("{paid}; {open}; rule \"all\""));
+
     // A parent that is on its way is waited for; a coin that it spends is refused.
     member.follow(&Policy { test_acceptance: true, ..all(Action::Sign) }).await;
     let mut parent = spend_to(coin, ONE).unsigned_tx;
@@ -258,6 +268,45 @@ async fn what_is_signed_asked_and_refused_is_written_down_in_full() {
     let coin = OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0);
     assert!(wallet.sign_transaction(spend(coin).unsigned_tx, &[], SighashType(0)).await.unwrap().complete);
     assert!(member.logged().1.ends_with("; its scripts fail") && !member.logged().1.contains("says"));
+    member.cluster.shutdown().await;
+}
+
+/// Far more than are written down.
+const VERY_MANY: usize = 10_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_waits_until_the_only_entry_about_it_is_on_the_disk() {
+    let member = Member::new().await;
+    let (guard, checked) = (member.holding.guard(), member.checked(&spend(member.coin()), &[], None));
+    let waits_for_the_disk = |allowed: Allowed| {
+        guard.settle().unwrap();
+        // Whatever is settled from here on takes this with it.
+        member.decide(&checked).unwrap();
+        judge::release(&member.core, &member.holding, &allowed, &checked).unwrap();
+        guard.settled_count() == guard.count()
+    };
+    assert!(!waits_for_the_disk(member.decide(&checked).unwrap()));
+    let left_out = (0..VERY_MANY).find_map(|_| {
+        let before = guard.head();
+        member.decide(&checked).ok().filter(|_| guard.head() == before)
+    });
+    assert!(waits_for_the_disk(left_out.unwrap()));
+    member.cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_fills_the_log_by_having_one_payment_signed_again_and_again() {
+    let member = Member::new().await;
+    member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
+    let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
+    judge::release(&member.core, &member.holding, &member.decide(&signed).unwrap(), &signed).unwrap();
+    let refused = (0..VERY_MANY).find_map(|times| Some((times, member.decide(&signed).err()?)));
+    assert!(matches!(refused, Some((2_000.., Refusal::Busy))), "{refused:?}");
+    assert!(member.logged().1.ends_with(&Refusal::Busy.to_string()));
+    // What is new is signed, and a no stays one.
+    assert!((0..10).all(|_| member.decide(&other).is_ok()));
+    member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
+    assert!((0..10).all(|_| member.decide(&signed).unwrap_err() == Refusal::Policy(Denial::NoRule)));
     member.cluster.shutdown().await;
 }
 

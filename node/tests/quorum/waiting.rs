@@ -4,13 +4,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, absolute, transaction};
+use keyless_node::quorum::refusal::Refusal;
+use keyless_node::quorum::wire::Message;
 use keyless_node::wallets::ChainView;
+use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate, UnspentFilter, WalletHandle, Wallets};
 use tss_wallet::policy::{Action, Policy};
+use tss_wallet::wallet::keychain::AddressType;
 
 use crate::chain::FakeChain;
+use crate::frames::{Raw, message, spend};
 use crate::guards::{funded, rule, strict, wait_for_question};
+use crate::liars::answer_by;
 use crate::node::{Cluster, fund, payment, send, until};
+use crate::one_round::sign;
 
 const SMALL: Amount = Amount::from_sat(50_000_000);
 
@@ -201,5 +208,68 @@ async fn what_was_signed_is_asked_no_more_and_a_no_comes_too_late() {
     assert!(started.elapsed() < SOON, "{:?}", started.elapsed());
     let warnings = wallets[1].answer_approval(&id, Some("too late")).await.unwrap();
     assert!(warnings[0].contains("has given its part of the signature"), "{warnings:?}");
+    cluster.shutdown().await;
+}
+
+/// The third member is a liar that is always busy, while the operator of the second is asked about a coin of this kind. Gives
+/// how long the payment takes after a yes.
+async fn approved_beside_one_that_is_busy(kind: AddressType) -> Duration {
+    let (mut cluster, mut wallets) = asking().await;
+    let script = wallets[0].new_address("", kind).await.unwrap().script_pubkey();
+    let coin = OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0);
+    wallets.pop();
+    answer_by(Raw::replace(&mut cluster, 2).await, |_| Some(Message::Refuse(Refusal::Busy)));
+    let sender = Arc::clone(&wallets[0]);
+    sender.synced().await.unwrap();
+    let task = tokio::spawn(async move { sign(&sender, spend(coin)).await });
+    approve(&wallets[1]).await;
+    let approved = Instant::now();
+    task.await.unwrap().unwrap();
+    let took = approved.elapsed();
+    drop(wallets);
+    cluster.shutdown().await;
+    took
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_always_busy_holds_up_no_payment_that_an_operator_has_approved() {
+    for kind in [AddressType::Bech32, AddressType::Bech32m] {
+        let took = approved_beside_one_that_is_busy(kind).await;
+        assert!(took < Duration::from_secs(6), "{kind}: {took:?}");
+    }
+}
+
+/// It leaves whenever it is asked, and is back at once.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_uses_up_the_time_of_a_signature_takes_none_from_an_operator() {
+    let (cluster, wallets) = asking().await;
+    let liar = cluster.nodes[2].options.identity.peer_id();
+    let asked = Arc::new(tokio::sync::Notify::new());
+    let tells = Arc::clone(&asked);
+    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::Sign(_) | Message::AskNonces { .. })) if *to == liar => {
+            tells.notify_one();
+            Fate::Drop
+        }
+        _ => Fate::Deliver,
+    });
+    let comes_and_goes = async {
+        loop {
+            asked.notified().await;
+            cluster.hub.detach(&liar);
+            cluster.hub.attach(&liar);
+        }
+    };
+    let operator = async {
+        wait_for_question(&wallets[1]).await;
+        tokio::time::sleep(cluster.nodes[0].options.signing_timeout + Duration::from_secs(2)).await;
+        approve(&wallets[1]).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        paid = send(&wallets[0], SMALL * 2) => assert!(cluster.chain.mempool_transaction(&paid.unwrap()).is_some()),
+        () = comes_and_goes => {}
+        () = operator => {}
+    }
     cluster.shutdown().await;
 }

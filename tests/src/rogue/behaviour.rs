@@ -1,6 +1,8 @@
 //! What becomes of the messages of a protocol in the hands of a rogue.
 
-use tss_wallet::Outgoing;
+use keyless_node::quorum::refusal::Refusal;
+use keyless_node::quorum::wire::Message;
+use tss_wallet::{MemberId, Outgoing};
 
 /// Bytes that mean nothing anywhere, and are too few for any message.
 const NOISE: [u8; 7] = [0x5a; 7];
@@ -22,6 +24,14 @@ pub enum Behaviour {
     Twice,
     /// Tells each of the others something else: runs of the protocol that are each without a fault.
     Equivocates,
+    /// Says that it has no room, whatever it is asked.
+    Busy,
+    /// Says that its operator is being asked.
+    Asks,
+    /// Says that it waits for the others, in the place of its messages.
+    Stuck,
+    /// Tells very many nonces.
+    Verbose,
     /// Floods whoever it deals with: requests, frames of no session, frames of the one under way.
     Floods,
 }
@@ -29,7 +39,17 @@ pub enum Behaviour {
 impl Behaviour {
     /// Whether others wait for it in vain, and then ask it last for a while.
     pub fn keeps_waiting(self) -> bool {
-        matches!(self, Self::Silent | Self::Stalls { .. } | Self::OtherSession | Self::Floods)
+        matches!(self, Self::Silent | Self::Stalls { .. } | Self::OtherSession | Self::Stuck | Self::Floods)
+    }
+
+    /// What it answers to a request, where that is all.
+    pub(super) fn excuse(self, others: Vec<MemberId>) -> Option<Message> {
+        match self {
+            Self::Busy => Some(Message::Refuse(Refusal::Busy)),
+            Self::Asks => Some(Message::Refuse(Refusal::NeedsApproval)),
+            Self::Stuck => Some(Message::Stuck(others)),
+            _ => None,
+        }
     }
 
     /// The bodies that are sent in the place of a message. Its header says what it belongs to, and stays.

@@ -11,8 +11,8 @@ use bitcoin::secp256k1::rand;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{EcdsaSighashType, Psbt, TapSighashType, Transaction, TxOut};
 use keyless_node::quorum::refusal::Refusal;
-use keyless_node::quorum::wire::{self, Blob, InputKey, Message, SignRequest, Subject, Topic};
-use tss_wallet::sign::{Commitment, Commitments, Verdict, answer, nonce_use};
+use keyless_node::quorum::wire::{self, Blob, InputKey, Message, SignRequest, SignerNonces, Subject, Topic};
+use tss_wallet::sign::{Commitment, Commitments, Roast, Verdict, answer, nonce_use};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignItem, SignParams, SigningSession};
 
@@ -27,6 +27,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Frames of a flood, and how many requests for a signature are among them.
 const FLOOD: u32 = 3_000;
 const REQUESTS: u32 = 50;
+/// Nearly all that a frame holds.
+const VERBOSE_BYTES: usize = 15 << 20;
 
 /// One run of the protocol, and who hears it.
 struct Face {
@@ -42,6 +44,12 @@ impl Rogue {
             let Some((from, frame)) = self.frame(POLL) else { continue };
             if frame.opens {
                 let Ok((topic, message)) = wire::open_first(&frame, self.me, from) else { continue };
+                if let (Message::Sign(_), Some(excuse)) = (&message, behaviour.excuse(self.holding.others().collect()))
+                {
+                    asked.fetch_add(1, Ordering::Relaxed);
+                    self.send(from, &topic, 0, &excuse);
+                    continue;
+                }
                 match message {
                     Message::AskNonces { .. } if behaviour == Behaviour::Silent => {
                         asked.fetch_add(1, Ordering::Relaxed);
@@ -119,6 +127,48 @@ impl Rogue {
         ends
     }
 
+    /// Nonces of another member for a taproot signature.
+    pub fn nonces_of(&mut self, member: MemberId) -> Vec<Commitment> {
+        let topic = self.topic();
+        self.send(member, &topic, 0, &Message::AskNonces { count: 1, stock: u16::MAX });
+        let Some((_, Message::Nonces(told))) = self.hear(&topic, PATIENCE) else { panic!("it is told no nonces") };
+        Commitment::parse_all(&told.0).expect("commitments")
+    }
+
+    /// Asks a member for a taproot signature as coordinators do, in one round over nonces that it has told.
+    pub fn ask_in_one_round(
+        &mut self,
+        to: MemberId,
+        topic: &Topic,
+        request: &SignRequest,
+        told: &[Commitment],
+    ) -> Outcome {
+        let share = self.holding.share().expect("an open share");
+        let party = self.index(to);
+        // Of a request that is no payment the rogue can compute nothing, and names these nonces for all.
+        let mut roast = Roast::new(share, items_of(request)).ok();
+        let started = roast.as_mut().and_then(|roast| {
+            roast.offer(party, told.to_vec()).ok()?;
+            roast.start(topic.session, &[party], &rand::random())
+        });
+        let lists =
+            started.map_or_else(|| vec![told.to_vec(); 2], |started| started.commitments.into_values().collect());
+        let nonces =
+            lists.iter().map(|list| SignerNonces { commitments: Blob(Commitment::concat(list)), stock: u16::MAX });
+        self.send(to, topic, 0, &Message::Sign(SignRequest { nonces: nonces.collect(), ..request.clone() }));
+        match self.hear(topic, PATIENCE) {
+            Some((_, Message::Refuse(refusal))) => Outcome::Refused(refusal),
+            Some((_, Message::Share { answer, .. })) => {
+                let made = roast.and_then(|mut roast| {
+                    roast.work(topic.session).ok()?;
+                    roast.receive(topic.session, party, &answer.0).ok()?
+                });
+                made.map_or(Outcome::Stalled, Outcome::Signed)
+            }
+            _ => Outcome::Silent,
+        }
+    }
+
     /// Begins the protocol with those who were told these requests. Whoever equivocates runs it with each of them apart.
     fn begin(&self, behaviour: Behaviour, topic: &Topic, told: &[(PartyIndex, &SignRequest)]) -> Vec<Face> {
         let together = if behaviour == Behaviour::Equivocates { 1 } else { told.len().max(1) };
@@ -179,6 +229,11 @@ impl Rogue {
             *last ^= 1;
         }
         match behaviour {
+            Behaviour::Verbose => {
+                let one = request.nonces.first().map(|nonces| nonces.commitments.0.clone()).unwrap_or_default();
+                let next = Blob(one.repeat(VERBOSE_BYTES / one.len().max(1)));
+                self.send(from, topic, 2, &Message::Share { answer: Blob(honest), next });
+            }
             Behaviour::Wrong { .. } => self.send(from, topic, 2, &share(wrong)),
             Behaviour::Twice => {
                 self.send(from, topic, 2, &share(wrong));

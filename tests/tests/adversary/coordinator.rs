@@ -14,7 +14,7 @@ use keyless_tests::wait::{until, until_true};
 use serde_json::{Value, json};
 use tss_wallet::policy::Denial;
 use tss_wallet::wallet::keychain::{AddressType, ChainId, KeyId};
-use tss_wallet::{SessionId, WalletId};
+use tss_wallet::{MemberId, WalletId};
 
 use super::shares::Shares;
 use super::{
@@ -180,6 +180,26 @@ const CASES: &[Case] = &[
     ),
 ];
 
+/// Asks for a payment with something changed, in each way that there is for its coin. Gives how many these were.
+fn is_refused(rogue: &mut Rogue, to: MemberId, coin: &Coin, (name, alter, expected): &Case) -> usize {
+    let (psbt, inputs, change) = payment(rogue, coin, PAID_SAT);
+    let altered = |rogue: &Rogue| {
+        let (mut request, mut topic) = (rogue.request(&[to], &psbt, inputs.clone(), change.clone()), rogue.topic());
+        alter(&mut request, &mut topic, rogue, coin);
+        (request, topic)
+    };
+    let (request, topic) = altered(rogue);
+    let mut outcomes = vec![rogue.ask(to, &topic, &request, &mut |_| {})];
+    if coin.key.chain.address_type == AddressType::Bech32m {
+        let ((request, topic), told) = (altered(rogue), rogue.nonces_of(to));
+        outcomes.push(rogue.ask_in_one_round(to, &topic, &request, &told));
+    }
+    for outcome in &outcomes {
+        assert!(matches!(outcome, Outcome::Refused(refusal) if expected(refusal)), "{name}: {outcome:?}");
+    }
+    outcomes.len()
+}
+
 /// Entries of the first member's log.
 fn logged(quorum: &Quorum) -> u64 {
     quorum.wallet(0, "w").call("verifyauditlog", json!([]))["entries"].as_u64().unwrap()
@@ -273,19 +293,11 @@ fn a_malicious_coordinator_gets_no_signature_outside_the_policies() {
     let mut refused = 0;
     for _ in 0..rounds() {
         for coin in of_kind.iter().map(|coins| &coins[0]) {
-            for (name, alter, expected) in CASES {
-                for index in [0, 1] {
-                    let to = member(&quorum, index);
-                    let (psbt, inputs, change) = payment(&rogue, coin, PAID_SAT);
-                    let mut request = rogue.request(&[to], &psbt, inputs, change);
-                    let mut topic = rogue.topic();
-                    alter(&mut request, &mut topic, &rogue, coin);
-                    match rogue.ask(to, &topic, &request, &mut |_| {}) {
-                        Outcome::Refused(refusal) => assert!(expected(&refusal), "{name}: {refusal:?}"),
-                        other => panic!("{name}: {other:?}"),
-                    }
-                    refused += 1;
-                }
+            for case in CASES {
+                refused += [0, 1]
+                    .map(|index| is_refused(&mut rogue, member(&quorum, index), coin, case))
+                    .iter()
+                    .sum::<usize>();
             }
         }
     }
@@ -312,10 +324,10 @@ fn frames_of_one_session_are_worth_nothing_in_another() {
     let request = rogue.request(&[to], &psbt, inputs, change);
     let before = logged(&quorum);
     // An opening frame whose outer session differs from the one that was signed is dropped before anything else.
-    for number in 0..20_u8 {
+    for _ in 0..20 {
         let topic = rogue.topic();
         let mut frame = rogue.sealed(to, &topic, 0, &Message::Sign(request.clone()));
-        frame[1..33].copy_from_slice(&SessionId([number; 32]).0);
+        frame[1..33].copy_from_slice(&rogue.topic().session.0);
         rogue.send_bytes(to, frame);
         let misdirected = rogue.sealed(member(&quorum, 1), &topic, 0, &Message::Sign(request.clone()));
         rogue.send_bytes(to, misdirected);

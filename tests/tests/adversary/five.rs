@@ -86,12 +86,16 @@ fn beside_one(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<Dura
             for behaviour in behaviours(kind) {
                 let ends = coordinates(quorum, &mut liars[0], behaviour, kind, [PAID_SAT; 2]);
                 assert!(ends.values().all(|end| is_right(behaviour, end)), "{kind}, {behaviour:?}: {ends:?}");
-                let (took, asked) = pays_beside(quorum, PAYER, liars, behaviour, kind);
-                delays.extend((asked > 0).then_some(took));
                 if number == 0 {
                     // Later the list is long.
                     accusations(quorum);
                 }
+            }
+            for behaviour in behaviours(kind).chain([Behaviour::Busy, Behaviour::Stuck]) {
+                let mut payments = (0..TRIES).map(|_| pays_beside(quorum, PAYER, liars, behaviour, kind));
+                let took = payments.find(|(_, asked)| *asked > 0).map(|(took, _)| took);
+                println!("one liar, {kind}, {behaviour:?}: {took:?}");
+                delays.extend(took);
             }
             // Told of two payments, they hear nothing that fits from each other, and give no share.
             let ends = coordinates(quorum, &mut liars[0], Behaviour::Equivocates, kind, [PAID_SAT, 2 * PAID_SAT]);

@@ -23,8 +23,12 @@ const TRIES: usize = 30;
 const MOST_TRIES: usize = 5 * TRIES;
 
 /// Those that two members may sign nothing more after come last.
-const BEHAVIOURS: [Behaviour; 11] = [
+const BEHAVIOURS: [Behaviour; 15] = [
     Behaviour::Silent,
+    Behaviour::Busy,
+    Behaviour::Asks,
+    Behaviour::Stuck,
+    Behaviour::Verbose,
     Behaviour::Stalls { round: 2 },
     Behaviour::Garbage { round: 1 },
     Behaviour::Garbage { round: 2 },
@@ -43,6 +47,7 @@ fn has_its_round(behaviour: Behaviour, kind: AddressType) -> bool {
         Behaviour::Stalls { round } | Behaviour::Garbage { round } | Behaviour::Wrong { round } => {
             kind != AddressType::Bech32m || round == 1
         }
+        Behaviour::Verbose => kind == AddressType::Bech32m,
         _ => true,
     }
 }

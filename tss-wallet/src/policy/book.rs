@@ -121,6 +121,11 @@ impl SpendBook {
         self.entries.get(request).map(|entry| &entry.reservation)
     }
 
+    /// Whether a share has left for this request.
+    pub fn has_left(&self, request: &[u8; 32]) -> bool {
+        self.entries.get(request).is_some_and(|entry| entry.held.is_none())
+    }
+
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -148,6 +153,11 @@ impl SpendBook {
         let counts = move |entry: &Entry| entry.held.as_ref().is_none_or(|held| held.by == facts.coordinator);
         let others = self.entries.iter().filter(move |(request, entry)| **request != facts.request && counts(entry));
         others.map(|(_, entry)| &entry.reservation)
+    }
+
+    /// How many coins other requests were signed for, each as often as it was.
+    pub(super) fn coins_beside(&self, facts: &Facts) -> usize {
+        self.beside(facts).map(|other| other.inputs.len()).sum()
     }
 
     /// A coin of this spend that another request signed for other recipients. Change alone is for nobody, unless others can

@@ -14,6 +14,7 @@ use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::SeedableRng;
 use thiserror::Error;
 
+use super::MAX_ITEMS;
 use crate::ids::tagged_hash;
 use crate::keys::KeyShare;
 
@@ -64,11 +65,12 @@ impl Commitment {
         Some(Self { bytes: *bytes, points: frost::round1::SigningCommitments::new(hiding, binding) })
     }
 
-    /// Several, one after the other; none where a byte is too much or a point wrong.
+    /// Several, one after the other; none where a byte is too much or a point wrong, or of more than a session has items:
+    /// each point takes a square root to read.
     #[must_use]
     pub fn parse_all(bytes: &[u8]) -> Option<Vec<Self>> {
         let (chunks, []) = bytes.as_chunks() else { return None };
-        chunks.iter().map(Self::parse).collect()
+        (chunks.len() <= MAX_ITEMS).then(|| chunks.iter().map(Self::parse).collect())?
     }
 
     /// The bytes that [`Self::parse_all`] reads.
@@ -267,6 +269,8 @@ mod tests {
         assert_eq!(Commitment::parse_all(&bytes), Some(all.clone()));
         assert_eq!(Commitment::parse(all[0].as_bytes()), Some(all[0]));
         assert_eq!(Commitment::parse_all(&bytes[1..]), None);
+        let are_read = |count| Commitment::parse_all(&all[0].as_bytes().repeat(count)).is_some();
+        assert_eq!([MAX_ITEMS, MAX_ITEMS + 1].map(are_read), [true, false]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! How many decisions about each member's requests are written to the audit log: nobody fills it by asking. What is left out
-//! is counted in the next entry, and a share that leaves has an entry of its own in any case.
+//! is counted in the next entry. A share that leaves has an entry of its own in any case, so there is a limit to how often one
+//! thing is signed again.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -12,7 +13,7 @@ use crate::quorum::rate::Bucket;
 /// Refusals of one member's requests that are written down at once, and the seconds until one more is.
 const REFUSALS_AT_ONCE: u32 = 256;
 const SECONDS_PER_REFUSAL: u32 = 10;
-/// The same of requests that are allowed.
+/// The same of requests that are allowed; and how many are of those that were signed before.
 const ALLOWED_AT_ONCE: u32 = 2_048;
 const SECONDS_PER_ALLOWED: u32 = 1;
 /// Longest text about a refused request, in letters.
@@ -23,12 +24,14 @@ const MAX_REFUSAL_TEXT: usize = 2_000;
 pub(super) enum Decided {
     Allowed,
     Refused,
+    /// Allowed once more, after a share has left.
+    Repeated,
 }
 
 impl Decided {
     const fn rate(self) -> (u32, u32) {
         match self {
-            Self::Allowed => (ALLOWED_AT_ONCE, SECONDS_PER_ALLOWED),
+            Self::Allowed | Self::Repeated => (ALLOWED_AT_ONCE, SECONDS_PER_ALLOWED),
             Self::Refused => (REFUSALS_AT_ONCE, SECONDS_PER_REFUSAL),
         }
     }
@@ -49,6 +52,7 @@ impl Refusals {
             return false;
         }
         let what = match decided {
+            Decided::Repeated => return true,
             Decided::Allowed => "allowed requests",
             Decided::Refused => {
                 entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();

@@ -130,6 +130,24 @@ fn only_sessions_that_do_something_lengthen_the_waits_of_others() {
 }
 
 #[test]
+fn no_member_buys_another_one_much_time_with_its_sessions() {
+    let sessions = Sessions::default();
+    sessions.share_among(MemberId([0; 32]), 2);
+    let waits = sessions.open(info(1_000, 0)).unwrap();
+    let mut open = Vec::new();
+    for (by, ids, counted) in
+        [(9, 0..200, MAX_AT_WORK), (8, 200..400, 2 * MAX_AT_WORK), (0, 400..600, 2 * MAX_AT_WORK + 200)]
+    {
+        let began = Instant::now();
+        for id in ids {
+            open.push(sessions.open(info(id, by)).unwrap());
+        }
+        sessions.table().open.values_mut().for_each(|entry| entry.at_work_until = Some(began + STEP));
+        assert_eq!(sessions.table().at_work(&waits.ids, |_| false, began) as usize, counted);
+    }
+}
+
+#[test]
 fn sessions_that_are_over_or_of_whom_is_waited_for_lengthen_no_wait() {
     let sessions = Sessions::default();
     sessions.share_among(MemberId([0; 32]), 2);

@@ -126,11 +126,11 @@ impl Field {
         &self.asked
     }
 
-    /// Why a member is not asked now. A silent one is not where the whole request may soon go better (`later`), or while
-    /// somebody's operator may still say yes: it would use up the time.
+    /// Why a member is not asked now. None is asked twice while somebody's operator may still say yes, nor a silent one where
+    /// the whole request may soon go better (`later`): it would use up the time.
     pub fn why_not(&self, member: &MemberId, later: bool) -> Option<&Missing> {
         let (missing, fault) = self.out.get(member)?;
-        (!fault.passes() || *fault == Fault::Silent && (later || self.asks())).then_some(missing)
+        (!fault.passes() || self.asks() || *fault == Fault::Silent && later).then_some(missing)
     }
 
     pub fn apart(&mut self, one: MemberId, other: MemberId) {
@@ -142,8 +142,11 @@ impl Field {
         self.failed.insert(signers);
     }
 
-    /// The same, by waiting for each other.
+    /// The same, by waiting for each other. They are tried again, but not before an operator who is asked was waited for.
     pub fn set_silent(&mut self, signers: Vec<MemberId>) {
+        if self.asks() {
+            self.failed.insert(signers.clone());
+        }
         *self.silent.entry(signers).or_default() += 1;
     }
 
@@ -283,6 +286,25 @@ mod tests {
             assert_eq!(say(passing), (true, false));
         }
         assert_eq!(say(Refusal::Fenced), (false, true));
+    }
+
+    #[test]
+    fn what_has_failed_is_not_tried_again_before_an_operator_who_is_asked_was_waited_for() {
+        let mut field = Field::default();
+        let fail = |field: &mut Field| {
+            field.leave_out(Missing::silent(member(1)), Fault::Busy);
+            field.set_silent(members(&[1, 2]));
+        };
+        let may = |field: &Field| {
+            [field.why_not(&member(1), false).is_none(), field.next(candidates(&[1, 2]), 2, &ME).is_some()]
+        };
+        fail(&mut field);
+        assert_eq!(may(&field), [true; 2]);
+        field.leave_out(Missing::silent(member(3)), Fault::Asked);
+        fail(&mut field);
+        assert_eq!(may(&field), [false; 2]);
+        field.again();
+        assert_eq!(may(&field), [true; 2]);
     }
 
     #[test]

@@ -430,7 +430,7 @@ impl Run<'_> {
             return Err(taken);
         }
         match refusal {
-            Refusal::Busy => {
+            Refusal::Busy if !field.asks() => {
                 // In the end for longer than others take to answer: one that always says so cannot spoil every attempt.
                 let longest = self.pause();
                 let times = self.busy.entry(from).or_default();
