@@ -263,6 +263,13 @@ pub(super) fn announce(core: &Core, holding: &Holding, request: &[u8; 32]) {
     });
 }
 
+/// Whoever asked wants no answer any more.
+pub(super) fn withdraw(holding: &Holding, by: MemberId, request: &[u8; 32]) {
+    if let Err(error) = holding.guard().remove_question(|id, row| id == request && row.coordinator == by) {
+        tracing::error!(wallet = holding.name(), %error, "a question that is over could not be removed");
+    }
+}
+
 /// A question as RPC and the operator's other channels show it.
 pub fn pending(core: &Core, id: &[u8; 32], approval: &Approval) -> PendingApproval {
     let shown = |payment: &Payment| backend::Payment {
@@ -329,9 +336,14 @@ impl Guard {
 
     /// A transaction was signed without this member's operator, who is asked no more. `transaction` is without signatures.
     pub(super) fn end_question(&self, transaction: &[u8]) -> Result<(), HoldingError> {
+        self.remove_question(|_, row| row.transaction == transaction)
+    }
+
+    /// What was answered stays.
+    fn remove_question(&self, is_it: impl Fn(&[u8; 32], &Approval) -> bool) -> Result<(), HoldingError> {
         let mut state = self.state();
-        let is_it = |(_, row): &(&[u8; 32], &Approval)| row.answer.is_none() && row.transaction == transaction;
-        let Some(request) = state.approvals.all.iter().find(is_it).map(|(request, _)| *request) else { return Ok(()) };
+        let found = state.approvals.all.iter().find(|(request, row)| row.answer.is_none() && is_it(request, row));
+        let Some(request) = found.map(|(request, _)| *request) else { return Ok(()) };
         let mut batch = Batch::new();
         batch.delete(Family::Claims, row_key(&request));
         self.db.write(&batch, Sync::No)?;

@@ -351,6 +351,11 @@ impl Guard {
     pub fn log_refusal(&self, mut entry: Entry, refusal: &Refusal) -> Result<(), HoldingError> {
         "refuse".clone_into(&mut entry.outcome);
         add_reason(&mut entry, &refusal.to_string());
+        self.log_now_and_then(entry)
+    }
+
+    /// The same for whatever else became of a request that was not signed.
+    pub fn log_now_and_then(&self, mut entry: Entry) -> Result<(), HoldingError> {
         let admitted = self.state().refusals.admit(Decided::Refused, &mut entry, Instant::now());
         if admitted { self.log(&entry) } else { Ok(()) }
     }

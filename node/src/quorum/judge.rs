@@ -19,6 +19,7 @@ use tss_wallet::{MemberId, PartyIndex, SessionId, Signature};
 use super::approvals::{self, Approval, Payment};
 use super::check::{Checked, Own};
 use super::core::Core;
+use super::error::QuorumError;
 use super::guard::{Decision, Guard};
 use super::holding::Holding;
 use super::holding::marks::MAX_HEARD;
@@ -266,6 +267,14 @@ pub fn turned_away(
         detail: String::new(),
     };
     refused(holding, entry, refusal);
+}
+
+/// A request that this member allowed and coordinated has come to nothing: the log says why.
+pub fn failed(core: &Core, holding: &Holding, allowed: &Allowed, error: &QuorumError) {
+    let (time, outcome, detail) = (core.chain().now(), "failed".to_owned(), error.to_string());
+    if let Err(error) = holding.guard().log_now_and_then(Entry { time, outcome, detail, ..allowed.entry.clone() }) {
+        tracing::error!(wallet = holding.name(), %error, "the audit log could not be written");
+    }
 }
 
 fn refused(holding: &Holding, entry: Entry, refusal: &Refusal) {

@@ -3,7 +3,7 @@
 //! Where all inputs are taproot's, members sign in one round and nobody waits for the silent ([`roast`]). Otherwise it
 //! takes the first t−1 members that are ready. A member that refuses, fails or vanishes is left out of the next
 //! attempt; one that is merely silent is tried again when there is nobody else. Every attempt is a new session with
-//! new nonces. A member whose operator must be asked is waited for when nobody else can sign.
+//! new nonces. A member whose operator must be asked is waited for when nobody else can sign ([`operators`]).
 //! Ends within the signing timeout, or as soon as fewer than t members are ready, naming who is missing. Attempts that
 //! fail with nobody to blame do not count, up to the same time again. Very many inputs are signed in several ceremonies,
 //! each with that time, and some more for its ECDSA signatures.
@@ -11,6 +11,7 @@
 pub(super) mod failures;
 mod field;
 mod lines;
+mod operators;
 mod roast;
 mod rounds;
 
@@ -32,13 +33,12 @@ use super::core::Core;
 use super::error::{Missing, MissingList, QuorumError};
 use super::holding::Holding;
 use super::judge::{self, Allowed, Asking};
-use super::link::{Heard, Link};
 use super::names;
 use super::participant::{members_of, needs_ecdsa, sign_items};
 use super::refusal::Refusal;
 use super::sessions::{SessionInfo, SessionKind};
 use super::switching::{self, OtherEpoch};
-use super::wire::{CoinChoice, Message, SignRequest, Subject, Topic};
+use super::wire::{CoinChoice, SignRequest, Subject, Topic};
 use crate::metrics::metrics;
 
 /// How long an attempt goes on without a message from those it waits for.
@@ -51,11 +51,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 /// ECDSA inputs of one ceremony: the largest message stays below a few megabytes.
 const CHUNK: usize = if MAX_ECDSA_ITEMS < 100 { MAX_ECDSA_ITEMS } else { 100 };
 
-/// How often members are asked again whether their operators have answered; an answer usually comes by itself.
-const ANSWER_POLL: Duration = Duration::from_secs(3);
-const OWN_ANSWER_POLL: Duration = Duration::from_millis(250);
-/// Least time between two rounds of questions to all.
-const BETWEEN_QUESTIONS: Duration = Duration::from_millis(500);
 /// The state of a session in which operators are waited for.
 pub const FOR_APPROVAL: &str = "waiting for approval";
 
@@ -225,29 +220,32 @@ impl Request<'_> {
         self.spare_operator()?;
         let allowed = self.own_decision()?;
         self.agreed.borrow_mut().insert(self.holding.me());
-        let result = self.rounds(&allowed);
-        if result.is_ok() {
-            coins.iter_mut().for_each(TakenCoins::signed);
+        let mut field = Field::after(self.holding.failures().lately(Instant::now()));
+        let result = self.rounds(&mut field, &allowed);
+        match &result {
+            Ok(_) => coins.iter_mut().for_each(TakenCoins::signed),
+            Err(error) => {
+                judge::failed(self.core, self.holding, &allowed, error);
+                if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {
+                    self.withdraw_questions(&field);
+                }
+            }
         }
         result
     }
 
     /// Attempts with one set of signers after the other.
-    fn rounds(&self, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
-        let mut field = Field::after(self.holding.failures().lately(Instant::now()));
+    fn rounds(&self, field: &mut Field, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
         let one_round = !needs_ecdsa(&sign_items(&self.checked));
         loop {
-            let tried =
-                if one_round { self.roast(&mut field, allowed).map(Some) } else { self.one_set(&mut field, allowed) };
+            let tried = if one_round { self.roast(field, allowed).map(Some) } else { self.one_set(field, allowed) };
             match tried {
                 Ok(Some(signatures)) => return Ok(signatures),
                 Ok(None) => {}
-                Err(QuorumError::NotEnough { .. })
-                    if Instant::now() < self.deadline.get() && self.are_back(&mut field) =>
-                {
+                Err(QuorumError::NotEnough { .. }) if Instant::now() < self.deadline.get() && self.are_back(field) => {
                     std::thread::sleep(BUSY_PAUSE);
                 }
-                Err(error) if field.asks() && self.may_suffice(&field) => self.wait_for_answers(&mut field, error)?,
+                Err(error) if field.asks() && self.may_suffice(field) => self.wait_for_answers(field, error)?,
                 // Whoever pays with these coins is about to end, or will have to let go of them.
                 Err(error @ QuorumError::NotEnough { .. }) => {
                     let taken = self.last_taken.get().filter(|_| !self.released.get());
@@ -295,13 +293,15 @@ impl Request<'_> {
     }
 
     /// A member's word that ends the request: other coins may do. Not for ever, since it may be a lie; and whoever was long in
-    /// saying so is asked last the next time.
-    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant) -> Option<QuorumError> {
+    /// saying so is asked last the next time. Nor once operators were waited for, who would be asked anew: then the coin has
+    /// to be seen spent.
+    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, field: &Field) -> Option<QuorumError> {
         if *refusal == Refusal::NameHeld && self.checked.named.is_some() {
             self.later.set(true);
         }
         let coin = self.coin_of(refusal)?;
-        if self.terms.last_draw {
+        let is_spent = || self.core.host().is_some_and(|host| host.spender(self.holding.wallet(), &coin).is_some());
+        if self.terms.last_draw || field.asks() && !self.waited.get().is_zero() && !is_spent() {
             self.last_taken.set(Some(coin));
             self.later.set(true);
             return None;
@@ -329,28 +329,6 @@ impl Request<'_> {
         self.holding.guard().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }
 
-    /// This node's own yes; waits for its operator where the policy says so.
-    fn own_decision(&self) -> Result<Allowed, QuorumError> {
-        loop {
-            match judge::decide(self.core, self.holding, &self.asking(None), &self.checked) {
-                Ok(allowed) => return Ok(allowed),
-                Err(Refusal::NeedsApproval) => {
-                    let me = Missing::refused(self.core.me(), &Refusal::NeedsApproval);
-                    let missing = MissingList(vec![me]);
-                    self.wait(OWN_ANSWER_POLL, [self.core.me()], &missing)?;
-                }
-                // Nobody to ask is nobody to sign with: that says more.
-                Err(Refusal::NotCompared) if !self.has_partners() => return Err(self.not_enough(&Field::default())),
-                Err(refusal) => return Err(QuorumError::OwnRefusal(refusal)),
-            }
-        }
-    }
-
-    fn has_partners(&self) -> bool {
-        let online = self.holding.others().filter(|member| self.core.is_online(member)).count();
-        online >= usize::from(self.holding.threshold()).saturating_sub(1)
-    }
-
     fn asking(&self, session: Option<SessionId>) -> Asking {
         Asking {
             coordinator: self.core.me(),
@@ -358,75 +336,6 @@ impl Request<'_> {
             agreed: self.agreed.borrow().iter().copied().collect(),
             approval_seconds: self.answers_by.saturating_duration_since(Instant::now()).as_secs(),
         }
-    }
-
-    /// Nobody else can sign: waits until an operator may have answered, and forgets who was waited for.
-    fn wait_for_answers(&self, field: &mut Field, error: QuorumError) -> Result<(), QuorumError> {
-        let missing = match error {
-            // A liar that uses up the time takes none from the operators.
-            QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing,
-            // Its operator may be about to open it again.
-            QuorumError::Locked => MissingList(vec![Missing::refused(self.core.me(), &Refusal::Locked)]),
-            error => return Err(error),
-        };
-        self.wait(ANSWER_POLL, field.asked().iter().copied(), &missing)?;
-        field.again();
-        Ok(())
-    }
-
-    fn wait(
-        &self,
-        poll: Duration,
-        asked: impl IntoIterator<Item = MemberId>,
-        missing: &MissingList,
-    ) -> Result<(), QuorumError> {
-        // People take their time, and a share that is locked meanwhile is to be in no memory.
-        self.opened.take();
-        let began = Instant::now();
-        let result = self.wait_once(poll, asked, missing);
-        // Whoever says again and again that it has answered has the others asked no more often for that.
-        if result.is_ok() {
-            std::thread::sleep(poll.min(BETWEEN_QUESTIONS).saturating_sub(began.elapsed()));
-        }
-        self.waited.set(self.waited.get() + began.elapsed());
-        result
-    }
-
-    /// One wait in a session of the request's own name, in which members say that their operators have answered.
-    fn wait_once(
-        &self,
-        poll: Duration,
-        asked: impl IntoIterator<Item = MemberId>,
-        missing: &MissingList,
-    ) -> Result<(), QuorumError> {
-        let Self { core, holding, .. } = *self;
-        let now = Instant::now();
-        if now >= self.answers_by {
-            let seconds = self.terms.approval_seconds;
-            return Err(QuorumError::NotApproved { seconds, missing: missing.clone() });
-        }
-        let topic =
-            Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(self.checked.request) };
-        let mut info = self.session_info(&topic);
-        info.expires = info.started.saturating_add(self.answers_by.saturating_duration_since(now).as_secs());
-        let until = self.answers_by.min(now + poll);
-        let Ok(inbox) = core.sessions.open(info) else {
-            // Whoever was asked knows the name, too: then nobody is heard, and all are asked again.
-            std::thread::sleep(until.saturating_duration_since(now));
-            self.deadline.set(Instant::now() + self.time);
-            return if core.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
-        };
-        let link = Link::new(core, topic, inbox, holding.others());
-        link.note(FOR_APPROVAL, asked);
-        let stopped = loop {
-            match link.next(until) {
-                Heard::Message(_, Message::Answered) | Heard::Deadline => break false,
-                Heard::Stop => break true,
-                Heard::Message(..) | Heard::Down(_) => {}
-            }
-        };
-        self.deadline.set(Instant::now() + self.time);
-        if stopped { Err(QuorumError::Stopped) } else { Ok(()) }
     }
 
     /// The row of a session of this request.

@@ -24,7 +24,7 @@ use super::refusal::Refusal;
 use super::sharing::AddressLabel;
 
 /// Of frames and the messages below: members with different ones do not connect.
-pub const PROTOCOL_VERSION: u32 = 12;
+pub const PROTOCOL_VERSION: u32 = 13;
 /// Chains that differ in so few last blocks are one chain, on which miners have met.
 pub const MAX_FORK: u32 = 6;
 
@@ -322,6 +322,8 @@ pub enum Message {
     Complaint(Blob),
     /// Opens a session: the latest payments with a name that the sender has signed or heard of.
     NamedPayments(#[serde(deserialize_with = "few")] Vec<NamedPayment>),
+    /// Opens a session: the sender pays with other coins, and the operator need not answer about this request.
+    Withdrawn([u8; 32]),
 }
 
 impl Message {
@@ -348,6 +350,7 @@ impl Message {
                 | Self::Suspensions { .. }
                 | Self::Finished(_)
                 | Self::NamedPayments(_)
+                | Self::Withdrawn(_)
         )
     }
 }

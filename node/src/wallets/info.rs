@@ -82,8 +82,10 @@ pub(super) fn unready(keys: &Keys) -> BTreeMap<String, String> {
         let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
         return keys.holding.others().map(why).collect();
     }
-    let unready = readiness::unready(keys.quorum.core(), &keys.holding);
-    unready.into_iter().map(|(member, why)| (peer_name(&member), why)).collect()
+    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    let suspending = holding.suspended_by(&core.me()).into_iter().filter(|member| *member != core.me());
+    let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
+    suspending.chain(readiness::unready(core, holding)).map(|(member, why)| (peer_name(&member), why)).collect()
 }
 
 /// Why this member's share signs nothing, if so. By what it knows: anybody may ask whether a node is ready, and no other
@@ -117,9 +119,14 @@ pub(super) fn not_ready(keys: &Keys) -> Option<String> {
         return Some(format!("wallet \"{name}\": {why}"));
     }
     let suspended = holding.suspended();
-    let left = 1 + holding.others().filter(|member| is_ready(member) && !suspended.contains(member)).count();
-    if left < needed {
-        return Some(format!("wallet \"{name}\": {left} of {needed} needed members are there and not suspended"));
+    let left: Vec<MemberId> =
+        holding.others().filter(|member| is_ready(member) && !suspended.contains(member)).collect();
+    let suspending = holding.suspended_by(&core.me());
+    let willing = left.iter().filter(|member| !suspending.contains(member)).count();
+    for (count, what) in [(1 + left.len(), "not suspended"), (1 + willing, "have not suspended this one")] {
+        if count < needed {
+            return Some(format!("wallet \"{name}\": {count} of {needed} needed members are there and {what}"));
+        }
     }
     holding.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))
 }

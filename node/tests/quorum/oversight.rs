@@ -11,10 +11,11 @@ use tss_wallet::policy::Denial;
 
 use crate::chain::FakeChain;
 use crate::copies::new_machine;
-use crate::frames::Raw;
+use crate::frames::{Raw, spend};
 use crate::guards::{funded, strict};
 use crate::log::Log;
 use crate::node::{Cluster, Node, send, wait_for};
+use crate::one_round::{sign, with_coins};
 
 fn name(node: &Node) -> String {
     node.options.identity.peer_id().to_string()
@@ -53,6 +54,30 @@ async fn other_members_are_told_of_a_suspension_and_are_not_bound_by_it() {
     let own: Vec<&str> =
         log.iter().filter(|entry| entry.kind == "suspension").map(|entry| entry.outcome.as_str()).collect();
     assert_eq!(own, ["suspend", "resume"]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_all_others_have_suspended_is_not_ready_and_each_log_says_what_it_tried() {
+    let (cluster, coins) = with_coins(Cluster::with_wallet(3).await, 1).await;
+    let wallets: Vec<_> = cluster.nodes.iter().map(|node| node.wallet("w")).collect();
+    let not_ready = || tokio::task::block_in_place(|| cluster.nodes[0].manager.not_ready());
+    for by in 1..3 {
+        assert_eq!(not_ready(), None);
+        wallets[by].suspend(&name(&cluster.nodes[0]), Some("stolen")).await.unwrap();
+        wait_for("told", async || wallets[0].unready().await.unwrap().len() == by).await;
+    }
+    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are there and have not suspended this one");
+    // The others refuse to tell their nonces, and never see the payment.
+    let error = sign(&wallets[0], spend(coins[0])).await.unwrap_err();
+    for (wallet, outcome) in wallets.iter().zip(["failed", "refuse", "refuse"]) {
+        let last = wallet.audit_log(1, 0).await.unwrap().remove(0);
+        assert!(
+            last.outcome == outcome && last.detail.contains("suspended") && error.contains(&last.detail),
+            "{last:?}"
+        );
+    }
+    drop(wallets);
     cluster.shutdown().await;
 }
 

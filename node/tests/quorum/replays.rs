@@ -291,6 +291,7 @@ fn rare() -> Vec<Message> {
         }),
         Message::Suspensions { entries: 7, members: vec![MemberId([6; 32])] },
         Message::Finished(bytes()),
+        Message::Withdrawn([7; 32]),
         Message::Complaint(bytes()),
     ]
 }

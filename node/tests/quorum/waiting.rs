@@ -3,17 +3,24 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, absolute, transaction};
+use bitcoin::consensus::deserialize;
+use bitcoin::hashes::Hash;
+use bitcoin::hex::FromHex;
+use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
+use keyless_node::quorum::coins::TakenCoins;
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::Message;
 use keyless_node::wallets::ChainView;
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate, UnspentFilter, WalletHandle, Wallets};
+use keyless_rpc::wallet::backend::{
+    BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
+};
 use tss_wallet::policy::{Action, Policy};
 use tss_wallet::wallet::keychain::AddressType;
 
 use crate::chain::FakeChain;
-use crate::frames::{Raw, message, spend};
+use crate::fence::holding;
+use crate::frames::{Raw, message, spend, spend_all};
 use crate::guards::{funded, rule, strict, wait_for_question};
 use crate::liars::answer_by;
 use crate::node::{Cluster, fund, payment, send, until};
@@ -271,5 +278,75 @@ async fn a_member_that_uses_up_the_time_of_a_signature_takes_none_from_an_operat
         () = comes_and_goes => {}
         () = operator => {}
     }
+    cluster.shutdown().await;
+}
+
+/// The third member has the coins in a payment of its own, for as long as the result is kept.
+fn taken_at_the_third(cluster: &Cluster, coins: &[OutPoint]) -> TakenCoins {
+    let third = cluster.nodes[2].manager.core().unwrap().me();
+    holding(cluster, 2).take_coins(third, Txid::all_zeros(), coins).unwrap()
+}
+
+fn coins_of(question: &PendingApproval) -> Vec<OutPoint> {
+    let tx: Transaction = deserialize(&question.transaction).unwrap();
+    tx.input.iter().map(|input| input.previous_output).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_is_not_asked_anew_for_a_word_that_another_payment_wants_the_coin() {
+    let (cluster, wallets) = asking().await;
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
+    let question = wait_for_question(&wallets[1]).await;
+    wait_for_question(&wallets[2]).await;
+    let taken = taken_at_the_third(&cluster, &coins_of(&question));
+    let log = holding(&cluster, 2);
+    until("it has said so", || log.guard().entries(1, 0).unwrap()[0].2.outcome == "refuse").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    wallets[1].answer_approval(&question.id, None).await.unwrap();
+    let paid = tokio::time::timeout(SOON, task).await.expect("nothing else is asked").unwrap().unwrap();
+    let paid = cluster.chain.mempool_transaction(&paid).unwrap();
+    assert_eq!(Vec::from_iter(paid.input.iter().map(|input| input.previous_output)), coins_of(&question));
+    drop((taken, log));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_that_waits_takes_other_coins_once_its_own_are_spent_and_withdraws_its_question() {
+    let (cluster, wallets) = asking().await;
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
+    let first = wait_for_question(&wallets[1]).await;
+    wait_for_question(&wallets[2]).await;
+    let mut rival = spend_all(&coins_of(&first), SMALL).unsigned_tx;
+    rival.input.iter_mut().for_each(|input| input.witness.push([1_u8]));
+    cluster.chain.submit(&rival, true).unwrap();
+    let began = Instant::now();
+    for wallet in &wallets[1..] {
+        let ids = || Vec::from_iter(wallet.pending_approvals().unwrap().into_iter().map(|row| row.id));
+        until("another one alone is asked about", || matches!(&ids()[..], [id] if *id != first.id)).await;
+    }
+    assert!(began.elapsed() < SOON, "{:?}", began.elapsed());
+    approve(&wallets[1]).await;
+    task.await.unwrap().unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_withdraws_the_question_of_another_member() {
+    let (mut cluster, mut wallets) = asking().await;
+    wallets.pop();
+    let mut liar = Raw::replace(&mut cluster, 2).await;
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
+    let id = wait_for_question(&wallets[1]).await.id;
+    let core = Arc::clone(cluster.nodes[1].manager.core().unwrap());
+    liar.send(core.me(), &liar.topic(), &Message::Withdrawn(FromHex::from_hex(&id).unwrap()));
+    // What came before this is under way by the answer.
+    liar.ask(core.me(), &Message::Probe).await;
+    until("all is over", || core.bytes_of(&liar.me) == 0).await;
+    wallets[1].answer_approval(&id, None).await.unwrap();
+    task.await.unwrap().unwrap();
+    drop((wallets, core));
     cluster.shutdown().await;
 }

@@ -37,7 +37,8 @@ pub(super) const METHODS: &[Method] = &[
     Method::ours(
         "approvesigning",
         &[Arg::req("id", Kind::Str).text()],
-        "Lets this member sign a request of listpendingapprovals. Returns {\"id\":hex,\"approved\":true}.",
+        "Lets this member sign a request of listpendingapprovals, also one that was rejected and is still asked for. \
+         Returns {\"id\":hex,\"approved\":true}.",
         local!(approvesigning),
     ),
     Method::ours(
@@ -54,6 +55,8 @@ pub(super) const METHODS: &[Method] = &[
          \"skip\", oldest first; 100 by default, 10000 at most. Each \"hash\" covers \"previous\", the hash of the \
          entry before, \"number\" and \"body\", the entry in bytes; `keyless-cli -verifyauditlog=<file>` checks what \
          was saved of this, without a node.\n\
+         Every share that leaves is in it. So that nobody fills it by asking, one member's refusals are written down 256 \
+         at once and then every ten seconds, and the same one once a minute; entries say how many others there were.\n\
          A longer log is saved in parts, each into a file of its own: the next older one with a \"skip\" of 10000 \
          more, until one is empty. What is added meanwhile makes them overlap; nothing is left out.",
         local!(getauditlog),

@@ -15,14 +15,15 @@ use tss_wallet::wallet::keychain::AddressType;
 
 use super::shares::Shares;
 use super::{
-    DEADLINE, PAID_SAT, accusations, coins, fund, median_and_most, member, payment, pays_beside, replace, rounds,
+    DEADLINE, PAID_SAT, accusations, all_are_seen, coins, fund, median_and_most, member, payment, pays_beside, replace,
+    rounds,
 };
 
 /// The honest member that pays, and the two that the liar asks.
 const PAYER: usize = 0;
 const SIGNERS: [usize; 2] = [1, 2];
 /// Payments until a liar is asked.
-const TRIES: usize = 10;
+const TRIES: usize = 200;
 /// What a liar may cost a payment as a rule, and what one or two may cost it at worst.
 const MEDIAN: Duration = Duration::from_secs(2);
 const MOST: Duration = Duration::from_secs(5);
@@ -77,6 +78,20 @@ fn coordinates(
     })
 }
 
+/// Payments until one of the liars is asked: how long that one took, and how many were. The fastest are asked, and a new
+/// connection is measured anew.
+fn with_liars_asked(quorum: &Quorum, liars: &mut [Rogue], behaviour: Behaviour, kind: AddressType) -> (Duration, u32) {
+    for _ in 0..TRIES {
+        let (took, asked) = pays_beside(quorum, PAYER, liars, behaviour, kind);
+        if asked > 0 {
+            return (took, asked);
+        }
+        liars.iter_mut().for_each(Rogue::reconnect);
+        all_are_seen(quorum);
+    }
+    panic!("{kind}, {behaviour:?}: no liar was asked");
+}
+
 /// A liar as coordinator, and then as a signer, with one behaviour after the other. Gives how long payments took for which it
 /// was asked.
 fn beside_one(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<Duration> {
@@ -92,10 +107,9 @@ fn beside_one(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<Dura
                 }
             }
             for behaviour in behaviours(kind).chain([Behaviour::Busy, Behaviour::Stuck]) {
-                let mut payments = (0..TRIES).map(|_| pays_beside(quorum, PAYER, liars, behaviour, kind));
-                let took = payments.find(|(_, asked)| *asked > 0).map(|(took, _)| took);
+                let (took, _) = with_liars_asked(quorum, liars, behaviour, kind);
                 println!("one liar, {kind}, {behaviour:?}: {took:?}");
-                delays.extend(took);
+                delays.push(took);
             }
             // Told of two payments, they hear nothing that fits from each other, and give no share.
             let ends = coordinates(quorum, &mut liars[0], Behaviour::Equivocates, kind, [PAID_SAT, 2 * PAID_SAT]);
@@ -112,13 +126,10 @@ fn beside_two(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<(Dur
     for behaviour in BESIDE_TWO {
         let times = if matches!(behaviour, Behaviour::Wrong { .. }) { 1 } else { rounds() };
         for _ in 0..times {
-            let mut payments = (0..TRIES).map(|_| pays_beside(quorum, PAYER, liars, behaviour, AddressType::Bech32));
-            let with_liars = payments.find(|(_, asked)| *asked > 0);
+            let with_liars = with_liars_asked(quorum, liars, behaviour, AddressType::Bech32);
             println!("two liars, {behaviour:?}: {with_liars:?}");
-            if with_liars.is_some() {
-                shares.are_unheard_by(liars);
-            }
-            delays.extend(with_liars);
+            shares.are_unheard_by(liars);
+            delays.push(with_liars);
         }
     }
     delays

@@ -3,8 +3,9 @@
 //! thing is signed again.
 
 use std::collections::HashMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use bitcoin::Txid;
 use tss_wallet::MemberId;
 use tss_wallet::audit::Entry;
 
@@ -16,6 +17,8 @@ const SECONDS_PER_REFUSAL: u32 = 10;
 /// The same of requests that are allowed; and how many are of those that were signed before.
 const ALLOWED_AT_ONCE: u32 = 2_048;
 const SECONDS_PER_ALLOWED: u32 = 1;
+/// The same refusal of the same transaction is written down again after so long.
+const SAID_AGAIN: Duration = Duration::from_secs(60);
 /// Longest text about a refused request, in letters.
 const MAX_REFUSAL_TEXT: usize = 2_000;
 
@@ -37,16 +40,37 @@ impl Decided {
     }
 }
 
-/// For each member, what it may still cause, and what was left out since the last entry.
+/// What a member may still cause, and what was left out since its last entry.
+struct Account {
+    bucket: Bucket,
+    left_out: u64,
+}
+
 #[derive(Default)]
-pub(super) struct Refusals(HashMap<(Option<MemberId>, Decided), (Bucket, u64)>);
+pub(super) struct Refusals {
+    accounts: HashMap<(Option<MemberId>, Decided), Account>,
+    /// What was last written of a member's transaction, and when: whoever waits for an operator asks every few seconds.
+    lately: HashMap<(Option<MemberId>, Txid), (Entry, Instant)>,
+}
 
 impl Refusals {
-    /// Whether one more may be. It then says how many were left out before it.
+    /// Whether one more may be. It then says how many were left out before it, and whether the next may be: their count is
+    /// in memory alone.
     pub(super) fn admit(&mut self, decided: Decided, entry: &mut Entry, now: Instant) -> bool {
+        self.lately.retain(|_, (_, at)| now.saturating_duration_since(*at) < SAID_AGAIN);
+        let about = entry.txid.map(|txid| (entry.member, txid));
+        if decided == Decided::Refused {
+            entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();
+            let is_same = |said: &Entry| said.request == entry.request && said.detail == entry.detail;
+            if about.and_then(|about| self.lately.get(&about)).is_some_and(|(said, _)| is_same(said)) {
+                return false;
+            }
+        } else if let Some(about) = about {
+            self.lately.remove(&about);
+        }
         let (at_once, seconds) = decided.rate();
-        let full = || (Bucket::of(at_once * seconds, 1, now), 0);
-        let (bucket, left_out) = self.0.entry((entry.member, decided)).or_insert_with(full);
+        let full = || Account { bucket: Bucket::of(at_once * seconds, 1, now), left_out: 0 };
+        let Account { bucket, left_out } = self.accounts.entry((entry.member, decided)).or_insert_with(full);
         if !bucket.take_many(seconds, now) {
             *left_out += 1;
             return false;
@@ -55,7 +79,10 @@ impl Refusals {
             Decided::Repeated => return true,
             Decided::Allowed => "allowed requests",
             Decided::Refused => {
-                entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();
+                self.lately.extend(about.map(|about| (about, (entry.clone(), now))));
+                if !{ *bucket }.take_many(seconds, now) {
+                    entry.detail.push_str(&format!("; further refusals within {seconds} s are only counted"));
+                }
                 "refusals"
             }
         };
@@ -69,17 +96,13 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use bitcoin::hashes::Hash;
     use tss_wallet::audit;
 
     use super::*;
 
-    #[test]
-    fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
-        let now = Instant::now();
-        let mut refusals = Refusals::default();
-        let entry = |member: u8| Entry {
+    fn entry(member: u8, detail: &str) -> Entry {
+        Entry {
             time: 1,
             kind: audit::Kind::Request,
             request: None,
@@ -87,22 +110,44 @@ mod tests {
             member: Some(MemberId([member; 32])),
             txid: None,
             outcome: "refuse".to_owned(),
-            detail: "x".repeat(2 * MAX_REFUSAL_TEXT),
-        };
+            detail: detail.to_owned(),
+        }
+    }
+
+    #[test]
+    fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
+        let (now, mut refusals) = (Instant::now(), Refusals::default());
         let mut admit = |member: u8, seconds: u32| {
-            let mut entry = entry(member);
-            refusals
-                .admit(Decided::Refused, &mut entry, now + Duration::from_secs(u64::from(seconds)))
-                .then_some(entry.detail)
+            let mut entry = entry(member, &"x".repeat(2 * MAX_REFUSAL_TEXT));
+            let is_written = refusals.admit(Decided::Refused, &mut entry, now + Duration::from_secs(seconds.into()));
+            is_written.then(|| entry.detail.split_off(MAX_REFUSAL_TEXT))
         };
-        let plain = Some("x".repeat(MAX_REFUSAL_TEXT));
-        for _ in 0..REFUSALS_AT_ONCE {
+        let (plain, last) = (Some(String::new()), "; further refusals within 10 s are only counted");
+        for _ in 1..REFUSALS_AT_ONCE {
             assert_eq!(admit(1, 0), plain);
         }
+        assert_eq!(admit(1, 0).as_deref(), Some(last));
         assert_eq!([admit(1, 0), admit(1, SECONDS_PER_REFUSAL - 1)], [None, None]);
         assert_eq!(admit(2, 0), plain, "another member's");
-        let next = admit(1, SECONDS_PER_REFUSAL);
-        assert!(next.is_some_and(|detail| detail.ends_with("; 2 refusals before it are not written down")));
+        assert_eq!(admit(1, SECONDS_PER_REFUSAL), Some(format!("{last}; 2 refusals before it are not written down")));
         assert_eq!(admit(1, 3 * SECONDS_PER_REFUSAL), plain);
+    }
+
+    #[test]
+    fn what_is_refused_again_and_again_while_a_payment_waits_is_written_down_once_a_minute() {
+        let (now, mut refusals) = (Instant::now(), Refusals::default());
+        let mut admit = |decided, (member, txid, why): (u8, u8, &str), seconds| {
+            let mut entry = Entry { txid: Some(Txid::from_byte_array([txid; 32])), ..entry(member, why) };
+            refusals.admit(decided, &mut entry, now + Duration::from_secs(seconds))
+        };
+        let same = (1, 1, "taken");
+        assert_eq!([0, 3, 59, 60].map(|seconds| admit(Decided::Refused, same, seconds)), [true, false, false, true]);
+        for other in [(2, 1, "taken"), (1, 2, "taken"), (1, 1, "locked"), same] {
+            assert!(admit(Decided::Refused, other, 60), "{other:?}");
+        }
+        assert!(admit(Decided::Allowed, same, 60) && admit(Decided::Refused, same, 60), "the last word is true");
+        let mut named =
+            Entry { request: Some([1; 32]), txid: Some(Txid::from_byte_array([1; 32])), ..entry(1, "taken") };
+        assert!(refusals.admit(Decided::Refused, &mut named, now + SAID_AGAIN), "under another name");
     }
 }

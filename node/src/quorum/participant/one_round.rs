@@ -33,7 +33,10 @@ pub(in crate::quorum) fn asked(core: &Core, from: MemberId, topic: &Topic, count
     };
     let share = match tellable(core, &holding, from, topic) {
         Ok(share) => share,
-        Err(refusal) => return core.refuse(topic, from, refusal),
+        Err(refusal) => {
+            judge::turned_away(core, &holding, (from, Some(topic.session)), None, &refusal);
+            return core.refuse(topic, from, refusal);
+        }
     };
     match holding.nonces().tell(from, &share, (count, stock), &core.fresh_seed()) {
         Some(told) => {

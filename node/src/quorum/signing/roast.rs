@@ -426,7 +426,9 @@ impl Run<'_> {
             return Ok(());
         }
         let begun = || self.attempts.iter().find(|begun| begun.session == session).map(|begun| begun.at);
-        if let Some(taken) = self.request.taken(&refusal, from, asked.or_else(begun).unwrap_or_else(Instant::now)) {
+        if let Some(taken) =
+            self.request.taken(&refusal, from, asked.or_else(begun).unwrap_or_else(Instant::now), field)
+        {
             return Err(taken);
         }
         match refusal {

@@ -17,7 +17,7 @@ use super::super::link::{Heard, Link};
 use super::super::pairs::Pairs;
 use super::super::participant::{PER_SESSION, members_of, needs_ecdsa, note_failure, post, sign_items};
 use super::super::refusal::Refusal;
-use super::super::wire::{Message, Topic};
+use super::super::wire::Message;
 use super::field::{Failure, Fault, Field};
 use super::{BUSY_PAUSE, NO_PROGRESS, NO_PROGRESS_PER_ITEM, Request};
 
@@ -72,7 +72,7 @@ impl Request<'_> {
             return Err(self.timed_out(field));
         }
         let began = Instant::now();
-        let result = self.attempt(&partners, allowed);
+        let result = self.attempt(&partners, allowed, field);
         if let Err(Failure::Pair(..) | Failure::Set(_) | Failure::Silence(_)) = &result {
             self.holding.failures().note(&partners, Instant::now());
             self.make_up_for(began.elapsed());
@@ -106,7 +106,7 @@ impl Request<'_> {
     }
 
     /// One session with these partners.
-    fn attempt(&self, partners: &[MemberId], allowed: &Allowed) -> Result<Vec<Signature>, Failure> {
+    fn attempt(&self, partners: &[MemberId], allowed: &Allowed, field: &Field) -> Result<Vec<Signature>, Failure> {
         let Self { core, holding, .. } = *self;
         let topic = core.fresh_topic(holding.wallet(), holding.epoch());
         let mut signers: Vec<PartyIndex> = partners.iter().filter_map(|member| holding.index_of(member)).collect();
@@ -116,7 +116,7 @@ impl Request<'_> {
         info.signers = members_of(holding, &signers);
         let inbox = core.sessions.open(info).map_err(|_| Failure::Final(QuorumError::Busy))?;
         let link = Link::new(core, topic, inbox, partners.iter().copied());
-        let result = self.drive(&link, &topic, signers, allowed);
+        let result = self.drive(&link, signers, allowed, field);
         if result.is_err() {
             link.send_all(0, &Message::Refuse(Refusal::Aborted("the attempt failed".to_owned())));
         }
@@ -126,12 +126,12 @@ impl Request<'_> {
     fn drive(
         &self,
         link: &Link<'_>,
-        topic: &Topic,
         signers: Vec<PartyIndex>,
         allowed: &Allowed,
+        field: &Field,
     ) -> Result<Vec<Signature>, Failure> {
         let Self { core, holding, .. } = *self;
-        let items = sign_items(&self.checked);
+        let (topic, items) = (link.topic(), sign_items(&self.checked));
         let patience = self.deadline.get().saturating_duration_since(Instant::now());
         let asking = self.asking(Some(topic.session));
         let request = Message::Sign(self.sign_request(topic.session, &signers, patience));
@@ -210,7 +210,7 @@ impl Request<'_> {
                     return Err(Failure::Set(format!("{from}: {why}")));
                 }
                 Heard::Message(from, Message::Refuse(refusal)) => {
-                    if let Some(taken) = self.taken(&refusal, from, began) {
+                    if let Some(taken) = self.taken(&refusal, from, began, field) {
                         return Err(Failure::Final(taken));
                     }
                     if let Refusal::OtherEpoch(theirs) = refusal {
