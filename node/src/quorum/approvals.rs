@@ -6,7 +6,7 @@
 
 mod joins;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bitcoin::hex::DisplayHex;
@@ -124,12 +124,20 @@ pub(super) enum OpenError {
     Damaged,
 }
 
+/// What is known of a question since the start.
+#[derive(Debug)]
+struct Heard {
+    /// When it was last asked.
+    at: Instant,
+    /// Who has asked it, and has not withdrawn it: any member can put the question of another one too.
+    askers: BTreeSet<MemberId>,
+}
+
 /// All of one wallet.
 #[derive(Debug)]
 pub(super) struct Approvals {
     all: BTreeMap<[u8; 32], Approval>,
-    /// When each was last asked for, since the start.
-    heard: BTreeMap<[u8; 32], Instant>,
+    heard: BTreeMap<[u8; 32], Heard>,
     started: Instant,
 }
 
@@ -169,8 +177,12 @@ impl Approvals {
     /// Open, and waited for. Questions about the roster are not asked again before somebody tries again.
     fn is_wanted(&self, request: &[u8; 32], row: &Approval, now: u64) -> bool {
         let is_polled = row.txid.is_some() || row.signer.is_some();
-        let heard = self.heard.get(request).unwrap_or(&self.started);
+        let heard = self.heard.get(request).map_or(self.started, |heard| heard.at);
         row.answer.is_none() && row.expires > now && (!is_polled || heard.elapsed() < WANTED)
+    }
+
+    fn is_withdrawn(&self, request: &[u8; 32]) -> bool {
+        self.heard.get(request).is_some_and(|heard| heard.askers.is_empty())
     }
 
     /// The operator's answer, if it held then.
@@ -203,7 +215,9 @@ impl Approvals {
         if let Some(agreed) = self.all.get(&request).filter(|_| self.answer(&request, now) == Some(Ok(()))) {
             ask.rule = format!("{}; agreed before: {}", ask.rule, agreed.rule);
         }
-        self.heard.insert(request, Instant::now());
+        let mut askers = self.heard.remove(&request).map(|heard| heard.askers).unwrap_or_default();
+        askers.insert(ask.coordinator);
+        self.heard.insert(request, Heard { at: Instant::now(), askers });
         let is_open = |approval: &Approval| approval.answer.is_none() && approval.expires > now;
         if let Some(known) = self.all.get_mut(&request).filter(|known| is_open(known)) {
             // The reason stays the one that the operator was told: a yes is none to another one.
@@ -261,13 +275,6 @@ pub(super) fn announce(core: &Core, holding: &Holding, request: &[u8; 32]) {
         let question = holding.guard().question(request)?;
         Some(pending(core, request, &question))
     });
-}
-
-/// Whoever asked wants no answer any more.
-pub(super) fn withdraw(holding: &Holding, by: MemberId, request: &[u8; 32]) {
-    if let Err(error) = holding.guard().remove_question(|id, row| id == request && row.coordinator == by) {
-        tracing::error!(wallet = holding.name(), %error, "a question that is over could not be removed");
-    }
 }
 
 /// A question as RPC and the operator's other channels show it.
@@ -336,20 +343,22 @@ impl Guard {
 
     /// A transaction was signed without this member's operator, who is asked no more. `transaction` is without signatures.
     pub(super) fn end_question(&self, transaction: &[u8]) -> Result<(), HoldingError> {
-        self.remove_question(|_, row| row.transaction == transaction)
-    }
-
-    /// What was answered stays.
-    fn remove_question(&self, is_it: impl Fn(&[u8; 32], &Approval) -> bool) -> Result<(), HoldingError> {
         let mut state = self.state();
-        let found = state.approvals.all.iter().find(|(request, row)| row.answer.is_none() && is_it(request, row));
-        let Some(request) = found.map(|(request, _)| *request) else { return Ok(()) };
+        let is_it = |(_, row): &(&[u8; 32], &Approval)| row.answer.is_none() && row.transaction == transaction;
+        let Some(request) = state.approvals.all.iter().find(is_it).map(|(request, _)| *request) else { return Ok(()) };
         let mut batch = Batch::new();
         batch.delete(Family::Claims, row_key(&request));
         self.db.write(&batch, Sync::No)?;
         state.approvals.all.remove(&request);
         state.approvals.heard.remove(&request);
         Ok(())
+    }
+
+    /// A member wants no answer any more. The question still takes its room, so that nobody has the operator told of more.
+    pub(super) fn withdraw_question(&self, request: &[u8; 32], by: &MemberId) {
+        if let Some(heard) = self.state().approvals.heard.get_mut(request) {
+            heard.askers.remove(by);
+        }
     }
 
     /// Whether this member's part of what a question is about has left since it was put.

@@ -53,7 +53,7 @@ pub enum Decision {
     Wait(Asked),
     /// Its operator would be asked, but for too many questions of this coordinator.
     Crowded,
-    /// It was signed before, and its coordinator asks for such too often.
+    /// It signs what it has signed before, which is in the log; this time is only counted there.
     Repeated,
     Refuse(Denial),
 }
@@ -241,10 +241,6 @@ impl Guard {
                 }
             },
         };
-        let is_repeated = decision == SIGN && state.book.has_left(&facts.request);
-        if is_repeated && !state.refusals.admit(Decided::Repeated, &mut entry, Instant::now()) {
-            return Ok(Decision::Repeated);
-        }
         outcome.clone_into(&mut entry.outcome);
         add_reason(&mut entry, &reason);
         let (mut head, mut fence) = (state.head, state.fence.clone());
@@ -255,11 +251,15 @@ impl Guard {
         }
         // An open question is put again every few seconds.
         let news = !matches!(decision, Decision::Wait(Asked { opened: false, .. }));
-        let decided = if signs { Decided::Allowed } else { Decided::Refused };
+        let (decided, unlogged) = match (signs, state.book.has_left(&facts.request)) {
+            (true, true) => (Decided::Repeated, Decision::Repeated),
+            (true, false) => (Decided::Allowed, Decision::Sign { logged: false }),
+            (false, _) => (Decided::Refused, decision.clone()),
+        };
         if news && state.refusals.admit(decided, &mut entry, Instant::now()) {
             head = self.append_to(&mut batch, &head, &entry)?;
-        } else if signs {
-            decision = Decision::Sign { logged: false };
+        } else {
+            decision = unlogged;
         }
         self.db.write(&batch, Sync::No)?;
         (state.head, state.fence) = (head, fence);
@@ -277,7 +277,7 @@ impl Guard {
     /// The last look before a share leaves, for one at a time: the policy of this moment allows it, whatever has left
     /// meanwhile; an approval counts if it held when the request was decided. What it reserves stays from now on, and is
     /// on the disk when this returns.
-    pub fn release(&self, facts: &Facts, decided: u64, entry: &Entry) -> Result<(), Refusal> {
+    pub fn release(&self, facts: &Facts, decided: u64, entry: Option<&Entry>) -> Result<(), Refusal> {
         let mut state = self.state();
         still(&state, facts, decided).map_err(Refusal::Policy)?;
         let storage = |error: HoldingError| Refusal::Storage(error.to_string());
@@ -287,7 +287,7 @@ impl Guard {
     }
 
     /// True if something was reserved.
-    fn write_release(&self, state: &mut State, facts: &Facts, entry: &Entry) -> Result<bool, HoldingError> {
+    fn write_release(&self, state: &mut State, facts: &Facts, entry: Option<&Entry>) -> Result<bool, HoldingError> {
         let mut batch = Batch::new();
         let reserved = reserve(state, facts);
         if let Some((reservation, memory_seconds)) = &reserved {
@@ -297,7 +297,7 @@ impl Guard {
             let stored = encode(reservation).map_err(|error| self.failed(error))?;
             batch.put(Family::Claims, spend_key(&facts.request), stored);
         }
-        let head = self.append_to(&mut batch, &state.head, entry)?;
+        let head = entry.map_or(Ok(state.head), |entry| self.append_to(&mut batch, &state.head, entry))?;
         let is_reserved = reserved.is_some();
         let mut fence = state.fence.clone();
         if is_reserved {

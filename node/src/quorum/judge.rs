@@ -100,8 +100,10 @@ pub struct Allowed {
     acceptable_at: Option<PoolMark>,
     /// What the log says of the request, with the time when it was decided.
     entry: Entry,
-    /// Whether it said so then. Otherwise it does as the share leaves.
+    /// Whether it says so by now. Otherwise it does as the share leaves.
     logged: bool,
+    /// Whether its share and its end have entries: not where the same is signed again and again.
+    is_news: bool,
     /// The guard's count with this decision.
     count: u64,
 }
@@ -156,17 +158,14 @@ pub fn decide(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked
     let facts = facts(core, asking.coordinator, checked);
     let question = question(core, holding, asking, checked);
     match holding.guard().decide(&facts, entry.clone(), question) {
-        Ok(Decision::Sign { logged }) => {
+        Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
             let guard = Arc::clone(holding.guard());
             let count = guard.count();
-            Ok(Allowed { guard, facts, acceptable_at, entry, logged, count })
+            let (logged, is_news) = (decision != Decision::Sign { logged: false }, decision != Decision::Repeated);
+            Ok(Allowed { guard, facts, acceptable_at, entry, logged, is_news, count })
         }
         Ok(Decision::Refuse(denial)) => Err(Refusal::Policy(denial)),
         Ok(Decision::Crowded) => Err(Refusal::TooManyQuestions),
-        Ok(Decision::Repeated) => {
-            refused(holding, entry, &Refusal::Busy);
-            Err(Refusal::Busy)
-        }
         Ok(Decision::Wait(asked)) => {
             // The question is put again every few moments.
             if asked.opened {
@@ -234,8 +233,8 @@ fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Check
         acceptable(core, checked)?;
     }
     names::fits(holding, checked)?;
-    let entry = share_left(&allowed.entry, allowed.logged, core.chain().now());
-    holding.guard().release(&facts(core, coordinator, checked), allowed.entry.time, &entry)?;
+    let entry = allowed.is_news.then(|| share_left(&allowed.entry, allowed.logged, core.chain().now()));
+    holding.guard().release(&facts(core, coordinator, checked), allowed.entry.time, entry.as_ref())?;
     // One wait for the disk, where what the policy reserves had to be written anyway. Of a decision that is not in the log,
     // the entry of now is the only one.
     let settled = if allowed.logged { holding.guard().settle_up_to(allowed.count) } else { holding.guard().settle() };
@@ -305,7 +304,14 @@ fn signers(core: &Core, session: Option<SessionId>) -> String {
 
 /// After the end: what was signed is in the log, by whom, and whether this member's mempool takes it as it is. Its
 /// coordinator has the others try that, too.
-pub fn signed(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked, signatures: &[Signature]) {
+pub fn signed(
+    core: &Core,
+    holding: &Holding,
+    asking: &Asking,
+    allowed: &Allowed,
+    checked: &Checked,
+    signatures: &[Signature],
+) {
     let tx = finished(checked, signatures);
     let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
     let mut detail = format!("{} signatures by {}", signatures.len(), signers(core, asking.session));
@@ -325,8 +331,10 @@ pub fn signed(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked
             sharing::finished(core, holding, tx);
         }
     }
-    let outcome = "signed".to_owned();
-    note(holding, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(core, asking, checked) });
+    if allowed.is_news {
+        let outcome = "signed".to_owned();
+        note(holding, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(core, asking, checked) });
+    }
 }
 
 /// The same for a transaction whose signatures were made in several ceremonies, each of which is in the log.

@@ -314,7 +314,7 @@ fn run(part: Part<'_>, params: &SignParams, patience: Duration) -> Result<bool, 
             }
         }
     };
-    judge::signed(core, holding, asking, checked, &signatures);
+    judge::signed(core, holding, asking, allowed, checked, &signatures);
     tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
     Ok(true)
 }

@@ -293,8 +293,8 @@ impl Request<'_> {
     }
 
     /// A member's word that ends the request: other coins may do. Not for ever, since it may be a lie; and whoever was long in
-    /// saying so is asked last the next time. Nor once operators were waited for, who would be asked anew: then the coin has
-    /// to be seen spent.
+    /// saying so is asked last the next time. Nor while others' operators are being waited for, who would be asked anew:
+    /// then the coin has to be seen spent.
     fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, field: &Field) -> Option<QuorumError> {
         if *refusal == Refusal::NameHeld && self.checked.named.is_some() {
             self.later.set(true);

@@ -83,7 +83,10 @@ pub(super) fn unready(keys: &Keys) -> BTreeMap<String, String> {
         return keys.holding.others().map(why).collect();
     }
     let (core, holding) = (keys.quorum.core(), &keys.holding);
-    let suspending = holding.suspended_by(&core.me()).into_iter().filter(|member| *member != core.me());
+    let suspending = holding
+        .suspended_by(&core.me())
+        .into_iter()
+        .filter(|member| *member != core.me() && core.is_member_online(member));
     let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
     suspending.chain(readiness::unready(core, holding)).map(|(member, why)| (peer_name(&member), why)).collect()
 }

@@ -365,7 +365,7 @@ fn payment(number: u8, amount: Amount) -> Facts {
 
 fn decide(guard: &Guard, facts: &Facts) -> Decision {
     let ask = Approval::new(facts.coordinator, "", 1, 60);
-    guard.decide(facts, entry(audit::Kind::Request, ""), ask).unwrap()
+    guard.decide(facts, audit::Entry { request: Some(facts.request), ..entry(audit::Kind::Request, "") }, ask).unwrap()
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn a_guard_opened_again_refuses_and_remembers_as_before() {
     guard.let_go(&second.request);
     assert_eq!(guard.would(&third, 1), Verdict::Sign { rule: "all".to_owned() });
     assert_eq!(guard.settled_count(), 2, "the policies");
-    guard.release(&first, 1, &entry(audit::Kind::Signed, "share")).unwrap();
+    guard.release(&first, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
     assert_eq!(guard.settled_count(), 5, "a copy from before is known by it");
     guard.let_go(&first.request);
     let more = payment(4, ONE * 2);
@@ -449,7 +449,7 @@ fn a_yes_counts_no_more_once_the_coin_was_signed_for_others() {
     let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
     guard.set_policy(strict(rules), 1).unwrap();
-    let release = |facts: &Facts| guard.release(facts, 1, &entry(audit::Kind::Signed, "share"));
+    let release = |facts: &Facts| guard.release(facts, 1, Some(&entry(audit::Kind::Signed, "share")));
     for (number, has_agreed) in [(1, true), (3, false)] {
         let (asked, mut other) = (payment(number, ONE * 2), payment(number + 1, ONE));
         if let (Subject::Transaction(mine), Subject::Transaction(theirs)) = (&asked.subject, &mut other.subject) {
@@ -494,7 +494,7 @@ fn an_operator_agrees_once_to_each_coin_that_was_signed_for_others() {
     for (request, taken, is_new) in [(30, coin(1), true), (20, coin(2), true), (10, coin(1), false)] {
         let by_another = Facts { coordinator: MemberId([4; 32]), ..payment(request, ONE) };
         let other = spending(by_another, &[taken]);
-        guard.release(&other, 1, &entry(audit::Kind::Signed, "share")).unwrap();
+        guard.release(&other, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
         if is_new {
             assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })), "{taken}");
             guard.answer(&asked.request, Answer::Approved, 1).unwrap();
@@ -512,7 +512,7 @@ fn a_yes_that_has_expired_lets_no_share_leave() {
     let conditions = Conditions { limit, ..Conditions::default() };
     let little = Rule { name: "little".to_owned(), conditions, action: Action::Sign };
     guard.set_policy(strict(vec![little, rule("more", None, Action::Ask)]), 1).unwrap();
-    let release = |facts: &Facts, decided| guard.release(facts, decided, &entry(audit::Kind::Signed, "share"));
+    let release = |facts: &Facts, decided| guard.release(facts, decided, Some(&entry(audit::Kind::Signed, "share")));
     let asked = payment(2, ONE);
     release(&payment(1, ONE * 2), 1).unwrap();
     assert!(matches!(decide(&guard, &asked), Decision::Wait(_)));

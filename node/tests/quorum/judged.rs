@@ -26,7 +26,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use crate::fence::forgotten;
 use crate::frames::{spend, spend_all, spend_to};
 use crate::guards::{funded, rule, strict};
-use crate::node::Cluster;
+use crate::node::{Cluster, until};
 
 const ONE: Amount = Amount::ONE_BTC;
 const KEY: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
@@ -74,6 +74,16 @@ impl Member {
         let (coordinator, agreed) = (self.core.me(), vec![self.holding.me()]);
         let asking = Asking { coordinator, session: None, agreed, approval_seconds: 60 };
         judge::decide(&self.core, &self.holding, &asking, checked)
+    }
+
+    /// Allows the same until that is not written down.
+    fn left_out(&self, checked: &Checked) -> Allowed {
+        let guard = self.holding.guard();
+        let unwritten = (0..10_000).find_map(|_| {
+            let before = guard.head();
+            Some(self.decide(checked).unwrap()).filter(|_| guard.head() == before)
+        });
+        unwritten.expect("not each is in the log")
     }
 
     /// Outcome and detail of the latest entry of its log.
@@ -271,9 +281,6 @@ async fn what_is_signed_asked_and_refused_is_written_down_in_full() {
     member.cluster.shutdown().await;
 }
 
-/// Far more than are written down.
-const VERY_MANY: usize = 10_000;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_share_waits_until_the_only_entry_about_it_is_on_the_disk() {
     let member = Member::new().await;
@@ -286,11 +293,7 @@ async fn a_share_waits_until_the_only_entry_about_it_is_on_the_disk() {
         guard.settled_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).unwrap()));
-    let left_out = (0..VERY_MANY).find_map(|_| {
-        let before = guard.head();
-        member.decide(&checked).ok().filter(|_| guard.head() == before)
-    });
-    assert!(waits_for_the_disk(left_out.unwrap()));
+    assert!(waits_for_the_disk(member.left_out(&checked)));
     member.cluster.shutdown().await;
 }
 
@@ -300,13 +303,22 @@ async fn nobody_fills_the_log_by_having_one_payment_signed_again_and_again() {
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
     judge::release(&member.core, &member.holding, &member.decide(&signed).unwrap(), &signed).unwrap();
-    let refused = (0..VERY_MANY).find_map(|times| Some((times, member.decide(&signed).err()?)));
-    assert!(matches!(refused, Some((2_000.., Refusal::Busy))), "{refused:?}");
-    assert!(member.logged().1.ends_with(&Refusal::Busy.to_string()));
-    // What is new is signed, and a no stays one.
-    assert!((0..10).all(|_| member.decide(&other).is_ok()));
-    member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
-    assert!((0..10).all(|_| member.decide(&signed).unwrap_err() == Refusal::Policy(Denial::NoRule)));
+    let guard = member.holding.guard();
+    let asking = Asking { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
+    let entries_to_the_end = |checked: &Checked, allowed: Allowed| {
+        let before = guard.head().entries;
+        judge::release(&member.core, &member.holding, &allowed, checked).unwrap();
+        judge::signed(&member.core, &member.holding, &asking, &allowed, checked, &[]);
+        guard.head().entries - before
+    };
+    assert_eq!(entries_to_the_end(&signed, member.decide(&signed).unwrap()), 2);
+    let left_out = member.left_out(&signed);
+    assert!(guard.head().entries > 2_000);
+    assert_eq!(entries_to_the_end(&signed, left_out), 0);
+    assert_eq!(entries_to_the_end(&other, member.decide(&other).unwrap()), 2, "what is new");
+    let is_counted =
+        || member.logged().1.ends_with(" signatures of what was signed already before it are not written down");
+    until("a later entry counts them", || member.decide(&signed).is_ok() && is_counted()).await;
     member.cluster.shutdown().await;
 }
 

@@ -32,7 +32,7 @@ use crate::node::{Cluster, Node, fund, send};
 use crate::switch::wait_for;
 
 /// Kinds of messages ([`Message`]).
-const KINDS: usize = 42;
+const KINDS: usize = 43;
 /// Of the changed messages of a kind that can be read, the first is said to a member, and another one after so many.
 const SAID_EVERY: usize = 500;
 /// Where an envelope has its round, behind the frame's own bytes: after magic, wallet, epoch, session and attempt.

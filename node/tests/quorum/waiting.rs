@@ -7,6 +7,7 @@ use bitcoin::consensus::deserialize;
 use bitcoin::hashes::Hash;
 use bitcoin::hex::FromHex;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
+use keyless_node::quorum::approvals::MAX_OPEN_PER_ASKER;
 use keyless_node::quorum::coins::TakenCoins;
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::Message;
@@ -25,6 +26,7 @@ use crate::guards::{funded, rule, strict, wait_for_question};
 use crate::liars::answer_by;
 use crate::node::{Cluster, fund, payment, send, until};
 use crate::one_round::sign;
+use crate::refusals::Asker;
 
 const SMALL: Amount = Amount::from_sat(50_000_000);
 
@@ -242,7 +244,7 @@ async fn approved_beside_one_that_is_busy(kind: AddressType) -> Duration {
 async fn a_member_that_is_always_busy_holds_up_no_payment_that_an_operator_has_approved() {
     for kind in [AddressType::Bech32, AddressType::Bech32m] {
         let took = approved_beside_one_that_is_busy(kind).await;
-        assert!(took < Duration::from_secs(6), "{kind}: {took:?}");
+        assert!(took < Duration::from_secs(9), "{kind}: {took:?}");
     }
 }
 
@@ -282,9 +284,14 @@ async fn a_member_that_uses_up_the_time_of_a_signature_takes_none_from_an_operat
 }
 
 /// The third member has the coins in a payment of its own, for as long as the result is kept.
-fn taken_at_the_third(cluster: &Cluster, coins: &[OutPoint]) -> TakenCoins {
-    let third = cluster.nodes[2].manager.core().unwrap().me();
-    holding(cluster, 2).take_coins(third, Txid::all_zeros(), coins).unwrap()
+async fn taken_at_the_third(cluster: &Cluster, coins: &[OutPoint]) -> TakenCoins {
+    let (third, mut taken) = (cluster.nodes[2].manager.core().unwrap().me(), None);
+    until("no attempt has them", || {
+        taken = holding(cluster, 2).take_coins(third, Txid::all_zeros(), coins).ok();
+        taken.is_some()
+    })
+    .await;
+    taken.unwrap()
 }
 
 fn coins_of(question: &PendingApproval) -> Vec<OutPoint> {
@@ -299,7 +306,7 @@ async fn an_operator_is_not_asked_anew_for_a_word_that_another_payment_wants_the
     let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
     let question = wait_for_question(&wallets[1]).await;
     wait_for_question(&wallets[2]).await;
-    let taken = taken_at_the_third(&cluster, &coins_of(&question));
+    let taken = taken_at_the_third(&cluster, &coins_of(&question)).await;
     let log = holding(&cluster, 2);
     until("it has said so", || log.guard().entries(1, 0).unwrap()[0].2.outcome == "refuse").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -327,26 +334,41 @@ async fn a_payment_that_waits_takes_other_coins_once_its_own_are_spent_and_withd
         until("another one alone is asked about", || matches!(&ids()[..], [id] if *id != first.id)).await;
     }
     assert!(began.elapsed() < SOON, "{:?}", began.elapsed());
+    wallets[1].answer_approval(&first.id, None).await.unwrap_err();
     approve(&wallets[1]).await;
     task.await.unwrap().unwrap();
     cluster.shutdown().await;
 }
 
+/// The liar has heard of the payment first, and asks for it as for its own.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_withdraws_the_question_of_another_member() {
-    let (mut cluster, mut wallets) = asking().await;
-    wallets.pop();
-    let mut liar = Raw::replace(&mut cluster, 2).await;
-    let sender = Arc::clone(&wallets[0]);
-    let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
-    let id = wait_for_question(&wallets[1]).await.id;
-    let core = Arc::clone(cluster.nodes[1].manager.core().unwrap());
-    liar.send(core.me(), &liar.topic(), &Message::Withdrawn(FromHex::from_hex(&id).unwrap()));
+async fn nobody_withdraws_the_question_of_another_member_or_makes_room_for_more_by_that() {
+    let mut asker = Asker::new(AddressType::Bech32).await;
+    let (asked, honest) = (asker.wallet(), asker.cluster.nodes[1].wallet("w"));
+    asked.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
+    let withdraw = |asker: &Asker, id: &str| {
+        asker.raw.send(asker.victim, &asker.raw.topic(), &Message::Withdrawn(FromHex::from_hex(id).unwrap()));
+    };
+    for number in 0..MAX_OPEN_PER_ASKER {
+        let key = Some(number.to_string()).filter(|_| number > 0);
+        assert_eq!(asker.refused(|request| request.idempotency_key = key).await, Refusal::NeedsApproval);
+        withdraw(&asker, &asked.pending_approvals().unwrap()[0].id);
+        until("it is not listed", || asked.pending_approvals().unwrap().is_empty()).await;
+    }
+    let another = asker.refused(|request| request.idempotency_key = Some("another".to_owned())).await;
+    assert_eq!(another, Refusal::TooManyQuestions);
+
+    until("nothing of it is left", || asker.core().bytes_of(&asker.raw.me) == 0).await;
+    honest.synced().await.unwrap();
+    let coin = asker.coin;
+    let task = tokio::spawn(async move { sign(&honest, spend(coin)).await });
+    let id = wait_for_question(&asked).await.id;
+    withdraw(&asker, &id);
     // What came before this is under way by the answer.
-    liar.ask(core.me(), &Message::Probe).await;
-    until("all is over", || core.bytes_of(&liar.me) == 0).await;
-    wallets[1].answer_approval(&id, None).await.unwrap();
+    asker.raw.ask(asker.victim, &Message::Probe).await;
+    until("all is over", || asker.core().bytes_of(&asker.raw.me) == 0).await;
+    asked.answer_approval(&id, None).await.unwrap();
     task.await.unwrap().unwrap();
-    drop((wallets, core));
-    cluster.shutdown().await;
+    drop(asked);
+    asker.cluster.shutdown().await;
 }

@@ -55,8 +55,8 @@ pub(super) const METHODS: &[Method] = &[
          \"skip\", oldest first; 100 by default, 10000 at most. Each \"hash\" covers \"previous\", the hash of the \
          entry before, \"number\" and \"body\", the entry in bytes; `keyless-cli -verifyauditlog=<file>` checks what \
          was saved of this, without a node.\n\
-         Every share that leaves is in it. So that nobody fills it by asking, one member's refusals are written down 256 \
-         at once and then every ten seconds, and the same one once a minute; entries say how many others there were.\n\
+         All that a share has left for is in it. So that nobody fills it by asking, one member's refusals are written \
+         down 256 at once and then every ten seconds, and entries count the others; the same one once a minute.\n\
          A longer log is saved in parts, each into a file of its own: the next older one with a \"skip\" of 10000 \
          more, until one is empty. What is added meanwhile makes them overlap; nothing is left out.",
         local!(getauditlog),

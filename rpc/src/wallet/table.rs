@@ -551,7 +551,7 @@ const COSIGNERS: &[Method] = &[
         "The quorum of the wallet: members, threshold, epoch and public keys.\n\
          A member whose \"share\" is false was left out when shares were dealt: it counts as lost until its repair. \
          \"refuses\" is there where this node's own share signs nothing, and says why; in the row of a member that is online, \
-         where that one says so of its own.",
+         where that one says so of its own, or has suspended this node.",
         local!(quorum::getquoruminfo),
     ),
     Method::ours(

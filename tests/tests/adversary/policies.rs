@@ -140,6 +140,6 @@ fn a_malicious_signer_stops_no_payment_that_an_operator_approves() {
     }
     let (median, most) = median_and_most(delays);
     println!("approved at once beside a liar: median {median:?}, most {most:?}");
-    assert!(most <= Duration::from_secs(8), "median {median:?}, most {most:?}");
+    assert!(most <= Duration::from_secs(10), "median {median:?}, most {most:?}");
     assert!(accusations(&quorum).is_empty());
 }

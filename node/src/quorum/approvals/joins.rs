@@ -60,14 +60,16 @@ impl Core {
 
 impl Approvals {
     pub(super) fn unanswered(&self, now: u64) -> Vec<([u8; 32], Approval)> {
-        let open = self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now));
+        let open =
+            self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now) && !self.is_withdrawn(request));
         open.map(|(request, row)| (*request, row.clone())).collect()
     }
 
     /// The question that an answer is for. A yes can become a no, and a no a yes, for as long as it holds.
     pub(super) fn waiting(&self, request: &[u8; 32], answer: &Answer, now: u64) -> Result<&Approval, AnswerError> {
         let is_new = |row: &&Approval| {
-            row.answer.as_ref().is_none_or(|known| (*known == Answer::Approved) != (*answer == Answer::Approved))
+            let is_other = |known: &Answer| (*known == Answer::Approved) != (*answer == Answer::Approved);
+            row.answer.as_ref().map_or_else(|| !self.is_withdrawn(request), is_other)
         };
         let row = self.all.get(request).filter(is_new).ok_or(AnswerError::Unknown)?;
         if row.expires <= now { Err(AnswerError::Expired) } else { Ok(row) }

@@ -13,7 +13,7 @@ use crate::quorum::participant::{self, Asked, one_round};
 use crate::quorum::rate::{Allowance, Parcel, SPARE_BYTES};
 use crate::quorum::refusal::Refusal;
 use crate::quorum::wire::{self, Frame, Message, Topic};
-use crate::quorum::{approvals, fence, hearsay, keygen, lease, names, redeal, sharing};
+use crate::quorum::{fence, hearsay, keygen, lease, names, redeal, sharing};
 
 /// How long a member that let a deadline pass is asked last, at least.
 const SUSPICION: Duration = Duration::from_secs(30);
@@ -150,7 +150,9 @@ impl Core {
                 sharing::suspensions_by(self, from, &topic, entries, &members);
             }
             Message::Withdrawn(request) => {
-                self.holding(&topic.wallet).iter().for_each(|holding| approvals::withdraw(holding, from, &request));
+                self.holding(&topic.wallet)
+                    .iter()
+                    .for_each(|holding| holding.guard().withdraw_question(&request, &from));
             }
             Message::Finished(transaction) => {
                 // Its parents may be waited for: one of each member's at a time.

@@ -1,6 +1,6 @@
 //! How many decisions about each member's requests are written to the audit log: nobody fills it by asking. What is left out
-//! is counted in the next entry. A share that leaves has an entry of its own in any case, so there is a limit to how often one
-//! thing is signed again.
+//! is counted in the next entry, but for a refusal that was just written down. The first share that leaves for a request has an
+//! entry of its own in any case.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::quorum::rate::Bucket;
 /// Refusals of one member's requests that are written down at once, and the seconds until one more is.
 const REFUSALS_AT_ONCE: u32 = 256;
 const SECONDS_PER_REFUSAL: u32 = 10;
-/// The same of requests that are allowed; and how many are of those that were signed before.
+/// The same of requests that are allowed; and again of those that were signed before.
 const ALLOWED_AT_ONCE: u32 = 2_048;
 const SECONDS_PER_ALLOWED: u32 = 1;
 /// The same refusal of the same transaction is written down again after so long.
@@ -50,7 +50,7 @@ struct Account {
 pub(super) struct Refusals {
     accounts: HashMap<(Option<MemberId>, Decided), Account>,
     /// What was last written of a member's transaction, and when: whoever waits for an operator asks every few seconds.
-    lately: HashMap<(Option<MemberId>, Txid), (Entry, Instant)>,
+    lately: HashMap<(Option<MemberId>, Option<Txid>), (Entry, Instant)>,
 }
 
 impl Refusals {
@@ -58,15 +58,12 @@ impl Refusals {
     /// in memory alone.
     pub(super) fn admit(&mut self, decided: Decided, entry: &mut Entry, now: Instant) -> bool {
         self.lately.retain(|_, (_, at)| now.saturating_duration_since(*at) < SAID_AGAIN);
-        let about = entry.txid.map(|txid| (entry.member, txid));
-        if decided == Decided::Refused {
-            entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();
-            let is_same = |said: &Entry| said.request == entry.request && said.detail == entry.detail;
-            if about.and_then(|about| self.lately.get(&about)).is_some_and(|(said, _)| is_same(said)) {
-                return false;
-            }
-        } else if let Some(about) = about {
+        let about = (entry.member, entry.txid);
+        let is_same = |said: &Entry| Entry { time: entry.time, session: entry.session, ..said.clone() } == *entry;
+        if decided != Decided::Refused {
             self.lately.remove(&about);
+        } else if self.lately.get(&about).is_some_and(|(said, _)| is_same(said)) {
+            return false;
         }
         let (at_once, seconds) = decided.rate();
         let full = || Account { bucket: Bucket::of(at_once * seconds, 1, now), left_out: 0 };
@@ -76,10 +73,11 @@ impl Refusals {
             return false;
         }
         let what = match decided {
-            Decided::Repeated => return true,
+            Decided::Repeated => "signatures of what was signed already",
             Decided::Allowed => "allowed requests",
             Decided::Refused => {
-                self.lately.extend(about.map(|about| (about, (entry.clone(), now))));
+                self.lately.insert(about, (entry.clone(), now));
+                entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();
                 if !{ *bucket }.take_many(seconds, now) {
                     entry.detail.push_str(&format!("; further refusals within {seconds} s are only counted"));
                 }
@@ -118,7 +116,7 @@ mod tests {
     fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
         let (now, mut refusals) = (Instant::now(), Refusals::default());
         let mut admit = |member: u8, seconds: u32| {
-            let mut entry = entry(member, &"x".repeat(2 * MAX_REFUSAL_TEXT));
+            let mut entry = Entry { request: Some(rand::random()), ..entry(member, &"x".repeat(2 * MAX_REFUSAL_TEXT)) };
             let is_written = refusals.admit(Decided::Refused, &mut entry, now + Duration::from_secs(seconds.into()));
             is_written.then(|| entry.detail.split_off(MAX_REFUSAL_TEXT))
         };
@@ -149,5 +147,8 @@ mod tests {
         let mut named =
             Entry { request: Some([1; 32]), txid: Some(Txid::from_byte_array([1; 32])), ..entry(1, "taken") };
         assert!(refusals.admit(Decided::Refused, &mut named, now + SAID_AGAIN), "under another name");
+        let unseen =
+            [1, 2].map(|time| refusals.admit(Decided::Refused, &mut Entry { time, ..entry(1, "locked") }, now));
+        assert_eq!(unseen, [true, false], "without a transaction");
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn give(
     link.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
     holding.nonces().restock(&coordinator, &share, &core.fresh_seed());
     let Some(signatures) = signatures(part, params, &share, deadline)? else { return Ok(false) };
-    judge::signed(core, holding, asking, checked, &signatures);
+    judge::signed(core, holding, asking, allowed, checked, &signatures);
     tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
     Ok(true)
 }

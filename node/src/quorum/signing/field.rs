@@ -93,6 +93,8 @@ pub(super) struct Field {
     pairs: BTreeSet<(MemberId, MemberId)>,
     failed: BTreeSet<Vec<MemberId>>,
     silent: BTreeMap<Vec<MemberId>, u32>,
+    /// Of these, since operators were last waited for.
+    just_silent: BTreeSet<Vec<MemberId>>,
     /// What failed in other requests.
     lately: Lately,
 }
@@ -144,9 +146,7 @@ impl Field {
 
     /// The same, by waiting for each other. They are tried again, but not before an operator who is asked was waited for.
     pub fn set_silent(&mut self, signers: Vec<MemberId>) {
-        if self.asks() {
-            self.failed.insert(signers.clone());
-        }
+        self.just_silent.insert(signers.clone());
         *self.silent.entry(signers).or_default() += 1;
     }
 
@@ -154,6 +154,7 @@ impl Field {
     pub fn again(&mut self) {
         self.out.retain(|_, (_, fault)| *fault == Fault::Wrong);
         self.failed.clear();
+        self.just_silent.clear();
     }
 
     /// Forgets that members had vanished who are there again. True if there were any.
@@ -199,7 +200,8 @@ impl Field {
             let fits = |set: &[MemberId]| {
                 let mut sorted = set.to_vec();
                 sorted.sort_unstable();
-                clique(set) && failures(&sorted) <= most && !self.failed.contains(&sorted)
+                let is_put_off = self.asks() && self.just_silent.contains(&sorted);
+                clique(set) && failures(&sorted) <= most && !self.failed.contains(&sorted) && !is_put_off
             };
             let mut set = first_subset(&members, needed, &fits)?;
             set.sort_unstable();
@@ -301,10 +303,12 @@ mod tests {
         fail(&mut field);
         assert_eq!(may(&field), [true; 2]);
         field.leave_out(Missing::silent(member(3)), Fault::Asked);
-        fail(&mut field);
         assert_eq!(may(&field), [false; 2]);
         field.again();
         assert_eq!(may(&field), [true; 2]);
+        fail(&mut field);
+        field.leave_out(Missing::silent(member(3)), Fault::Refused);
+        assert_eq!(may(&field), [true; 2], "nobody is waited for any more");
     }
 
     #[test]

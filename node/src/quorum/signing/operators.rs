@@ -56,6 +56,7 @@ impl Request<'_> {
         self.wait(ANSWER_POLL, field.asked().iter().copied(), &missing)?;
         field.again();
         self.last_taken.set(None);
+        self.later.set(false);
         Ok(())
     }
 
@@ -116,9 +117,12 @@ impl Request<'_> {
 
     /// Other coins are chosen: an operator that said yes to both payments would have allowed two.
     pub(super) fn withdraw_questions(&self, field: &Field) {
-        for member in field.asked() {
+        if !field.asks() && self.waited.get().is_zero() {
+            return;
+        }
+        for member in self.holding.others() {
             let topic = self.core.fresh_topic(self.holding.wallet(), self.holding.epoch());
-            self.core.send(&topic, 0, *member, &Message::Withdrawn(self.checked.request));
+            self.core.send(&topic, 0, member, &Message::Withdrawn(self.checked.request));
         }
     }
 }

@@ -432,7 +432,12 @@ impl Run<'_> {
             return Err(taken);
         }
         match refusal {
-            Refusal::Busy if !field.asks() => {
+            Refusal::Busy if field.asks() => {
+                field.leave_out(Missing::refused(from, &refusal), Fault::Busy);
+                self.machine.ask_again(party);
+                return Ok(());
+            }
+            Refusal::Busy => {
                 // In the end for longer than others take to answer: one that always says so cannot spoil every attempt.
                 let longest = self.pause();
                 let times = self.busy.entry(from).or_default();
@@ -494,7 +499,7 @@ impl Run<'_> {
             }
         }
         if let Some((session, signatures)) = done {
-            judge::signed(core, holding, &self.request.asking(Some(session)), checked, signatures);
+            judge::signed(core, holding, &self.request.asking(Some(session)), self.allowed, checked, signatures);
         }
         result.map(|(_, signatures)| signatures)
     }

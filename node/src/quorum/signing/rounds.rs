@@ -151,7 +151,7 @@ impl Request<'_> {
         let mut moved = true;
         loop {
             if let Some(signatures) = session.finished() {
-                judge::signed(core, holding, &asking, &self.checked, &signatures);
+                judge::signed(core, holding, &asking, allowed, &self.checked, &signatures);
                 return Ok(signatures);
             }
             let waiting = members_of(holding, &session.waiting_for());
