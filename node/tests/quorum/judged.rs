@@ -16,7 +16,7 @@ use keyless_node::quorum::holding::marks::MAX_HEARD;
 use keyless_node::quorum::judge::{self, Allowed, Asking};
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::{Blob, InputKey, OutputKey, Subject};
-use keyless_node::quorum::{Core, Holding, peer_name};
+use keyless_node::quorum::{Core, Holding, QuorumError, peer_name};
 use keyless_node::wallets::ChainView;
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
 use tss_wallet::audit::Kind;
@@ -117,8 +117,9 @@ async fn what_has_changed_since_a_yes_is_refused_before_a_share_leaves() {
     // A block later, which is ten minutes.
     member.coin();
     assert_eq!(release(&checked), Ok(()));
-    let times: Vec<u64> = holding.guard().entries(3, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
-    assert!(times[2] >= times[0] + 600, "{times:?}");
+    judge::failed(core, holding, &allowed, &QuorumError::Stopped);
+    let times: Vec<u64> = holding.guard().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
+    assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
     let other = member.checked(&spend(member.coin()), &[], Some("rent"));
     assert_eq!(release(&other), Err(Refusal::OtherTransaction));
     // The coin is spent by now; whether that matters is the policy's affair.
