@@ -12,7 +12,6 @@ use keyless_node::quorum::coins::TakenCoins;
 use keyless_node::quorum::refusal::Refusal;
 use keyless_node::quorum::wire::Message;
 use keyless_node::wallets::ChainView;
-use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
 };
@@ -21,11 +20,11 @@ use tss_wallet::wallet::keychain::AddressType;
 
 use crate::chain::FakeChain;
 use crate::fence::holding;
-use crate::frames::{Raw, message, spend, spend_all};
+use crate::frames::{Raw, spend, spend_all};
 use crate::guards::{funded, rule, strict, wait_for_question};
 use crate::liars::answer_by;
 use crate::node::{Cluster, fund, payment, send, until};
-use crate::one_round::sign;
+use crate::one_round::{sign, with_coins};
 use crate::refusals::Asker;
 
 const SMALL: Amount = Amount::from_sat(50_000_000);
@@ -248,38 +247,25 @@ async fn a_member_that_is_always_busy_holds_up_no_payment_that_an_operator_has_a
     }
 }
 
-/// It leaves whenever it is asked, and is back at once.
+/// Less than a silent member is waited for.
+const SHORT: Duration = Duration::from_millis(1_300);
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_uses_up_the_time_of_a_signature_takes_none_from_an_operator() {
-    let (cluster, wallets) = asking().await;
-    let liar = cluster.nodes[2].options.identity.peer_id();
-    let asked = Arc::new(tokio::sync::Notify::new());
-    let tells = Arc::clone(&asked);
-    cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
-        Some((_, Message::Sign(_) | Message::AskNonces { .. })) if *to == liar => {
-            tells.notify_one();
-            Fate::Drop
-        }
-        _ => Fate::Deliver,
-    });
-    let comes_and_goes = async {
-        loop {
-            asked.notified().await;
-            cluster.hub.detach(&liar);
-            cluster.hub.attach(&liar);
-        }
-    };
-    let operator = async {
-        wait_for_question(&wallets[1]).await;
-        tokio::time::sleep(cluster.nodes[0].options.signing_timeout + Duration::from_secs(2)).await;
-        approve(&wallets[1]).await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        paid = send(&wallets[0], SMALL * 2) => assert!(cluster.chain.mempool_transaction(&paid.unwrap()).is_some()),
-        () = comes_and_goes => {}
-        () = operator => {}
-    }
+    let cluster = Cluster::with_wallet_over(FakeChain::new(), 3, |options| options.signing_timeout = SHORT).await;
+    let (mut cluster, coins) = with_coins(cluster, 1).await;
+    // All are equally fast, so that the highest name is asked last.
+    let last = (1..3).max_by_key(|index| cluster.nodes[*index].options.identity.public_key()).unwrap();
+    answer_by(Raw::replace(&mut cluster, last).await, |_| None);
+    let [sender, asked] = [0, 1].map(|index| cluster.nodes[index].wallet("w"));
+    let policy = Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Ask)]) };
+    asked.set_signing_policy(policy).await.unwrap();
+    let task = tokio::spawn(async move { sign(&sender, spend(coins[0])).await });
+    wait_for_question(&asked).await;
+    tokio::time::sleep(SHORT * 2).await;
+    approve(&asked).await;
+    task.await.unwrap().unwrap();
+    drop(asked);
     cluster.shutdown().await;
 }
 
@@ -318,6 +304,31 @@ async fn an_operator_is_not_asked_anew_for_a_word_that_another_payment_wants_the
     cluster.shutdown().await;
 }
 
+/// Another transaction with the coins of a question is in the mempool.
+fn spend_otherwise(cluster: &Cluster, question: &PendingApproval) {
+    let mut rival = spend_all(&coins_of(question), SMALL).unsigned_tx;
+    rival.input.iter_mut().for_each(|input| input.witness.push([1_u8]));
+    cluster.chain.submit(&rival, true).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_says_for_ever_that_its_operator_is_asked_keeps_no_payment_to_a_spent_coin() {
+    let (mut cluster, mut wallets) = asking().await;
+    wallets.pop();
+    answer_by(Raw::replace(&mut cluster, 2).await, |_| Some(Message::Refuse(Refusal::NeedsApproval)));
+    let (sender, core) = (Arc::clone(&wallets[0]), Arc::clone(cluster.nodes[0].manager.core().unwrap()));
+    let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
+    let first = wait_for_question(&wallets[1]).await;
+    until("both are waited for", || core.sessions().iter().any(|row| row.waiting_for.len() == 2)).await;
+    spend_otherwise(&cluster, &first);
+    let is_another = || wallets[1].pending_approvals().unwrap().first().is_some_and(|row| row.id != first.id);
+    until("another one is asked about", is_another).await;
+    approve(&wallets[1]).await;
+    task.await.unwrap().unwrap();
+    drop((wallets, core));
+    cluster.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payment_that_waits_takes_other_coins_once_its_own_are_spent_and_withdraws_its_question() {
     let (cluster, wallets) = asking().await;
@@ -325,9 +336,7 @@ async fn a_payment_that_waits_takes_other_coins_once_its_own_are_spent_and_withd
     let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
     let first = wait_for_question(&wallets[1]).await;
     wait_for_question(&wallets[2]).await;
-    let mut rival = spend_all(&coins_of(&first), SMALL).unsigned_tx;
-    rival.input.iter_mut().for_each(|input| input.witness.push([1_u8]));
-    cluster.chain.submit(&rival, true).unwrap();
+    spend_otherwise(&cluster, &first);
     let began = Instant::now();
     for wallet in &wallets[1..] {
         let ids = || Vec::from_iter(wallet.pending_approvals().unwrap().into_iter().map(|row| row.id));
