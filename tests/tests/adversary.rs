@@ -32,6 +32,7 @@ mod shares;
 #[path = "adversary/signer.rs"]
 mod signer;
 
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -130,6 +131,11 @@ fn accusations(quorum: &Quorum) -> Vec<Value> {
     rows
 }
 
+/// Whether a member signs ECDSA with a liar no more.
+fn has_banned(wallet: &RpcClient) -> bool {
+    wallet.call("listblame", json!([10_000])).as_array().unwrap().iter().any(|row| row["banned"] == json!(true))
+}
+
 /// A coin of the wallet with the key that it belongs to.
 #[derive(Clone)]
 struct Coin {
@@ -210,7 +216,21 @@ fn pays_beside(
     behaviour: Behaviour,
     kind: AddressType,
 ) -> (Duration, u32) {
+    pays_without(quorum, (payer, &[]), liars, behaviour, kind)
+}
+
+/// The same by a payer that has suspended some honest members until a liar is asked: the fastest are, and these may be.
+fn pays_without(
+    quorum: &Quorum,
+    (payer, held_back): (usize, &[usize]),
+    liars: &mut [Rogue],
+    behaviour: Behaviour,
+    kind: AddressType,
+) -> (Duration, u32) {
     let wallet = quorum.wallet(payer, liars[0].holding().name());
+    let (held_back, resumed) = (Vec::from_iter(held_back.iter().map(|index| &quorum.peer_ids[*index])), Once::new());
+    held_back.iter().for_each(|name| drop(wallet.call("suspendcosigner", json!([name, "a test"]))));
+    let resume = || held_back.iter().for_each(|name| drop(wallet.call("resumecosigner", json!([name]))));
     // Each is another one: an operator's yes holds for the same payment again.
     static PAYMENTS: AtomicU64 = AtomicU64::new(0);
     let sat = PAID_SAT + PAYMENTS.fetch_add(1, Ordering::Relaxed);
@@ -222,7 +242,11 @@ fn pays_beside(
         let stop = &stop;
         let _ends = Ends(stop);
         for (liar, asked) in liars.iter_mut().zip(&asked) {
-            scope.spawn(move || liar.misbehave(behaviour, stop, asked));
+            let is_asked = || {
+                asked.fetch_add(1, Ordering::Relaxed);
+                resumed.call_once(resume);
+            };
+            scope.spawn(move || liar.misbehave(behaviour, stop, &is_asked));
         }
         let started = Instant::now();
         let answer = wallet.call("signrawtransactionwithwallet", json!([hex]));

@@ -3,7 +3,7 @@
 //! The protocol is the real one, run with the rogue's own share up to the message that its [`Behaviour`] spoils.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bitcoin::hashes::Hash;
@@ -37,8 +37,8 @@ struct Face {
 }
 
 impl Rogue {
-    /// Takes part in what others ask for, badly, until `stop`. Counts the requests that it was in.
-    pub fn misbehave(&mut self, behaviour: Behaviour, stop: &AtomicBool, asked: &AtomicUsize) {
+    /// Takes part in what others ask for, badly, until `stop`. Tells of each request that it is in, before it answers.
+    pub fn misbehave(&mut self, behaviour: Behaviour, stop: &AtomicBool, asked: &dyn Fn()) {
         let mut sessions: BTreeMap<SessionId, (Topic, Vec<Face>)> = BTreeMap::new();
         while !stop.load(Ordering::Relaxed) {
             let Some((from, frame)) = self.frame(POLL) else { continue };
@@ -46,25 +46,23 @@ impl Rogue {
                 let Ok((topic, message)) = wire::open_first(&frame, self.me, from) else { continue };
                 if let (Message::Sign(_), Some(excuse)) = (&message, behaviour.excuse(self.holding.others().collect()))
                 {
-                    asked.fetch_add(1, Ordering::Relaxed);
+                    asked();
                     self.send(from, &topic, 0, &excuse);
                     continue;
                 }
                 match message {
-                    Message::AskNonces { .. } if behaviour == Behaviour::Silent => {
-                        asked.fetch_add(1, Ordering::Relaxed);
-                    }
+                    Message::AskNonces { .. } if behaviour == Behaviour::Silent => asked(),
                     Message::AskNonces { count, .. } => {
                         let Some(share) = self.holding.share() else { continue };
                         let told = self.nonces.issue(&share, usize::from(count), &rand::random());
                         self.send(from, &topic, 0, &Message::Nonces(Blob(Commitment::concat(&told))));
                     }
                     Message::Sign(request) if !request.nonces.is_empty() => {
-                        asked.fetch_add(1, Ordering::Relaxed);
+                        asked();
                         self.one_round(behaviour, from, &topic, &request);
                     }
                     Message::Sign(request) => {
-                        asked.fetch_add(1, Ordering::Relaxed);
+                        asked();
                         if behaviour == Behaviour::Floods {
                             self.flood(from, &topic, &request);
                         }

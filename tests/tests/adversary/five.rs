@@ -15,15 +15,13 @@ use tss_wallet::wallet::keychain::AddressType;
 
 use super::shares::Shares;
 use super::{
-    DEADLINE, PAID_SAT, accusations, all_are_seen, coins, fund, median_and_most, member, payment, pays_beside, replace,
+    DEADLINE, PAID_SAT, accusations, coins, fund, has_banned, median_and_most, member, payment, pays_without, replace,
     rounds,
 };
 
 /// The honest member that pays, and the two that the liar asks.
 const PAYER: usize = 0;
 const SIGNERS: [usize; 2] = [1, 2];
-/// Payments until a liar is asked.
-const TRIES: usize = 200;
 /// What a liar may cost a payment as a rule, and what one or two may cost it at worst.
 const MEDIAN: Duration = Duration::from_secs(2);
 const MOST: Duration = Duration::from_secs(5);
@@ -78,18 +76,11 @@ fn coordinates(
     })
 }
 
-/// Payments until one of the liars is asked: how long that one took, and how many were. The fastest are asked, and a new
-/// connection is measured anew.
+/// A payment for which the liars are asked first: how long it took, and how many of them were.
 fn with_liars_asked(quorum: &Quorum, liars: &mut [Rogue], behaviour: Behaviour, kind: AddressType) -> (Duration, u32) {
-    for _ in 0..TRIES {
-        let (took, asked) = pays_beside(quorum, PAYER, liars, behaviour, kind);
-        if asked > 0 {
-            return (took, asked);
-        }
-        liars.iter_mut().for_each(Rogue::reconnect);
-        all_are_seen(quorum);
-    }
-    panic!("{kind}, {behaviour:?}: no liar was asked");
+    let (took, asked) = pays_without(quorum, (PAYER, &SIGNERS), liars, behaviour, kind);
+    assert!(asked > 0, "{kind}, {behaviour:?}: no liar was asked");
+    (took, asked)
 }
 
 /// A liar as coordinator, and then as a signer, with one behaviour after the other. Gives how long payments took for which it
@@ -123,7 +114,7 @@ fn beside_one(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<Dura
 /// Payments that take ECDSA, for which one or both of the liars were asked: how long they took, and how many were.
 fn beside_two(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<(Duration, u32)> {
     let mut delays = Vec::new();
-    for behaviour in BESIDE_TWO {
+    for behaviour in BESIDE_TWO.into_iter().take_while(|_| !has_banned(&quorum.wallet(PAYER, "w"))) {
         let times = if matches!(behaviour, Behaviour::Wrong { .. }) { 1 } else { rounds() };
         for _ in 0..times {
             let with_liars = with_liars_asked(quorum, liars, behaviour, AddressType::Bech32);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bitcoin::{Address, Network};
 use keyless_node::quorum::refusal::Refusal;
 use keyless_tests::rogue::{Behaviour, Outcome, Rogue};
-use keyless_tests::wait::until;
+use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Quorum, RpcClient};
 use serde_json::{Value, json};
 use tss_wallet::policy::Denial;
@@ -111,6 +111,7 @@ fn a_malicious_coordinator_gets_one_share_for_a_nonce_and_is_named_for_wanting_t
     let told = rogue.nonces_of(to);
     quorum.members[0].kill9();
     quorum.members[0].start();
+    until_true("it has the chain again", DEADLINE, || quorum.members[0].best() == quorum.members[1].best());
     rogue.reconnect();
     let outcome = until("it signs again", DEADLINE, || {
         let refused = ask(&mut rogue, &told, PAID_SAT);

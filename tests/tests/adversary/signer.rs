@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
 use super::shares::Shares;
-use super::{accusations, all_are_seen, median_and_most, pays_beside, replace, rounds};
+use super::{accusations, all_are_seen, has_banned, median_and_most, pays_beside, replace, rounds};
 
 const LIAR: usize = 2;
 const HONEST: [usize; 2] = [0, 1];
@@ -78,11 +78,7 @@ fn make_wallets(quorum: &Quorum, names: &[&str]) {
 
 /// An honest member that may still ask the liar, in turn: a failed check of ECDSA ends what two members sign together.
 fn payer(quorum: &Quorum, wallet: &str, kind: AddressType, turn: usize) -> Option<usize> {
-    let has_banned = |index: usize| {
-        let blamed = quorum.wallet(index, wallet).call("listblame", json!([10_000]));
-        blamed.as_array().unwrap().iter().any(|row| row["banned"] == json!(true))
-    };
-    let may_ask = |index: &usize| kind == AddressType::Bech32m || !has_banned(*index);
+    let may_ask = |index: &usize| kind == AddressType::Bech32m || !has_banned(&quorum.wallet(*index, wallet));
     let able: Vec<usize> = HONEST.into_iter().filter(may_ask).collect();
     able.get(turn % HONEST.len()).or(able.first()).copied()
 }
