@@ -55,7 +55,7 @@ fn every_reason_to_refuse_is_named_by_a_test() {
         sources(&root.join(place), &mut paths);
         for path in paths.into_iter().filter(|path| !path.ends_with("named.rs")) {
             let text = std::fs::read_to_string(&path).unwrap();
-            let whole = place.ends_with("tests") || path.ends_with("tests.rs");
+            let whole = path.strip_prefix(root).unwrap().iter().any(|step| step == "tests" || step == "tests.rs");
             let part = if whole { Some(text.as_str()) } else { text.split_once("mod tests {").map(|(_, tests)| tests) };
             tests.extend(part);
         }
