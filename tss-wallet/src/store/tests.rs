@@ -1,0 +1,182 @@
+#![allow(clippy::unwrap_used, clippy::panic)]
+use super::*;
+
+#[test]
+fn a_batch_is_kept_over_reopening() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("w").join("db");
+    {
+        let db = WalletDb::open(&path).unwrap();
+        let mut batch = Batch::new();
+        batch.put(Family::Tx, b"b".as_slice(), b"2".as_slice());
+        batch.put(Family::Tx, b"a1".as_slice(), b"1".as_slice());
+        batch.put(Family::Tx, b"a2".as_slice(), b"1".as_slice());
+        batch.put(Family::Label, b"b".as_slice(), b"3".as_slice());
+        db.write(&batch, Sync::No).unwrap();
+        let mut batch = Batch::new();
+        batch.delete(Family::Tx, b"a1".as_slice());
+        db.write(&batch, Sync::Yes).unwrap();
+    }
+    let db = WalletDb::open(&path).unwrap();
+    assert_eq!(db.get(Family::Tx, b"b").unwrap().unwrap(), b"2");
+    assert_eq!(db.rows(Family::Tx).unwrap().len(), 2);
+    assert_eq!(db.rows_with_prefix(Family::Tx, b"a").unwrap(), [(b"a2".to_vec(), b"1".to_vec())]);
+    assert_eq!(db.rows(Family::Label).unwrap().len(), 1);
+    let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&path).unwrap()) & 0o777;
+    assert_eq!(mode, 0o700);
+}
+
+#[test]
+fn the_last_rows_of_a_prefix_come_last_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, mut batch) = (WalletDb::open(dir.path()).unwrap(), Batch::new());
+    for key in ["a", "b1", "b2", "b3", "c"] {
+        batch.put(Family::Tx, key, key);
+    }
+    db.write(&batch, Sync::No).unwrap();
+    let last = |count| db.last_rows_with_prefix(Family::Tx, b"b", count).unwrap().into_iter().map(|row| row.1);
+    assert!(last(2).eq([b"b3", b"b2"]) && last(9).eq([b"b3", b"b2", b"b1"]));
+}
+
+#[test]
+fn what_was_scrubbed_is_in_no_file_of_an_open_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = WalletDb::open(dir.path()).unwrap();
+    let canary: [u8; 48] = std::array::from_fn(|at| (at * 37 + 11) as u8);
+    let put = |family, key: &[u8], value: &[u8]| {
+        let mut batch = Batch::new();
+        batch.put(family, key, value);
+        db.write(&batch, Sync::Yes).unwrap();
+    };
+    let found = || {
+        std::fs::read_dir(dir.path()).unwrap().any(|entry| {
+            // A file may go while this looks.
+            let bytes = std::fs::read(entry.unwrap().path()).unwrap_or_default();
+            bytes.windows(canary.len()).any(|window| window == canary)
+        })
+    };
+    put(Family::Audit, b"first", b"in no file but the log");
+    put(Family::Share, b"share", &canary);
+    assert!(found());
+    put(Family::Share, b"share", b"another one");
+    put(Family::Audit, b"second", b"in no file but the log");
+    db.scrub(Family::Share).unwrap();
+    // The database removes a file that it needs no more a moment later.
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while found() {
+        assert!(Instant::now() < deadline, "the old share is still in a file");
+        std::thread::sleep(LET_GO_POLL);
+    }
+    assert_eq!(db.rows(Family::Audit).unwrap().len(), 2);
+}
+
+#[test]
+fn files_that_cannot_be_rewritten_are_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, away) = (dir.path().join("db"), dir.path().join("away"));
+    let db = WalletDb::open(&path).unwrap();
+    let mut batch = Batch::new();
+    batch.put(Family::Share, b"share".as_slice(), b"1".as_slice());
+    db.write(&batch, Sync::Yes).unwrap();
+    db.scrub(Family::Share).unwrap();
+    // Nothing is left to flush, which would fail by itself, and no new file can be made.
+    std::fs::rename(&path, &away).unwrap();
+    assert!(matches!(db.scrub(Family::Share), Err(StoreError::NotRewritten(_))));
+    std::fs::rename(&away, &path).unwrap();
+}
+
+#[test]
+fn a_database_in_use_is_refused_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let _first = WalletDb::open(dir.path()).unwrap();
+    assert!(matches!(WalletDb::open(dir.path()), Err(StoreError::InUse(_))));
+    let within = Duration::from_millis(50);
+    assert!(matches!(WalletDb::open_when_free(dir.path(), within), Err(StoreError::InUse(_))));
+    // Also where several want it at once.
+    let wants = || {
+        for _ in 0..200 {
+            let refused = WalletDb::open(dir.path()).map(drop);
+            assert!(matches!(refused, Err(StoreError::InUse(_))), "{refused:?}");
+        }
+    };
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(wants))));
+}
+
+#[test]
+fn a_database_opens_as_soon_as_its_last_user_lets_go() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = WalletDb::open(dir.path()).unwrap();
+    let path = dir.path().to_owned();
+    let second = std::thread::spawn(move || WalletDb::open_when_free(&path, Duration::from_secs(60)));
+    std::thread::sleep(Duration::from_millis(100));
+    assert!(!second.is_finished());
+    drop(first);
+    second.join().unwrap().unwrap();
+}
+
+/// Each record is synced, and larger than what RocksDB says of it.
+fn three_records(path: &Path) -> PathBuf {
+    let db = WalletDb::open(path).unwrap();
+    for number in 1..=3 {
+        let mut batch = Batch::new();
+        batch.put(Family::Claims, [number], [number; 100]);
+        db.write(&batch, Sync::Yes).unwrap();
+    }
+    drop(db);
+    let files = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    let holds = |file: &PathBuf| std::fs::read(file).unwrap().windows(100).any(|bytes| bytes == [2; 100]);
+    files.filter(|file| file.extension().is_some_and(|kind| kind == "log")).find(holds).unwrap()
+}
+
+#[test]
+fn a_changed_bit_in_the_log_takes_nothing_back_that_was_promised() {
+    for number in 1..=3 {
+        let dir = tempfile::tempdir().unwrap();
+        let log = three_records(dir.path());
+        let mut bytes = std::fs::read(&log).unwrap();
+        let at = bytes.windows(100).position(|bytes| bytes == [number; 100]).unwrap();
+        bytes[at + 50] ^= 1;
+        std::fs::write(&log, bytes).unwrap();
+        let error = WalletDb::open(dir.path()).unwrap_err();
+        assert!(matches!(error, StoreError::Damaged(..)), "{error}");
+    }
+}
+
+#[test]
+fn a_changed_bit_in_a_table_is_told_as_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    three_records(dir.path());
+    // What the log held is in a table from now on.
+    drop(WalletDb::open(dir.path()).unwrap());
+    let files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let tables: Vec<PathBuf> = files.filter(|file| file.extension().is_some_and(|kind| kind == "sst")).collect();
+    assert!(!tables.is_empty());
+    for table in tables {
+        let mut bytes = std::fs::read(&table).unwrap();
+        bytes[5] ^= 1;
+        std::fs::write(&table, bytes).unwrap();
+    }
+    let error = WalletDb::open(dir.path()).and_then(|db| db.rows(Family::Claims)).unwrap_err();
+    assert!(error.to_string().contains("is damaged"), "{error}");
+}
+
+#[test]
+fn a_log_whose_end_a_crash_cut_off_is_read_up_to_there() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = three_records(dir.path());
+    let length = std::fs::metadata(&log).unwrap().len();
+    std::fs::File::options().write(true).open(&log).unwrap().set_len(length - 30).unwrap();
+    assert_eq!(WalletDb::open(dir.path()).unwrap().rows(Family::Claims).unwrap().len(), 2);
+}
+
+#[test]
+fn an_unknown_format_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    {
+        let db = WalletDb::open(dir.path()).unwrap();
+        let mut batch = Batch::new();
+        batch.put(Family::Keys, FORMAT_KEY, b"keyless-wallet-999".as_slice());
+        db.write(&batch, Sync::Yes).unwrap();
+    }
+    assert!(matches!(WalletDb::open(dir.path()), Err(StoreError::Format(_))));
+}
