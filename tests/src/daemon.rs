@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -39,12 +39,15 @@ impl Kind {
     }
 }
 
+/// The test's own program.
+pub(crate) static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| std::env::current_exe().expect("a test has a path"));
+
 /// A binary of this workspace: in the folder that `KEYLESS_BIN` names, else beside the test's own.
 pub fn built(name: &str) -> PathBuf {
     if let Some(folder) = std::env::var_os("KEYLESS_BIN") {
         return PathBuf::from(folder).join(name);
     }
-    let mut folder = std::env::current_exe().expect("a test has a path");
+    let mut folder = PROGRAM.clone();
     folder.pop();
     if folder.ends_with("deps") {
         folder.pop();

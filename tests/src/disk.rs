@@ -9,6 +9,9 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use crate::daemon::PROGRAM;
 
 /// One mebibyte.
 pub const MIB: u64 = 1 << 20;
@@ -23,6 +26,8 @@ pub struct Disk {
 impl Disk {
     /// Mounts an empty disk of `size` bytes on a folder, which is made. `None` where nobody may mount; says why.
     pub fn mount(at: &Path, size: u64) -> Option<Self> {
+        // From another namespace its path is told as outside of a chroot.
+        LazyLock::force(&PROGRAM);
         // SAFETY: plain unshare(2); of threads it changes this one alone.
         if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
             println!("SKIPPED: no mount namespace of one's own here: {}", io::Error::last_os_error());
