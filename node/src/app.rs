@@ -17,7 +17,7 @@ use keyless_kernel::daemon::{ChildStatus, Forked, ParentPipe, daemonize};
 use keyless_kernel::{Args, InitError, Kernel};
 
 use crate::cosigner_options::{self, CosignerOptions};
-use crate::quorum::sessions::MAX_SESSIONS;
+use keyless_cosigner::sessions::MAX_SESSIONS;
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;

@@ -4,6 +4,7 @@
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened.
 
+use keyless_cosigner::DEFAULT_SIGNING_TIMEOUT;
 use std::time::Duration;
 
 use bitcoin::hashes::Hash;
@@ -13,15 +14,14 @@ use keyless_p2p::cosigners::{self, Discovery, Hello, Identity, Member, Multiaddr
 
 use crate::alerts::webhook::Target;
 use crate::kernel_view::{COSIGNER_SETTING, is_of_peer, settings_list};
-use crate::node_files::NodeFiles;
 use crate::p2p_options::OptionError;
-use crate::quorum::devquorum::MAX_MEMBERS;
-use crate::quorum::wire::PROTOCOL_VERSION;
+use keyless_cosigner::devquorum::MAX_MEMBERS;
+use keyless_cosigner::wire::PROTOCOL_VERSION;
+use keyless_wallet::node_files::NodeFiles;
 
 /// The co-signer port lies this far above the port of the Bitcoin network.
 const PORT_OFFSET: u16 = 3;
-/// Client libraries give up after 10 to 30 s.
-pub const DEFAULT_SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Longest sensible wait: bitcoin-cli gives up after 900 s.
 const MAX_SIGNING_TIMEOUT_SECS: u64 = 890;
 

@@ -13,7 +13,7 @@ use keyless_p2p::bitcoin::{ChainEvent, Handle};
 
 use crate::bitcoin_chain::punishable;
 use crate::publisher::Publisher;
-use crate::wallets::{ChainFeed, FeedEvent};
+use keyless_wallet::{ChainFeed, FeedEvent};
 
 /// The kernel's listener.
 #[derive(Default)]

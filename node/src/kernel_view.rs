@@ -3,6 +3,7 @@
 //! Owns no state. Calls that fail because the node is stopping answer as if nothing were known; what depends on them
 //! fails then, and loses nothing.
 
+use keyless_cosigner::env::chain::Chain;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -18,10 +19,10 @@ use serde_json::Value;
 use tss_wallet::wallet::signing::PrevCoin;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
-use crate::durable;
-use crate::wallets::chain_view::{
+use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
 };
+use keyless_wallet::durable;
 
 /// Core's reason when signatures or scripts alone fail; everything else is checked before them.
 const SCRIPTS_FAIL: &str = "mempool-script-verify-flag-failed";
@@ -61,7 +62,7 @@ fn fee_rate(sat_per_kvb: u64) -> FeeRate {
     FeeRate::from_sat_per_kwu(sat_per_kvb.div_ceil(4))
 }
 
-impl ChainView for KernelView {
+impl Chain for KernelView {
     fn network(&self) -> Network {
         self.args.chain()
     }
@@ -98,20 +99,56 @@ impl ChainView for KernelView {
         })
     }
 
-    fn read_block(&self, hash: &BlockHash) -> Option<Block> {
-        or_empty(self.kernel.read_block(hash))
-    }
-
-    fn prune_height(&self) -> Option<u32> {
-        self.kernel.chain_state().ok().filter(|state| state.pruned).and_then(|state| state.prune_height)
-    }
-
     fn output(&self, outpoint: &OutPoint) -> Option<TxOut> {
         if let Some(coin) = or_empty(self.kernel.coin(outpoint, false)) {
             return Some(coin.output);
         }
         let entry = or_empty(self.kernel.mempool_tx(&outpoint.txid))?;
         entry.tx.output.get(usize::try_from(outpoint.vout).ok()?).cloned()
+    }
+
+    fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction> {
+        or_empty(self.kernel.mempool_tx(txid)).map(|entry| entry.tx)
+    }
+
+    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction> {
+        self.mempool_transaction(&or_empty(self.kernel.mempool_spender(coin))?)
+    }
+
+    fn submit(&self, transaction: &Transaction, relay: bool) -> Result<(), MempoolRefusal> {
+        let submitted = self.kernel.broadcast(&serialize(transaction), Amount::ZERO, relay);
+        submitted.map_err(|error| MempoolRefusal(error.to_string()))
+    }
+
+    fn test_accept(&self, transaction: &Transaction) -> Tested {
+        match self.kernel.accept_tx(&serialize(transaction), true) {
+            Ok(Acceptance::Accepted(_) | Acceptance::AlreadyKnown { .. } | Acceptance::OtherWitness(_)) => {
+                Tested::Accepted
+            }
+            Ok(Acceptance::Rejected(rejection)) if rejection.reason.starts_with(SCRIPTS_FAIL) => Tested::ScriptsFail,
+            Ok(Acceptance::Rejected(rejection)) if rejection.kind == RejectKind::MissingInputs => Tested::MissingInputs,
+            Ok(Acceptance::Rejected(rejection)) => Tested::Refused(rejection.to_string()),
+            Err(error) => Tested::Refused(error.to_string()),
+        }
+    }
+
+    fn pool_mark(&self) -> Option<PoolMark> {
+        let sequence = self.kernel.mempool_info().ok()?.sequence;
+        Some(PoolMark { tip: self.tip().hash, sequence })
+    }
+}
+
+impl ChainView for KernelView {
+    fn release_memory(&self) {
+        keyless_kernel::memory::give_back();
+    }
+
+    fn read_block(&self, hash: &BlockHash) -> Option<Block> {
+        or_empty(self.kernel.read_block(hash))
+    }
+
+    fn prune_height(&self) -> Option<u32> {
+        self.kernel.chain_state().ok().filter(|state| state.pruned).and_then(|state| state.prune_height)
     }
 
     fn script_asm(&self, script: &Script) -> String {
@@ -166,14 +203,6 @@ impl ChainView for KernelView {
         listed.into_iter().filter_map(entry).collect()
     }
 
-    fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction> {
-        or_empty(self.kernel.mempool_tx(txid)).map(|entry| entry.tx)
-    }
-
-    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction> {
-        self.mempool_transaction(&or_empty(self.kernel.mempool_spender(coin))?)
-    }
-
     fn mempool_ancestry(&self, txid: &Txid) -> Option<Ancestry> {
         let found = or_empty(self.kernel.mempool_ancestry(txid))?;
         let MempoolAncestry { ancestors, cluster, size_vbytes, fees } = found;
@@ -202,28 +231,6 @@ impl ChainView for KernelView {
 
     fn fits_cluster_limits(&self, transaction: &Transaction) -> bool {
         self.kernel.fits_cluster_limits(transaction).unwrap_or(true)
-    }
-
-    fn submit(&self, transaction: &Transaction, relay: bool) -> Result<(), MempoolRefusal> {
-        let submitted = self.kernel.broadcast(&serialize(transaction), Amount::ZERO, relay);
-        submitted.map_err(|error| MempoolRefusal(error.to_string()))
-    }
-
-    fn test_accept(&self, transaction: &Transaction) -> Tested {
-        match self.kernel.accept_tx(&serialize(transaction), true) {
-            Ok(Acceptance::Accepted(_) | Acceptance::AlreadyKnown { .. } | Acceptance::OtherWitness(_)) => {
-                Tested::Accepted
-            }
-            Ok(Acceptance::Rejected(rejection)) if rejection.reason.starts_with(SCRIPTS_FAIL) => Tested::ScriptsFail,
-            Ok(Acceptance::Rejected(rejection)) if rejection.kind == RejectKind::MissingInputs => Tested::MissingInputs,
-            Ok(Acceptance::Rejected(rejection)) => Tested::Refused(rejection.to_string()),
-            Err(error) => Tested::Refused(error.to_string()),
-        }
-    }
-
-    fn pool_mark(&self) -> Option<PoolMark> {
-        let sequence = self.kernel.mempool_info().ok()?.sequence;
-        Some(PoolMark { tip: self.tip().hash, sequence })
     }
 
     fn estimate_fee(&self, target_blocks: u32, conservative: bool) -> Option<Estimate> {

@@ -3,6 +3,7 @@
 //! Owns the one registry of the process, like the log. Names begin with `keyless_`; times are in seconds. Refuses labels
 //! that a peer could choose: cardinality is bounded by the kinds in the code and the wallets and members of this node.
 
+use keyless_wallet::WalletSnapshot;
 use std::sync::atomic::AtomicU64;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::quorum::blame::KINDS;
+use keyless_cosigner::blame::KINDS;
 
 /// Bounds of the buckets of signing times, in seconds.
 const SIGNING_SECONDS: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 60.0];
@@ -75,22 +76,6 @@ pub struct Snapshot {
     pub mempool_bytes: u64,
     pub sessions: usize,
     pub wallets: Vec<WalletSnapshot>,
-}
-
-/// One wallet of it.
-#[derive(Debug, Clone, Default)]
-pub struct WalletSnapshot {
-    pub name: String,
-    pub members: usize,
-    pub online: usize,
-    pub epoch: u32,
-    pub last_backup_epoch: Option<u64>,
-    pub backup_outdated: bool,
-    pub approvals_pending: usize,
-    pub addresses_ready: u64,
-    /// Commitments of all other members.
-    pub nonces_ready: u64,
-    pub audit_entries: u64,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(Metrics::new);

@@ -3,6 +3,7 @@
 
 pub mod network;
 
+use crate::metrics::Snapshot;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -15,7 +16,7 @@ use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
 use crate::metrics::metrics;
 use crate::publisher::Publisher;
 use crate::publisher::options::Wanted;
-use crate::wallets::WalletManager;
+use keyless_wallet::WalletManager;
 
 /// Core's RPC table.
 #[derive(Debug, Clone)]
@@ -101,7 +102,8 @@ impl Control for Process {
     }
 
     fn metrics(&self) -> Option<String> {
-        let mut now = self.wallets.as_ref().map(|wallets| wallets.snapshot()).unwrap_or_default();
+        let figures = self.wallets.as_ref().map(|wallets| wallets.snapshot()).unwrap_or_default();
+        let mut now = Snapshot { sessions: figures.sessions, wallets: figures.wallets, ..Snapshot::default() };
         if let Ok(tip) = self.kernel.tip() {
             now.height = tip.height;
             let time = self.kernel.block_info(&tip.hash).ok().flatten().map(|info| i64::from(info.header.time));

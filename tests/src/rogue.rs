@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use bitcoin::Psbt;
 use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
-use keyless_node::quorum::Holding;
-use keyless_node::quorum::refusal::Refusal;
-use keyless_node::quorum::wire::{
+use keyless_cosigner::Holding;
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, OutputKey, SignRequest, Subject, Topic,
 };
 use keyless_p2p::cosigners::{self, Carrier, Event, Events, Hello, Identity, Network, PeerId, public_key_of};

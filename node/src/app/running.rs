@@ -1,5 +1,8 @@
 //! The running node: what was started, in order, and how it ends, in reverse.
 
+use crate::reporter::Reporter;
+use crate::wallet_options;
+use keyless_cosigner::env::Environment;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,14 +21,14 @@ use crate::bitcoin_chain::KernelChain;
 use crate::cosigner_options::CosignerOptions;
 use crate::events::Events;
 use crate::kernel_view::KernelView;
-use crate::node_files::NodeFiles;
 use crate::p2p_options::OptionError;
 use crate::publisher::topics::Topic;
 use crate::publisher::{self, Publisher};
 use crate::rpc_backend::network::{NetworkBackend, NetworkFacts};
 use crate::rpc_backend::{KernelBackend, Process};
-use crate::wallets::{WalletManager, WalletOptions};
 use crate::{cosigner_options, p2p_options, proxy_options, rpc_options};
+use keyless_wallet::WalletManager;
+use keyless_wallet::node_files::NodeFiles;
 
 /// How long tasks that ignore the end may run on.
 pub const LAST_TASKS: Duration = Duration::from_secs(5);
@@ -128,10 +131,10 @@ impl Node {
         self.start_publishing(args, runtime, cosigning.approval_webhook.clone()).map_err(&print)?;
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
-            let mut options = WalletOptions::read(args, &cosigning).map_err(&print)?;
-            options.alerts = self.alerts.clone();
+            let options = wallet_options::read(args, &cosigning).map_err(&print)?;
+            let env = Environment::threaded(runtime.handle().clone(), Arc::new(Reporter(self.alerts.clone())));
             let view = Arc::new(KernelView::new(self.kernel.clone(), *args));
-            let manager = WalletManager::new(options, view, runtime.handle().clone());
+            let manager = WalletManager::new(options, view, env);
             self.wallets = Some(manager.map_err(|error| print(error.to_string()))?);
         }
         if args.get_bool("-server", false) {
@@ -210,8 +213,7 @@ impl Node {
                 Some(runtime.block_on(cosigners::start(config)).map_err(|error| error.to_string())?)
             }
         };
-        let _guard = runtime.enter();
-        let feed = wallets.start(carrier).map_err(|error| error.to_string())?;
+        let feed = runtime.block_on(wallets.start(carrier)).map_err(|error| error.to_string())?;
         let warnings = wallets.warnings().join("\n");
         if !warnings.is_empty() {
             wallets.list().iter().for_each(|_| args.init_warning(&warnings));

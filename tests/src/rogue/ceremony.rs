@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::secp256k1::rand;
-use keyless_node::quorum::parts::{self, Parts};
-use keyless_node::quorum::refusal::Refusal;
-use keyless_node::quorum::wire::{
+use keyless_cosigner::parts::{self, Parts};
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::{
     self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, Status, Topic, WalletStatus,
 };
 use tss_wallet::{

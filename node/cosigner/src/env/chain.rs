@@ -1,0 +1,90 @@
+//! What a co-signer needs from its node's chain and mempool. `keylessd` implements it over Bitcoin Core's kernel.
+//!
+//! Every call may block, so it is made from work started by the spawner and never from the event loop.
+
+use bitcoin::{BlockHash, Network, OutPoint, Transaction, TxOut, Txid};
+
+/// A block of the active chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BlockRef {
+    pub hash: BlockHash,
+    pub height: u32,
+}
+
+/// Header data and chain status of a known block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BlockFacts {
+    pub hash: BlockHash,
+    pub parent: BlockHash,
+    pub height: u32,
+    /// Header time, seconds.
+    pub time: u32,
+    /// Median time past, seconds.
+    pub median_time: u32,
+    pub in_active_chain: bool,
+}
+
+/// A mempool rejection, with Core's message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct MempoolRefusal(pub String);
+
+/// Identifies a state of the chain and mempool. Test acceptance gives the same result while this value is unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PoolMark {
+    pub tip: BlockHash,
+    /// Increases with every mempool change except those caused by blocks.
+    pub sequence: u64,
+}
+
+/// The result of a mempool acceptance test, which leaves the mempool unchanged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Tested {
+    /// The transaction would be accepted or is already in the mempool.
+    Accepted,
+    /// Only script verification failed. This is the best possible result with dummy signatures.
+    ScriptsFail,
+    /// An input is unknown or already spent.
+    MissingInputs,
+    /// Rejected, with Core's message.
+    Refused(String),
+}
+
+/// The node's chain and mempool.
+pub trait Chain: Send + Sync + 'static {
+    fn network(&self) -> Network;
+
+    /// Hash of the genesis block, used to distinguish chains.
+    fn genesis(&self) -> BlockHash;
+
+    /// Seconds since the Unix epoch; follows mock time.
+    fn now(&self) -> u64;
+
+    fn tip(&self) -> BlockRef;
+
+    fn is_initial_block_download(&self) -> bool;
+
+    /// The block at `height` on the active chain.
+    fn active_hash(&self, height: u32) -> Option<BlockHash>;
+
+    fn block_facts(&self, hash: &BlockHash) -> Option<BlockFacts>;
+
+    /// An unspent output of the chain, or an output of the mempool (spent there or not).
+    fn output(&self, outpoint: &OutPoint) -> Option<TxOut>;
+
+    fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction>;
+
+    /// The transaction in the mempool that spends a coin.
+    fn mempool_spender(&self, coin: &OutPoint) -> Option<Transaction>;
+
+    /// Submits a transaction to the mempool, and announces it to peers if `relay` is set. An already known transaction
+    /// counts as success.
+    fn submit(&self, transaction: &Transaction, relay: bool) -> Result<(), MempoolRefusal>;
+
+    /// Runs Core's mempool acceptance test.
+    fn test_accept(&self, transaction: &Transaction) -> Tested;
+
+    /// The current state that test acceptance depends on. `None` if it is unknown; callers must then assume that it has
+    /// changed.
+    fn pool_mark(&self) -> Option<PoolMark>;
+}

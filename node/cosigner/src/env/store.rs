@@ -1,0 +1,37 @@
+//! Opening wallet databases.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tss_wallet::WalletDb;
+use tss_wallet::store::StoreError;
+
+const IN_USE_POLL: Duration = Duration::from_millis(10);
+
+/// Opens the databases that a node keeps open while it runs.
+pub trait Store: Send + Sync + 'static {
+    /// Opens the database at `path`, creating it if there is none.
+    fn open(&self, path: &Path) -> Result<Arc<WalletDb>, StoreError>;
+}
+
+/// RocksDB on the real disk.
+pub struct Disk;
+
+impl Store for Disk {
+    fn open(&self, path: &Path) -> Result<Arc<WalletDb>, StoreError> {
+        WalletDb::open(path).map(Arc::new)
+    }
+}
+
+/// Opens a database, waiting up to `timeout` for its last user in this process to close it.
+pub async fn open_when_free(store: &dyn Store, path: &Path, timeout: Duration) -> Result<Arc<WalletDb>, StoreError> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        match store.open(path) {
+            Err(StoreError::InUse(_)) if Instant::now() < deadline => sleep(IN_USE_POLL).await,
+            opened => return opened,
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! Every message between co-signers, and the frame around it.
+
+use bitcoin::BlockHash;
+use bitcoin::hashes::Hash;
+use keyless_golden::{check, variants};
+use tss_wallet::policy::Denial;
+use tss_wallet::wallet::keychain::KeyId;
+use tss_wallet::{Epoch, SessionId, WalletId};
+
+use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
+use crate::hearsay::NamedPayment;
+use crate::keygen::Kept;
+use crate::names::{self, Claim, NameAnswer, NameRequest};
+use crate::parts::{self, Parts};
+use crate::refusal::Refusal;
+use crate::sharing::AddressLabel;
+use crate::wire::{
+    self, Blob, CoinChoice, Frame, InputKey, LeaseRange, Making, Message, Outcome, OutputKey, Proposal, RedealKind,
+    SignRequest, SignerNonces, Status, Subject, Topic, WalletStatus,
+};
+
+const KEY: KeyId = KeyId { chain: CHAIN, index: 700 };
+
+fn blob(byte: u8) -> Blob {
+    Blob(vec![byte; 3])
+}
+
+fn contributions() -> Parts {
+    Parts::from([(member(1), [1; 32]), (member(2), [2; 32])])
+}
+
+fn sign_request() -> SignRequest {
+    SignRequest {
+        idempotency_key: Some("invoice".into()),
+        signers: vec![1, 3],
+        nonces: vec![SignerNonces { commitments: blob(4), stock: 500 }],
+        subject: Subject::Message { text: "text".into(), key: KEY },
+        coins: CoinChoice::Caller,
+        patience_ms: 6_000,
+        approval_seconds: 700,
+        agreed: vec![2],
+    }
+}
+
+fn proposal() -> Proposal {
+    Proposal {
+        version: 400,
+        kind: RedealKind::Repair(member(3)),
+        facts: invitation(),
+        made_by: SessionId([5; 32]),
+        keys: blob(6),
+        epoch: Epoch(700),
+        dealers: vec![member(1), member(2)],
+        absent: vec![member(4)],
+    }
+}
+
+/// A wallet's status with only the named flag set.
+fn wallet_status(flag: &str) -> WalletStatus {
+    WalletStatus {
+        wallet: WalletId([1; 32]),
+        name: "savings".into(),
+        epoch: Epoch(200),
+        locked: flag == "locked",
+        suspended: flag == "suspended",
+        unconfirmed: flag == "unconfirmed",
+        fenced: flag == "rolled-back",
+        has_policy: flag == "has-policy",
+        promised: Some(Epoch(300)),
+        marks: vec![(CHAIN, 400)],
+        yours: Some(signed_counter(500)),
+    }
+}
+
+fn status() -> Status {
+    Status {
+        version: 600,
+        tip_height: 700,
+        buried: BlockHash::from_byte_array([8; 32]),
+        wallets: vec![wallet_status("locked")],
+        joining: vec![(WalletId([9; 32]), Epoch(1_000))],
+    }
+}
+
+fn idempotency_request() -> NameRequest {
+    NameRequest { name: names::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
+}
+
+fn idempotency_answer() -> NameAnswer {
+    NameAnswer {
+        held: true,
+        asks: false,
+        known: Some(Claim { txid: txid(2), inputs: vec![outpoint(3)] }),
+        transaction: Some(blob(4)),
+        heard_of: vec![outpoint(5)],
+    }
+}
+
+#[test]
+fn quorum_messages() {
+    check("quorum-messages", |golden| {
+        variants!(golden, "message", Message {
+            "probe" => Probe,
+            "invite" => Invite(invitation()),
+            "lease" => Lease(vec![LeaseRange { chain: CHAIN, first: 200, count: 300 }]),
+            "sign" => Sign(sign_request()),
+            "ask-keygen-outcome" => AskOutcome(SessionId([1; 32])),
+            "sent" => Sent(vec![blob(1), blob(2)]),
+            "ask-gossip" => AskNews,
+            "labels" => Labels { fill: false, labels: vec![AddressLabel { key: KEY, label: "label".into() }] },
+            "reshare" => Redeal(Box::new(proposal())),
+            "ask-repair" => AskRepair { name: "savings".into(), lost: Some(member(2)) },
+            "pair-banned" => Apart(Epoch(200)),
+            "ask-keys" => AskKeys,
+            "ask-epoch" => AskEpoch([1; 32]),
+            "ask-nonces" => AskNonces { count: 200, stock: 300 },
+            "signing-counter" => Mark(signed_counter(200)),
+            "idempotency-lease" => Name(idempotency_request()),
+            "idempotency-release" => NameDone(idempotency_request()),
+            "status" => Status(status()),
+            "accept" => Accept,
+            "join" => Join([1; 32]),
+            "begin" => Begin(contributions()),
+            "refuse" => Refuse(Refusal::OtherEpoch(200)),
+            "protocol" => Protocol(vec![blob(1), blob(2)]),
+            "nonces" => Nonces(blob(1)),
+            "partial-signature" => Share { answer: blob(1), next: blob(2) },
+            "signatures" => Signatures(blob(1)),
+            "stuck" => Stuck(vec![member(1)]),
+            "answered" => Answered,
+            "stored" => Stored,
+            "commit-acknowledgement" => Kept(blob(1)),
+            "live" => Live,
+            "granted" => Granted { scripts: [1; 32] },
+            "behind" => Behind(vec![(CHAIN, 200)]),
+            "keygen-outcome" => Making(Making::Signed),
+            "epoch-outcome" => Outcome(Outcome::Unknown),
+            "earlier-keys" => Earlier(vec![blob(1), blob(2)]),
+            "keys" => Keys(Some(blob(1))),
+            "idempotency-answer" => Named(idempotency_answer()),
+            "suspensions" => Suspensions { entries: 200, members: vec![member(1)] },
+            "finished" => Finished(blob(1)),
+            "complaint" => Complaint(blob(1)),
+            "idempotency-gossip" => NamedPayments(vec![NamedPayment { name: [1; 32], input: outpoint(2) }]),
+            "withdrawn" => Withdrawn([1; 32]),
+        });
+    });
+}
+
+#[test]
+fn quorum_message_payloads() {
+    check("quorum-payloads", |golden| {
+        variants!(golden, "subject", Subject {
+            "transaction" => Transaction {
+                psbt: blob(1),
+                inputs: vec![InputKey { input: 200, key: KEY, sighash: 0x83 }],
+                change: vec![OutputKey { output: 300, key: KEY }],
+                first: 400,
+                count: 500,
+            },
+            "message" => Message { text: "text".into(), key: KEY },
+        });
+        variants!(golden, "coin-choice", CoinChoice { "wallet" => Wallet, "caller" => Caller });
+        variants!(golden, "reshare-kind", RedealKind {
+            "refresh" => Refresh,
+            "reshare" => Reshare,
+            "repair" => Repair(member(1)),
+            "replace" => Replace { lost: member(1), by: member(2) },
+        });
+        variants!(golden, "keygen-outcome", Making {
+            "running" => Running,
+            "unknown" => Unknown,
+            "signed" => Signed,
+            "committed" => Kept(Box::new(Kept::new(public_keys(), &identity(1)))),
+        });
+        variants!(golden, "epoch-outcome", Outcome {
+            "live" => Live, "stored" => Stored, "running" => Running, "unknown" => Unknown,
+        });
+        for flag in ["locked", "suspended", "unconfirmed", "rolled-back", "has-policy"] {
+            golden.value(&format!("wallet-status/{flag}"), &wallet_status(flag));
+        }
+        golden.bytes("ceremony-context", &parts::bind([3; 32], &contributions()));
+    });
+}
+
+#[test]
+fn quorum_refusals() {
+    check("quorum-refusals", |golden| {
+        let text = || "text".to_owned();
+        variants!(golden, "refusal", Refusal {
+            "other-network" => OtherNetwork,
+            "other-version" => OtherVersion(300),
+            "unknown-coordinator" => UnknownCoordinator,
+            "other-members" => OtherMembers,
+            "unsafe-wallet-name" => UnsafeName(text()),
+            "wallet-name-taken" => NameTaken(text()),
+            "unknown-wallet" => UnknownWallet,
+            "not-a-member" => NoMember(text()),
+            "other-epoch" => OtherEpoch(300),
+            "locked" => Locked,
+            "busy" => Busy,
+            "not-a-signer" => NotASigner,
+            "excluded" => Excluded(300),
+            "malformed" => Malformed(text()),
+            "no-such-input" => NoSuchInput(300),
+            "unknown-prevout" => UnknownPrevout(300),
+            "other-prevout" => OtherPrevout(300),
+            "other-script" => OtherScript(300),
+            "sighash-type" => SighashType(300),
+            "nothing-to-sign" => Nothing,
+            "other-transaction" => OtherTransaction,
+            "coin-taken" => CoinTaken(300),
+            "suspended" => Suspended(text()),
+            "unsettled-epoch" => Unsettled(300, text()),
+            "not-change" => NotChange(300),
+            "mempool" => Mempool(text()),
+            "policy" => Policy(Denial::Sighash(300)),
+            "rolled-back" => Fenced,
+            "needs-approval" => NeedsApproval,
+            "restored" => Restored,
+            "nonce-used" => NonceUsed,
+            "nonce-unknown" => NonceUnknown,
+            "storage" => Storage(text()),
+            "failed" => Failed(text()),
+            "aborted" => Aborted(text()),
+            "ceremony-under-way" => UnderWay,
+            "too-many-approvals" => TooManyQuestions,
+            "not-repaired" => NotRepaired(text()),
+            "unused-addresses" => UnusedAddresses(300),
+            "address-rate" => AddressRate(300),
+            "counter-not-compared" => NotCompared,
+            "idempotency-key-held" => NameHeld,
+            "not-absent" => NotAbsent(vec![member(1)]),
+            "too-many-aborted-reshares" => Unended(300),
+            "too-many-unfinished-wallets" => Unfinished(300),
+            "old-epoch-needs-approval" => NeedsWord,
+            "counter-not-comparable" => NotComparable,
+            "pruned" => Pruned,
+        });
+    });
+}
+
+#[test]
+fn quorum_frames() {
+    check("quorum-frames", |golden| {
+        let session = SessionId::opened_by(&member(1), [3; 16]);
+        let topic = Topic { wallet: WalletId([4; 32]), epoch: Epoch(500), session };
+        let mut frame = |name, message: &Message| {
+            let bytes = wire::seal(&identity(1), &topic, 600, member(2), message).unwrap();
+            golden.bytes(name, &bytes);
+            Frame::parse(bytes).unwrap()
+        };
+        let first = frame("opens-session", &Message::Probe);
+        assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((topic, Message::Probe)));
+        let later = frame("within-session", &Message::Accept);
+        assert_eq!(wire::open(&later.envelope, member(2), member(1), &topic), Ok(Message::Accept));
+    });
+}

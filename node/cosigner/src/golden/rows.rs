@@ -1,0 +1,182 @@
+//! Every row that a co-signer stores beside its share: written by the code that writes it in production, then read back.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use bitcoin::Amount;
+use keyless_golden::{check, variants};
+use tss_wallet::policy::{Policy, Reservation};
+use tss_wallet::seal::SealKey;
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Epoch, Family, RedealParams, SessionId, WalletDb};
+
+use crate::approvals::{Answer, Approval, Payment};
+use crate::blame::{self, Accusation};
+use crate::env::{Instant, Unobserved};
+use crate::fence::{self, Fence, Reached};
+use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, share_rows, signed_counter, txid};
+use crate::guard::{self, Versioned};
+use crate::hearsay::{self, NamedPayment};
+use crate::holding::marks::Grant;
+use crate::holding::{self, Holding};
+use crate::keygen::Kept;
+use crate::names::{self, Claim};
+use crate::redeal::join::{self, Join};
+use crate::wire::LeaseRange;
+
+const NOW: u64 = 1_700_000_000;
+
+/// A database with the recorded share, and the key file that it is sealed under.
+fn new_database(dir: &Path) -> Arc<WalletDb> {
+    SealKey::load_or_create(&dir.join("seal.key"), &[0x41; 32]).unwrap();
+    let db = WalletDb::open(&dir.join("db")).unwrap();
+    let mut batch = Batch::new();
+    for (key, value) in share_rows() {
+        batch.put(Family::Share, key, value);
+    }
+    db.write(&batch, Sync::No).unwrap();
+    holding::store_facts(&db, &[7; 32], &invitation()).unwrap();
+    Arc::new(db)
+}
+
+fn open(dir: &Path, db: &Arc<WalletDb>) -> Holding {
+    Holding::open("savings", dir, Arc::clone(db), &dir.join("seal.key"), member(1)).unwrap()
+}
+
+fn policy() -> Policy {
+    Policy {
+        max_fee: Some(Amount::from_sat(1_000)),
+        max_fee_rate_sat_kvb: None,
+        limits: Vec::new(),
+        any_sighash: false,
+        unknown_prevouts: false,
+        test_acceptance: true,
+        resign: false,
+        messages: true,
+        max_tip_age_seconds: None,
+        rules: Vec::new(),
+    }
+}
+
+fn approval() -> Approval {
+    Approval {
+        coordinator: member(2),
+        txid: Some(txid(1)),
+        transaction: vec![2; 3],
+        text: "text".into(),
+        signer: Some(vec![3; 3]),
+        payments: vec![Payment { script: vec![4; 3], sat: 5_000 }],
+        change_sat: 6_000,
+        fee_sat: Some(700),
+        agreed: vec![member(3)],
+        rule: "rule".into(),
+        asked: NOW,
+        expires: NOW + 800,
+        answer: Some(Answer::Rejected("no".into())),
+    }
+}
+
+fn accusation() -> Accusation {
+    Accusation {
+        member: member(3),
+        kind: "malformed".into(),
+        session: SessionId([1; 32]),
+        time: NOW,
+        reason: "reason".into(),
+        evidence: vec![vec![2; 3], vec![3; 3]],
+    }
+}
+
+fn own_counter() -> Fence {
+    Fence {
+        count: 900,
+        runs: vec![(800, 7_000)],
+        run: 0,
+        behind: Some(Reached { epoch: Epoch(2), count: 300, run: 4_000 }),
+        forced: Some(Epoch(5)),
+        outlives: Some(Epoch(600)),
+    }
+}
+
+fn write_every_row(held: &Holding) {
+    let (db, keys) = (held.db(), public_keys());
+    Kept::new(keys.clone(), &identity(1)).store(db).unwrap();
+    holding::set_forced(db).unwrap();
+    held.dealt_at(NOW).unwrap();
+    // A suspension deletes the accounts of address high-water marks that other members reported, so it comes first.
+    held.suspend(member(3), Some("reason")).unwrap();
+    held.raise_marks(member(2), &[(CHAIN, 200)]).unwrap();
+    let range = LeaseRange { chain: CHAIN, first: 200, count: 30 };
+    assert_eq!(held.grant(member(3), &[range], Instant::now()).unwrap(), Grant::Yes);
+    // A second range from member 2, so that the count, start and end of what it reported all differ.
+    held.raise_marks(member(2), &[(CHAIN, 270)]).unwrap();
+    assert!(held.remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
+    hearsay::store(held, member(2), vec![NamedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
+    fence::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
+    held.guard().set_policy(policy(), "a policy", NOW).unwrap();
+    held.guard().adopt(&[6; 32], &approval(), NOW).unwrap();
+    blame::accuse(&Unobserved, held, &accusation()).unwrap();
+
+    let params = RedealParams {
+        old: Arc::new(keys.clone()),
+        epoch: Epoch(7),
+        roster: keys.roster.clone(),
+        dealers: BTreeSet::from([member(1), member(2), member(3)]),
+        absent: BTreeSet::new(),
+        session: SessionId([8; 32]),
+        context: [9; 32],
+    };
+    let join = Join { name: "savings".into(), wallet: keys.wallet, dir: held.dir().to_owned(), db: Arc::clone(db) };
+    join.note_dealers(&keys, &params).unwrap();
+
+    let reservation = Reservation {
+        inputs: vec![outpoint(10)],
+        outflow: Amount::from_sat(11_000),
+        recipients: [12; 32],
+        block_time: NOW,
+        is_loose: false,
+    };
+    let mut batch = Batch::new();
+    batch.put(Family::Claims, guard::spend_key(&[13; 32]), guard::encode(&reservation).unwrap());
+    // Replaces the counter that the calls above wrote, which has a random run id.
+    batch.put(Family::Claims, fence::OWN_KEY, guard::encode(&own_counter()).unwrap());
+    db.write(&batch, Sync::No).unwrap();
+}
+
+#[test]
+fn quorum_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = new_database(dir.path());
+    write_every_row(&open(dir.path(), &db));
+    check("quorum-rows", |golden| {
+        // The audit head depends on the wording of the log's entries. Its layout is pinned with theirs, in `tss_wallet`.
+        let rows = db.rows(Family::Claims).unwrap().into_iter().filter(|(key, _)| key != b"audit-head");
+        rows.for_each(|(key, value)| golden.row("claims", &key, &value));
+        let other = WalletDb::open(&dir.path().join("other")).unwrap();
+        holding::set_unconfirmed(&other, true).unwrap();
+        other.rows(Family::Claims).unwrap().iter().for_each(|(key, value)| golden.row("unforced", key, value));
+        variants!(golden, "answer", Answer { "approved" => Approved, "rejected" => Rejected("no".into()) });
+    });
+
+    let held = open(dir.path(), &db);
+    assert_eq!(holding::stored_facts(&db).unwrap(), Some(([7; 32], invitation())));
+    assert_eq!(Kept::stored(&db), Some(Kept::new(public_keys(), &identity(1))));
+    assert!(held.is_unconfirmed() && held.is_forced() && join::is_unfinished(&db).unwrap());
+    assert!(join::was_dealt_by(&db, &member(2)));
+    assert_eq!(held.dealt_at(NOW + 1).unwrap(), NOW);
+    assert_eq!(held.marks(), [(CHAIN, 270)]);
+    assert_eq!(held.suspended(), BTreeSet::from([member(3)]));
+    assert_eq!(held.payment("invoice").unwrap(), Some(Claim { txid: txid(1), inputs: vec![outpoint(2), outpoint(3)] }));
+    assert_eq!(held.named_payments(2).unwrap(), [NamedPayment { name: names::digest("invoice"), input: outpoint(2) }]);
+    assert_eq!(hearsay::coins_of(&held, &[4; 32]), BTreeSet::from([outpoint(5)]));
+    assert_eq!(fence::of(&held, &member(2)).unwrap(), Some(signed_counter(300)));
+    assert_eq!(blame::accusations(&held).unwrap(), [accusation()]);
+    assert_eq!(held.guard().policy(), Versioned { version: 1, policy: Some(policy()) });
+    let head = db.get(Family::Claims, b"audit-head").unwrap().unwrap();
+    assert_eq!(head, guard::encode(&held.guard().head()).unwrap());
+    let state = held.guard().state();
+    assert_eq!(state.approvals.answer(&[6; 32], NOW), Some(Err("no".into())));
+    assert!(state.book.has_left(&[13; 32]));
+    assert_eq!(Fence { run: 0, ..state.fence.clone() }, own_counter());
+}

@@ -1,0 +1,591 @@
+//! The co-signer wire protocol: messages, frames and envelopes.
+//!
+//! A frame consists of one byte (whether it opens a session or belongs to one), the session id, and a signed envelope.
+//! The first two are used only for routing. The envelope repeats the session id under its signature, and a frame whose
+//! ids differ is dropped. A body that is not exactly one message is rejected.
+
+mod blob;
+
+use bitcoin::BlockHash;
+use serde::{Deserialize, Serialize};
+use tss_wallet::wallet::keychain::{ChainId, KeyId};
+use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
+
+use crate::fence::Mark;
+use crate::hearsay::NamedPayment;
+use crate::keygen::Kept;
+use crate::names::{NameAnswer, NameRequest};
+use crate::parts::Parts;
+use crate::refusal::Refusal;
+use crate::sharing::AddressLabel;
+use crate::wire::blob::few;
+
+pub use blob::Blob;
+pub(super) use blob::at_most;
+
+/// The version of the frames and messages. Members with different versions do not connect.
+pub const PROTOCOL_VERSION: u32 = 13;
+/// Chains that differ in at most this many final blocks count as the same chain with a temporary fork.
+pub const MAX_FORK: u32 = 6;
+
+const OPENS: u8 = 1;
+const BELONGS: u8 = 0;
+const PREFIX_BYTES: usize = 33;
+
+/// An invitation to the key generation ceremony that creates a wallet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    pub version: u32,
+    pub name: String,
+    /// Bitcoin's network magic.
+    pub network: [u8; 4],
+    pub genesis: BlockHash,
+    pub threshold: u8,
+    pub members: Vec<MemberId>,
+    /// The operator accepted 2t ≤ n.
+    pub split: bool,
+    /// The wallet's birthday: a time in seconds, and the coordinator's block height.
+    pub birth_time: u64,
+    pub birth_height: u32,
+    pub avoid_reuse: bool,
+}
+
+/// A range of address indexes on one derivation chain, requested by one coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRange {
+    pub chain: ChainId,
+    pub first: u32,
+    pub count: u32,
+}
+
+/// The key that a transaction input is claimed to belong to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InputKey {
+    pub input: u32,
+    pub key: KeyId,
+    /// The sighash type byte; 0 is the taproot default.
+    pub sighash: u8,
+}
+
+/// The key that a change output is claimed to pay to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutputKey {
+    pub output: u32,
+    pub key: KeyId,
+}
+
+/// What is to be signed: always the full transaction or message, never a hash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A PSBT with the transaction and the outputs that it spends. `inputs` lists all inputs that the wallet must sign;
+    /// this chunk signs `count` of them, starting at `first`.
+    Transaction { psbt: Blob, inputs: Vec<InputKey>, change: Vec<OutputKey>, first: u32, count: u32 },
+    /// A text for `signmessage`.
+    Message { text: String, key: KeyId },
+}
+
+/// Who selected the coins of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CoinChoice {
+    /// The coordinator's wallet, from the coins that it considers unspent.
+    Wallet,
+    /// The caller. The coins may also be spent by another transaction, as with a replacement or a raw transaction.
+    Caller,
+}
+
+/// The nonce commitments that one signer of a one-round attempt sent earlier.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignerNonces {
+    /// One commitment for each signature.
+    pub commitments: Blob,
+    /// The number of further commitments that the coordinator holds from this signer.
+    pub stock: u16,
+}
+
+/// One attempt at a signing request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignRequest {
+    /// The caller's idempotency key for this payment, if any.
+    pub idempotency_key: Option<String>,
+    /// The roster indexes of the signers, in ascending order.
+    pub signers: Vec<u8>,
+    /// Each signer's nonce commitments, if all inputs are taproot and one round is enough. If empty, the signers
+    /// exchange them in the session.
+    #[serde(deserialize_with = "few")]
+    pub nonces: Vec<SignerNonces>,
+    pub subject: Subject,
+    /// Who selected the coins. If the coordinator's wallet did, none may be in a payment that another coordinator is
+    /// making.
+    pub coins: CoinChoice,
+    /// The time until the coordinator gives up, in milliseconds.
+    pub patience_ms: u32,
+    /// How long an approval request may stay open, in seconds.
+    pub approval_seconds: u32,
+    /// The roster indexes of the members whose operators have approved so far, according to the coordinator.
+    pub agreed: Vec<u8>,
+}
+
+/// A member's self-reported status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub version: u32,
+    pub tip_height: u32,
+    /// The block `MAX_FORK` below the member's tip, or the genesis block. Identifies the chain that the member is on.
+    pub buried: BlockHash,
+    pub wallets: Vec<WalletStatus>,
+    /// The wallets that the member is still joining, each with the highest epoch it has signed for.
+    pub joining: Vec<(WalletId, Epoch)>,
+}
+
+/// One wallet in a member's status. Only wallets that the requester is a member of are reported.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WalletStatus {
+    pub wallet: WalletId,
+    pub name: String,
+    pub epoch: Epoch,
+    pub locked: bool,
+    /// The member's operator has suspended the member's own share.
+    pub suspended: bool,
+    /// Restored from a backup and not yet confirmed by other members.
+    pub unconfirmed: bool,
+    /// Rolled back to an old state, and not yet repaired.
+    pub fenced: bool,
+    /// Whether the operator has set a policy or the network has a default one. A member without a policy signs nothing.
+    pub has_policy: bool,
+    /// The highest epoch whose certificate the member has signed but does not hold complete.
+    pub promised: Option<Epoch>,
+    pub marks: Vec<(ChainId, u32)>,
+    /// The requester's own signing counter, as it reported it to this member.
+    pub yours: Option<Mark>,
+}
+
+/// The purpose of a reshare.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RedealKind {
+    /// Same members, same threshold, new shares.
+    Refresh,
+    /// Different members or a different threshold.
+    Reshare,
+    /// Same members; the given member has lost its share or missed an epoch.
+    Repair(MemberId),
+    /// Another node replaces a member that has lost all its data.
+    Replace { lost: MemberId, by: MemberId },
+}
+
+impl RedealKind {
+    /// The member being repaired or brought in as a replacement. It gets a share without having an old one, and must
+    /// take part.
+    pub fn for_whom(self) -> Option<MemberId> {
+        match self {
+            Self::Refresh | Self::Reshare => None,
+            Self::Repair(member) | Self::Replace { by: member, .. } => Some(member),
+        }
+    }
+}
+
+/// A proposal to reshare a wallet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Proposal {
+    pub version: u32,
+    pub kind: RedealKind,
+    /// The wallet's description, with the new threshold and members.
+    pub facts: Invitation,
+    /// The ceremony that created the wallet.
+    pub made_by: SessionId,
+    /// The public keys of the current epoch, with their certificate.
+    pub keys: Blob,
+    pub epoch: Epoch,
+    pub dealers: Vec<MemberId>,
+    pub absent: Vec<MemberId>,
+}
+
+/// A member's progress in creating a wallet, reported to a member that is waiting for it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Making {
+    /// The ceremony is still running at the member, or the member cannot tell.
+    Running,
+    /// The member holds nothing of this wallet and never will.
+    Unknown,
+    /// The member has stored its share and may have released its signature on the certificate.
+    Signed,
+    /// The member holds the complete certificate and has committed to keeping its share, as have the members whose
+    /// commit acknowledgements it includes.
+    Kept(Box<Kept>),
+}
+
+/// A member's progress with an epoch, reported to a member that is waiting for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The member holds the complete certificate.
+    Live,
+    /// The member has stored its share, or a record that it will have none.
+    Stored,
+    /// A ceremony is still running at the member, or the member cannot tell.
+    Running,
+    /// The member holds nothing of this epoch and never will.
+    Unknown,
+}
+
+/// A message between co-signers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Message {
+    // Messages that open a session at the receiver.
+    Probe,
+    Invite(Invitation),
+    Lease(Vec<LeaseRange>),
+    Sign(SignRequest),
+    /// Asks for the outcome of the ceremony with this id, which was to create the wallet named in the envelope.
+    AskOutcome(SessionId),
+    /// Signed wallet transactions that have been broadcast, so that members need not wait for network relay.
+    Sent(#[serde(deserialize_with = "few")] Vec<Blob>),
+    /// The sender has opened this wallet and asks for the updates it may have missed.
+    AskNews,
+    /// Labels of receiving addresses. With `fill`, they apply only to addresses that have no label yet.
+    Labels {
+        fill: bool,
+        labels: Vec<AddressLabel>,
+    },
+    Redeal(Box<Proposal>),
+    /// The sender has no usable share of this wallet and asks for a repair.
+    AskRepair {
+        name: String,
+        /// The member that the sender replaces, if the sender has lost its identity too.
+        lost: Option<MemberId>,
+    },
+    /// A pair ban: an ECDSA signing check with the receiver failed in this epoch. The two members sign no ECDSA
+    /// together until both operators allow it again.
+    Apart(Epoch),
+    /// Asks for the public keys of the receiver's current epoch.
+    AskKeys,
+    /// Asks for the outcome of the epoch with this statement, which the sender has signed for.
+    AskEpoch([u8; 32]),
+    /// Asks for `count` taproot nonce commitments, in addition to the `stock` that the sender still holds.
+    AskNonces {
+        count: u16,
+        stock: u16,
+    },
+    /// The sender's signing counter.
+    Mark(Mark),
+    /// The sender is about to pay under this idempotency key.
+    Name(NameRequest),
+    /// The sender releases its reservation of the idempotency key.
+    NameDone(NameRequest),
+    // Messages that belong to an open session.
+    Status(Status),
+    /// The sender is working on the request.
+    Accept,
+    /// The sender joins a ceremony, with its random contribution to the session id.
+    Join([u8; 32]),
+    /// All members have joined: the ceremony starts, with each member's contribution to the session id.
+    Begin(Parts),
+    Refuse(Refusal),
+    /// Messages of a protocol state machine, in order.
+    Protocol(#[serde(deserialize_with = "few")] Vec<Blob>),
+    /// Nonce commitments. Each is sent only once.
+    Nonces(Blob),
+    /// The sender's partial signatures in one-round signing, and its next nonce commitments.
+    Share {
+        answer: Blob,
+        next: Blob,
+    },
+    /// The resulting signatures, 64 bytes each.
+    Signatures(Blob),
+    /// The sender has received nothing from these members and cannot continue.
+    Stuck(Vec<MemberId>),
+    /// The sender's operator has answered, so the request is worth repeating.
+    Answered,
+    /// The sender has stored its share.
+    Stored,
+    /// The commit acknowledgement for a new wallet: the sender has stored its share under the complete certificate, and
+    /// signs that it will not discard it.
+    Kept(Blob),
+    /// The wallet is active at the sender.
+    Live,
+    /// Grants a lease, with the hash of all scripts in the leased ranges as derived by the sender.
+    Granted {
+        scripts: [u8; 32],
+    },
+    /// The address high-water marks of a member that could not grant the lease.
+    Behind(Vec<(ChainId, u32)>),
+    Making(Making),
+    Outcome(Outcome),
+    /// Sent before `Keys`: the public keys of epochs between the requester's and the sender's, namely the first epoch
+    /// of each roster and set of share holders.
+    Earlier(#[serde(deserialize_with = "few")] Vec<Blob>),
+    /// The sender's public keys with their certificate, if it has any.
+    Keys(Option<Blob>),
+    Named(NameAnswer),
+    /// Opens a session: all members that the sender's operator has suspended. `entries`, the length of the sender's
+    /// audit log, identifies the latest such message.
+    Suspensions {
+        entries: u64,
+        members: Vec<MemberId>,
+    },
+    /// Opens a session: a fully signed transaction that the sender coordinated, for the receiver to test against its
+    /// mempool.
+    Finished(Blob),
+    /// Belongs to a session: two contradictory messages signed by one member of the ceremony, to be checked with
+    /// `tss_wallet::Redeal::judge`.
+    Complaint(Blob),
+    /// Opens a session: the latest idempotent payments that the sender has signed or learned of through gossip.
+    NamedPayments(#[serde(deserialize_with = "few")] Vec<NamedPayment>),
+    /// Opens a session: the sender is paying with other coins, so the operator need not answer this approval request.
+    Withdrawn([u8; 32]),
+}
+
+impl Message {
+    fn opens(&self) -> bool {
+        matches!(
+            self,
+            Self::Probe
+                | Self::Invite(_)
+                | Self::Lease(_)
+                | Self::Sign(_)
+                | Self::AskOutcome(_)
+                | Self::Sent(_)
+                | Self::Labels { .. }
+                | Self::AskNews
+                | Self::Redeal(_)
+                | Self::AskRepair { .. }
+                | Self::Apart(_)
+                | Self::AskKeys
+                | Self::AskEpoch(_)
+                | Self::AskNonces { .. }
+                | Self::Mark(_)
+                | Self::Name(_)
+                | Self::NameDone(_)
+                | Self::Suspensions { .. }
+                | Self::Finished(_)
+                | Self::NamedPayments(_)
+                | Self::Withdrawn(_)
+        )
+    }
+}
+
+/// Why a peer's frame was dropped.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WireError {
+    #[error("the frame is too short")]
+    Short,
+    #[error("the frame's kind {0} is unknown")]
+    Kind(u8),
+    #[error(transparent)]
+    Envelope(#[from] EnvelopeError),
+    #[error("the body is not a message")]
+    Body,
+    #[error("the message is in the wrong place")]
+    Place,
+    #[error("the session was named by somebody else")]
+    Opener,
+}
+
+/// A frame that has been parsed for routing but not verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Frame {
+    pub opens: bool,
+    pub session: SessionId,
+    pub envelope: Vec<u8>,
+}
+
+impl Frame {
+    pub fn parse(mut bytes: Vec<u8>) -> Result<Self, WireError> {
+        if bytes.len() < PREFIX_BYTES {
+            return Err(WireError::Short);
+        }
+        let envelope = bytes.split_off(PREFIX_BYTES);
+        let mut session = [0; 32];
+        session.copy_from_slice(&bytes[1..]);
+        let opens = match bytes[0] {
+            OPENS => true,
+            BELONGS => false,
+            other => return Err(WireError::Kind(other)),
+        };
+        Ok(Self { opens, session: SessionId(session), envelope })
+    }
+}
+
+/// The header that all messages of one session share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Topic {
+    pub wallet: WalletId,
+    pub epoch: Epoch,
+    pub session: SessionId,
+}
+
+/// The wallet id for sessions that do not concern a specific wallet yet.
+pub const NO_WALLET: WalletId = WalletId([0; 32]);
+
+/// Signs and frames one message.
+pub fn seal(
+    identity: &SigningIdentity,
+    topic: &Topic,
+    round: u16,
+    to: MemberId,
+    message: &Message,
+) -> Result<Vec<u8>, WireError> {
+    let body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
+    let envelope = Envelope {
+        wallet: topic.wallet,
+        epoch: topic.epoch,
+        session: topic.session,
+        attempt: 0,
+        round,
+        sender: identity.member_id(),
+        receiver: Some(to),
+        body,
+    }
+    .seal(identity)?;
+    let mut frame = Vec::with_capacity(PREFIX_BYTES + envelope.len());
+    frame.push(if message.opens() { OPENS } else { BELONGS });
+    frame.extend_from_slice(topic.session.as_bytes());
+    frame.extend_from_slice(&envelope);
+    Ok(frame)
+}
+
+/// Verifies and decodes an envelope that belongs to an open session.
+pub fn open(envelope: &[u8], me: MemberId, from: MemberId, topic: &Topic) -> Result<Message, WireError> {
+    open_with_head(envelope, me, from, topic).map(|(message, _)| message)
+}
+
+/// Verifies and decodes an envelope that belongs to an open session, and also returns its head (`tss_wallet::Head`),
+/// which serves as evidence and is always small.
+pub fn open_with_head(
+    envelope: &[u8],
+    me: MemberId,
+    from: MemberId,
+    topic: &Topic,
+) -> Result<(Message, Vec<u8>), WireError> {
+    let expected = Expected {
+        me,
+        sender: from,
+        wallet: Some(topic.wallet),
+        epoch: Some(topic.epoch),
+        session: Some(topic.session),
+        attempt: Some(0),
+        round: None,
+    };
+    let verified = Envelope::open(envelope, &expected)?;
+    let message = decode(&verified.envelope().body)?;
+    if message.opens() { Err(WireError::Place) } else { Ok((message, verified.head())) }
+}
+
+/// Verifies and decodes an envelope that opens a session, and returns the session header that it declares.
+pub fn open_first(frame: &Frame, me: MemberId, from: MemberId) -> Result<(Topic, Message), WireError> {
+    if !frame.session.is_opened_by(&from) {
+        return Err(WireError::Opener);
+    }
+    let session = Some(frame.session);
+    let expected = Expected { me, sender: from, wallet: None, epoch: None, session, attempt: Some(0), round: None };
+    let envelope = Envelope::open(&frame.envelope, &expected)?.into_envelope();
+    let message = decode(&envelope.body)?;
+    if !message.opens() {
+        return Err(WireError::Place);
+    }
+    Ok((Topic { wallet: envelope.wallet, epoch: envelope.epoch, session: envelope.session }, message))
+}
+
+/// The head of an envelope that opened a session.
+pub fn head_of(envelope: &[u8], me: MemberId, from: MemberId) -> Result<Vec<u8>, WireError> {
+    let expected =
+        Expected { me, sender: from, wallet: None, epoch: None, session: None, attempt: Some(0), round: None };
+    Ok(Envelope::open(envelope, &expected)?.head())
+}
+
+fn decode(body: &[u8]) -> Result<Message, WireError> {
+    match postcard::take_from_bytes(body) {
+        Ok((message, [])) => Ok(message),
+        _ => Err(WireError::Body),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use tss_wallet::wallet::keychain::{AddressType, Branch};
+
+    use super::*;
+    use crate::wire::blob::MAX_BLOBS;
+
+    fn topic() -> Topic {
+        let alice = SigningIdentity::from_seed(&[1; 32]).member_id();
+        Topic { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId::opened_by(&alice, [2; 16]) }
+    }
+
+    #[test]
+    fn a_message_arrives_whole_at_its_receiver_alone() {
+        let alice = SigningIdentity::from_seed(&[1; 32]);
+        let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
+        let bytes = seal(&alice, &topic(), 0, bob, &Message::Stored).unwrap();
+        let frame = Frame::parse(bytes).unwrap();
+        assert!(!frame.opens);
+        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &topic()), Ok(Message::Stored));
+        let other = Topic { session: SessionId([3; 32]), ..topic() };
+        let mismatch = |field| Err(WireError::Envelope(EnvelopeError::Mismatch(field)));
+        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &other), mismatch("session"));
+        assert_eq!(open(&frame.envelope, alice.member_id(), alice.member_id(), &topic()), mismatch("receiver"));
+        assert_eq!(open_first(&frame, bob, alice.member_id()), Err(WireError::Place));
+        let moved = Frame { session: SessionId::opened_by(&alice.member_id(), [3; 16]), ..frame };
+        assert_eq!(
+            open_first(&moved, bob, alice.member_id()),
+            Err(WireError::Envelope(EnvelopeError::Mismatch("session")))
+        );
+    }
+
+    #[test]
+    fn a_body_that_is_no_message_to_its_last_byte_is_refused() {
+        let alice = SigningIdentity::from_seed(&[1; 32]);
+        let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
+        let stored = postcard::to_allocvec(&Message::Stored).unwrap();
+        for body in [Vec::new(), vec![0xff; 3], [stored.as_slice(), &[0]].concat()] {
+            let Topic { wallet, epoch, session } = topic();
+            let (sender, receiver) = (alice.member_id(), Some(bob));
+            let envelope = Envelope { wallet, epoch, session, attempt: 0, round: 0, sender, receiver, body };
+            let sealed = envelope.seal(&alice).unwrap();
+            assert_eq!(open(&sealed, bob, alice.member_id(), &topic()), Err(WireError::Body));
+        }
+    }
+
+    #[test]
+    fn an_opening_message_is_refused_inside_a_session() {
+        let alice = SigningIdentity::from_seed(&[1; 32]);
+        let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
+        let frame = Frame::parse(seal(&alice, &topic(), 0, bob, &Message::Probe).unwrap()).unwrap();
+        assert!(frame.opens);
+        assert_eq!(open_first(&frame, bob, alice.member_id()), Ok((topic(), Message::Probe)));
+        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &topic()), Err(WireError::Place));
+    }
+
+    #[test]
+    fn nobody_opens_a_session_under_a_name_that_another_one_gave() {
+        let mallory = SigningIdentity::from_seed(&[3; 32]);
+        let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
+        let frame = Frame::parse(seal(&mallory, &topic(), 0, bob, &Message::Probe).unwrap()).unwrap();
+        assert_eq!(open_first(&frame, bob, mallory.member_id()), Err(WireError::Opener));
+    }
+
+    #[test]
+    fn a_message_of_very_many_pieces_is_refused() {
+        for (count, is_read) in [(MAX_BLOBS, true), (MAX_BLOBS + 1, false)] {
+            let message = Message::Protocol(vec![Blob(Vec::new()); count]);
+            assert_eq!(decode(&postcard::to_allocvec(&message).unwrap()).is_ok(), is_read);
+            let chain = ChainId { address_type: AddressType::Bech32m, branch: Branch::External };
+            let request = Message::Sign(SignRequest {
+                idempotency_key: None,
+                signers: vec![1, 2],
+                nonces: vec![SignerNonces { commitments: Blob(Vec::new()), stock: 0 }; count],
+                subject: Subject::Message { text: "a text".to_owned(), key: KeyId { chain, index: 0 } },
+                coins: CoinChoice::Caller,
+                patience_ms: 0,
+                approval_seconds: 0,
+                agreed: Vec::new(),
+            });
+            assert_eq!(decode(&postcard::to_allocvec(&request).unwrap()).is_ok(), is_read);
+        }
+    }
+
+    #[test]
+    fn short_and_unknown_frames_are_refused() {
+        assert_eq!(Frame::parse(vec![0; 32]), Err(WireError::Short));
+        assert_eq!(Frame::parse(vec![9; 40]), Err(WireError::Kind(9)));
+    }
+}

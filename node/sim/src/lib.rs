@@ -1,0 +1,15 @@
+//! Test support: the real co-signer and wallet code of n members on one thread, in virtual time (ADR 20).
+//!
+//! One seed decides everything in a run, so a failure replays exactly. This crate replaces the operating system's random
+//! numbers, and must only ever be a dev-dependency.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a failure here is a failed test")]
+
+pub mod chain;
+pub mod cluster;
+mod entropy;
+pub mod links;
+pub mod runtime;
+pub mod stored_quorum;
+
+pub use keyless_sim_macros::test;
+pub use runtime::spawn;

@@ -1,0 +1,111 @@
+//! Many concurrent signatures, and a member that requests more sessions than its limit.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::OutPoint;
+use keyless_cosigner::core::Core;
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::sessions::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER, SessionKind};
+use keyless_cosigner::wire::{self, Frame, Message, Topic};
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_p2p::cosigners::{Carrier, Event};
+use keyless_rpc::wallet::backend::PsbtOptions;
+use keyless_sim::cluster::Cluster;
+use tokio::time::Instant;
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{MemberId, SessionId, SigningIdentity};
+
+use crate::support::scripted_member::{message, spend};
+
+fn transactions(core: &Core) -> usize {
+    core.sessions().iter().filter(|row| row.kind == SessionKind::Transaction).count()
+}
+
+async fn all_sign_at_once() {
+    let cluster = Cluster::with_wallet(3).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    let script = wallet.new_address("", AddressType::Bech32m).await.unwrap().script_pubkey();
+    let coins: Vec<OutPoint> =
+        (0..CONCURRENT_SIGNATURES).map(|_| OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0)).collect();
+    wallet.synced().await.unwrap();
+    // Hold all messages to the coordinator except nonces until every session is open.
+    let me = cluster.nodes[0].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| {
+        let nonces = || matches!(message(from, to, bytes), Some((_, Message::Nonces(_))));
+        if *to == me && !nonces() { Fate::Hold } else { Fate::Deliver }
+    });
+    let started = Instant::now();
+    let tasks: Vec<_> = coins
+        .into_iter()
+        .map(|coin| {
+            let wallet = wallet.clone();
+            let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: true };
+            tokio::spawn(async move { wallet.process_psbt(spend(coin), options).await })
+        })
+        .collect();
+    let cores: Vec<Arc<Core>> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
+    let deadline = Instant::now() + Duration::from_secs(9);
+    let (mut own, mut theirs) = (0, 0);
+    while own < CONCURRENT_SIGNATURES || theirs < CONCURRENT_SIGNATURES {
+        assert!(Instant::now() < deadline, "{own} sessions of the coordinator, {theirs} of the others");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        own = transactions(&cores[0]);
+        theirs = cores[1..].iter().map(|core| transactions(core)).sum();
+    }
+    println!("{own} sessions open after {:?}", started.elapsed());
+    cluster.hub.clear_rule();
+    cluster.hub.release();
+    let mut signed = BTreeSet::new();
+    for task in tasks {
+        let processed = task.await.unwrap().unwrap();
+        assert!(processed.complete);
+        signed.insert(processed.psbt.unsigned_tx.compute_txid());
+    }
+    println!("{} signatures after {:?}", signed.len(), started.elapsed());
+    assert_eq!(signed.len(), CONCURRENT_SIGNATURES);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn promised_number_of_signatures_run_concurrently() {
+    all_sign_at_once().await;
+}
+
+/// The test takes over one member's identity and sends its messages directly.
+#[keyless_sim::test]
+async fn request_over_the_session_limit_is_refused_as_busy() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let core = cluster.nodes[0].manager.core().unwrap().clone();
+    let holding = core.holding_named("w").unwrap();
+    let liar = cluster.nodes.remove(1);
+    liar.manager.shutdown().await;
+    let identity = SigningIdentity::from_seed(liar.options.identity.seed());
+    let (carrier, mut events) = cluster.hub.member(liar.options.identity.peer_id());
+    let node = cluster.nodes[0].options.identity.peer_id();
+    let ask = |number: u32, message: &Message| {
+        let session = SessionId::opened_by(&identity.member_id(), u128::from(number).to_be_bytes());
+        let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session };
+        carrier.send(&node, wire::seal(&identity, &topic, 0, core.me(), message).unwrap()).unwrap();
+        topic
+    };
+    // Each repair occupies a session for a while and cannot finish, because the requester never responds.
+    for number in 0..2 * MAX_SESSIONS_PER_PEER as u32 {
+        ask(number, &Message::AskRepair { name: "w".to_owned(), lost: None });
+        tokio::task::yield_now().await;
+    }
+    let probe = ask(u32::MAX, &Message::Probe);
+    let (me, from) = (identity.member_id(), MemberId(cluster.nodes[0].options.identity.public_key()));
+    let answer = tokio::time::timeout(Duration::from_secs(10), async {
+        loop {
+            let Some(Event::Frame { bytes, .. }) = events.recv().await else { continue };
+            let frame = Frame::parse(bytes).unwrap();
+            if frame.session == probe.session {
+                return wire::open(&frame.envelope, me, from, &probe).unwrap();
+            }
+        }
+    });
+    assert_eq!(answer.await.unwrap(), Message::Refuse(Refusal::Busy));
+    cluster.shutdown().await;
+}

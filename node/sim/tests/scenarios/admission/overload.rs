@@ -1,0 +1,163 @@
+//! Limits on the memory and CPU that one peer can consume at a time, whether its requests are being processed or are
+//! still unread.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::Duration;
+
+use keyless_cosigner::rate::{BURST, PER_SECOND, SPARE_BYTES};
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::sessions::MAX_SESSIONS_PER_PEER;
+use keyless_cosigner::wire::{self, Frame, Message, Topic};
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_p2p::cosigners::{Carrier, Event, peer_id_of};
+use keyless_sim::cluster::until;
+use tokio::time::Instant;
+use tss_wallet::SessionId;
+use tss_wallet::wallet::keychain::AddressType;
+
+use crate::admission::floods::{Answers, REQUESTS, padded, repeat};
+use crate::signing::request_refusals::{Requester, edit, unknown_outpoint};
+use crate::support::scripted_member::message;
+
+/// How long the first request takes to process, while the sender's other requests queue behind it.
+const PROCESSING_DELAY: Duration = Duration::from_secs(4);
+/// Number of padded requests. Together they exceed one peer's byte quota.
+const LARGE_REQUESTS: usize = 16;
+
+#[keyless_sim::test]
+async fn large_requests_are_limited_by_per_peer_byte_quota() {
+    let mut asker = Requester::new(AddressType::Bech32).await;
+    let (core, liar, request) = (asker.core(), asker.raw.me, padded(&asker));
+    asker.cluster.chain.slow_down(PROCESSING_DELAY);
+    let topics: Vec<Topic> = (0..LARGE_REQUESTS).map(|_| asker.raw.topic()).collect();
+    topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &request));
+    let refused = asker.raw.next_in_session(topics.last().unwrap()).await;
+    assert_eq!(refused, Message::Refuse(Refusal::Busy));
+    let held = core.bytes_of(&liar);
+    assert!((SPARE_BYTES / 2..=SPARE_BYTES).contains(&held), "{held}");
+    asker.cluster.chain.slow_down(Duration::ZERO);
+    drop(core);
+    asker.cluster.shutdown().await;
+}
+
+/// More requests than one peer may have in progress or queued.
+const EXCESS_REQUESTS: usize = 2 * MAX_SESSIONS_PER_PEER + 10;
+
+/// Without the rate limit, the event loop would compute a refusal for each request and delay all members.
+#[keyless_sim::test]
+async fn busy_refusals_are_rate_limited_per_peer() {
+    let mut asker = Requester::new(AddressType::Bech32).await;
+    let mut unknown = asker.request();
+    edit(&mut unknown, |psbt, _, _| psbt.unsigned_tx.input[0].previous_output = unknown_outpoint());
+    asker.cluster.chain.slow_down(PROCESSING_DELAY);
+    let (started, unknown) = (Instant::now(), Message::Sign(unknown));
+    let last = (0..EXCESS_REQUESTS).map(|_| {
+        let topic = asker.raw.topic();
+        asker.raw.send(asker.victim, &topic, &unknown);
+        topic
+    });
+    let last = last.last().unwrap();
+    assert_eq!(asker.raw.next_in_session(&last).await, Message::Refuse(Refusal::Busy), "there is no room");
+    let topic = asker.raw.topic();
+    let answers = Answers::count(&asker, &topic);
+    repeat(&asker, &topic, &Message::Probe, REQUESTS).await;
+    asker.cluster.chain.slow_down(Duration::ZERO);
+    let (answered, took) = (answers.final_count().await, started.elapsed());
+    println!("{answered} of {REQUESTS} were answered within {took:?}");
+    assert!(answered <= BURST + PER_SECOND * (took.as_secs() as u32 + 1), "{answered} within {took:?}");
+    asker.cluster.shutdown().await;
+}
+
+/// Number of junk frames, which are dropped as soon as they are read. Valid requests follow immediately after them.
+const JUNK: u32 = 20_000;
+const REQUESTS_AFTER_JUNK: u32 = 500;
+const TRIES: usize = 20;
+
+#[keyless_sim::test]
+async fn junk_flood_causes_senders_frames_to_be_dropped_unread() {
+    let asker = Requester::new(AddressType::Bech32).await;
+    let (core, topic) = (asker.core(), asker.raw.topic());
+    let answers = Answers::count(&asker, &topic);
+    // Use a session id that belongs to another member.
+    let junk = Topic { session: SessionId::opened_by(&asker.victim, rand::random()), ..topic };
+    let (mut asked, mut answered) = (0, 0);
+    for _ in 0..TRIES {
+        repeat(&asker, &junk, &Message::Probe, JUNK).await;
+        // Once idle, the node answers every request that it reads.
+        until("all is looked at", || core.bytes_of(&asker.raw.me) == 0).await;
+        repeat(&asker, &topic, &Message::Probe, REQUESTS_AFTER_JUNK).await;
+        asked += REQUESTS_AFTER_JUNK;
+        answered = answers.final_count().await;
+        if answered < asked {
+            break;
+        }
+    }
+    println!("{answered} of {asked} requests were read");
+    assert!(answered < asked);
+    drop(core);
+    asker.cluster.shutdown().await;
+}
+
+/// Number of requests for a wallet's state gossip. Without a limit, each would cause the state to be sent again.
+const GOSSIP_REQUESTS: u32 = 600;
+
+#[keyless_sim::test]
+async fn state_gossip_replies_are_rate_limited() {
+    let asker = Requester::new(AddressType::Bech32).await;
+    let (told, victim) = (Arc::new(AtomicU32::new(0)), peer_id_of(asker.victim.0));
+    let counted = Arc::clone(&told);
+    asker.cluster.hub.set_rule(move |from, to, bytes| {
+        if *from == victim && matches!(message(from, to, bytes), Some((_, Message::Suspensions { .. }))) {
+            counted.fetch_add(1, Ordering::Relaxed);
+        }
+        Fate::Deliver
+    });
+    for _ in 0..GOSSIP_REQUESTS {
+        asker.raw.send(asker.victim, &asker.raw.topic(), &Message::AskNews);
+    }
+    until("it is told", || told.load(Ordering::Relaxed) > 0).await;
+    until("all is looked at", || asker.core().bytes_of(&asker.raw.me) == 0).await;
+    let told = told.load(Ordering::Relaxed);
+    assert!(told < GOSSIP_REQUESTS / 2 + 100, "{told} of {GOSSIP_REQUESTS}");
+    asker.cluster.shutdown().await;
+}
+
+/// Far longer than the timeout for an unresponsive member.
+const MAX_WAIT_UNDER_FLOOD: Duration = Duration::from_secs(5);
+
+#[keyless_sim::test]
+async fn flooding_a_session_does_not_extend_its_timeout() {
+    let mut asker = Requester::new(AddressType::Bech32).await;
+    let silent = asker.cluster.nodes[1].options.identity.peer_id();
+    asker.cluster.hub.set_rule(move |from, _, _| if *from == silent { Fate::Drop } else { Fate::Deliver });
+    let wallet = asker.wallet();
+    let refill = tokio::spawn(async move { wallet.keypool_refill(Some(60)).await });
+    let (me, victim) = (asker.raw.me, asker.victim);
+    let topic = loop {
+        let Some(Event::Frame { bytes, .. }) = asker.raw.events.recv().await else { continue };
+        let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, me, victim).ok());
+        if let Some((topic, Message::Lease(_))) = opened {
+            break topic;
+        }
+    };
+    let (started, ended) = (Instant::now(), Arc::new(AtomicBool::new(false)));
+    let nothing = wire::seal(&asker.raw.identity, &topic, 0, victim, &Message::Stuck(Vec::new())).unwrap();
+    let floods = [0; 2].map(|_| {
+        let (carrier, is_over, nothing) = (asker.raw.carrier.clone(), Arc::clone(&ended), nothing.clone());
+        tokio::task::spawn_blocking(move || {
+            while !is_over.load(Ordering::Relaxed) && started.elapsed() < 3 * MAX_WAIT_UNDER_FLOOD {
+                let _ = carrier.send(&peer_id_of(victim.0), nothing.clone());
+            }
+        })
+    });
+    refill.await.unwrap().unwrap_err();
+    let took = started.elapsed();
+    ended.store(true, Ordering::Relaxed);
+    for flood in floods {
+        flood.await.unwrap();
+    }
+    println!("beside a silent member and a flood: {took:?}");
+    assert!(took < MAX_WAIT_UNDER_FLOOD, "{took:?}");
+    asker.cluster.shutdown().await;
+}

@@ -1,0 +1,146 @@
+//! Pair bans between two members. A new epoch alone does not lift a ban; the two operators must approve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::ScriptBuf;
+use keyless_cosigner::Holding;
+use keyless_cosigner::wire::{Message, Topic};
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{PendingApproval, WalletHandle};
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, Node, until};
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{Epoch, SessionId};
+
+use crate::policy::enforcement::funded;
+
+fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
+    cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
+}
+
+/// Records that member `one` saw member `other` fail a check.
+fn ban(cluster: &Cluster, one: usize, other: usize) {
+    let (holding, other) = (holding(cluster, one), cluster.nodes[other].manager.core().unwrap().me());
+    holding.ban(holding.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
+}
+
+async fn legacy(wallet: &Arc<dyn WalletHandle>) -> ScriptBuf {
+    wallet.new_address("", AddressType::Legacy).await.unwrap().script_pubkey()
+}
+
+/// Signs a message with the ECDSA key, the only key that bans affect.
+async fn sign(wallet: &Arc<dyn WalletHandle>, key: &ScriptBuf) -> Result<String, RpcError> {
+    wallet.sign_message(key, "hello").await
+}
+
+async fn next_approval_request(wallet: &Arc<dyn WalletHandle>) -> PendingApproval {
+    until("the operator is asked", || !wallet.pending_approvals().unwrap().is_empty()).await;
+    wallet.pending_approvals().unwrap().remove(0)
+}
+
+#[keyless_sim::test]
+async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
+    let (mut cluster, mut wallets) = funded().await;
+    let key = legacy(&wallets[0]).await;
+    ban(&cluster, 1, 0);
+    cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
+    let error = sign(&wallets[0], &key).await.unwrap_err();
+    assert!(error.message.contains("the signature failed with it"), "{error}");
+    for epoch in [1, 2] {
+        assert_eq!(wallets[0].refresh_shares().await.unwrap().epoch, epoch);
+        until("the other is in the new epoch too", || u64::from(holding(&cluster, 1).epoch().0) == epoch).await;
+        assert_eq!(holding(&cluster, 1).bans().len(), 1);
+        let error = sign(&wallets[0], &key).await.unwrap_err();
+        assert!(error.message.contains("the signature failed with it"), "{error}");
+    }
+    // A restart does not lift the ban either.
+    wallets.clear();
+    let hub = cluster.hub.clone();
+    let node = cluster.nodes.remove(1).restart(&cluster.chain, Some(&hub)).await;
+    cluster.nodes.insert(1, node);
+    assert_eq!(holding(&cluster, 1).bans().len(), 1);
+
+    let wallet = cluster.nodes[1].wallet("w");
+    let asked = next_approval_request(&wallet).await;
+    assert_eq!(asked.rule, "ban");
+    assert!(asked.text.as_ref().unwrap().contains("a failed check"), "{asked:?}");
+    wallet.answer_approval(&asked.id, None).await.unwrap();
+    until("the ban ends", || holding(&cluster, 1).bans().is_empty()).await;
+    // The banned member learned of the ban on reconnecting, and its operator must also approve.
+    let wallet = cluster.nodes[0].wallet("w");
+    let asked = next_approval_request(&wallet).await;
+    wallet.answer_approval(&asked.id, None).await.unwrap();
+    until("it ends there, too", || holding(&cluster, 0).bans().is_empty()).await;
+    sign(&wallet, &key).await.unwrap();
+    drop(wallet);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn lifting_a_ban_needs_both_operators() {
+    let (cluster, wallets) = funded().await;
+    let key = legacy(&wallets[0]).await;
+    ban(&cluster, 1, 0);
+    // The accused member was offline when the ban was announced.
+    let accused = cluster.nodes[0].options.identity.peer_id();
+    cluster.hub.detach(&accused);
+    cluster.hub.attach(&accused);
+    until("the accused knows", || holding(&cluster, 0).bans().len() == 1).await;
+    wallets[2].refresh_shares().await.unwrap();
+    cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
+    for index in [1, 0] {
+        sign(&wallets[0], &key).await.unwrap_err();
+        let asked = next_approval_request(&wallets[index]).await;
+        wallets[index].answer_approval(&asked.id, None).await.unwrap();
+        until("its operator agrees", || holding(&cluster, index).bans().is_empty()).await;
+    }
+    sign(&wallets[0], &key).await.unwrap();
+    // A lifted ban does not return on reconnection, or when its announcement is replayed.
+    let (accuser, accused) = (cluster.nodes[1].manager.core().unwrap(), cluster.nodes[0].manager.core().unwrap().me());
+    let session = SessionId::opened_by(&accuser.me(), rand::random());
+    let topic = Topic { wallet: holding(&cluster, 0).wallet(), epoch: Epoch(1), session };
+    // A ban announced for a future epoch is also ignored, because no new pair setup would lift it.
+    for epoch in [0, 9] {
+        accuser.tell(&topic, accused, &Message::Apart(Epoch(epoch)));
+        sign(&wallets[0], &key).await.unwrap();
+        assert!(holding(&cluster, 0).bans().is_empty());
+    }
+    drop(wallets);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn ban_stays_if_lifting_is_rejected_or_the_pair_is_not_renewed() {
+    let (cluster, wallets) = funded().await;
+    let key = legacy(&wallets[0]).await;
+    ban(&cluster, 1, 0);
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert!(wallets[1].pending_approvals().unwrap().is_empty(), "the pair is the one that failed");
+    wallets[2].refresh_shares().await.unwrap();
+    let asked = next_approval_request(&wallets[1]).await;
+    wallets[1].answer_approval(&asked.id, Some("not yet")).await.unwrap();
+    wallets[2].refresh_shares().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(holding(&cluster, 1).bans().len(), 1);
+    // The banned pair is avoided when signers are selected.
+    sign(&wallets[0], &key).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn embedded_cosigners_lift_a_ban_on_refresh() {
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    node.create("w").await.unwrap();
+    let wallet = node.wallet("w");
+    let key = legacy(&wallet).await;
+    let keys = node.manager.loaded("w").unwrap().keys().unwrap();
+    let core = keys.quorum.core().clone();
+    let other = keys.holding.others().next().unwrap();
+    keys.holding.ban(keys.holding.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
+    wallet.refresh_shares().await.unwrap();
+    assert!(core.holding_named("w").unwrap().bans().is_empty());
+    sign(&wallet, &key).await.unwrap();
+    node.manager.shutdown().await;
+}

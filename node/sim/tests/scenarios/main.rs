@@ -1,0 +1,97 @@
+//! Scenarios of wallets and their quorums, grouped by feature. They run the real code in `keyless_sim`.
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod addresses {
+    pub mod leases;
+    pub mod peer_claims;
+}
+
+mod admission {
+    pub mod concurrent_sessions;
+    pub mod floods;
+    pub mod non_members;
+    pub mod overload;
+    pub mod replays_and_mutations;
+}
+
+mod approvals {
+    pub mod pending_payments;
+}
+
+mod backup {
+    pub mod forged_backups;
+    pub mod member_backups;
+    pub mod restore;
+}
+
+mod blame {
+    pub mod concurrent_ot_checks;
+    pub mod evidence;
+    pub mod pair_bans;
+}
+
+mod idempotency {
+    pub mod gossiped_records;
+    pub mod idempotent_payments;
+}
+
+mod keygen {
+    pub mod inconsistent_outcome;
+    pub mod invitations;
+}
+
+mod payments {
+    pub mod network_partitions;
+}
+
+mod policy {
+    pub mod authorization;
+    pub mod dry_run;
+    pub mod enforcement;
+    pub mod operator_visibility;
+    pub mod refusal_coverage;
+    pub mod request_validation;
+}
+
+mod reshare {
+    pub mod absent_members;
+    pub mod ceremony_end_races;
+    pub mod concurrent_payments;
+    pub mod epoch_switch;
+    pub mod forged_epochs;
+    pub mod leaving;
+    pub mod lost_frames;
+    pub mod missed_membership_change;
+    pub mod new_members;
+    pub mod preflight;
+    pub mod proposal_refusals;
+    pub mod share_lifecycle;
+    pub mod slow_members;
+    pub mod suspension_during_refresh;
+}
+
+mod rollback {
+    pub mod detection;
+    pub mod startup;
+}
+
+mod signing {
+    pub mod byzantine_responses;
+    pub mod member_faults;
+    pub mod request_refusals;
+    pub mod reservations;
+    pub mod roast;
+    pub mod taproot_one_round;
+}
+
+mod support {
+    pub mod epoch_switch_faults;
+    pub mod log_capture;
+    pub mod scripted_member;
+}
+
+mod wallets {
+    pub mod basic_operations;
+    pub mod share_arrival;
+    pub mod unreadable_rows;
+}

@@ -1,0 +1,401 @@
+//! How a member authorizes a request, what it logs, and what it refuses when conditions change before the partial
+//! signature is released.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::hashes::Hash;
+use bitcoin::opcodes::all::OP_CHECKMULTISIG;
+use bitcoin::script::{Builder, PushBytesBuf};
+use bitcoin::{
+    Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, WPubkeyHash, Witness,
+};
+use keyless_cosigner::approvals::{Approval, Payment};
+use keyless_cosigner::check::{Checked, check};
+use keyless_cosigner::env::Chain;
+use keyless_cosigner::holding::marks::MAX_HEARD;
+use keyless_cosigner::judge::{self, Allowed, Asking};
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
+use keyless_cosigner::{Core, Holding, QuorumError, fence, peer_name};
+use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
+use keyless_sim::cluster::{Cluster, wait_for};
+use tss_wallet::audit::Kind;
+use tss_wallet::policy::{Action, Denial, Policy};
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+
+use crate::policy::enforcement::{funded, rule, strict};
+use crate::rollback::detection::counter_proving_rollback;
+use crate::support::scripted_member::{spend, spend_all, spend_to};
+
+const ONE: Amount = Amount::ONE_BTC;
+const KEY: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
+const CHANGE: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::Change), index: 0 };
+
+/// One member of a three-member quorum, called directly without a coordinator.
+struct Member {
+    cluster: Cluster,
+    core: Arc<Core>,
+    holding: Arc<Holding>,
+    wallet: Arc<dyn WalletHandle>,
+}
+
+impl Member {
+    async fn new() -> Self {
+        let (cluster, mut wallets) = funded().await;
+        let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
+        let holding = core.holding_named("w").unwrap();
+        Self { cluster, core, holding, wallet: wallets.remove(0) }
+    }
+
+    /// Mines a new coin to the test key.
+    fn coin(&self) -> OutPoint {
+        let script = self.holding.keys().derive(KEY).unwrap().script;
+        OutPoint::new(self.cluster.chain.mine(&script)[0].compute_txid(), 0)
+    }
+
+    async fn follow(&self, policy: &Policy) {
+        self.wallet.set_signing_policy(policy.clone()).await.unwrap();
+    }
+
+    fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
+        let marks = self.holding.marks();
+        check(judge::own(&self.core, &self.holding, &marks), subject, name).unwrap()
+    }
+
+    /// Validates a request to sign the first input.
+    fn checked(&self, psbt: &Psbt, change: &[OutputKey], name: Option<&str>) -> Checked {
+        let inputs = vec![InputKey { input: 0, key: KEY, sighash: 1 }];
+        let (psbt, change) = (Blob(psbt.serialize()), change.to_vec());
+        self.subject(&Subject::Transaction { psbt, inputs, change, first: 0, count: 1 }, name)
+    }
+
+    async fn decide(&self, checked: &Checked) -> Result<Allowed, Refusal> {
+        let (coordinator, agreed) = (self.core.me(), vec![self.holding.me()]);
+        let asking = Asking { coordinator, session: None, agreed, approval_seconds: 60 };
+        judge::decide(&self.core, &self.holding, &asking, checked).await
+    }
+
+    /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
+    async fn left_out(&self, checked: &Checked) -> Allowed {
+        let guard = self.holding.guard();
+        for _ in 0..10_000 {
+            let before = guard.head();
+            let allowed = self.decide(checked).await.unwrap();
+            if guard.head() == before {
+                return allowed;
+            }
+        }
+        panic!("every decision is in the log");
+    }
+
+    /// Returns the outcome and detail of the latest audit log entry.
+    fn logged(&self) -> (String, String) {
+        let (_, _, entry) = self.holding.guard().entries(1, 0).unwrap().remove(0);
+        (entry.outcome, entry.detail)
+    }
+
+    fn question(&self, checked: &Checked) -> Approval {
+        let open = self.holding.guard().open_questions(self.core.chain().now());
+        open.into_iter().find(|(request, _)| *request == checked.request).unwrap().1
+    }
+}
+
+#[keyless_sim::test]
+async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
+    let member = Member::new().await;
+    let Member { cluster, core, holding, wallet } = &member;
+    let open = strict(vec![rule("all", None, Action::Sign)]);
+    member.follow(&open).await;
+    let coin = member.coin();
+    let checked = member.checked(&spend(coin), &[], Some("rent"));
+    let settled = holding.guard().settled_count();
+    let allowed = member.decide(&checked).await.unwrap();
+    assert_eq!(holding.guard().settled_count(), settled);
+    judge::settle(holding).unwrap();
+    assert_eq!(holding.guard().settled_count(), settled + 1);
+
+    let release = async |checked: &Checked| judge::release(core, holding, &allowed, checked).await;
+    assert_eq!(release(&checked).await, Ok(()));
+    // One block advances the clock by ten minutes.
+    member.coin();
+    assert_eq!(release(&checked).await, Ok(()));
+    judge::failed(core, holding, &allowed, &QuorumError::Stopped);
+    let times: Vec<u64> = holding.guard().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
+    assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
+    let other = member.checked(&spend(member.coin()), &[], Some("rent"));
+    assert_eq!(release(&other).await, Err(Refusal::OtherTransaction));
+    // Another transaction now spends the coin. The policy decides whether that matters.
+    let mut rival = spend_to(coin, ONE).unsigned_tx;
+    rival.input[0].witness.push([1_u8]);
+    cluster.chain.submit(&rival, true).unwrap();
+    assert_eq!(release(&checked).await, Err(Refusal::Mempool("txn-mempool-conflict".to_owned())));
+    member.follow(&Policy { test_acceptance: false, ..open.clone() }).await;
+    assert_eq!(release(&checked).await, Err(Refusal::Policy(Denial::Resign(coin.to_string()))));
+    let trusting = Policy { test_acceptance: false, resign: true, ..open };
+    member.follow(&trusting).await;
+    assert_eq!(release(&checked).await, Ok(()));
+    member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
+    assert_eq!(release(&checked).await, Err(Refusal::Policy(Denial::NoRule)));
+    member.follow(&trusting).await;
+    let me = peer_name(&core.me());
+    wallet.suspend(&me, Some("a test")).await.unwrap();
+    assert_eq!(release(&checked).await, Err(Refusal::Suspended(me.clone())));
+    wallet.suspend(&me, None).await.unwrap();
+    // The member detects that it was rolled back.
+    fence::compare(core, holding, core.me(), Some(&counter_proving_rollback(holding, core.identity())));
+    assert_eq!(release(&checked).await, Err(Refusal::Fenced));
+    assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::Fenced);
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
+    let member = Member::new().await;
+    let Member { cluster, core, holding, wallet } = &member;
+    let all = |action| Policy {
+        max_fee: None,
+        max_fee_rate_sat_kvb: None,
+        unknown_prevouts: true,
+        test_acceptance: false,
+        resign: true,
+        messages: true,
+        ..strict(vec![rule("all", None, action)])
+    };
+    member.follow(&all(Action::Sign)).await;
+    let coin = member.coin();
+    let script = spend(coin).unsigned_tx.output[0].script_pubkey.clone();
+    let paying = |values: &[Amount]| {
+        let mut tx = spend(coin).unsigned_tx;
+        tx.output = values.iter().map(|value| TxOut { value: *value, script_pubkey: script.clone() }).collect();
+        Psbt::from_unsigned_tx(tx).unwrap()
+    };
+    let shown = |value: Amount| value.display_in(Denomination::Bitcoin).to_string();
+    let to = Address::from_script(&script, Network::Regtest).unwrap();
+    let two = member.checked(&paying(&[ONE, ONE * 2]), &[], None);
+    member.decide(&two).await.unwrap();
+    let paid = format!("pays {} to {to}, {} to {to}; fee {}", shown(ONE), shown(ONE * 2), shown(ONE * 47));
+    assert_eq!(member.logged(), ("sign".to_owned(), format!("{paid}; rule \"all\"")));
+    for count in [20, 21] {
+        member.decide(&member.checked(&paying(&vec![ONE; count]), &[], None)).await.unwrap();
+        let (_, detail) = member.logged();
+        assert_eq!((detail.contains(" more"), detail.contains(" and 1 more;")), (count == 21, count == 21), "{detail}");
+    }
+
+    // The listed outputs say little when the sighash type lets others change them, so the log also shows the amount at
+    // risk.
+    member.follow(&Policy { any_sighash: true, ..all(Action::Sign) }).await;
+    let (psbt, inputs) =
+        (Blob(paying(&[ONE, ONE * 2]).serialize()), vec![InputKey { input: 0, key: KEY, sighash: 0x82 }]);
+    member
+        .decide(&member.subject(&Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 }, None))
+        .await
+        .unwrap();
+    let open = format!("by sighash type 0x82 others can pay {} to anyone", shown(ONE * 50));
+    assert_eq!(member.logged().1, format!("{paid}; {open}; rule \"all\""));
+
+    // The member waits for a parent that has not reached its mempool yet, and refuses to spend a coin that the parent
+    // spends.
+    member.follow(&Policy { test_acceptance: true, ..all(Action::Sign) }).await;
+    let mut parent = spend_to(coin, ONE).unsigned_tx;
+    parent.output[0].script_pubkey = holding.keys().derive(KEY).unwrap().script;
+    parent.input[0].witness.push([1_u8]);
+    let mut child = spend_to(OutPoint::new(parent.compute_txid(), 0), ONE / 2);
+    child.inputs[0].witness_utxo = Some(parent.output[0].clone());
+    let child = member.checked(&child, &[], None);
+    let chain = Arc::clone(&cluster.chain);
+    let sent = keyless_sim::spawn(async move || {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        chain.submit(&parent, true)
+    });
+    member.decide(&child).await.unwrap();
+    sent.await.unwrap().unwrap();
+    let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
+    assert_eq!(member.decide(&two).await.unwrap_err(), refused);
+    assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
+    judge::try_finished(core, holding, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    let (_, detail) = member.logged();
+    assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
+
+    // Nothing is logged for a transaction that has already been mined.
+    let (mined, head) = (cluster.chain.mine(&script).remove(0), holding.guard().head());
+    judge::try_finished(core, holding, core.me(), &mined).await;
+    assert_eq!(holding.guard().head(), head);
+
+    // The approval request shows the operator all the details.
+    member.follow(&all(Action::Ask)).await;
+    let mut tx = spend_to(member.coin(), ONE).unsigned_tx;
+    tx.output.push(TxOut { value: ONE * 2, script_pubkey: holding.keys().derive(CHANGE).unwrap().script });
+    let psbt = Psbt::from_unsigned_tx(tx.clone()).unwrap();
+    let asked = member.checked(&psbt, &[OutputKey { output: 1, key: CHANGE }], None);
+    assert_eq!(member.decide(&asked).await.unwrap_err(), Refusal::NeedsApproval);
+    let question = member.question(&asked);
+    let expected = Approval {
+        txid: Some(tx.compute_txid()),
+        transaction: bitcoin::consensus::serialize(&tx),
+        payments: vec![Payment { script: tx.output[0].script_pubkey.to_bytes(), sat: ONE.to_sat() }],
+        change_sat: (ONE * 2).to_sat(),
+        fee_sat: Some((ONE * 47).to_sat()),
+        agreed: vec![core.me()],
+        ..Approval::new(core.me(), "all", question.asked, 60)
+    };
+    assert_eq!(question, expected);
+    let legacy = KeyId { chain: ChainId::new(AddressType::Legacy, Branch::External), index: 0 };
+    let text = member.subject(&Subject::Message { text: "hello".to_owned(), key: legacy }, None);
+    assert_eq!(member.decide(&text).await.unwrap_err(), Refusal::NeedsApproval);
+    let question = member.question(&text);
+    let script = holding.keys().derive(legacy).unwrap().script;
+    assert_eq!((question.text.as_str(), question.signer.as_deref()), ("hello", Some(script.as_bytes())));
+    let signer = Address::from_script(&script, Network::Regtest).unwrap();
+    let detail = format!("a message of 5 bytes by {signer}: \"hello\"; rule \"all\"");
+    assert_eq!(member.logged(), ("ask".to_owned(), detail));
+    let long = Subject::Message { text: "é\n".repeat(30_000), key: legacy };
+    assert_eq!(member.decide(&member.subject(&long, None)).await.unwrap_err(), Refusal::NeedsApproval);
+    let (_, detail) = member.logged();
+    assert!(detail.starts_with(&format!("a message of 90000 bytes by {signer}: \"é\\né\\n")), "{detail}");
+    assert!(detail.len() < 2_000 && detail.ends_with("\"; rule \"all\"") && !detail.contains('\n'), "{detail}");
+
+    let before = core.chain().now();
+    let facts = judge::facts(core, core.me(), &text);
+    let mut times = before..=core.chain().now();
+    assert!(times.any(|now| facts.time_of_day == u32::try_from(now % 86_400).ok()), "{facts:?}");
+    assert!(facts.tip_age_seconds.is_some());
+    cluster.chain.set_downloading(true);
+    assert_eq!(judge::facts(core, core.me(), &text).tip_age_seconds, None);
+    cluster.chain.set_downloading(false);
+
+    // A signature in a scriptSig changes the txid.
+    member.follow(&all(Action::Sign)).await;
+    let script = wallet.new_address("", AddressType::Legacy).await.unwrap().script_pubkey();
+    let coin = OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0);
+    let signed = wallet.sign_transaction(spend(coin).unsigned_tx, &[], SighashType(1)).await.unwrap();
+    assert!(signed.complete);
+    let (_, _, entry) = holding.guard().entries(1, 0).unwrap().remove(0);
+    let txid = Some(signed.tx.compute_txid());
+    assert_eq!((entry.kind, entry.outcome.as_str(), entry.txid), (Kind::Signed, "signed", txid));
+    // The signers are this member and one other.
+    let (signers, rest) = entry.detail.split_once("; ").unwrap();
+    assert_eq!(rest, "its scripts fail");
+    let signers: Vec<&str> = signers.strip_prefix("1 signatures by ").unwrap().split(", ").collect();
+    let members: Vec<String> = holding.members().iter().map(peer_name).collect();
+    assert!(signers.len() == 2 && signers.contains(&peer_name(&core.me()).as_str()), "{signers:?}");
+    assert!(signers.iter().all(|signer| members.iter().any(|member| member == signer)), "{signers:?}");
+    // For taproot, other members log only what the coordinator claims. This member is the coordinator, so it knows
+    // first-hand.
+    let script = wallet.new_address("", AddressType::Bech32m).await.unwrap().script_pubkey();
+    let coin = OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0);
+    assert!(wallet.sign_transaction(spend(coin).unsigned_tx, &[], SighashType(0)).await.unwrap().complete);
+    assert!(member.logged().1.ends_with("; its scripts fail") && !member.logged().1.contains("says"));
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
+    let member = Member::new().await;
+    let (guard, checked) = (member.holding.guard(), member.checked(&spend(member.coin()), &[], None));
+    let waits_for_the_disk = async |allowed: Allowed| {
+        guard.settle().unwrap();
+        // Any later sync to disk also makes this decision durable.
+        member.decide(&checked).await.unwrap();
+        judge::release(&member.core, &member.holding, &allowed, &checked).await.unwrap();
+        guard.settled_count() == guard.count()
+    };
+    assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
+    assert!(waits_for_the_disk(member.left_out(&checked).await).await);
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
+    let member = Member::new().await;
+    member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
+    let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
+    judge::release(&member.core, &member.holding, &member.decide(&signed).await.unwrap(), &signed).await.unwrap();
+    let guard = member.holding.guard();
+    let asking = Asking { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
+    let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
+        let before = guard.head().entries;
+        judge::release(&member.core, &member.holding, &allowed, checked).await.unwrap();
+        judge::signed(&member.core, &member.holding, &asking, &allowed, checked, &[]);
+        guard.head().entries - before
+    };
+    assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
+    let left_out = member.left_out(&signed).await;
+    assert!(guard.head().entries > 2_000);
+    assert_eq!(entries_to_the_end(&signed, left_out).await, 0);
+    assert_eq!(entries_to_the_end(&other, member.decide(&other).await.unwrap()).await, 2, "what is new");
+    let is_counted =
+        || member.logged().1.ends_with(" signatures of what was signed already before it are not written down");
+    wait_for("a later entry counts them", async || member.decide(&signed).await.is_ok() && is_counted()).await;
+    member.cluster.shutdown().await;
+}
+
+/// The mempool requires the redeem script of a P2SH input, no matter who signs that input.
+#[keyless_sim::test]
+async fn strict_policy_signs_multisig_scripts_and_beside_signed_foreign_inputs() {
+    let member = Member::new().await;
+    let Member { cluster, holding, wallet, .. } = &member;
+    member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
+    let key = holding.keys().derive(KEY).unwrap();
+    let public = PublicKey::new(key.public_key);
+    let shared = Builder::new().push_int(1).push_key(&public).push_int(1).push_opcode(OP_CHECKMULTISIG).into_script();
+    let theirs = ScriptBuf::new_p2wpkh(&WPubkeyHash::all_zeros());
+    let redeem = [shared.clone(), shared.to_p2wsh(), theirs.clone()];
+    let made = redeem.each_ref().map(|script| cluster.chain.mine(&script.to_p2sh()).remove(0));
+    let coins = made.each_ref().map(|parent| OutPoint::new(parent.compute_txid(), 0));
+    let fee = Amount::from_sat(10_000);
+    let mut psbt = spend_all(&coins, ONE * 150 - fee);
+    for ((input, script), parent) in psbt.inputs.iter_mut().zip(redeem).zip(made) {
+        input.non_witness_utxo = Some(parent);
+        input.redeem_script = Some(script);
+        input.bip32_derivation.insert(key.public_key, (key.fingerprint, key.path.clone()));
+    }
+    psbt.inputs[1].witness_script = Some(shared);
+    let (mut signed, witness) = (ScriptBuf::new(), Witness::from_slice(&[[1_u8; 64]]));
+    signed.push_slice(PushBytesBuf::try_from(theirs.into_bytes()).unwrap());
+    psbt.inputs[2].final_script_sig = Some(signed.clone());
+    psbt.inputs[2].final_script_witness = Some(witness.clone());
+    let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: false };
+    let processed = wallet.process_psbt(psbt, options).await.unwrap().psbt;
+    assert_eq!([0, 1, 2].map(|input: usize| processed.inputs[input].partial_sigs.len()), [1, 1, 0]);
+
+    let mut tx = spend_all(&[member.coin(), coins[2]], ONE * 100 - fee).unsigned_tx;
+    (tx.input[1].script_sig, tx.input[1].witness) = (signed, witness);
+    let processed = wallet.sign_transaction(tx, &[], SighashType(1)).await.unwrap().tx;
+    assert_eq!(processed.input[0].witness.len(), 2);
+    member.cluster.shutdown().await;
+}
+
+/// Change sent to an address that this member's wallet does not watch would be invisible to the member.
+#[keyless_sim::test]
+async fn change_is_watched_before_release_and_refused_if_over_quota() {
+    let member = Member::new().await;
+    let Member { core, holding, .. } = &member;
+    member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
+    let end = |chain: ChainId| holding.marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end);
+    let ask = |index: u32| {
+        let key = KeyId { index, ..CHANGE };
+        let mut psbt = spend(member.coin());
+        psbt.unsigned_tx.output[0].script_pubkey = holding.keys().derive(key).unwrap().script;
+        member.checked(&psbt, &[OutputKey { output: 0, key }], None)
+    };
+    let release = async |checked: &Checked| {
+        let allowed = member.decide(checked).await.unwrap();
+        judge::settle(holding).unwrap();
+        judge::release(core, holding, &allowed, checked).await
+    };
+    let beyond = end(CHANGE.chain) + 5;
+    let checked = ask(beyond);
+    assert_eq!(checked.reach, [(CHANGE.chain, beyond + 1)]);
+    assert_eq!(release(&checked).await, Ok(()));
+    assert_eq!(end(CHANGE.chain), beyond + 1);
+
+    // Use up the coordinator's quota for raising address high-water marks.
+    let unused = ChainId::new(AddressType::Legacy, Branch::Change);
+    holding.raise_marks(core.me(), &[(unused, end(unused) + MAX_HEARD)]).unwrap();
+    let refusal = Err(Refusal::UnusedAddresses(MAX_HEARD));
+    assert_eq!(release(&ask(beyond + 3)).await, refusal);
+    assert_eq!(end(CHANGE.chain), beyond + 1);
+    assert_eq!(release(&ask(beyond)).await, Ok(()));
+    member.cluster.shutdown().await;
+}

@@ -1,0 +1,532 @@
+//! Signing policies, approvals and the audit log. Each member decides independently.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::hashes::Hash;
+use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use keyless_cosigner::approvals::{Answer, Approval, Asked, OPEN_SECONDS};
+use keyless_cosigner::guard::{Decision, Guard, GuardError};
+use keyless_cosigner::holding::HoldingError;
+use keyless_cosigner::refusal::Refusal;
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
+use keyless_sim::cluster::{Cluster, fund, send};
+use tokio::time::Instant;
+use tss_wallet::audit::{self, AuditError, Entry};
+use tss_wallet::policy::{Action, Conditions, Denial, Facts, Limit, Policy, Rule, Spend, Subject, Verdict};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId, WalletDb};
+
+const ONE: Amount = Amount::ONE_BTC;
+const SIGN: Decision = Decision::Sign { logged: true };
+
+/// The strict policy without the tip age limit, because the test's blocks are old.
+pub fn strict(rules: Vec<Rule>) -> Policy {
+    Policy { max_tip_age_seconds: None, rules, ..Policy::strict() }
+}
+
+pub fn rule(name: &str, max_amount: Option<Amount>, action: Action) -> Rule {
+    Rule { name: name.to_owned(), conditions: Conditions { max_amount, ..Conditions::default() }, action }
+}
+
+async fn loaded(cluster: &Cluster, index: usize) -> Arc<dyn WalletHandle> {
+    let manager = &cluster.nodes[index].manager;
+    let deadline = Instant::now() + Duration::from_secs(10);
+    loop {
+        if let Some(handle) = keyless_rpc::wallet::backend::Wallets::get(manager.as_ref(), "w") {
+            return handle;
+        }
+        assert!(Instant::now() < deadline, "the wallet is not loaded on node {index}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Creates a funded three-node wallet and returns each node's handle to it.
+pub async fn funded() -> (Cluster, Vec<Arc<dyn WalletHandle>>) {
+    let cluster = Cluster::with_wallet(3).await;
+    let mut wallets = Vec::new();
+    for index in 0..3 {
+        wallets.push(loaded(&cluster, index).await);
+    }
+    fund(&cluster.chain, &wallets[0]).await;
+    // Sync as the RPC layer does before each call.
+    for wallet in &wallets {
+        wallet.synced().await.unwrap();
+    }
+    (cluster, wallets)
+}
+
+#[keyless_sim::test]
+async fn each_member_enforces_its_own_policy_and_the_error_shows_why() {
+    let (cluster, wallets) = funded().await;
+    let small = strict(vec![rule("small", Some(ONE), Action::Sign)]);
+    wallets[1].set_signing_policy(small.clone()).await.unwrap();
+    send(&wallets[0], ONE * 2).await.unwrap();
+    wallets[2].set_signing_policy(small).await.unwrap();
+    let error = send(&wallets[0], ONE * 2).await.unwrap_err();
+    assert_eq!(error.code, -4);
+    for index in [1, 2] {
+        let peer = cluster.nodes[index].options.identity.peer_id().to_string();
+        let shown = format!("{peer} (no rule of its policy allows this)");
+        assert!(error.message.contains(&shown), "{error}");
+    }
+    send(&wallets[0], ONE).await.unwrap();
+    // The coordinator enforces its own policy too.
+    wallets[0].set_signing_policy(strict(Vec::new())).await.unwrap();
+    let error = send(&wallets[0], ONE).await.unwrap_err();
+    assert!(error.message.contains("this node refuses to sign: no rule of its policy allows this"), "{error}");
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn spending_limit_holds_across_coordinators() {
+    let (cluster, wallets) = funded().await;
+    let limit = Limit { amount: ONE * 3, window_seconds: 24 * 3_600 };
+    let policy = Policy { limits: vec![limit], resign: true, ..strict(vec![rule("all", None, Action::Sign)]) };
+    for wallet in &wallets {
+        wallet.set_signing_policy(policy.clone()).await.unwrap();
+    }
+    let mut sent = 0;
+    for round in 0..8 {
+        let wallet = &wallets[round % 3];
+        wallet.synced().await.unwrap();
+        match send(wallet, ONE).await {
+            Ok(_) => sent += 1,
+            Err(error) => assert!(error.message.contains("above its limit of"), "{error}"),
+        }
+    }
+    // In a 2-of-3 quorum any two signer sets overlap, so at most 3/2 of the limit can be spent. Each payment's fee
+    // counts toward the limit.
+    assert!((2..=4).contains(&sent), "{sent}");
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn payment_waits_for_approval_and_proceeds_once_approved() {
+    let (cluster, wallets) = funded().await;
+    let asks = strict(vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)]);
+    for wallet in &wallets[1..] {
+        wallet.set_signing_policy(asks.clone()).await.unwrap();
+    }
+    // A silent member does not use up the time allowed for other members' approvals.
+    let silent = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, _, _| if *from == silent { Fate::Drop } else { Fate::Deliver });
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, ONE * 2).await });
+    let pending = wait_for_approval_request(&wallets[1]).await;
+    assert_eq!(pending.rule, "large");
+    assert_eq!(pending.payments[0].amount, ONE * 2);
+    assert!(pending.change > Amount::ZERO, "change is proven");
+    assert_eq!(pending.coordinator, cluster.nodes[0].options.identity.peer_id().to_string());
+    assert!(!task.is_finished());
+    // The coordinator learns of the approval request shortly after the operator sees it.
+    let deadline = Instant::now() + Duration::from_secs(5);
+    while !wallets[0].signing_sessions().iter().any(|row| row.state == "waiting for approval") {
+        assert!(Instant::now() < deadline, "{:?}", wallets[0].signing_sessions());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let started = Instant::now();
+    wallets[1].answer_approval(&pending.id, None).await.unwrap();
+    let txid = task.await.unwrap().unwrap();
+    assert_eq!(Some(txid), pending.txid);
+    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(wallets[1].answer_approval(&pending.id, None).await.is_err(), "answered once");
+    // A member logs the signature once the coordinator has sent it.
+    let deadline = Instant::now() + Duration::from_secs(5);
+    loop {
+        let log = wallets[1].audit_log(100, 0).await.unwrap();
+        let outcomes: Vec<&str> = log.iter().map(|entry| entry.outcome.as_str()).collect();
+        if outcomes.contains(&"ask") && outcomes.contains(&"approve") && outcomes.ends_with(&["signed"]) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{log:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn insufficient_funds_error_mentions_reserved_coins() {
+    let (cluster, wallets) = funded().await;
+    for wallet in &wallets[1..] {
+        wallet.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
+    }
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, ONE * 190).await });
+    let pending = wait_for_approval_request(&wallets[1]).await;
+    let error = send(&wallets[0], ONE * 20).await.unwrap_err();
+    let text = "Insufficient funds; coins of payments under way are set aside (listsigningsessions)";
+    assert_eq!(error.message, text);
+    wallets[1].answer_approval(&pending.id, None).await.unwrap();
+    task.await.unwrap().unwrap();
+    assert_eq!(send(&wallets[0], ONE * 20).await.unwrap_err().message, "Insufficient funds");
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn payment_awaiting_approval_survives_a_temporary_disconnect() {
+    let (cluster, wallets) = funded().await;
+    let peers: Vec<_> = cluster.nodes.iter().map(|node| node.options.identity.peer_id()).collect();
+    cluster.hub.detach(&peers[2]);
+    wallets[1].set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, ONE).await });
+    let pending = wait_for_approval_request(&wallets[1]).await;
+    cluster.hub.detach(&peers[1]);
+    // Longer than the interval at which the coordinator repeats its request.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert!(!task.is_finished());
+    cluster.hub.attach(&peers[1]);
+    wallets[1].answer_approval(&pending.id, None).await.unwrap();
+    assert_eq!(Some(task.await.unwrap().unwrap()), pending.txid);
+    cluster.shutdown().await;
+}
+
+/// If a payment continued after its wallet was unloaded, a user who could not find it would pay again.
+#[keyless_sim::test]
+async fn detached_payment_is_cancelled_when_its_wallet_unloads() {
+    let (cluster, mut wallets) = funded().await;
+    for wallet in &wallets[1..] {
+        wallet.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
+    }
+    let request = keyless_sim::cluster::payment(ScriptBuf::new_p2wsh(&ScriptBuf::new().wscript_hash()), ONE);
+    let session = wallets[0].send_later(&request, &SendNote { detached: true, ..SendNote::default() }).await.unwrap();
+    let pending = wait_for_approval_request(&wallets[1]).await;
+    drop(wallets.remove(0));
+    let manager = &cluster.nodes[0].manager;
+    manager.unload("w", None).await.unwrap();
+    manager.load("w", None).await.unwrap();
+    wallets[0].answer_approval(&pending.id, None).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let sessions = cluster.nodes[0].wallet("w").signing_sessions();
+    let row = sessions.iter().find(|row| row.id == session).unwrap();
+    assert_eq!((row.state.as_str(), row.txid), ("failed", None), "{row:?}");
+    assert_eq!(cluster.chain.mempool_len(), 0);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn rejected_payment_fails_with_the_operators_reason() {
+    let (cluster, wallets) = funded().await;
+    for wallet in &wallets[1..] {
+        wallet.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
+    }
+    let sender = Arc::clone(&wallets[0]);
+    let task = tokio::spawn(async move { send(&sender, ONE).await });
+    for wallet in &wallets[1..] {
+        let pending = wait_for_approval_request(wallet).await;
+        wallet.answer_approval(&pending.id, Some("not today")).await.unwrap();
+    }
+    let error = task.await.unwrap().unwrap_err();
+    assert!(error.message.contains("its operator rejected this: not today"), "{error}");
+    cluster.shutdown().await;
+}
+
+pub async fn wait_for_approval_request(
+    wallet: &Arc<dyn WalletHandle>,
+) -> keyless_rpc::wallet::backend::PendingApproval {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    loop {
+        if let Some(pending) = wallet.pending_approvals().unwrap().into_iter().next() {
+            return pending;
+        }
+        assert!(Instant::now() < deadline, "nothing waits for approval");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[keyless_sim::test]
+async fn policy_spending_and_audit_log_survive_a_restart() {
+    let (mut cluster, mut wallets) = funded().await;
+    for wallet in &wallets {
+        let first = wallet.audit_log(100, 0).await.unwrap().remove(0);
+        assert_eq!((first.kind, first.outcome.as_str()), ("shares", "made"));
+        assert!(first.detail.starts_with("key generation: 2 of 3"), "{}", first.detail);
+    }
+    let limit = Limit { amount: ONE * 2, window_seconds: 24 * 3_600 };
+    let policy = Policy { limits: vec![limit], resign: true, ..strict(vec![rule("all", None, Action::Sign)]) };
+    wallets[0].set_signing_policy(policy.clone()).await.unwrap();
+    send(&wallets[0], ONE).await.unwrap();
+    let set = wallets[0].audit_log(100, 0).await.unwrap().into_iter().find(|entry| entry.kind == "policy").unwrap();
+    assert!(set.detail.starts_with("version 1: {\"max_fee\":0.10000000,"), "the policy itself: {}", set.detail);
+    assert!(set.detail.contains("\"limits\":[{\"amount\":2.00000000,\"seconds\":86400}]"), "{}", set.detail);
+    let before = wallets[0].verify_audit_log().await.unwrap();
+    assert_eq!(before.error, None);
+    assert!(before.entries >= 3, "{before:?}");
+    wallets.clear();
+    let node = cluster.nodes.remove(0);
+    let hub = cluster.hub.clone();
+    let node = node.restart(&cluster.chain, Some(&hub)).await;
+    cluster.nodes.insert(0, node);
+    let wallet = loaded(&cluster, 0).await;
+    assert_eq!(wallet.signing_policy().unwrap().policy, Some(policy));
+    assert_eq!(wallet.verify_audit_log().await.unwrap(), before);
+    wallet.synced().await.unwrap();
+    let error = send(&wallet, ONE).await.unwrap_err();
+    assert!(error.message.contains("above its limit of"), "{error}");
+    cluster.shutdown().await;
+}
+
+fn entry(kind: audit::Kind, outcome: &str) -> Entry {
+    Entry {
+        time: 1,
+        kind,
+        request: None,
+        session: None,
+        member: None,
+        txid: None,
+        outcome: outcome.to_owned(),
+        detail: String::new(),
+    }
+}
+
+#[test]
+fn audit_entry_beyond_the_head_fails_verification() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Arc::new(WalletDb::open(dir.path()).unwrap());
+    let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
+    guard.log(&entry(audit::Kind::Policy, "set")).unwrap();
+    assert_eq!(guard.verify().unwrap().1, Ok(()));
+    let mut batch = Batch::new();
+    batch.put(Family::Audit, audit::key(1), [1; 40]);
+    db.write(&batch, Sync::Yes).unwrap();
+    assert_eq!(guard.verify().unwrap().1, Err(AuditError::End { found: 2, expected: 1 }));
+}
+
+#[test]
+fn corrupt_policy_state_is_reported_with_a_specific_error() {
+    let entry = entry(audit::Kind::Policy, "set");
+    let (first, second) = (audit::key(0), audit::key(1));
+    let damaged: [(Family, &[u8], &[u8], GuardError); 9] = [
+        (Family::Claims, b"policy", &[0xff], GuardError::Policy),
+        (Family::Claims, b"spend/1", &[0], GuardError::Book),
+        (Family::Claims, b"approval/1", &[0], GuardError::Approval),
+        (Family::Claims, b"fence/3/own", &[0xff], GuardError::Fence),
+        (Family::Claims, b"audit-head", &[0xff], GuardError::Audit(AuditError::Missing(0))),
+        (Family::Audit, &second, &[], GuardError::Audit(AuditError::Missing(1))),
+        (Family::Audit, &second, &[1; 40], GuardError::Audit(AuditError::Unreadable(1))),
+        (Family::Audit, &second, b"first", GuardError::Audit(AuditError::Changed(1))),
+        (Family::Audit, &first, &[], GuardError::Audit(AuditError::Missing(0))),
+    ];
+    for (family, key, value, error) in damaged {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Arc::new(WalletDb::open(dir.path()).unwrap());
+        let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
+        guard.log(&entry).unwrap();
+        guard.log(&entry).unwrap();
+        assert_eq!(guard.verify().unwrap().1, Ok(()));
+        let mut batch = Batch::new();
+        match value {
+            [] => batch.delete(family, key),
+            b"first" => batch.put(family, key, db.get(family, &first).unwrap().unwrap().to_vec()),
+            _ => batch.put(family, key, value),
+        };
+        db.write(&batch, Sync::Yes).unwrap();
+        drop(guard);
+        // Opening reads only the last entry of the audit log.
+        let opened = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest);
+        match opened {
+            Ok(guard) => {
+                assert_eq!(key, first, "{error:?}");
+                assert_eq!(guard.verify().unwrap().1.map_err(GuardError::Audit), Err(error));
+            }
+            Err(HoldingError::Guard(_, found)) => assert_eq!(found, error),
+            Err(other) => panic!("{other}"),
+        }
+    }
+}
+
+/// A payment of `amount` that spends a coin unique to `number`.
+fn payment(number: u8, amount: Amount) -> Facts {
+    let txid = Txid::from_byte_array([number; 32]);
+    let spend = Spend {
+        txid,
+        inputs: vec![OutPoint::new(txid, 0)],
+        recipients: vec![(ScriptBuf::new_op_return([]), amount)],
+        fee: Some(Amount::ZERO),
+        fee_at_most: None,
+        vsize: Some(200),
+        odd_sighash: None,
+        exposed: Amount::ZERO,
+        is_loose: false,
+        unknown_prevout: None,
+        unproven_prevout: None,
+        may_sign_text: false,
+    };
+    Facts {
+        request: [number; 32],
+        coordinator: MemberId([3; 32]),
+        subject: Subject::Transaction(spend),
+        block_time: Some(1_000_000),
+        tip_age_seconds: Some(0),
+        time_of_day: Some(0),
+        redirected: None,
+    }
+}
+
+fn decide(guard: &Guard, facts: &Facts) -> Decision {
+    let ask = Approval::new(facts.coordinator, "", 1, 60);
+    guard.decide(facts, audit::Entry { request: Some(facts.request), ..entry(audit::Kind::Request, "") }, ask).unwrap()
+}
+
+#[test]
+fn reopened_policy_enforcer_keeps_its_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = open();
+    assert_eq!((guard.policy().version, guard.wants_acceptance()), (0, false));
+    let limits = vec![Limit { amount: ONE * 2, window_seconds: 60 }];
+    let policy = Policy { limits, ..strict(vec![rule("all", None, Action::Sign)]) };
+    assert_eq!(guard.set_policy(Policy::strict(), "a policy", 1).unwrap(), 1);
+    assert_eq!(guard.set_policy(policy, "a policy", 1).unwrap(), 2);
+    assert!(guard.wants_acceptance());
+
+    // An approved amount is freed when its request is dropped. It stays counted once the partial signature is released.
+    let (first, second, third) = (payment(1, ONE), payment(2, ONE), payment(3, ONE));
+    let above = Denial::Limit { total: (ONE * 3).to_sat(), limit: (ONE * 2).to_sat(), seconds: 60 };
+    assert_eq!([decide(&guard, &first), decide(&guard, &second)], [SIGN, SIGN]);
+    assert_eq!(decide(&guard, &third), Decision::Refuse(above.clone()));
+    guard.let_go(&second.request);
+    assert_eq!(guard.would(&third, 1), Verdict::Sign { rule: "all".to_owned() });
+    assert_eq!(guard.settled_count(), 2, "the policies");
+    guard.release(&first, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
+    assert_eq!(guard.settled_count(), 5, "a copy from before is known by it");
+    guard.let_go(&first.request);
+    let more = payment(4, ONE * 2);
+    assert_eq!(decide(&guard, &more), Decision::Refuse(above.clone()));
+
+    let told = |guard: &Guard| {
+        let entries = guard.entries(100, 0).unwrap();
+        entries.into_iter().map(|(number, _, entry)| (number, entry.outcome, entry.detail)).collect::<Vec<_>>()
+    };
+    let (log, head) = (told(&guard), guard.head());
+    let outcomes: Vec<&str> = log.iter().map(|(_, outcome, _)| outcome.as_str()).collect();
+    assert_eq!(outcomes, ["set", "set", "sign", "sign", "refuse", "share", "refuse"]);
+    assert_eq!((log[2].2.as_str(), log[4].2.clone()), ("rule \"all\"", above.to_string()));
+    let middle = guard.entries(2, 1).unwrap();
+    assert_eq!(middle.iter().map(|(number, ..)| *number).collect::<Vec<_>>(), [4, 5]);
+
+    drop(guard);
+    let guard = open();
+    assert_eq!((guard.policy().version, guard.settled_count(), guard.head()), (2, 5, head));
+    assert_eq!(told(&guard), log);
+    assert_eq!(decide(&guard, &more), Decision::Refuse(above));
+    assert_eq!(decide(&guard, &second), SIGN);
+}
+
+#[test]
+fn durable_decision_does_not_trigger_another_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    for number in 1..=2 {
+        assert_eq!(decide(&guard, &payment(number, ONE)), SIGN);
+        // The second iteration also asks only for the first decision to be durable.
+        guard.settle_up_to(1).unwrap();
+        assert_eq!((guard.count(), guard.settled_count()), (u64::from(number), 1));
+    }
+}
+
+/// A flood of requests must not fill the audit log.
+#[test]
+fn decision_reports_whether_it_was_logged() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let facts = payment(1, ONE);
+    let is_told = || {
+        let before = guard.head().entries;
+        let Decision::Sign { logged } = decide(&guard, &facts) else { panic!("it is allowed") };
+        assert_eq!(logged, guard.head().entries > before);
+        logged
+    };
+    // The log allows more entries for signing decisions than for refusals.
+    let told = (0..10_000).position(|_| !is_told()).expect("not each is in the log");
+    assert!(told > 1_000, "{told}");
+}
+
+/// One coordinator leaves a payment waiting for approval while another gets a different spend of the same coin signed.
+#[test]
+fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
+    guard.set_policy(strict(rules), "a policy", 1).unwrap();
+    let release = |facts: &Facts| guard.release(facts, 1, Some(&entry(audit::Kind::Signed, "share")));
+    for (number, has_agreed) in [(1, true), (3, false)] {
+        let (asked, mut other) = (payment(number, ONE * 2), payment(number + 1, ONE));
+        if let (Subject::Transaction(mine), Subject::Transaction(theirs)) = (&asked.subject, &mut other.subject) {
+            theirs.inputs.clone_from(&mine.inputs);
+        }
+        let agree = || guard.answer(&asked.request, Answer::Approved, 1).unwrap();
+        assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
+        if has_agreed {
+            agree();
+            assert_eq!(guard.would(&asked, 1), Verdict::Sign { rule: "large".to_owned() });
+        }
+        release(&other).unwrap();
+        if !has_agreed {
+            assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: false, .. })));
+            agree();
+        }
+        let coin = Denial::Resign(OutPoint::new(Txid::from_byte_array([number; 32]), 0).to_string());
+        assert_eq!(guard.would(&asked, 1), Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) });
+        assert_eq!(release(&asked), Err(Refusal::Policy(coin)));
+        assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
+        agree();
+        assert_eq!((decide(&guard, &asked), release(&asked)), (SIGN, Ok(())));
+    }
+}
+
+/// An attacker gets a payment's coins signed to other recipients one after another, so that a different conflict is
+/// reported each time.
+#[test]
+fn operator_approves_each_conflicting_coin_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
+    guard.set_policy(strict(rules), "a policy", 1).unwrap();
+    let coin = |number: u8| OutPoint::new(Txid::from_byte_array([number; 32]), 0);
+    let spending = |mut facts: Facts, coins: &[OutPoint]| {
+        if let Subject::Transaction(spend) = &mut facts.subject {
+            spend.inputs = coins.to_vec();
+        }
+        facts
+    };
+    let asked = spending(payment(100, ONE * 2), &[coin(1), coin(2)]);
+    // The conflicting request with the lowest id is reported.
+    for (request, taken, is_new) in [(30, coin(1), true), (20, coin(2), true), (10, coin(1), false)] {
+        let by_another = Facts { coordinator: MemberId([4; 32]), ..payment(request, ONE) };
+        let other = spending(by_another, &[taken]);
+        guard.release(&other, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
+        if is_new {
+            assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })), "{taken}");
+            guard.answer(&asked.request, Answer::Approved, 1).unwrap();
+        }
+        assert_eq!(decide(&guard, &asked), SIGN, "{taken}");
+    }
+}
+
+/// A limit is exhausted, and the operator approves one more payment, which is not signed before the approval expires.
+/// Later the limit has capacity again.
+#[test]
+fn expired_approval_releases_no_partial_signature() {
+    let dir = tempfile::tempdir().unwrap();
+    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let limit = Some(Limit { amount: ONE * 2, window_seconds: 60 });
+    let conditions = Conditions { limit, ..Conditions::default() };
+    let little = Rule { name: "little".to_owned(), conditions, action: Action::Sign };
+    guard.set_policy(strict(vec![little, rule("more", None, Action::Ask)]), "a policy", 1).unwrap();
+    let release = |facts: &Facts, decided| guard.release(facts, decided, Some(&entry(audit::Kind::Signed, "share")));
+    let asked = payment(2, ONE);
+    release(&payment(1, ONE * 2), 1).unwrap();
+    assert!(matches!(decide(&guard, &asked), Decision::Wait(_)));
+    guard.answer(&asked.request, Answer::Approved, 1).unwrap();
+
+    let (later, expired) = (Some(1_000_100), 1 + OPEN_SECONDS);
+    let asked = Facts { block_time: later, ..asked };
+    assert_eq!(guard.would(&asked, expired), Verdict::Sign { rule: "little".to_owned() });
+    // Another payment uses that capacity before the partial signature is released.
+    release(&Facts { block_time: later, ..payment(3, ONE * 2) }, expired).unwrap();
+    assert_eq!(release(&asked, expired), Err(Refusal::Policy(Denial::NoRule)));
+    assert_eq!(release(&asked, expired - 1), Ok(()), "what was begun while it held is finished");
+}

@@ -1,0 +1,158 @@
+//! Checks before a ceremony starts: members that are offline, unresponsive or on another chain, and members that refuse
+//! to take part.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::{Network, ScriptBuf};
+use keyless_cosigner::Policy;
+use keyless_cosigner::wire::Message;
+use keyless_p2p::cosigners::memory::{Fate, Hub};
+use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, wait_for};
+use tokio::time::Instant;
+
+use crate::backup::restore::lose;
+use crate::reshare::epoch_switch::read;
+use crate::reshare::missed_membership_change::{name, three_of_four};
+
+/// More blocks than a member may lag behind.
+const BLOCKS: u8 = 8;
+
+#[keyless_sim::test]
+async fn error_off_regtest_identifies_member_that_lags_or_is_on_another_chain() {
+    let mut cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
+    let (fork, hub) = (Arc::new(FakeChain::on(Network::Signet)), cluster.hub.clone());
+    let node = cluster.nodes.remove(2).restart(&fork, Some(&hub)).await;
+    cluster.nodes.push(node);
+    for _ in 0..BLOCKS {
+        cluster.chain.mine(&ScriptBuf::new_op_return([]));
+    }
+    let behind = format!("{} (its chain ends at block 0, this one at {BLOCKS})", name(&cluster, 2));
+    let error = cluster.nodes[0].create("v").await.unwrap_err();
+    assert!(error.message.contains(&behind), "{error}");
+    // Bring the fork to the same height as the other members' chain.
+    for _ in 0..BLOCKS {
+        fork.mine(&ScriptBuf::new_op_return([1]));
+    }
+    let why = format!("{} (it is on another chain", name(&cluster, 2));
+    let started = Instant::now();
+    let error = cluster.nodes[0].create("v").await.unwrap_err();
+    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(error.message.contains(&why), "{error}");
+    let wallet = cluster.nodes[0].wallet("w");
+    let error = wallet.refresh_shares().await.unwrap_err();
+    assert!(error.message.contains(&awaiting_approval_text(&cluster, 1)), "{error}");
+    let question = answer(&cluster, 1, None).await;
+    assert!(question.contains(&format!("without {}, who cannot sign until", name(&cluster, 2))), "{question}");
+    let done = wallet.refresh_shares().await.unwrap();
+    assert_eq!(done.absent, [name(&cluster, 2)]);
+    drop(wallet);
+    hub.detach(&cluster.nodes[1].options.identity.peer_id());
+    let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
+    assert!(error.message.contains(&why), "{error}");
+    cluster.shutdown().await;
+}
+
+fn awaiting_approval_text(cluster: &Cluster, index: usize) -> String {
+    format!("{} (its operator has not approved this yet)", name(cluster, index))
+}
+
+/// Answers the first pending approval request at a node. Returns the request's text.
+async fn answer(cluster: &Cluster, index: usize, no: Option<&str>) -> String {
+    let wallet = cluster.nodes[index].wallet("w");
+    let asked = wallet.pending_approvals().unwrap().remove(0);
+    wallet.answer_approval(&asked.id, no).await.unwrap();
+    asked.text.unwrap_or_default()
+}
+
+fn configure(cluster: &Cluster, index: usize, change: impl FnOnce(&mut Policy)) {
+    let core = cluster.nodes[index].manager.core().unwrap();
+    let mut policy = core.policy();
+    change(&mut policy);
+    core.set_policy(policy);
+}
+
+#[keyless_sim::test]
+async fn refusing_member_is_left_out_if_allowed_and_otherwise_reported() {
+    let cluster = three_of_four(FakeChain::on(Network::Signet)).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    let members: Vec<String> = (0..3).map(|index| name(&cluster, index)).collect();
+    for index in [1, 2] {
+        configure(&cluster, index, |policy| policy.repairs_itself = false);
+    }
+    let error = wallet.reshare(2, &members).await.unwrap_err();
+    assert!([1, 2].iter().all(|index| error.message.contains(&awaiting_approval_text(&cluster, *index))), "{error}");
+    answer(&cluster, 1, None).await;
+    let error = wallet.reshare(2, &members).await.unwrap_err();
+    assert!(error.message.contains(&awaiting_approval_text(&cluster, 2)), "whoever waits is not left out: {error}");
+    answer(&cluster, 2, Some("not now")).await;
+    let error = wallet.reshare(2, &members).await.unwrap_err();
+    assert!(error.message.contains(&awaiting_approval_text(&cluster, 1)), "it is asked about that too: {error}");
+    answer(&cluster, 1, None).await;
+    let done = wallet.reshare(2, &members).await.unwrap();
+    assert_eq!((done.epoch, done.absent), (1, vec![name(&cluster, 2)]));
+
+    // The first two nodes' co-signer lists apply to the whole node, and do not count as approval for this wallet.
+    let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
+    let core = |index: usize| cluster.nodes[index].manager.core().unwrap();
+    for index in [0, 1] {
+        let cosigners = [0, 1, 3].into_iter().filter(|other| *other != index).map(|other| core(other).me()).collect();
+        configure(&cluster, index, |policy| policy.cosigners = cosigners);
+    }
+    let started = Instant::now();
+    let error = wallet.reshare(2, &next).await.unwrap_err();
+    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!([1, 3].iter().all(|index| error.message.contains(&awaiting_approval_text(&cluster, *index))), "{error}");
+    drop(wallet);
+    cluster.shutdown().await;
+}
+
+/// This happens when a member joins while this node is offline.
+#[keyless_sim::test]
+async fn error_for_member_missing_from_cosigner_list_suggests_addcosigner() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let node = cluster.nodes.remove(0).restart(&cluster.chain, Some(&Hub::new())).await;
+    let error = node.wallet("w").refresh_shares().await.unwrap_err();
+    let why = format!("{} (not on the list of co-signers: addcosigner)", name(&cluster, 0));
+    assert!(error.message.contains(&why), "{error}");
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn repair_reports_all_missing_members_within_two_seconds() {
+    let mut cluster = Cluster::with_wallet(5).await;
+    wait_for("all have it", async || cluster.nodes.iter().all(|node| node.manager.list() == ["w"])).await;
+    let lost = lose(cluster.nodes.remove(4), &cluster.chain, &cluster.hub).await;
+    cluster.nodes.push(lost);
+    let [silent, away] = [2, 3].map(|index| cluster.nodes[index].options.identity.peer_id());
+    cluster.hub.set_rule(move |from, _, _| if *from == silent { Fate::Drop } else { Fate::Deliver });
+    cluster.hub.detach(&away);
+    let started = Instant::now();
+    let error = cluster.nodes[4].manager.repair_share("w", None).await.unwrap_err();
+    assert!(started.elapsed() < Duration::from_secs(2), "{:?}: {error}", started.elapsed());
+    let reasons = [
+        "2 members with a share take part; 3 are needed".to_owned(),
+        format!("{} (does not answer)", name(&cluster, 2)),
+        format!("{} (connection lost", name(&cluster, 3)),
+    ];
+    assert!(reasons.iter().all(|reason| error.message.contains(reason)), "{error}");
+    cluster.shutdown().await;
+}
+
+/// The member answers every request except the proposal to take part.
+#[keyless_sim::test]
+async fn member_that_ignores_proposal_does_not_block_refresh() {
+    let cluster = Cluster::with_wallet(3).await;
+    configure(&cluster, 2, |policy| policy.repairs_itself = false);
+    let mute = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
+        Some((_, Message::Redeal(_))) if *to == mute => Fate::Drop,
+        _ => Fate::Deliver,
+    });
+    let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    assert_eq!((done.epoch, done.absent), (1, vec![name(&cluster, 2)]));
+    cluster.shutdown().await;
+}

@@ -1,0 +1,524 @@
+//! The share lifecycle: refresh, reshare to other members, and repair of a lost share. Addresses never change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::Amount;
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::{Policy, peer_name};
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, WalletHandle, Wallets};
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use tokio::time::Instant;
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{Family, MemberId, WalletDb};
+
+use crate::reshare::missed_membership_change::name;
+use crate::support::log_capture::Log;
+
+const ONE: Amount = Amount::ONE_BTC;
+
+fn member(cluster: &Cluster, index: usize) -> MemberId {
+    MemberId(cluster.nodes[index].options.identity.public_key())
+}
+
+async fn epoch(node: &Node) -> u64 {
+    node.wallet("w").quorum().await.unwrap().unwrap().epoch
+}
+
+/// Returns the wallet's ECDSA and Schnorr xpubs, which must never change.
+async fn xpubs_of(wallet: &Arc<dyn WalletHandle>) -> (String, String) {
+    let quorum = wallet.quorum().await.unwrap().unwrap();
+    (quorum.ecdsa_xpub, quorum.schnorr_xpub)
+}
+
+#[keyless_sim::test]
+async fn refresh_keeps_addresses_and_signs_for_every_address_type() {
+    let cluster = Cluster::with_wallet(3).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    fund(&cluster.chain, &wallet).await;
+    let before = xpubs_of(&wallet).await;
+    let done = wallet.refresh_shares().await.unwrap();
+    println!("refreshshares over three nodes: {} ms", done.milliseconds);
+    assert_eq!((done.epoch, done.absent.len(), done.helpers.len()), (1, 0, 3));
+    assert_eq!(xpubs_of(&wallet).await, before);
+    for node in &cluster.nodes {
+        wait_for("all are in the new epoch", async || epoch(node).await == 1).await;
+        send(&node.wallet("w"), Amount::from_int_btc(40)).await.unwrap();
+    }
+    // Refresh again with a different coordinator.
+    assert_eq!(cluster.nodes[2].wallet("w").refresh_shares().await.unwrap().epoch, 2);
+    send(&wallet, Amount::from_int_btc(40)).await.unwrap();
+    cluster.shutdown().await;
+}
+
+/// Refreshes while the third of three nodes is offline, then reconnects that node.
+async fn refresh_without_third_member(cluster: &Cluster, repairs_itself: bool) {
+    let core = cluster.nodes[2].manager.core().unwrap();
+    core.set_policy(Policy { repairs_itself, ..core.policy() });
+    let sleeper = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.detach(&sleeper);
+    let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    assert_eq!(done.absent, [name(cluster, 2)]);
+    send(&cluster.nodes[0].wallet("w"), ONE).await.unwrap();
+    cluster.hub.attach(&sleeper);
+}
+
+#[keyless_sim::test]
+async fn member_that_missed_a_refresh_gets_an_error_and_recovers_by_repair() {
+    let cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    refresh_without_third_member(&cluster, false).await;
+    let stale = cluster.nodes[2].wallet("w");
+    wait_for("it is told why", async || {
+        let error = send(&stale, ONE).await.unwrap_err();
+        error.message.contains("the quorum is in epoch 1: run repairshare \"w\" here")
+    })
+    .await;
+    let error = stale.refresh_shares().await.unwrap_err();
+    assert!(error.message.contains("run repairshare \"w\" here"), "{error}");
+    let repaired = cluster.nodes[2].manager.repair_share("w", None).await.unwrap();
+    assert_eq!((repaired.epoch, repaired.absent.len()), (2, 0));
+    cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
+    wait_for("the others follow", async || epoch(&cluster.nodes[1]).await == 2).await;
+    send(&stale, ONE).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn member_that_missed_a_refresh_recovers_automatically() {
+    let cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    refresh_without_third_member(&cluster, true).await;
+    for node in &cluster.nodes {
+        wait_for("all are in one epoch again", async || epoch(node).await == 2).await;
+    }
+    cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
+    send(&cluster.nodes[2].wallet("w"), ONE).await.unwrap();
+    cluster.shutdown().await;
+}
+
+/// The departed member can no longer attest to the new epoch, and the remaining members are fewer than the old
+/// threshold. The departed member signed the certificate of the first epoch without it, and none since.
+#[keyless_sim::test]
+async fn member_that_missed_a_lower_threshold_and_a_departure_recovers() {
+    let cluster = Cluster::with_wallet(4).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let sleeper = cluster.nodes[3].options.identity.peer_id();
+    cluster.hub.detach(&sleeper);
+    let stay: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
+    let done = cluster.nodes[0].wallet("w").reshare(2, &stay).await.unwrap();
+    assert_eq!((done.epoch, done.absent), (1, vec![name(&cluster, 3)]));
+    assert_eq!(cluster.nodes[0].wallet("w").refresh_shares().await.unwrap().epoch, 2);
+    cluster.hub.attach(&sleeper);
+    wait_for("it is in the epoch of the others", async || epoch(&cluster.nodes[3]).await == 3).await;
+    cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
+    send(&cluster.nodes[3].wallet("w"), ONE).await.unwrap();
+    cluster.shutdown().await;
+}
+
+/// The store leaves this marker when the disk fails while a share is being erased.
+#[keyless_sim::test]
+async fn files_that_may_hold_an_erased_share_are_scrubbed_without_a_restart() {
+    let cluster = Cluster::with_wallet(3).await;
+    let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
+    let mut due = Batch::new();
+    due.put(Family::Share, b"scrub".as_slice(), b"".as_slice());
+    holding.db().write(&due, Sync::Yes).unwrap();
+    wait_for("it is done", async || holding.db().get(Family::Share, b"scrub").unwrap().is_none()).await;
+    drop(holding);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn repair_needs_approval_from_each_helper_outside_regtest() {
+    let cluster = Cluster::with_wallet_over(FakeChain::on(bitcoin::Network::Signet), 3, |_| {}).await;
+    let core = cluster.nodes[2].manager.core().unwrap();
+    core.set_policy(Policy { repairs_itself: false, ..core.policy() });
+    let sleeper = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.detach(&sleeper);
+    // The refresh leaves the offline member without a current share, so the other operator must approve it first.
+    let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
+    assert!(error.message.contains("has not approved this yet"), "{error}");
+    let other = cluster.nodes[1].wallet("w");
+    let asked = other.pending_approvals().unwrap();
+    other.answer_approval(&asked[0].id, None).await.unwrap();
+    cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    cluster.hub.attach(&sleeper);
+    let refused = async || cluster.nodes[2].manager.repair_share("w", None).await.unwrap_err().message;
+    wait_for("it is refused for want of approvals", async || refused().await.contains("has not approved this yet"))
+        .await;
+    for index in [0, 1] {
+        let wallet = cluster.nodes[index].wallet("w");
+        let waiting = wallet.pending_approvals().unwrap();
+        assert_eq!(waiting.len(), 1, "{waiting:?}");
+        assert_eq!(waiting[0].rule, "roster change");
+        assert!(refused().await.contains(&name(&cluster, index)));
+        wallet.answer_approval(&waiting[0].id, None).await.unwrap();
+    }
+    wait_for("it is repaired", async || cluster.nodes[2].manager.repair_share("w", None).await.is_ok()).await;
+    for node in &cluster.nodes {
+        wait_for("all are in the new epoch", async || epoch(node).await == 2).await;
+        let log = node.wallet("w").audit_log(100, 0).await.unwrap();
+        assert!(log.iter().any(|entry| entry.kind == "shares" && entry.outcome == "dealt"), "{log:?}");
+    }
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn removed_suspended_member_can_rejoin_once_resumed() {
+    let cluster = Cluster::with_wallet(3).await;
+    let all: Vec<String> = (0..3).map(|index| name(&cluster, index)).collect();
+    for node in &cluster.nodes[..2] {
+        wait_for("it has the wallet", async || node.manager.list() == ["w"]).await;
+        node.wallet("w").suspend(&all[2], Some("on holiday")).await.unwrap();
+    }
+    cluster.nodes[0].wallet("w").reshare(2, &all[..2]).await.unwrap();
+    let error = cluster.nodes[0].wallet("w").reshare(2, &all).await.unwrap_err();
+    assert!(error.message.contains(&format!("{} (suspended here)", all[2])), "{error}");
+    for node in &cluster.nodes[..2] {
+        node.wallet("w").suspend(&all[2], None).await.unwrap();
+    }
+    assert_eq!(cluster.nodes[0].wallet("w").reshare(2, &all).await.unwrap().members.len(), 3);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn shares_are_refreshed_on_schedule() {
+    let cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    for node in &cluster.nodes {
+        let core = node.manager.core().unwrap();
+        core.set_policy(Policy { refresh_interval: Some(Duration::from_secs(4)), ..core.policy() });
+    }
+    for node in &cluster.nodes {
+        // The fake chain's clock advances with each block.
+        wait_for("an epoch of its own", async || {
+            cluster.chain.mine(&bitcoin::ScriptBuf::new_op_return([]));
+            epoch(node).await >= 1
+        })
+        .await;
+    }
+    for node in &cluster.nodes {
+        let core = node.manager.core().unwrap();
+        core.set_policy(Policy { refresh_interval: None, ..core.policy() });
+    }
+    wait_for("it signs", async || send(&cluster.nodes[1].wallet("w"), ONE).await.is_ok()).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn locked_share_warns_once_per_missed_refresh() {
+    const REFRESH_DUE_WARNING: &str = "it is time to refresh the shares";
+    const MISSED_EPOCH_WARNING: &str =
+        "in a later epoch, which this locked share misses until walletpassphrase opens it";
+    let log = Log::listen();
+    let cluster = Cluster::with_wallet(3).await;
+    let node = &cluster.nodes[2];
+    node.wallet("w").encrypt("words").await.unwrap();
+    let core = node.manager.core().unwrap();
+    core.set_policy(Policy { refresh_interval: Some(Duration::from_secs(40_000)), ..core.policy() });
+    for times in 1..=2 {
+        // Each block advances the clock by ten minutes, but time counts only after the member has recorded the start of
+        // its epoch.
+        wait_for("it is told of", async || {
+            if log.count(REFRESH_DUE_WARNING) < times {
+                cluster.chain.mine(&bitcoin::ScriptBuf::new_op_return([]));
+            }
+            log.count(REFRESH_DUE_WARNING) >= times
+        })
+        .await;
+        // Longer than the maintenance interval.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        assert_eq!(log.count(REFRESH_DUE_WARNING), times);
+    }
+    // The other members refresh without the locked member.
+    let away = node.options.identity.peer_id();
+    cluster.hub.detach(&away);
+    cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    cluster.hub.attach(&away);
+    wait_for("it is told of", async || log.count(MISSED_EPOCH_WARNING) > 0).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(log.count(MISSED_EPOCH_WARNING), 1);
+    assert_eq!(epoch(node).await, 0);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn refresh_with_too_few_members_lists_the_missing_within_two_seconds() {
+    let cluster = Cluster::with_wallet(3).await;
+    for index in [1, 2] {
+        cluster.hub.detach(&cluster.nodes[index].options.identity.peer_id());
+    }
+    let started = Instant::now();
+    let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
+    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert_eq!(error.code, -4);
+    assert!(error.message.contains(&name(&cluster, 1)) && error.message.contains(&name(&cluster, 2)), "{error}");
+    assert_eq!(epoch(&cluster.nodes[0]).await, 0);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn reshare_replaces_a_member_and_keeps_all_coins() {
+    let cluster = Cluster::new(4).await;
+    let three: BTreeSet<MemberId> = (0..3).map(|index| member(&cluster, index)).collect();
+    for index in 0..3 {
+        let core = cluster.nodes[index].manager.core().unwrap();
+        let cosigners = three.iter().copied().filter(|other| *other != core.me()).collect();
+        core.set_policy(Policy { cosigners, ..core.policy() });
+    }
+    let quorum =
+        QuorumSpec { members: Some((0..3).map(|index| name(&cluster, index)).collect()), ..QuorumSpec::default() };
+    let request = CreateWallet { name: "w".to_owned(), quorum: Some(quorum), ..CreateWallet::default() };
+    cluster.nodes[0].manager.create(request).await.unwrap();
+    let wallet = cluster.nodes[0].wallet("w");
+    fund(&cluster.chain, &wallet).await;
+    let before = xpubs_of(&wallet).await;
+    let policy = cluster.nodes[0].manager.core().unwrap().policy();
+    let cosigners = [1, 2, 3].into_iter().map(|index| member(&cluster, index)).collect();
+    cluster.nodes[0].manager.core().unwrap().set_policy(Policy { cosigners, ..policy });
+    let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
+    let done = wallet.reshare(2, &next).await.unwrap();
+    println!("resharequorum to three of four nodes: {} ms", done.milliseconds);
+    assert_eq!((done.epoch, done.threshold, done.members.len()), (1, 2, 3));
+    wait_for("the new member has the wallet", async || cluster.nodes[3].manager.list() == ["w"]).await;
+    wait_for("the one that left has it no more", async || cluster.nodes[2].manager.list().is_empty()).await;
+    let joined = cluster.nodes[3].wallet("w");
+    assert_eq!(xpubs_of(&joined).await, before);
+    assert_eq!(cluster.nodes[3].balance("w").await, Amount::from_int_btc(200));
+    cluster.hub.detach(&cluster.nodes[1].options.identity.peer_id());
+    for _ in 0..4 {
+        send(&joined, Amount::from_int_btc(40)).await.unwrap();
+    }
+    cluster.shutdown().await;
+}
+
+/// Creates a funded three-member quorum. The last node is returned separately from the cluster, with its disk wiped.
+pub async fn with_a_lost_disk() -> (Cluster, Node) {
+    let mut cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let node = lose_a_disk(&mut cluster).await;
+    (cluster, node)
+}
+
+/// Removes the last node from the cluster and restarts it with its disk wiped.
+pub async fn lose_a_disk(cluster: &mut Cluster) -> Node {
+    let lost = cluster.nodes.pop().unwrap();
+    lost.without("w", &cluster.chain, &cluster.hub).await
+}
+
+#[keyless_sim::test]
+async fn next_ceremony_does_not_wait_for_a_new_members_chain_scan() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    cluster.chain.hold_blocks(true);
+    let repaired = node.manager.repair_share("w", None).await.unwrap();
+    assert_eq!(repaired.epoch, 1);
+    assert!(repaired.warnings[0].contains("its wallet is not loaded yet"), "{:?}", repaired.warnings);
+    cluster.nodes.push(node);
+    let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
+    assert!(core.holding_named("w").is_some() && cluster.nodes[2].manager.list().is_empty());
+    wait_for("the next start would go on with it", async || cluster.chain.startup() == ["w"]).await;
+    for coordinator in [0, 1] {
+        cluster.nodes[coordinator].wallet("w").refresh_shares().await.unwrap();
+    }
+    assert_eq!(core.holding_named("w").unwrap().epoch(), tss_wallet::Epoch(3));
+    assert!(cluster.nodes[2].manager.list().is_empty(), "the chain was held");
+    cluster.chain.hold_blocks(false);
+    wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;
+    assert_eq!(cluster.nodes[2].balance("w").await, Amount::from_int_btc(200));
+    send(&cluster.nodes[2].wallet("w"), ONE).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn repair_refuses_a_nonmember_and_replacement_by_an_existing_member() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    let stranger = peer_name(&MemberId([9; 32]));
+    let error = node.manager.repair_share("w", Some(&stranger)).await.unwrap_err();
+    assert!(error.message.contains(&Refusal::NoMember(stranger).to_string()), "{error}");
+    // An existing member cannot take another member's place.
+    let (member, lost) = (&cluster.nodes[0].manager, peer_name(&node.manager.core().unwrap().me()));
+    let error = member.repair_share("w", Some(&lost)).await.unwrap_err();
+    assert!(error.message.contains(&format!("{} is a member already", name(&cluster, 0))), "{error}");
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn directory_left_by_an_unfinished_ceremony_does_not_block_repair() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    drop(WalletDb::open_when_free(&node.options.wallets_dir.join("w/db"), Duration::from_secs(20)).unwrap());
+    assert_eq!(node.manager.repair_share("w", None).await.unwrap().epoch, 1);
+    cluster.nodes.push(node);
+    wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn empty_database_left_by_a_crash_does_not_block_repair() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    let db = node.options.wallets_dir.join("w/db");
+    std::fs::create_dir_all(&db).unwrap();
+    for file in ["LOCK", "LOG", "MANIFEST-000001", "000001.dbtmp", "000004.log"] {
+        std::fs::write(db.join(file), "").unwrap();
+    }
+    // A database that may contain rows is left untouched.
+    let error = node.manager.repair_share("w", None).await.unwrap_err();
+    assert!(error.message.contains("already has a wallet"), "{error}");
+    std::fs::remove_file(db.join("000004.log")).unwrap();
+    wait_for("it is repaired", async || node.manager.repair_share("w", None).await.is_ok()).await;
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn member_that_lost_its_disk_is_repaired() {
+    let (mut cluster, node) = with_a_lost_disk().await;
+    let hub = cluster.hub.clone();
+    let repaired = node.manager.repair_share("w", None).await.unwrap();
+    assert_eq!((repaired.epoch, repaired.warnings), (1, Vec::new()));
+    cluster.nodes.push(node);
+    assert_eq!(cluster.nodes[2].manager.list(), ["w"], "the next command finds the wallet");
+    assert_eq!(cluster.nodes[2].balance("w").await, Amount::from_int_btc(200));
+    hub.detach(&cluster.nodes[0].options.identity.peer_id());
+    send(&cluster.nodes[2].wallet("w"), ONE).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn concurrent_refreshes_converge_on_one_epoch() {
+    let cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let tasks: Vec<_> = cluster.nodes[..2]
+        .iter()
+        .map(|node| {
+            let wallet = node.wallet("w");
+            tokio::spawn(async move { wallet.refresh_shares().await.map(|done| done.epoch) })
+        })
+        .collect();
+    let mut made = Vec::new();
+    for task in tasks {
+        made.push(task.await.unwrap().unwrap());
+    }
+    let highest = made[0];
+    assert_eq!(made, [highest; 2]);
+    for node in &cluster.nodes {
+        wait_for("one epoch", async || epoch(node).await == highest).await;
+    }
+    for node in &cluster.nodes {
+        send(&node.wallet("w"), ONE).await.unwrap();
+    }
+    cluster.shutdown().await;
+}
+
+/// Disconnects one member at a given message of a refresh, then restarts it. Set `KEYLESS_CUTS=200` to add many random
+/// cut points.
+#[keyless_sim::test]
+async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
+    use rand::Rng;
+    let many: usize = std::env::var("KEYLESS_CUTS").ok().map_or(0, |text| text.parse().unwrap());
+    // A refresh takes about seventy frames, and ends with the test signature and certificate rounds.
+    let mut cuts = vec![(0, 36), (0, 62), (1, 66), (2, 68)];
+    cuts.extend((0..many).map(|_| (rand::thread_rng().gen_range(0..3), rand::thread_rng().gen_range(1..76))));
+    let mut cluster = Cluster::with_wallet(3).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    for (cut, frames) in cuts {
+        let away = cluster.nodes[cut].options.identity.peer_id();
+        let hub = cluster.hub.clone();
+        let mut seen = 0;
+        cluster.hub.set_rule(move |from, to, _| {
+            seen += 1;
+            if seen > frames && (*from == away || *to == away) { Fate::Drop } else { Fate::Deliver }
+        });
+        let before = epoch(&cluster.nodes[0]).await;
+        let wallet = cluster.nodes[0].wallet("w");
+        let task = tokio::spawn(async move { wallet.refresh_shares().await.is_ok() });
+        tokio::time::sleep(Duration::from_millis(3_000)).await;
+        hub.clear_rule();
+        hub.detach(&away);
+        let finished = task.await.unwrap();
+        let node = cluster.nodes.remove(cut).restart(&cluster.chain, Some(&hub)).await;
+        cluster.nodes.insert(cut, node);
+        let mut epochs = Vec::new();
+        let deadline = Instant::now() + Duration::from_secs(45);
+        loop {
+            epochs.clear();
+            for node in &cluster.nodes {
+                epochs.push(epoch(node).await);
+            }
+            if epochs.iter().all(|epoch| *epoch == epochs[0]) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{cut} cut off after {frames} frames: {epochs:?}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        println!("{cut} cut off after {frames} frames: finished {finished}, epochs {before} to {epochs:?}");
+        for node in &cluster.nodes {
+            let wallet = node.wallet("w");
+            wait_for("it signs", async || send(&wallet, Amount::from_sat(50_000)).await.is_ok()).await;
+        }
+    }
+    let before = epoch(&cluster.nodes[1]).await;
+    assert!(cluster.nodes[1].wallet("w").refresh_shares().await.unwrap().epoch > before);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn suspended_member_is_excluded_until_resumed() {
+    let cluster = Cluster::with_wallet(3).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    fund(&cluster.chain, &wallet).await;
+    // Lease enough change addresses in advance, so that only signing is tested.
+    for index in [0, 1] {
+        cluster.nodes[index].wallet("w").keypool_refill(Some(20)).await.unwrap();
+    }
+    wallet.suspend(&name(&cluster, 1), Some("stolen laptop")).await.unwrap();
+    let shown = wallet.quorum().await.unwrap().unwrap();
+    assert!(shown.members.iter().any(|member| member.suspended && member.peerid == name(&cluster, 1)));
+    send(&wallet, ONE).await.unwrap();
+    cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
+    let error = send(&wallet, ONE).await.unwrap_err();
+    assert!(error.message.contains("suspended here"), "{error}");
+    let error = send(&cluster.nodes[1].wallet("w"), ONE).await.unwrap_err();
+    assert!(error.message.contains("has suspended"), "{error}");
+    assert_eq!(wallet.suspend("12D3KooW", None).await.unwrap_err().code, -5);
+    wallet.suspend(&name(&cluster, 1), None).await.unwrap();
+    send(&wallet, ONE).await.unwrap();
+    // A member can suspend its own share.
+    wallet.suspend(&name(&cluster, 0), Some("holiday")).await.unwrap();
+    assert!(send(&wallet, ONE).await.is_err());
+    assert!(send(&cluster.nodes[1].wallet("w"), ONE).await.unwrap_err().message.contains("has suspended"));
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn embedded_cosigners_refresh_change_threshold_and_reload() {
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    node.create("w").await.unwrap();
+    let wallet = node.wallet("w");
+    fund(&chain, &wallet).await;
+    let quorum = wallet.quorum().await.unwrap().unwrap();
+    let members: Vec<String> = quorum.members.iter().map(|member| member.peerid.clone()).collect();
+    assert_eq!(wallet.refresh_shares().await.unwrap().epoch, 1);
+    let done = wallet.reshare(3, &members).await.unwrap();
+    assert_eq!((done.epoch, done.threshold), (2, 3));
+    send(&wallet, Amount::from_int_btc(40)).await.unwrap();
+    for (threshold, why) in [(1, "is below 2"), (258, "is above the number of members 3")] {
+        let error = wallet.reshare(threshold, &members).await.unwrap_err();
+        assert_eq!((error.code, error.message), (-8, format!("Invalid quorum: threshold {threshold} {why}")));
+    }
+    drop(wallet);
+    node.manager.unload("w", None).await.unwrap();
+    node.manager.load("w", None).await.unwrap();
+    let wallet = node.wallet("w");
+    assert_eq!(wallet.quorum().await.unwrap().unwrap().epoch, 2);
+    send(&wallet, Amount::from_int_btc(40)).await.unwrap();
+    let address = wallet.new_address("", AddressType::Bech32m).await.unwrap();
+    chain.mine(&address.script_pubkey());
+    node.manager.shutdown().await;
+}

@@ -1,0 +1,35 @@
+//! Passes the co-signers' events on to the metrics and to the operator's alerts.
+
+use std::time::Duration;
+
+use keyless_cosigner::approvals::Approval;
+use keyless_cosigner::env::Observer;
+use keyless_wallet::pending_approval;
+use tss_wallet::MemberId;
+
+use crate::alerts::Alerts;
+use crate::metrics::metrics;
+
+pub struct Reporter(pub Alerts);
+
+impl Observer for Reporter {
+    fn signing_ended(&self, result: &'static str, took: Duration) {
+        metrics().signing(result, took);
+    }
+
+    fn decided(&self, decision: &'static str) {
+        metrics().decision(decision);
+    }
+
+    fn accused(&self, _: &MemberId, kind: &str) {
+        metrics().blame(kind);
+    }
+
+    fn frame_dropped(&self) {
+        metrics().dropped();
+    }
+
+    fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
+        self.0.tell(wallet, || Some(pending_approval(member, id, approval)));
+    }
+}

@@ -1,0 +1,93 @@
+//! The interface through which wallets and co-signers access the node's chain and mempool.
+//!
+//! Any call may block, so it must not run on an async worker thread. The node implements the trait over the kernel;
+//! tests use a test double.
+
+use std::collections::BTreeMap;
+
+use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, Transaction, Txid};
+pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
+use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
+
+/// Unconfirmed ancestors of a mempool transaction, itself included.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ancestry {
+    pub count: u64,
+    /// Number of transactions in the mempool cluster.
+    pub cluster: u64,
+    pub size_vbytes: u64,
+    pub fees: Amount,
+}
+
+/// A mempool transaction and its entry time in seconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MempoolEntry {
+    pub transaction: Transaction,
+    pub time: u64,
+}
+
+/// A fee estimate for a confirmation target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Estimate {
+    pub fee_rate: FeeRate,
+    /// The confirmation target that the estimate applies to, in blocks.
+    pub blocks: u32,
+}
+
+/// The node's chain and mempool as wallets see them.
+pub trait ChainView: Chain {
+    /// Returns freed heap memory to the operating system.
+    fn release_memory(&self) {}
+
+    /// The block with its witnesses, if its data is on disk.
+    fn read_block(&self, hash: &BlockHash) -> Option<Block>;
+    /// Lowest height whose block data is kept, if blocks were pruned.
+    fn prune_height(&self) -> Option<u32>;
+
+    /// Disassembles a script in Core's format (`ScriptToAsmStr`).
+    fn script_asm(&self, script: &Script) -> String;
+
+    /// Verifies an input with Core's script interpreter and returns Core's message on failure. `coins` holds the known
+    /// previous outputs of the transaction.
+    fn verify_input(
+        &self,
+        transaction: &Transaction,
+        input: usize,
+        coins: &BTreeMap<OutPoint, PrevCoin>,
+    ) -> Result<(), String>;
+
+    /// Whether all inputs pass script verification.
+    fn verifies(&self, transaction: &Transaction, coins: &BTreeMap<OutPoint, PrevCoin>) -> bool;
+
+    fn mempool(&self) -> Vec<MempoolEntry>;
+
+    fn mempool_ancestry(&self, txid: &Txid) -> Option<Ancestry>;
+    fn has_mempool_descendants(&self, txid: &Txid) -> bool;
+    /// For each coin on its own, the extra fee needed to bring its unconfirmed ancestors up to `rate`.
+    fn bump_fees(&self, coins: &[OutPoint], rate: PerKvb) -> Vec<Amount>;
+    /// The extra fee needed to bring the unconfirmed ancestors of all the coins up to `rate`. `None` if their cluster
+    /// is too large.
+    fn combined_bump_fee(&self, coins: &[OutPoint], rate: PerKvb) -> Option<Amount>;
+    /// Whether a transaction fits within the mempool's cluster limits.
+    fn fits_cluster_limits(&self, transaction: &Transaction) -> bool;
+
+    /// Core's smart fee estimate.
+    fn estimate_fee(&self, target_blocks: u32, conservative: bool) -> Option<Estimate>;
+    /// The minimum fee rate that the mempool currently accepts.
+    fn mempool_min_fee(&self) -> FeeRate;
+    /// `-minrelaytxfee`.
+    fn relay_min_fee(&self) -> FeeRate;
+    /// `-incrementalrelayfee`.
+    fn incremental_fee(&self) -> PerKvb;
+
+    /// Returns when every notification queued before this call has been delivered to the chain feed.
+    fn flush_notifications(&self);
+
+    /// Adds a wallet to the load-on-startup list in settings.json, or removes it. Returns false on failure.
+    fn set_load_on_startup(&self, wallet: &str, load: bool) -> bool;
+
+    /// Replaces all `-cosigner` entries for a peer in settings.json; `None` removes them. The error tells the operator
+    /// what will happen at the next start.
+    fn set_cosigner(&self, peer: &str, cosigner: Option<&str>) -> Result<(), &'static str>;
+}

@@ -1,0 +1,94 @@
+//! The settings that all wallets of a node share. `keylessd` reads them from its options.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bitcoin::Amount;
+use keyless_cosigner::devquorum::Devquorum;
+use keyless_cosigner::holding;
+use keyless_p2p::cosigners::Identity;
+use keyless_rpc::wallet::backend::PsbtVersion;
+use tss_wallet::MemberId;
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::wallet::spend::fees::FeeRate;
+use tss_wallet::wallet::spend::mempool::ChainLimits;
+
+use crate::container::Place;
+use crate::node_files::NodeFiles;
+
+/// Options shared by all wallets of this node.
+#[derive(Debug, Clone)]
+pub struct WalletOptions {
+    pub wallets_dir: PathBuf,
+    /// Used instead of the wallets directory while that does not exist, as in Core. `None` if `-walletdir` is set.
+    pub wallets_fallback: Option<PathBuf>,
+    /// Paths of the node's seal key, identity and scratch directory.
+    pub files: NodeFiles,
+    /// `-wallet`: the wallets to load at startup.
+    pub load: Vec<String>,
+    /// The unnamed wallet is loaded because no wallets are listed.
+    pub unnamed_by_default: bool,
+    /// `-keypool`: the number of look-ahead scripts watched.
+    pub keypool: u32,
+    /// Number of addresses leased ahead for each derivation chain.
+    pub leased: u32,
+    pub address_type: AddressType,
+    pub change_type: Option<AddressType>,
+    pub signal_rbf: bool,
+    /// `-walletpsbtversion`: the default for calls that specify no version.
+    pub psbt_version: PsbtVersion,
+    /// `-walletrejectlongchains`, `-limitancestorcount`, `-limitdescendantcount`.
+    pub chain_limits: ChainLimits,
+    /// `-walletnotify`.
+    pub notify: Option<String>,
+    pub broadcast: bool,
+    pub spend_zero_conf_change: bool,
+    pub avoid_partial_spends: bool,
+    pub confirm_target: u32,
+    /// `None` if `-fallbackfee` is 0.
+    pub fallback_fee: Option<FeeRate>,
+    pub min_fee: FeeRate,
+    pub discard_fee: FeeRate,
+    pub consolidate_fee: FeeRate,
+    pub dust_relay_fee: FeeRate,
+    pub max_tx_fee: Amount,
+    /// `-maxapsfee`: the maximum extra fee paid to spend all coins of an address together. `None` disables the attempt.
+    pub max_aps_fee: Option<Amount>,
+    pub identity: Identity,
+    /// The allow-list, from `-cosigner` and `addcosigner`.
+    pub cosigners: Vec<MemberId>,
+    /// A network of co-signers is configured.
+    pub networked: bool,
+    pub threshold: Option<u8>,
+    pub devquorum: Option<Devquorum>,
+    pub signing_timeout: Duration,
+    pub experimental_tss: bool,
+    /// `-refreshinterval`.
+    pub refresh_interval: Option<Duration>,
+    /// `-repairshares`.
+    pub repair_shares: bool,
+
+    /// Warnings about these options, which Core reports only when it opens a wallet, and each time it does.
+    pub warnings: Vec<String>,
+}
+
+impl WalletOptions {
+    /// Whether the wallets directory holds the wallet without a name.
+    pub fn has_unnamed_wallet(wallets: &Path) -> bool {
+        let unnamed = Place::of(wallets, "");
+        unnamed.is_packed() || holding::is_complete(&unnamed.dir)
+    }
+
+    /// The wallets directory currently in effect.
+    pub fn wallets_dir(&self) -> &Path {
+        self.wallets_fallback.as_deref().filter(|_| !self.wallets_dir.is_dir()).unwrap_or(&self.wallets_dir)
+    }
+
+    pub(super) fn place(&self, name: &str) -> Place {
+        Place::of(self.wallets_dir(), name)
+    }
+
+    pub fn wallet_dir(&self, name: &str) -> PathBuf {
+        self.place(name).dir
+    }
+}
