@@ -10,8 +10,8 @@ use bitcoin::{BlockHash, OutPoint, Txid};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 use tss_wallet::{Epoch, MemberId, PublicKeys, SigningIdentity};
 
-use crate::fence::{Mark, Reached};
 use crate::wire::Invitation;
+use crate::wire::counter::{Mark, Reached};
 
 const CHAIN: ChainId = ChainId::new(AddressType::Bech32, Branch::Change);
 

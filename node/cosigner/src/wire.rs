@@ -4,24 +4,28 @@
 //! The first two are used only for routing. The envelope repeats the session id under its signature, and a frame whose
 //! ids differ is dropped. A body that is not exactly one message is rejected.
 
+pub mod acknowledgement;
 mod blob;
+pub mod contributions;
+pub mod counter;
+pub mod idempotency;
+pub mod refusal;
 
-use bitcoin::BlockHash;
+use bitcoin::{BlockHash, Transaction};
 use serde::{Deserialize, Serialize};
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
-use crate::fence::Mark;
-use crate::hearsay::NamedPayment;
-use crate::keygen::Kept;
-use crate::names::{NameAnswer, NameRequest};
-use crate::parts::Parts;
-use crate::refusal::Refusal;
-use crate::sharing::AddressLabel;
+use crate::protocol::gossip::{label, place};
+use crate::wire::acknowledgement::Kept;
 use crate::wire::blob::few;
+use crate::wire::contributions::Parts;
+use crate::wire::counter::Mark;
+use crate::wire::idempotency::{NameAnswer, NameRequest, NamedPayment};
+use crate::wire::refusal::Refusal;
 
-pub use blob::Blob;
-pub(super) use blob::at_most;
+pub use crate::wire::blob::Blob;
+pub(crate) use crate::wire::blob::at_most;
 
 /// The version of the frames and messages. Members with different versions do not connect.
 pub const PROTOCOL_VERSION: u32 = 13;
@@ -496,6 +500,13 @@ fn decode(body: &[u8]) -> Result<Message, WireError> {
         Ok((message, [])) => Ok(message),
         _ => Err(WireError::Body),
     }
+}
+
+/// The label of one of the wallet's receiving addresses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressLabel {
+    pub key: KeyId,
+    pub label: String,
 }
 
 #[cfg(test)]

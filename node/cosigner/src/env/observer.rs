@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tss_wallet::MemberId;
 
-use crate::approvals::Approval;
+use crate::schema::approval::Approval;
 
 /// Receives events. A call must return at once, and cannot make a signature fail.
 pub trait Observer: Send + Sync + 'static {

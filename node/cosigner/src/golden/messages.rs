@@ -8,15 +8,13 @@ use tss_wallet::wallet::keychain::KeyId;
 use tss_wallet::{Epoch, SessionId, WalletId};
 
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
-use crate::hearsay::NamedPayment;
-use crate::keygen::Kept;
-use crate::names::{self, Claim, NameAnswer, NameRequest};
-use crate::parts::{self, Parts};
-use crate::refusal::Refusal;
-use crate::sharing::AddressLabel;
+use crate::wire::acknowledgement::Kept;
+use crate::wire::contributions::{self, Parts};
+use crate::wire::idempotency::{self, Claim, NameAnswer, NameRequest, NamedPayment};
+use crate::wire::refusal::Refusal;
 use crate::wire::{
-    self, Blob, CoinChoice, Frame, InputKey, LeaseRange, Making, Message, Outcome, OutputKey, Proposal, RedealKind,
-    SignRequest, SignerNonces, Status, Subject, Topic, WalletStatus,
+    self, AddressLabel, Blob, CoinChoice, Frame, InputKey, LeaseRange, Making, Message, Outcome, OutputKey, Proposal,
+    RedealKind, SignRequest, SignerNonces, Status, Subject, Topic, WalletStatus,
 };
 
 const KEY: KeyId = KeyId { chain: CHAIN, index: 700 };
@@ -83,7 +81,7 @@ fn status() -> Status {
 }
 
 fn idempotency_request() -> NameRequest {
-    NameRequest { name: names::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
+    NameRequest { name: idempotency::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
 }
 
 fn idempotency_answer() -> NameAnswer {
@@ -179,7 +177,7 @@ fn quorum_message_payloads() {
         for flag in ["locked", "suspended", "unconfirmed", "rolled-back", "has-policy"] {
             golden.value(&format!("wallet-status/{flag}"), &wallet_status(flag));
         }
-        golden.bytes("ceremony-context", &parts::bind([3; 32], &contributions()));
+        golden.bytes("ceremony-context", &contributions::bind([3; 32], &contributions()));
     });
 }
 

@@ -11,19 +11,25 @@ use tss_wallet::seal::SealKey;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family, RedealParams, SessionId, WalletDb};
 
-use crate::approvals::{Answer, Approval, Payment};
-use crate::blame::{self, Accusation};
 use crate::env::{Instant, Unobserved};
-use crate::fence::{self, Fence, Reached};
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, share_rows, signed_counter, txid};
-use crate::guard::{self, Versioned};
-use crate::hearsay::{self, NamedPayment};
-use crate::holding::marks::Grant;
-use crate::holding::{self, Holding};
-use crate::keygen::Kept;
-use crate::names::{self, Claim};
-use crate::redeal::join::{self, Join};
+use crate::protocol::gossip::payments;
+use crate::protocol::reshare::join;
+use crate::protocol::rollback;
+use crate::schema::accusation::Accusation;
+use crate::schema::approval::{Answer, Approval, Payment};
+use crate::schema::counter::Fence;
+use crate::schema::records::Versioned;
+use crate::schema::rows;
+use crate::share::epoch::{self, Holding};
+use crate::share::joins::{self, Join};
+use crate::share::leases::Grant;
+use crate::share::pending::{store_acknowledgements, stored_acknowledgements};
+use crate::share::{blame, directory, enforcer};
 use crate::wire::LeaseRange;
+use crate::wire::acknowledgement::Kept;
+use crate::wire::counter::Reached;
+use crate::wire::idempotency::{self, Claim, NamedPayment};
 
 const NOW: u64 = 1_700_000_000;
 
@@ -36,7 +42,7 @@ fn new_database(dir: &Path) -> Arc<WalletDb> {
         batch.put(Family::Share, key, value);
     }
     db.write(&batch, Sync::No).unwrap();
-    holding::store_facts(&db, &[7; 32], &invitation()).unwrap();
+    directory::store_facts(&db, &[7; 32], &invitation()).unwrap();
     Arc::new(db)
 }
 
@@ -101,19 +107,19 @@ fn own_counter() -> Fence {
 
 fn write_every_row(held: &Holding) {
     let (db, keys) = (held.db(), public_keys());
-    Kept::new(keys.clone(), &identity(1)).store(db).unwrap();
-    holding::set_forced(db).unwrap();
+    store_acknowledgements(&Kept::new(keys.clone(), &identity(1)), db).unwrap();
+    directory::set_forced(db).unwrap();
     held.dealt_at(NOW).unwrap();
     // A suspension deletes the accounts of address high-water marks that other members reported, so it comes first.
     held.suspend(member(3), Some("reason")).unwrap();
-    held.raise_marks(member(2), &[(CHAIN, 200)]).unwrap();
+    held.leases().raise_marks(member(2), &[(CHAIN, 200)]).unwrap();
     let range = LeaseRange { chain: CHAIN, first: 200, count: 30 };
-    assert_eq!(held.grant(member(3), &[range], Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(held.leases().grant(member(3), &[range], Instant::now()).unwrap(), Grant::Yes);
     // A second range from member 2, so that the count, start and end of what it reported all differ.
-    held.raise_marks(member(2), &[(CHAIN, 270)]).unwrap();
-    assert!(held.remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
-    hearsay::store(held, member(2), vec![NamedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
-    fence::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
+    held.leases().raise_marks(member(2), &[(CHAIN, 270)]).unwrap();
+    assert!(held.payments().remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
+    payments::store(held, member(2), vec![NamedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
+    rollback::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
     held.guard().set_policy(policy(), "a policy", NOW).unwrap();
     held.guard().adopt(&[6; 32], &approval(), NOW).unwrap();
     blame::accuse(&Unobserved, held, &accusation()).unwrap();
@@ -138,9 +144,9 @@ fn write_every_row(held: &Holding) {
         is_loose: false,
     };
     let mut batch = Batch::new();
-    batch.put(Family::Claims, guard::spend_key(&[13; 32]), guard::encode(&reservation).unwrap());
+    batch.put(Family::Claims, enforcer::spend_key(&[13; 32]), rows::encode(&reservation).unwrap());
     // Replaces the counter that the calls above wrote, which has a random run id.
-    batch.put(Family::Claims, fence::OWN_KEY, guard::encode(&own_counter()).unwrap());
+    batch.put(Family::Claims, crate::schema::keys::OWN_COUNTER, rows::encode(&own_counter()).unwrap());
     db.write(&batch, Sync::No).unwrap();
 }
 
@@ -154,27 +160,33 @@ fn quorum_rows() {
         let rows = db.rows(Family::Claims).unwrap().into_iter().filter(|(key, _)| key != b"audit-head");
         rows.for_each(|(key, value)| golden.row("claims", &key, &value));
         let other = WalletDb::open(&dir.path().join("other")).unwrap();
-        holding::set_unconfirmed(&other, true).unwrap();
+        directory::set_unconfirmed(&other, true).unwrap();
         other.rows(Family::Claims).unwrap().iter().for_each(|(key, value)| golden.row("unforced", key, value));
         variants!(golden, "answer", Answer { "approved" => Approved, "rejected" => Rejected("no".into()) });
     });
 
     let held = open(dir.path(), &db);
-    assert_eq!(holding::stored_facts(&db).unwrap(), Some(([7; 32], invitation())));
-    assert_eq!(Kept::stored(&db), Some(Kept::new(public_keys(), &identity(1))));
-    assert!(held.is_unconfirmed() && held.is_forced() && join::is_unfinished(&db).unwrap());
-    assert!(join::was_dealt_by(&db, &member(2)));
+    assert_eq!(directory::stored_facts(&db).unwrap(), Some(([7; 32], invitation())));
+    assert_eq!(stored_acknowledgements(&db), Some(Kept::new(public_keys(), &identity(1))));
+    assert!(held.is_unconfirmed() && held.is_forced() && joins::is_unfinished(&db).unwrap());
+    assert!(joins::was_dealt_by(&db, &member(2)));
     assert_eq!(held.dealt_at(NOW + 1).unwrap(), NOW);
-    assert_eq!(held.marks(), [(CHAIN, 270)]);
+    assert_eq!(held.leases().marks(), [(CHAIN, 270)]);
     assert_eq!(held.suspended(), BTreeSet::from([member(3)]));
-    assert_eq!(held.payment("invoice").unwrap(), Some(Claim { txid: txid(1), inputs: vec![outpoint(2), outpoint(3)] }));
-    assert_eq!(held.named_payments(2).unwrap(), [NamedPayment { name: names::digest("invoice"), input: outpoint(2) }]);
-    assert_eq!(hearsay::coins_of(&held, &[4; 32]), BTreeSet::from([outpoint(5)]));
-    assert_eq!(fence::of(&held, &member(2)).unwrap(), Some(signed_counter(300)));
+    assert_eq!(
+        held.payments().payment("invoice").unwrap(),
+        Some(Claim { txid: txid(1), inputs: vec![outpoint(2), outpoint(3)] })
+    );
+    assert_eq!(
+        held.payments().named_payments(2).unwrap(),
+        [NamedPayment { name: idempotency::digest("invoice"), input: outpoint(2) }]
+    );
+    assert_eq!(payments::coins_of(&held, &[4; 32]), BTreeSet::from([outpoint(5)]));
+    assert_eq!(rollback::of(&held, &member(2)).unwrap(), Some(signed_counter(300)));
     assert_eq!(blame::accusations(&held).unwrap(), [accusation()]);
     assert_eq!(held.guard().policy(), Versioned { version: 1, policy: Some(policy()) });
     let head = db.get(Family::Claims, b"audit-head").unwrap().unwrap();
-    assert_eq!(head, guard::encode(&held.guard().head()).unwrap());
+    assert_eq!(head, rows::encode(&held.guard().head()).unwrap());
     let state = held.guard().state();
     assert_eq!(state.approvals.answer(&[6; 32], NOW), Some(Err("no".into())));
     assert!(state.book.has_left(&[13; 32]));

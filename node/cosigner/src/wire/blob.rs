@@ -40,10 +40,10 @@ impl<'de> Deserialize<'de> for Blob {
 
 /// The maximum number of elements in one list of a message. An empty element costs the sender one byte, but the
 /// receiver many.
-pub(super) const MAX_BLOBS: usize = 8_192;
+pub(crate) const MAX_BLOBS: usize = 8_192;
 
 /// Deserializes a list, rejecting one that is longer than any an honest member sends.
-pub(super) fn few<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+pub(crate) fn few<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     at_most::<MAX_BLOBS, T, D>(deserializer)
 }
 

@@ -1,0 +1,71 @@
+//! What a co-signer is started with.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tss_wallet::{MemberId, SigningIdentity};
+
+use crate::env::Environment;
+
+/// The local configuration of which members this co-signer creates wallets with.
+#[derive(Debug, Clone)]
+pub struct Policy {
+    /// The allow-list, without this member.
+    pub cosigners: BTreeSet<MemberId>,
+    /// `-threshold`, where it is set.
+    pub threshold: Option<u8>,
+    /// Accept members and thresholds that are not configured. Set for embedded co-signers.
+    pub accepts_any: bool,
+    /// Repair a stale share automatically.
+    pub repairs_itself: bool,
+    /// The interval between automatic share refreshes.
+    pub refresh_interval: Option<Duration>,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        Self {
+            cosigners: BTreeSet::new(),
+            threshold: None,
+            accepts_any: false,
+            repairs_itself: true,
+            refresh_interval: None,
+        }
+    }
+}
+
+/// Where the shares are stored.
+#[derive(Debug, Clone)]
+pub enum Layout {
+    /// Each wallet is in a directory named after it, and all use the node's seal key.
+    Node { wallets: PathBuf, seal_key: PathBuf },
+    /// A single wallet in this directory, together with everything that it needs.
+    Embedded { dir: PathBuf },
+}
+
+impl Layout {
+    pub fn wallet_dir(&self, name: &str) -> PathBuf {
+        match self {
+            Self::Node { wallets, .. } => wallets.join(name),
+            Self::Embedded { dir } => dir.clone(),
+        }
+    }
+
+    pub fn seal_key(&self) -> PathBuf {
+        match self {
+            Self::Node { seal_key, .. } => seal_key.clone(),
+            Self::Embedded { dir } => dir.join("seal.key"),
+        }
+    }
+}
+
+/// A co-signer's startup configuration.
+pub struct CoreConfig {
+    pub identity: SigningIdentity,
+    pub layout: Layout,
+    pub policy: Policy,
+    /// `-signingtimeout`.
+    pub signing_timeout: Duration,
+    pub env: Environment,
+}

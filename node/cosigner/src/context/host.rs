@@ -1,0 +1,39 @@
+//! What a co-signer needs from the wallets of its node.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bitcoin::{OutPoint, Transaction};
+use tss_wallet::{WalletDb, WalletId};
+
+use crate::share::epoch::Holding;
+use crate::wire::idempotency::Claim;
+use crate::wire::{AddressLabel, LeaseRange};
+
+/// The co-signer's notifications and queries to the owner of the wallets.
+#[async_trait(?Send)]
+pub trait Host: Send + Sync + 'static {
+    /// Whether a wallet directory with this name could be created and no wallet uses the name.
+    fn name_is_free(&self, name: &str) -> bool;
+    /// Whether this node has the blocks that a wallet would scan: those since its birth height, or since the point that
+    /// its leftover database reached.
+    fn has_blocks(&self, left: Option<&Arc<WalletDb>>, birth_height: u32) -> bool;
+    /// Called when a key generation that this node was invited to has created a wallet.
+    async fn wallet_made(&self, holding: &Arc<Holding>);
+    /// Called when this node has left a wallet's quorum.
+    async fn wallet_left(&self, wallet: WalletId);
+    /// Called when a wallet has a share of a new epoch. The host must drop the previous share.
+    fn share_renewed(&self, wallet: WalletId);
+    /// Called when these address indexes have been leased to another coordinator.
+    fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]);
+    /// The transaction paid under an idempotency key, unless it was abandoned.
+    fn payment(&self, wallet: WalletId, claim: &Claim) -> Option<Transaction>;
+    /// The transaction of a wallet that spends a coin and may still confirm.
+    fn spender(&self, wallet: WalletId, coin: &OutPoint) -> Option<Transaction>;
+    /// A wallet's transactions in the mempool, parents first.
+    fn unconfirmed(&self, wallet: WalletId) -> Vec<Transaction>;
+    /// The labels of a wallet's receiving addresses.
+    fn labels(&self, wallet: WalletId) -> Vec<AddressLabel>;
+    /// Called with address labels from another member. With `fill`, existing local labels are not overwritten.
+    fn labelled(&self, wallet: WalletId, labels: &[AddressLabel], fill: bool);
+}

@@ -1,0 +1,64 @@
+//! Why a key generation or a reshare failed or could not start.
+
+use tss_wallet::text::escape_controls;
+use tss_wallet::{DkgError, MemberId, RedealRefusal};
+
+use crate::error::missing::{Missing, MissingList};
+use crate::wire::refusal::{Refusal, peer_name};
+
+/// Why a ceremony that had started did not finish.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CeremonyFailure {
+    #[error("{0}")]
+    Members(MissingList),
+    #[error("{0}")]
+    Invalid(#[from] Refusal),
+    #[error("{error}{}", .culprit.as_ref().map(|member| format!(" ({})", peer_name(member))).unwrap_or_default())]
+    Protocol { error: DkgError, culprit: Option<MemberId> },
+    #[error("{0}; a check had failed before, and whose fault it was shows only once all have compared")]
+    AfterFailedCheck(MissingList),
+    #[error("the coordinator has not taken over what this member added to {0}")]
+    ContributionDropped(&'static str),
+    /// A bug in this member.
+    #[error("{0}")]
+    Internal(&'static str),
+}
+
+impl From<MissingList> for CeremonyFailure {
+    fn from(missing: MissingList) -> Self {
+        Self::Members(missing)
+    }
+}
+
+impl From<Missing> for CeremonyFailure {
+    fn from(missing: Missing) -> Self {
+        Self::Members(missing.into())
+    }
+}
+
+impl From<DkgError> for CeremonyFailure {
+    fn from(error: DkgError) -> Self {
+        Self::Protocol { error, culprit: None }
+    }
+}
+
+/// Why a refresh, reshare or repair cannot start.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("another ceremony of this wallet is under way")]
+    UnderWay,
+    #[error("not all who were there take part")]
+    Declined,
+    #[error("{0}")]
+    Invalid(Refusal),
+    #[error("{0}")]
+    Rules(RedealRefusal),
+    #[error("every new member must take part")]
+    NewMemberAbsent,
+    #[error("whoever is left out has no share until others repair it, and nobody has asked for this")]
+    WouldExclude,
+    #[error("the member to repair must take part")]
+    TargetAbsent,
+    #[error("no other member could repair the share of \"{0}\"")]
+    NoHelper(String),
+}

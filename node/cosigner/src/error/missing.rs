@@ -1,0 +1,115 @@
+//! The members that did not take part in something, and why.
+
+use std::fmt;
+
+use bitcoin::BlockHash;
+use keyless_p2p::cosigners::DownReason;
+use tss_wallet::text::escape_controls;
+use tss_wallet::{Epoch, MemberId, SignError};
+
+use crate::wire::refusal::{Refusal, peer_name};
+
+/// Maximum characters of a reason given by another member.
+pub(crate) const MAX_WHY: usize = 1_000;
+
+/// A member that is not participating, and why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Missing {
+    pub member: MemberId,
+    pub why: Absence,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", peer_name(&self.member), escape_controls(&self.why.to_string()))
+    }
+}
+
+impl Missing {
+    pub fn silent(member: MemberId) -> Self {
+        Self { member, why: Absence::Silent }
+    }
+
+    /// A member that responds but makes no progress.
+    pub fn waits(member: MemberId) -> Self {
+        Self { member, why: Absence::Stalled }
+    }
+
+    pub fn refused(member: MemberId, refusal: &Refusal) -> Self {
+        // Truncate the text: it comes from another member, and is stored and forwarded.
+        let text = refusal.to_string();
+        let is_long = text.chars().count() > MAX_WHY;
+        let why = if is_long {
+            Absence::LongRefusal(text.chars().take(MAX_WHY).collect())
+        } else {
+            Absence::Refused(refusal.clone())
+        };
+        Self { member, why }
+    }
+}
+
+/// Missing members, displayed as a comma-separated list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingList(pub Vec<Missing>);
+
+impl fmt::Display for MissingList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (position, missing) in self.0.iter().enumerate() {
+            if position > 0 {
+                f.write_str(", ")?;
+            }
+            missing.fmt(f)?;
+        }
+        Ok(())
+    }
+}
+
+/// Why a member takes no part.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Absence {
+    #[error("{}: addcosigner", DownReason::Removed)]
+    NotConfigured,
+    #[error("{reason}; {}", last_seen(*.seen_seconds_ago))]
+    Offline { reason: DownReason, seen_seconds_ago: Option<u64> },
+    #[error("does not answer")]
+    Silent,
+    #[error("answers, and does not go on")]
+    Stalled,
+    #[error("{0}")]
+    Refused(Refusal),
+    /// The beginning of a refusal that is too long to keep.
+    #[error("{0}")]
+    LongRefusal(String),
+    #[error("{0}")]
+    InvalidMessage(SignError),
+    #[error("derives other addresses")]
+    OtherAddresses,
+    #[error("it has no share of this epoch")]
+    NoShare,
+    #[error("it has no share of this epoch; run repairshare there")]
+    NeedsRepair,
+    #[error("no share came of the repair")]
+    RepairFailed,
+    #[error("excluded after a failed check")]
+    Banned,
+    #[error("suspended here")]
+    Suspended,
+    #[error("the signature failed with it")]
+    InFailedSet,
+    #[error("it says that it is in epoch {epoch}, which only {count} of {needed} members show")]
+    UnprovenEpoch { epoch: Epoch, count: usize, needed: u8 },
+    #[error("its chain ends at block {theirs}, this one at {mine}")]
+    ChainBehind { theirs: u32, mine: u32 },
+    #[error("it is on another chain: its block {height} is {hash}")]
+    OtherChain { height: u32, hash: BlockHash },
+}
+
+fn last_seen(seconds_ago: Option<u64>) -> String {
+    seconds_ago.map_or_else(|| "never seen".to_owned(), |ago| format!("last seen {ago} s ago"))
+}
+
+impl From<Missing> for MissingList {
+    fn from(missing: Missing) -> Self {
+        Self(vec![missing])
+    }
+}

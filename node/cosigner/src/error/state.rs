@@ -1,0 +1,81 @@
+//! Why a wallet's stored state cannot be read or written.
+
+use std::path::PathBuf;
+
+use bitcoin::hex::DisplayHex;
+use tss_wallet::WalletDb;
+use tss_wallet::audit::{self, AuditError};
+use tss_wallet::policy::Policy;
+use tss_wallet::store::StoreError;
+
+use crate::schema::approval::Approval;
+use crate::schema::counter::Fence;
+use crate::schema::rows::get;
+use crate::share::enforcer::Guard;
+
+/// Why a share could not be opened or a commitment could not be stored.
+#[derive(Debug, thiserror::Error)]
+pub enum HoldingError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Share(#[from] tss_wallet::store::ShareStoreError),
+    #[error(transparent)]
+    Seal(#[from] tss_wallet::seal::SealError),
+    #[error("{path}: {error}")]
+    Io { path: PathBuf, error: std::io::Error },
+    #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
+    Damaged(PathBuf, &'static str),
+    #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
+    Guard(PathBuf, GuardError),
+    #[error("{0}. {next}", next = crate::error::state::RECOVERY)]
+    Row(#[from] crate::error::state::UnreadableRow),
+}
+
+impl HoldingError {
+    /// Whether the wallet's database is already open elsewhere.
+    pub const fn is_in_use(&self) -> bool {
+        matches!(self, Self::Store(StoreError::InUse(_)))
+    }
+}
+
+/// Why the policy enforcer's state cannot be read or written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum GuardError {
+    #[error("the signing policy cannot be read")]
+    Policy,
+    #[error("the memory of signed requests cannot be read")]
+    Book,
+    #[error("the audit log is damaged: {0}")]
+    Audit(#[from] AuditError),
+    #[error("an approval cannot be read")]
+    Approval,
+    #[error("the count of signatures cannot be read")]
+    Fence,
+    #[error("it cannot be written")]
+    Encode,
+}
+
+/// Recovery instructions for the operator of a damaged wallet.
+pub const RECOVERY: &str = "Stop the node and move the wallet's directory out of the wallets folder. Then start the node \
+                            and restore a backup (restorewallet) or, in a quorum of nodes, get a new share (repairshare)";
+
+/// A row whose bytes do not decode.
+#[derive(Debug, thiserror::Error)]
+#[error("the wallet database {db} is damaged: {what} cannot be read (row {key})")]
+pub struct UnreadableRow {
+    pub(crate) db: PathBuf,
+    pub(crate) what: &'static str,
+    pub(crate) key: String,
+}
+
+impl UnreadableRow {
+    /// `what` names the content of the row for the operator, such as "a payment".
+    pub fn new(db: &WalletDb, what: &'static str, key: &[u8]) -> Self {
+        // A key is either text, or text that ends in a slash followed by binary data.
+        let text = key.iter().take_while(|byte| byte.is_ascii_graphic()).count();
+        let slash = key[..text].iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1);
+        let (prefix, rest) = key.split_at(if text == key.len() { text } else { slash });
+        Self { db: db.path().to_owned(), what, key: format!("{}{}", prefix.escape_ascii(), rest.as_hex()) }
+    }
+}

@@ -1,0 +1,11 @@
+//! The protocols between members. Each takes the shared context, and has a side that asks and a side that answers.
+
+pub mod address_lease;
+pub mod epoch_retry;
+pub mod gossip;
+pub mod idempotency;
+pub mod keygen;
+pub mod reshare;
+pub mod rollback;
+pub mod signing;
+pub mod status;

@@ -1,0 +1,46 @@
+//! Retries work across an epoch switch. Members switch within moments of each other, and refuse each other's epoch in
+//! between.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::context::Core;
+use crate::env::{Instant, sleep};
+use crate::error::QuorumError;
+use crate::share::epoch::Holding;
+use crate::timeouts::{EPOCH_MISMATCH_TIMEOUT, EPOCH_RETRY_INTERVAL, MAX_EPOCH_RETRY_INTERVAL};
+
+/// Set when a request was refused because the other member is in a different epoch.
+#[derive(Default)]
+pub struct OtherEpoch(Cell<bool>);
+
+impl OtherEpoch {
+    pub fn note(&self) {
+        self.0.set(true);
+    }
+}
+
+/// Runs `work` with the current share. If it fails because other members are in a different epoch, retries for a short
+/// time with whichever share is then current.
+pub async fn across<T>(
+    core: &Core,
+    holding: &Arc<Holding>,
+    mut work: impl AsyncFnMut(&Holding, &OtherEpoch) -> Result<T, QuorumError>,
+) -> Result<T, QuorumError> {
+    let (mut ends, mut pause) = (None, EPOCH_RETRY_INTERVAL);
+    loop {
+        let present = core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding));
+        let other = OtherEpoch::default();
+        match work(&present, &other).await {
+            Err(_)
+                if other.0.get()
+                    && Instant::now() < *ends.get_or_insert_with(|| Instant::now() + EPOCH_MISMATCH_TIMEOUT) =>
+            {
+                sleep(pause).await;
+                pause = (pause * 2).min(MAX_EPOCH_RETRY_INTERVAL);
+            }
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,456 @@
+//! Resharing a wallet among the available members: refresh, reshare and repair.
+//!
+//! 1. The coordinator surveys every member of the old and new rosters, and identifies those that are offline, on
+//!    another version, on another chain or stale.
+//! 2. It proposes the dealers and the absent members. Each participant checks the rules independently, and accepts or
+//!    refuses with a reason. A member that refuses is marked absent in the next proposal, if the rules and the other
+//!    participants allow that.
+//! 3. All participants run the state machine of `tss_wallet`. Each stores its new share before signing the certificate.
+//! 4. A member that holds the complete certificate switches to the new epoch and announces it. It erases its old share
+//!    once a threshold of members has announced the switch. A member that signed but saw no certificate keeps both
+//!    shares and queries the outcome.
+//!
+//! Signing continues meanwhile with the old shares. Except on regtest, each participant's operator must approve every
+//! reshare, the repair of another member, and any refresh in which a member loses its share. None of these lifts a ban
+//! without the operators' approval.
+
+pub mod absent;
+mod bans;
+mod ceremony;
+mod consent;
+pub mod join;
+mod newcomer;
+mod plan;
+mod reconcile;
+mod repair;
+pub mod restore;
+mod schedule;
+pub mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tss_wallet::audit::{self, Entry};
+use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, WalletId};
+
+use crate::context::Core;
+use crate::context::locks::LockKey;
+use crate::env::{Instant, entropy, sleep};
+use crate::error::state::HoldingError;
+use crate::error::{CeremonyFailure, Missing, MissingList, Obstacle, QuorumError};
+use crate::protocol::reshare::ceremony::{Ceremony, Dealt};
+use crate::protocol::reshare::reconcile::Left;
+use crate::protocol::reshare::survey::Field;
+use crate::session::channel::{Answers, Link};
+use crate::session::early_messages::Early;
+use crate::session::table::{OpenError, SessionKind};
+use crate::share::epoch::Holding;
+use crate::share::report;
+use crate::timeouts::{CEREMONY_LOCK_POLL, CEREMONY_LOCK_TIMEOUT, PROPOSAL_REPLY, RESHARE_BEGIN};
+use crate::wire::contributions::{self, Parts};
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message, Proposal, RedealKind, Topic};
+
+pub use crate::protocol::reshare::bans::set_apart;
+pub(crate) use crate::protocol::reshare::consent::asks_nobody;
+pub use crate::protocol::reshare::reconcile::{
+    asked_for_epoch, asked_for_keys, is_left_behind, others_can_sign, taken, tend,
+};
+pub use crate::protocol::reshare::repair::{asked_to_repair, repair_here};
+
+/// Coordinators that collide back off for a random time and retry.
+const MAX_TRIES: u64 = 4;
+const STEP_BACK_MS: u64 = 400;
+
+/// A requested refresh, reshare or repair.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub kind: RedealKind,
+    /// Members and threshold of the next epoch.
+    pub roster: Roster,
+    /// Whether the request is automatic. An automatic one does not justify leaving a member out.
+    pub unasked: bool,
+}
+
+/// The result of a completed reshare.
+#[derive(Debug, Clone)]
+pub struct Done {
+    pub keys: Arc<PublicKeys>,
+    pub dealers: Vec<MemberId>,
+    /// The members that were left out because they refused.
+    pub refused: Vec<Missing>,
+}
+
+fn failed(error: impl Into<CeremonyFailure>) -> QuorumError {
+    QuorumError::Redeal(error.into())
+}
+
+fn decode_keys(bytes: &Blob) -> Option<PublicKeys> {
+    match postcard::take_from_bytes::<PublicKeys>(&bytes.0) {
+        Ok((keys, [])) if keys.verify().is_ok() => Some(keys),
+        _ => None,
+    }
+}
+
+fn encode_keys(keys: &PublicKeys) -> Option<Blob> {
+    postcard::to_allocvec(keys).ok().map(Blob)
+}
+
+fn entry(core: &Core, outcome: &str, detail: String) -> Entry {
+    Entry {
+        time: core.chain().now(),
+        kind: audit::Kind::Shares,
+        request: None,
+        session: None,
+        member: None,
+        txid: None,
+        outcome: outcome.to_owned(),
+        detail,
+    }
+}
+
+/// Appends an audit log entry about a wallet's shares.
+pub fn note(core: &Core, holding: &Holding, outcome: &str, detail: String) {
+    report::note(holding, &entry(core, outcome, detail));
+}
+
+/// Logs that a wallet is about to be activated on this node, or left. The entry is durable on return, so that neither
+/// happens without it, and is not duplicated if the step is repeated after a crash.
+pub(crate) fn note_once(core: &Core, holding: &Holding, outcome: &str, detail: String) -> Result<(), HoldingError> {
+    let (guard, entry) = (holding.guard(), entry(core, outcome, detail));
+    let is_it = |last: &Entry| last.outcome == entry.outcome && last.detail == entry.detail;
+    if !guard.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
+        guard.log(&entry)?;
+    }
+    guard.settle()
+}
+
+/// Runs an action on a wallet's share while no reshare is running. Waits for a running one to end; returns `None` if
+/// that takes longer than any reshare should.
+pub async fn undisturbed<T>(core: &Arc<Core>, wallet: &WalletId, act: impl FnOnce() -> T) -> Option<T> {
+    let deadline = Instant::now() + CEREMONY_LOCK_TIMEOUT;
+    loop {
+        match core.locks.try_lock(LockKey::Ceremony(*wallet)) {
+            Some(_alone) => return Some(act()),
+            None if Instant::now() < deadline && !core.is_stopping() => sleep(CEREMONY_LOCK_POLL).await,
+            None => return None,
+        }
+    }
+}
+
+/// The state carried between attempts.
+struct Tries {
+    count: u64,
+    /// The epoch at the first attempt.
+    before: Epoch,
+    /// The members and threshold on which the request was based.
+    roster: Roster,
+    /// Members that refused, and are marked absent in later attempts.
+    unwilling: BTreeMap<MemberId, Missing>,
+    /// Members that were silent or in another epoch once. They get a second chance, as they may have been in the middle
+    /// of another operation.
+    doubtful: BTreeSet<MemberId>,
+    /// The reasons that members gave for refusing, whether or not they were then left out.
+    said: BTreeMap<MemberId, Missing>,
+}
+
+impl Tries {
+    /// Returns another coordinator's concurrent result if it satisfies this request, so that simultaneous refreshes
+    /// converge on one. Fails if the request would undo the other coordinator's change.
+    fn settled(&self, request: &Request, holding: &Holding) -> Result<Option<Done>, QuorumError> {
+        let now = &holding.public().roster;
+        let wanted = match request.kind {
+            RedealKind::Refresh => !has_suspended_holder(holding),
+            RedealKind::Reshare => *now == request.roster,
+            RedealKind::Repair(_) | RedealKind::Replace { .. } => false,
+        };
+        if wanted && (holding.epoch() > self.before || *now != self.roster) {
+            let (keys, dealers) = (Arc::clone(holding.public()), holding.members().to_vec());
+            return Ok(Some(Done { keys, dealers, refused: Vec::new() }));
+        }
+        if *now == self.roster { Ok(None) } else { Err(QuorumError::Overtaken { epoch: holding.epoch().0 }) }
+    }
+
+    /// Records the answers to a proposal. Returns false if a retry would make the same proposal, or would leave out a
+    /// member that is awaiting operator approval. A member that is being removed is not waited for, because it could
+    /// otherwise stay by never answering.
+    fn learn(&mut self, answers: &Answers, next: &Roster) -> bool {
+        self.said.retain(|member, _| !answers.parts.contains_key(member));
+        let passing = [Refusal::Busy, Refusal::UnderWay];
+        let lasting =
+            |missing: &&Missing| answers.refusals.get(&missing.member).is_some_and(|why| !passing.contains(why));
+        self.said.extend(answers.missing.iter().filter(lasting).map(|missing| (missing.member, missing.clone())));
+        let insisted = answers.refusals.values().filter_map(|refusal| match refusal {
+            Refusal::NotAbsent(there) => Some(there),
+            _ => None,
+        });
+        let (mut insists, mut waits, mut changes, known) = (false, false, false, self.unwilling.len());
+        for member in insisted.flatten() {
+            // Invite the member again. A participant that does not see it yet may do so shortly.
+            changes |= self.unwilling.remove(member).is_some() || self.count == 1;
+            insists = true;
+        }
+        for missing in &answers.missing {
+            let lasts = match answers.refusals.get(&missing.member) {
+                Some(Refusal::NotAbsent(_)) => false,
+                Some(Refusal::Busy | Refusal::UnderWay) => false,
+                Some(Refusal::NeedsApproval | Refusal::TooManyQuestions)
+                    if next.index_of(&missing.member).is_some() =>
+                {
+                    waits = true;
+                    false
+                }
+                Some(Refusal::OtherEpoch(_)) | None => !self.doubtful.insert(missing.member),
+                Some(_) => true,
+            };
+            if lasts {
+                self.unwilling.insert(missing.member, missing.clone());
+            }
+        }
+        changes || !insists && (!waits || self.unwilling.len() > known)
+    }
+
+    /// Adds earlier refusals to the error, because the last attempt may have left out the member that caused the
+    /// failure.
+    fn with_reasons(&self, error: QuorumError) -> QuorumError {
+        let QuorumError::CannotRedeal { why, mut missing } = error else { return error };
+        let named: BTreeSet<MemberId> = missing.0.iter().map(|missing| missing.member).collect();
+        missing.0.extend(self.said.values().filter(|said| !named.contains(&said.member)).cloned());
+        QuorumError::CannotRedeal { why, missing }
+    }
+
+    fn refused(&self, keys: &PublicKeys) -> Vec<Missing> {
+        let absent = keys.absent.iter().filter_map(|party| keys.roster.member(*party));
+        absent.filter_map(|member| self.said.get(member).cloned()).collect()
+    }
+}
+
+/// Whether a suspended member holds a share of this epoch. A refresh coordinated by this member would have left it out.
+fn has_suspended_holder(holding: &Holding) -> bool {
+    let (keys, suspended) = (holding.public(), holding.suspended());
+    keys.holders().filter_map(|party| keys.roster.member(party)).any(|member| suspended.contains(member))
+}
+
+/// Stops a wallet's reshare sessions that include a newly suspended member.
+pub(crate) fn end_those_with(core: &Core, wallet: WalletId, member: &MemberId) {
+    for row in core.sessions.list() {
+        if row.kind == SessionKind::Redeal && row.wallet == Some(wallet) && row.signers.contains(member) {
+            core.sessions.stop(&row.id);
+        }
+    }
+}
+
+/// Reshares a wallet as coordinator. The new epoch is active on success.
+pub async fn run(core: &Arc<Core>, holding: &Arc<Holding>, request: &Request) -> Result<Done, QuorumError> {
+    let (unwilling, doubtful) = (BTreeMap::new(), BTreeSet::new());
+    let before = core.shares.holding(&holding.wallet()).map_or_else(|| holding.epoch(), |now| now.epoch());
+    let roster = holding.public().roster.clone();
+    let mut tries = Tries { count: 1, before, roster, unwilling, doubtful, said: BTreeMap::new() };
+    loop {
+        let current = core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding));
+        if let Some(done) = tries.settled(request, &current)? {
+            return Ok(done);
+        }
+        match attempt(core, &current, request, &mut tries).await {
+            // The running reshare may satisfy this refresh, so wait for it.
+            Err(Failure::UnderWay) if request.kind == RedealKind::Refresh => {
+                undisturbed(core, &holding.wallet(), || ()).await.ok_or_else(under_way)?;
+            }
+            Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
+                let least = STEP_BACK_MS * tries.count;
+                sleep(Duration::from_millis(least + entropy::number() % least)).await;
+                tries.count += 1;
+            }
+            Err(Failure::UnderWay) => return Err(under_way()),
+            Err(Failure::Again(error) | Failure::Over(error)) => return Err(tries.with_reasons(error)),
+            Ok(done) => return Ok(done),
+        }
+    }
+}
+
+/// Why an attempt failed.
+enum Failure {
+    /// Worth retrying: other members collided with the attempt, were slow, or can be left out.
+    Again(QuorumError),
+    Over(QuorumError),
+    /// This member is already in another reshare of the wallet.
+    UnderWay,
+}
+
+impl From<QuorumError> for Failure {
+    fn from(error: QuorumError) -> Self {
+        Self::Over(error)
+    }
+}
+
+fn under_way() -> QuorumError {
+    let why = Obstacle::UnderWay;
+    QuorumError::CannotRedeal { why, missing: MissingList(Vec::new()) }
+}
+
+async fn attempt(
+    core: &Arc<Core>,
+    holding: &Arc<Holding>,
+    request: &Request,
+    tries: &mut Tries,
+) -> Result<Done, Failure> {
+    let _one_at_a_time = core.locks.try_lock(LockKey::Ceremony(holding.wallet())).ok_or(Failure::UnderWay)?;
+    let field = plan::survey(core, holding, &request.roster).await?;
+    let holding = &present(core, holding, &field).await?;
+    if let Some(done) = tries.settled(request, holding)? {
+        return Ok(done);
+    }
+    if holding.share().is_none() {
+        return Err(QuorumError::Locked.into());
+    }
+    if let Some(refusal) = consent::cannot_deal(core, holding, request.kind) {
+        return Err(QuorumError::OwnRefusal(refusal).into());
+    }
+    let proposal = plan::plan(core, holding, request, &field, &tries.unwilling)?;
+    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+    let mut params = plan::params_of(&topic, &proposal).map_err(failed)?;
+    consent::unsettled(core, &core.me(), holding, &params).map_err(QuorumError::OwnRefusal)?;
+    if let Some(target) = request.kind.for_whom() {
+        // The operator has approved the repair, but not yet leaving any member out.
+        let change = consent::Change::of(request.kind, &params, holding);
+        consent::consents(core, &target, &change, holding).map_err(QuorumError::OwnRefusal)?;
+    }
+    let mut info = core.session_info(&topic, SessionKind::Redeal, core.me());
+    let participants = params.participants();
+    info.signers.clone_from(&participants);
+    let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let link = Link::new(&core.peers, topic, inbox, participants).of_redeal();
+    let dealers = proposal.dealers.clone();
+    let result: Result<_, Failure> = async {
+        let parts = invite(core, &link, &proposal, &request.roster, tries).await?;
+        params.context = contributions::bind(params.context, &parts);
+        let ceremony = Ceremony { core, link: &link, params, proposal: &proposal, holding: Some(holding) };
+        Ok(ceremony.run(Early::default()).await?.keys)
+    }
+    .await;
+    match result {
+        Ok(keys) => {
+            absent::warning(&keys).iter().for_each(|warning| tracing::warn!(wallet = holding.name(), "{warning}"));
+            Ok(Done { refused: tries.refused(&keys), keys, dealers })
+        }
+        Err(failure) => {
+            let (Failure::Again(error) | Failure::Over(error)) = &failure else { return Err(failure) };
+            tracing::warn!(wallet = holding.name(), %error, "the shares were not dealt again");
+            note(core, holding, "failed", error.to_string());
+            link.give_up(Refusal::Aborted(error.reason()));
+            // Replan now, to fail immediately if the reshare is impossible without the members that refused.
+            plan::plan(core, holding, request, &field, &tries.unwilling)?;
+            Err(failure)
+        }
+    }
+}
+
+/// Reconciles with the outcomes of earlier reshares that other members have shown, and returns the current share state.
+async fn present(core: &Arc<Core>, holding: &Arc<Holding>, field: &Field) -> Result<Arc<Holding>, QuorumError> {
+    match reconcile::settle_by(core, holding, &field.shown).await {
+        Left::Nothing => Ok(core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding))),
+        Left::Stale(theirs) => {
+            let (wallet, mine, theirs) = (holding.name().to_owned(), holding.epoch().0, theirs.0);
+            Err(QuorumError::Stale { wallet, mine, theirs })
+        }
+        Left::Out(epoch) => Err(QuorumError::Out { epoch: epoch.0 }),
+        Left::Asked => Err(QuorumError::OwnRefusal(Refusal::NeedsWord)),
+    }
+}
+
+/// Sends the proposal to all participants and waits for their answers.
+async fn invite(
+    core: &Core,
+    link: &Link<'_>,
+    proposal: &Proposal,
+    next: &Roster,
+    tries: &mut Tries,
+) -> Result<Parts, Failure> {
+    let proposed = Message::Redeal(Box::new(proposal.clone()));
+    let answers = link.ask_all(&proposed, "proposing", PROPOSAL_REPLY).await.map_err(Failure::Over)?;
+    if !answers.missing.is_empty() {
+        let hopeful = tries.learn(&answers, next);
+        let why = Obstacle::Declined;
+        let error = QuorumError::CannotRedeal { why, missing: MissingList(answers.missing) };
+        return Err(if hopeful { Failure::Again(error) } else { Failure::Over(error) });
+    }
+    let mut parts = answers.parts;
+    parts.insert(core.me(), entropy::bytes());
+    link.send_all(0, &Message::Begin(parts.clone()));
+    Ok(parts)
+}
+
+/// Handles a reshare proposal from another member.
+pub async fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Proposal) {
+    let mut params = match consent::judge(core, &from, &topic, proposal).await {
+        Ok(params) => params,
+        Err(refusal) => return core.peers.refuse(&topic, from, refusal),
+    };
+    let Some(one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(params.old.wallet)) else {
+        let open = core.sessions.list().into_iter().filter(|row| row.wallet == Some(params.old.wallet));
+        let open: Vec<_> = open.map(|row| (row.kind, row.state, row.started, row.id.to_string())).collect();
+        tracing::info!(wallet = proposal.facts.name, ?open, "a proposal meets another ceremony");
+        return core.peers.refuse(&topic, from, Refusal::UnderWay);
+    };
+    // The directory of a wallet that is new to this node is created late, so reserve its name against other sessions
+    // now.
+    let own_name = core
+        .shares
+        .holding(&params.old.wallet)
+        .is_none()
+        .then(|| core.locks.try_lock(LockKey::WalletName(proposal.facts.name.clone())));
+    if matches!(own_name, Some(None)) {
+        return core.peers.refuse(&topic, from, Refusal::NameTaken(proposal.facts.name.clone()));
+    }
+    let holding = match consent::present(core, &from, proposal, &params) {
+        Ok(holding) => holding,
+        Err(refusal) => return core.peers.refuse(&topic, from, refusal),
+    };
+    let mut info = core.session_info(&topic, SessionKind::Redeal, from);
+    info.signers = params.participants();
+    let participants = info.signers.clone();
+    let part = entropy::bytes();
+    let inbox = match core.sessions.open(info) {
+        Ok(inbox) => inbox,
+        Err(OpenError::Twice) => return,
+        Err(error) => return core.peers.refuse(&topic, from, error.into()),
+    };
+    let name = proposal.facts.name.clone();
+    tracing::info!(wallet = name, coordinator = %from, kind = ?proposal.kind, epoch = %proposal.epoch, "proposal accepted");
+    let signed_for = |holding: &Arc<Holding>| {
+        let store = holding.store();
+        store.promised().map_or(0, |keys| keys.len()) + store.leaving().map_or(0, |keys| keys.len())
+    };
+    let before = holding.as_ref().map(signed_for);
+    let link = Link::new(&core.peers, topic, inbox, participants.iter().copied()).of_redeal();
+    link.send(from, 0, &Message::Join(part));
+    let result = async {
+        let (parts, early) = link.await_begin(from, RESHARE_BEGIN, |member| *member == from, failed).await?;
+        if !contributions::fits(&parts, &participants, &core.me(), &part) {
+            return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's name")));
+        }
+        params.context = contributions::bind(params.context, &parts);
+        Ceremony { core, link: &link, params, proposal, holding: holding.as_ref() }.run(early).await
+    }
+    .await;
+    match result {
+        Ok(Dealt { keys, joined }) => {
+            // Release the locks first, so that the next reshare need not wait for the chain scan.
+            drop((link, own_name, one_at_a_time));
+            if joined {
+                join::open(core, &keys).await;
+            }
+        }
+        Err(error) => {
+            tracing::warn!(wallet = name, %error, "the shares were not dealt again");
+            if let Some(holding) = &holding {
+                note(core, holding, "failed", error.to_string());
+                if Some(signed_for(holding)) > before {
+                    core.limits.note_unended(holding.wallet(), from);
+                }
+            }
+            link.give_up(Refusal::Failed(error.reason()));
+        }
+    }
+}

@@ -1,0 +1,396 @@
+//! One participant's run of the reshare state machine, and its switch to the new epoch.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tss_wallet::seal::SealKey;
+use tss_wallet::{DkgError, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
+
+use crate::context::Core;
+use crate::env::{Instant, entropy};
+use crate::error::state::HoldingError;
+use crate::error::{CeremonyFailure, Missing, QuorumError};
+use crate::protocol::gossip::payments;
+use crate::protocol::reshare::{bans, failed, join, note, reconcile};
+use crate::protocol::rollback;
+use crate::schema::accusation::Accusation;
+use crate::session::channel::{Heard, Link};
+use crate::session::early_messages::Early;
+use crate::share::epoch::{self, Holding};
+use crate::share::joins::Join;
+use crate::share::sealed::nonce;
+use crate::share::{blame, directory};
+use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, EPOCH_SWITCH_ACKNOWLEDGEMENT};
+use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::{Blob, Message, Proposal};
+
+/// While a peer may be computing, the timeout grows by this multiple of this member's own computation time, since the
+/// peer's machine may be busy. The transport would report a disconnection. Aborting early would leave the peer
+/// computing, unable to start a new attempt until it finishes.
+const WHILE_COMPUTING: u32 = 4;
+/// Upper bound on the extended timeout, as a multiple of the base timeout.
+const MAX_PAUSES: u32 = 3;
+/// Up to this round no member can have signed the certificate, because peers are at most one round ahead.
+const UNSIGNED: u8 = 5;
+/// Maximum number of queued messages scanned for one that ends the session.
+const MAX_LOOKED_AT: usize = 128;
+
+/// One participant's context for a reshare.
+pub(crate) struct Ceremony<'a> {
+    pub core: &'a Arc<Core>,
+    pub link: &'a Link<'a>,
+    pub params: RedealParams,
+    pub proposal: &'a Proposal,
+    /// `None` for a member that is new or has lost all its state.
+    pub holding: Option<&'a Arc<Holding>>,
+}
+
+/// Where the new share is stored.
+struct Place {
+    store: ShareStore,
+    key: SealKey,
+    /// Set if the wallet is new to this member.
+    join: Option<Arc<Join>>,
+}
+
+/// The result of a reshare for this participant.
+pub(crate) struct Dealt {
+    pub keys: Arc<PublicKeys>,
+    /// Whether the wallet is new to this node.
+    pub joined: bool,
+}
+
+/// The state that this member stored before sending its signature on the certificate.
+#[derive(Default)]
+struct Written {
+    /// The sealing key, if the wallet was unlocked when the session began. Kept so that locking the wallet meanwhile
+    /// does not deny the other members their new shares.
+    key: Option<SealKey>,
+    place: Option<Place>,
+    leaving: bool,
+}
+
+impl Written {
+    const fn has_signed(&self) -> bool {
+        self.place.is_some() || self.leaving
+    }
+}
+
+/// Describes a round for `listsigningsessions` and the log.
+const fn step_of(round: u8) -> &'static str {
+    match round {
+        0 | 1 => "dealing shares: commitments",
+        2 => "dealing shares: shares and pairs",
+        3 => "dealing shares: comparing what all were told",
+        4..=6 => "dealing shares: test signatures",
+        _ => "dealing shares: signing the new keys",
+    }
+}
+
+fn storage(error: impl Into<HoldingError>) -> QuorumError {
+    error.into().into()
+}
+
+impl Ceremony<'_> {
+    /// Runs the reshare to completion. On success the new epoch is active on this member, and the old share is erased
+    /// if enough other members have announced their switch. The caller must open a wallet that is new to this node,
+    /// after releasing everything else.
+    pub async fn run(self, early: Early) -> Result<Dealt, QuorumError> {
+        let key = self.holding.map(|holding| holding.secret().seal_key()).transpose().map_err(storage)?.flatten();
+        // Gossip the idempotency records first: a signer set of the next epoch need not overlap with one of this epoch.
+        self.holding.iter().for_each(|holding| payments::tell(self.core, holding, self.link.others().iter().copied()));
+        let mut written = Written { key, ..Written::default() };
+        let (machine, mut switched) = self.drive(early, &mut written).await?;
+        let keys = machine
+            .finished()
+            .cloned()
+            .ok_or_else(|| failed(CeremonyFailure::Internal("the machine lost its result")))?;
+        match &written.place {
+            Some(place) => self.switch(&keys, place)?,
+            None => tracing::info!(epoch = %keys.epoch, "the quorum goes on without this member"),
+        }
+        self.link.send_all(0, &Message::Stored);
+        self.await_others(&machine, &mut switched).await;
+        let join = written.place.as_ref().and_then(|place| place.join.as_ref());
+        join.iter().for_each(|join| self.core.shares.end_join(join));
+        self.clean_up(&machine, &switched).await?;
+        Ok(Dealt { keys, joined: join.is_some() })
+    }
+
+    async fn drive(
+        &self,
+        mut early: Early,
+        written: &mut Written,
+    ) -> Result<(Redeal, BTreeSet<MemberId>), QuorumError> {
+        let began = Instant::now();
+        let share = self.holding.and_then(|holding| holding.share());
+        let identity = self.core.identity().clone();
+        let started = Redeal::start(self.params.clone(), identity, share.as_deref(), entropy::bytes());
+        let (mut machine, outgoing) = started.map_err(failed)?;
+        drop(share);
+        self.post(&machine, &outgoing).await;
+        let count = u32::try_from(self.link.others().len()).unwrap_or(u32::MAX);
+        let pause = CEREMONY_SILENCE + CEREMONY_SILENCE_PER_MEMBER * count;
+        let mut since = Instant::now();
+        let mut computed = since - began;
+        let mut switched = BTreeSet::new();
+        let mut is_new = true;
+        // A departing member does no pairwise setup, so it cannot estimate how long that takes. The others can, and
+        // report a timeout.
+        let leaves = self.params.roster.index_of(&self.core.me()).is_none();
+        while machine.finished().is_none() {
+            self.link.note(step_of(machine.round()), machine.waiting_for());
+            let unsigned = machine.round() <= UNSIGNED;
+            let ending = if unsigned { self.ending(&machine, &mut early).await } else { None };
+            let said = || early.pop().map(|(from, message)| Heard::Message(from, message));
+            let heard = match ending.or_else(said) {
+                Some(heard) => heard,
+                None => {
+                    let computing = match unsigned {
+                        true if leaves => pause * MAX_PAUSES,
+                        true => computed * WHILE_COMPUTING,
+                        false => Duration::ZERO,
+                    };
+                    let deadline = since + (pause + computing).min(pause * MAX_PAUSES);
+                    if !is_new && Instant::now() >= deadline {
+                        Heard::Deadline
+                    } else {
+                        self.link.next_of_all(deadline, &machine.waiting_for(), |member| machine.index_of(member)).await
+                    }
+                }
+            };
+            is_new = false;
+            match heard {
+                Heard::Message(from, Message::Protocol(bodies)) => {
+                    let begun = Instant::now();
+                    // Retransmissions do not count as progress, so that a stuck session ends.
+                    is_new = self.feed(&mut machine, from, &bodies, written).await?;
+                    if is_new {
+                        since = Instant::now();
+                    }
+                    computed += begun.elapsed();
+                }
+                Heard::Message(from, Message::Complaint(shown)) => {
+                    let error = machine.index_of(&from).and_then(|index| machine.judge(index, &shown.0));
+                    if let Some(error) = error {
+                        return Err(self.void(&machine, &error));
+                    }
+                }
+                Heard::Message(from, Message::Refuse(refusal)) => return Err(failed(Missing::refused(from, &refusal))),
+                Heard::Message(from, Message::Stored) => {
+                    switched.insert(from);
+                }
+                Heard::Message(..) => {}
+                Heard::Down(member) => return Err(failed(self.core.peers.unreachable(member))),
+                Heard::Stop => return Err(self.suspension().unwrap_or(QuorumError::Stopped)),
+                Heard::Deadline => return Err(failed(self.link.missing(&machine.waiting_for()))),
+            }
+        }
+        Ok((machine, switched))
+    }
+
+    /// Scans the queue for an event that ends the session, while the session still needs all participants. Processing
+    /// the messages ahead of such an event would waste computation and block other operations on the wallet.
+    async fn ending(&self, machine: &Redeal, early: &mut Early) -> Option<Heard> {
+        // Read only what is already queued, up to a limit, so that a flooding peer cannot stall this member.
+        for _ in 0..MAX_LOOKED_AT {
+            match self.link.next_of_all(Instant::now(), &[], |member| machine.index_of(member)).await {
+                Heard::Deadline => return None,
+                Heard::Message(from, message @ (Message::Protocol(_) | Message::Stored)) => {
+                    early.keep(from, message);
+                }
+                ending @ (Heard::Message(_, Message::Refuse(_) | Message::Complaint(_))
+                | Heard::Down(_)
+                | Heard::Stop) => return Some(ending),
+                Heard::Message(..) => {}
+            }
+        }
+        None
+    }
+
+    /// Returns the error to abort with, if the operator has suspended a participant since the session began.
+    fn suspension(&self) -> Option<QuorumError> {
+        let suspended = self.holding?.suspended();
+        let member = self.params.participants().into_iter().find(|member| suspended.contains(member))?;
+        Some(failed(Missing::refused(self.core.me(), &Refusal::Suspended(peer_name(&member)))))
+    }
+
+    /// Feeds a peer's messages to the state machine. Returns true if any was new.
+    async fn feed(
+        &self,
+        machine: &mut Redeal,
+        from: MemberId,
+        bodies: &[Blob],
+        written: &mut Written,
+    ) -> Result<bool, QuorumError> {
+        let Some(index) = machine.index_of(&from) else { return Ok(false) };
+        let mut is_new = false;
+        for body in bodies {
+            match machine.receive(index, &body.0) {
+                Ok(outgoing) => {
+                    is_new = true;
+                    // Once this member has signed, the epoch may be active elsewhere, so it must continue despite a
+                    // suspension.
+                    if !written.has_signed()
+                        && let Some(error) = self.suspension()
+                    {
+                        return Err(error);
+                    }
+                    // Store the result before sending this member's signature on the certificate.
+                    self.write_down(machine, written)?;
+                    self.post(machine, &outgoing).await;
+                }
+                Err(error) if error.is_fatal() => return Err(self.void(machine, &error)),
+                // The peer is retransmitting, so resend this member's messages in case they were lost.
+                Err(DkgError::Duplicate { .. } | DkgError::Late { .. }) => {
+                    self.link.repeat_for(from, |member| machine.index_of(member));
+                }
+                Err(error) => tracing::warn!(session = %self.link.topic().session, %from, %error, "message dropped"),
+            }
+        }
+        Ok(is_new)
+    }
+
+    /// Builds an error that names the culprit, and records an accusation if the fault is provable. A member that is new
+    /// to the wallet has nowhere to record one.
+    fn void(&self, machine: &Redeal, error: &DkgError) -> QuorumError {
+        let (session, culprit) = (self.link.topic().session, machine.culprit(error));
+        tracing::warn!(%session, culprit = ?culprit.as_ref().map(peer_name), %error, "ceremony void");
+        self.link.show(machine.round(), error);
+        if let (Some(holding), Some(member)) = (self.holding, culprit)
+            && let Some(kind) = blame::kind_in_ceremony(error)
+            && let Some(evidence) = self.evidence(machine, error, &member)
+        {
+            let (kind, reason, time) = (kind.to_owned(), error.to_string(), self.core.chain().now());
+            let accusation = Accusation { member, kind, session, time, reason, evidence };
+            if let Err(error) = blame::accuse(self.core.env().observer.as_ref(), holding, &accusation) {
+                tracing::error!(%session, %error, "an accusation could not be stored");
+            }
+        }
+        failed(CeremonyFailure::Protocol { error: error.clone(), culprit })
+    }
+
+    /// Returns the evidence that the given member caused a failure.
+    fn evidence(&self, machine: &Redeal, error: &DkgError, member: &MemberId) -> Option<Vec<Vec<u8>>> {
+        match error {
+            DkgError::Equivocation { shown, .. } => {
+                shown.iter().map(|signed| postcard::to_allocvec(signed).ok()).collect()
+            }
+            DkgError::WrongFragment { shown, .. } => Some(vec![shown.clone()]),
+            // The complaint itself is the evidence.
+            DkgError::FalseComplaint { .. } => self.link.last_of(member),
+            // Until all members have shown their parameters, an invalid message may be valid in another session with
+            // the same id.
+            _ if machine.round() > 1 => self.link.evidence_against(member),
+            _ => None,
+        }
+    }
+
+    async fn post(&self, machine: &Redeal, outgoing: &[Outgoing]) {
+        self.link.post_to_all(outgoing, |member| machine.index_of(member)).await;
+    }
+
+    /// Stores the new share, or a record that this member is leaving, before its signature on the certificate is sent.
+    fn write_down(&self, machine: &Redeal, written: &mut Written) -> Result<(), QuorumError> {
+        let Some(keys) = machine.certifying().or_else(|| machine.finished()) else { return Ok(()) };
+        // The state machine may already have finished, if all other signatures arrived before this member made its own.
+        match (machine.pending().or_else(|| machine.share()), self.holding) {
+            (Some(share), _) if written.place.is_none() => {
+                written.place = Some(self.store_pending(share, written.key.take())?);
+            }
+            (None, Some(holding)) if !written.leaving => {
+                holding.store().put_leaving(keys).map_err(storage)?;
+                written.leaving = true;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn store_pending(&self, share: &KeyShare, key: Option<SealKey>) -> Result<Place, QuorumError> {
+        let place = match self.holding {
+            Some(holding) => {
+                let of_now = || holding.secret().seal_key().map_err(storage)?.ok_or(QuorumError::Locked);
+                let key = key.map_or_else(of_now, Ok)?;
+                Place { store: holding.store().clone(), key, join: None }
+            }
+            None => self.new_place(share.public())?,
+        };
+        place.store.put_pending(share, &place.key, &nonce()).map_err(storage)?;
+        Ok(place)
+    }
+
+    /// Creates the directory of a wallet that is new to this node.
+    fn new_place(&self, keys: &PublicKeys) -> Result<Place, QuorumError> {
+        let join = join::place(self.core, &self.proposal.facts.name, self.params.old.wallet)?;
+        directory::store_facts(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts).map_err(storage)?;
+        join.note_dealers(keys, &self.params).map_err(storage)?;
+        let key = SealKey::load_or_create(&self.core.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
+        Ok(Place { store: join.store(self.core.me()), key, join: Some(join) })
+    }
+
+    /// Switches to the new epoch: stores it durably, then activates it.
+    fn switch(&self, keys: &PublicKeys, place: &Place) -> Result<(), QuorumError> {
+        // Log first, so that a crash cannot leave an active epoch missing from the audit log.
+        if let Some(holding) = self.holding {
+            let (kind, roster) = (self.proposal.kind, &keys.roster);
+            let detail = format!("{kind:?}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
+            note(self.core, holding, "dealt", detail);
+        }
+        let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
+        match (self.holding, &place.join) {
+            (Some(holding), _) => self.core.hold(Arc::new(holding.renewed(share).map_err(storage)?)),
+            (None, Some(join)) => {
+                join::live(&join, self.core).map_err(storage)?;
+            }
+            (None, None) => return Err(failed(CeremonyFailure::Internal("the share has no place"))),
+        }
+        tracing::info!(wallet = self.proposal.facts.name, epoch = %keys.epoch, "new epoch in force");
+        if let Some(holding) = self.core.shares.holding(&keys.wallet) {
+            rollback::settle(self.core, &holding);
+            bans::settle(self.core, &holding);
+        }
+        Ok(())
+    }
+
+    /// Waits, up to a deadline, for the other members to announce that they have switched.
+    async fn await_others(&self, machine: &Redeal, switched: &mut BTreeSet<MemberId>) {
+        let deadline = Instant::now() + EPOCH_SWITCH_ACKNOWLEDGEMENT;
+        loop {
+            let waiting: Vec<MemberId> = self.link.others().difference(switched).copied().collect();
+            if waiting.is_empty() {
+                return;
+            }
+            self.link.note("switching", waiting.iter().copied());
+            let index_of = |member: &MemberId| machine.index_of(member);
+            match self.link.next_at_the_end(deadline, &waiting, &Message::Stored, index_of).await {
+                Heard::Message(from, Message::Stored) => {
+                    switched.insert(from);
+                }
+                Heard::Message(..) => {}
+                Heard::Down(member) if switched.contains(&member) => {}
+                Heard::Down(_) | Heard::Stop | Heard::Deadline => {
+                    let names: Vec<String> = waiting.iter().map(peer_name).collect();
+                    tracing::warn!(waiting = ?names, "these have not said that they have the new epoch");
+                    // A member that reconnects then queries the outcome instead of waiting for this member.
+                    self.link.leave_behind(waiting, Refusal::Failed("it has the new epoch, and is done".to_owned()));
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Erases the old share if enough members have switched. A departing member leaves the wallet once all have.
+    async fn clean_up(&self, machine: &Redeal, switched: &BTreeSet<MemberId>) -> Result<(), QuorumError> {
+        let Some(holding) = self.holding else { return Ok(()) };
+        if let Some(share) = machine.share() {
+            let can_sign = reconcile::can_sign(share.public(), &self.core.me(), |member| switched.contains(member));
+            return if can_sign { holding.store().erase_previous().map_err(storage) } else { Ok(()) };
+        }
+        if self.link.others().is_subset(switched) {
+            reconcile::leave(self.core, holding, self.params.epoch).await;
+        }
+        Ok(())
+    }
+}

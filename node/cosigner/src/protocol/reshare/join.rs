@@ -1,0 +1,133 @@
+//! A share of a wallet that is not active here yet: it was dealt to this member, which has not seen the complete
+//! certificate.
+//!
+//! Such a member is new to the quorum, or is returning after it left or lost all its data. The wallet directory is
+//! kept, because the other members may already hold the certificate and rely on this member. When the certificate
+//! arrives, the wallet becomes active. Once the dealers confirm that it will never be completed, the share is erased
+//! and the wallet name is free again.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tss_wallet::seal::SealKey;
+use tss_wallet::store::{Batch, StoreError, Sync};
+use tss_wallet::{Epoch, Family, MemberId, PublicKeys, RedealParams, ShareStore, WalletDb, WalletId};
+
+use crate::context::Core;
+use crate::error::QuorumError;
+use crate::error::state::HoldingError;
+use crate::protocol::address_lease;
+use crate::protocol::keygen::remove_unfinished;
+use crate::protocol::reshare::note_once;
+use crate::schema::rows;
+use crate::share::directory;
+use crate::share::epoch::{self, Holding};
+use crate::share::joins::{Join, was_dealt_by};
+use crate::share::sealed::nonce;
+
+/// Abandons a join that will never complete: erases the dealt shares and removes the directory if it was created for
+/// the join. Data from an earlier membership is kept.
+pub(crate) fn give_up(core: &Core, join: Arc<Join>) {
+    let (name, dir) = (join.name.clone(), join.dir.clone());
+    if let Err(error) = join.store(core.me()).erase_all() {
+        tracing::error!(wallet = name, %error, "a share that is void could not be erased");
+        return;
+    }
+    core.shares.end_join(&join);
+    // Closes the database.
+    drop(join);
+    remove_unfinished(&dir);
+    let name_is_free = !dir.exists();
+    tracing::warn!(
+        wallet = name,
+        name_is_free,
+        "the share dealt to this new member is void: the others do not go on with it"
+    );
+}
+
+/// Opens a new member's wallet after fetching the address high-water marks, so that the wallet sees all its coins.
+/// Opening scans the whole chain since the wallet's birthday, so no other work on the wallet may depend on this call.
+pub(crate) async fn open(core: &Arc<Core>, keys: &PublicKeys) {
+    for member in keys.roster.members().iter().filter(|member| **member != core.me()) {
+        address_lease::compare_marks(core, *member).await;
+    }
+    if let (Some(holding), Some(host)) = (core.shares.holding(&keys.wallet), core.host()) {
+        host.wallet_made(&holding).await;
+    }
+}
+
+/// Returns the storage for a share dealt to this member in a wallet that is not active here: the directory of an
+/// earlier attempt or membership, or a new one.
+pub(crate) fn place(core: &Core, name: &str, wallet: WalletId) -> Result<Arc<Join>, QuorumError> {
+    if let Some(join) = core.shares.join(name) {
+        return Ok(join);
+    }
+    let dir = core.layout.wallet_dir(name);
+    let db = core.env().store.open(&dir.join("db")).map_err(HoldingError::from)?;
+    let join = Arc::new(Join { name: name.to_owned(), wallet, dir, db });
+    core.shares.add_join(Arc::clone(&join));
+    Ok(join)
+}
+
+/// The database in the directory with this name, which holds no active wallet.
+pub(crate) fn begun(core: &Core, name: &str) -> Option<Arc<WalletDb>> {
+    if let Some(join) = core.shares.join(name) {
+        return Some(Arc::clone(&join.db));
+    }
+    let dir = core.layout.wallet_dir(name);
+    let db = directory::is_ours(&dir).then(|| core.env().store.open(&dir.join("db")))?;
+    db.inspect_err(|error| tracing::warn!(wallet = name, %error, "an existing wallet database cannot be opened")).ok()
+}
+
+/// Whether the directory can be reused for a new share. It must hold no active share, and only the result of an earlier
+/// attempt, the remains of an earlier membership in the same wallet, or nothing (an attempt ended before it wrote
+/// anything).
+pub(crate) fn is_resumable(core: &Core, name: &str, store: &ShareStore, keys: &PublicKeys) -> bool {
+    let of_this_wallet = || -> Result<bool, HoldingError> {
+        let mut known = store.promised()?;
+        known.extend(store.public()?);
+        let begun = !known.is_empty() || !directory::is_complete(&core.layout.wallet_dir(name));
+        Ok(!store.has_share()? && begun && known.iter().all(|mine| mine.same_wallet(keys)))
+    };
+    of_this_wallet().unwrap_or_else(|error| {
+        tracing::warn!(wallet = name, %error, "an unreadable wallet directory is not reused for a new share");
+        false
+    })
+}
+
+/// The wallets that this member is joining, each with the highest epoch it has signed for. Reported only to members
+/// that may deal it another share.
+pub(crate) fn promised_to(core: &Core, asker: &MemberId) -> Vec<(WalletId, Epoch)> {
+    let joins = core.shares.joins().into_iter();
+    let of = |join: Arc<Join>| {
+        let promised = rows::or_warn(&join.db, join.store(core.me()).promised())?;
+        let concerns =
+            promised.iter().any(|keys| keys.roster.index_of(asker).is_some()) || was_dealt_by(&join.db, asker);
+        promised.iter().map(|keys| keys.epoch).max().filter(|_| concerns).map(|epoch| (join.wallet, epoch))
+    };
+    joins.filter_map(of).collect()
+}
+
+/// Activates the share that belongs to a complete certificate, and the wallet with it.
+pub(crate) fn come_true(join: &Join, core: &Arc<Core>, keys: &PublicKeys) -> Result<Arc<Holding>, HoldingError> {
+    let key = SealKey::load(&core.layout.seal_key())?;
+    let store = join.store(core.me());
+    store.take_up(keys)?;
+    store.switch(keys.certificate.clone(), &key, &nonce())?;
+    let holding = live(join, core)?;
+    tracing::info!(wallet = join.name, epoch = %keys.epoch, "the certificate has turned up; the wallet lives here");
+    Ok(holding)
+}
+
+/// Logs that this member has joined, marks the wallet directory as complete, and loads the share.
+pub(crate) fn live(join: &Join, core: &Core) -> Result<Arc<Holding>, HoldingError> {
+    let db = Arc::clone(&join.db);
+    let made = Arc::new(Holding::open(&join.name, &join.dir, db, &core.layout.seal_key(), core.me())?);
+    let (epoch, roster) = (made.epoch(), &made.public().roster);
+    let detail = format!("joined in epoch {epoch}: {} of {}", roster.threshold(), roster.count());
+    note_once(core, &made, "dealt", detail)?;
+    directory::set_complete(&join.dir)?;
+    core.hold(Arc::clone(&made));
+    Ok(made)
+}

@@ -1,0 +1,224 @@
+//! Plans the coordinator's reshare proposal: the dealers, the receivers and the absent members. If no proposal is
+//! possible, reports why and which members are missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bitcoin::Network;
+use bitcoin::hashes::{Hash, sha256};
+use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
+
+use crate::context::Core;
+use crate::error::state::HoldingError;
+use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
+use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
+use crate::protocol::reshare::survey::{self, Field};
+use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
+use crate::share::directory;
+use crate::share::epoch::{self, Holding};
+use crate::timeouts::SURVEY_REPLY;
+use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, RedealKind, Status, Topic};
+
+/// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
+pub(crate) async fn probe(core: &Core, members: &BTreeSet<MemberId>) -> Result<Field, QuorumError> {
+    survey::ask(core, core.peers.fresh_topic(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
+}
+
+/// Asks the members of both rosters for their status, and every member that may know of another epoch for its public
+/// keys.
+pub(crate) async fn survey(core: &Core, holding: &Holding, next: &Roster) -> Result<Field, QuorumError> {
+    let concerned: BTreeSet<MemberId> = holding.members().iter().chain(next.members()).copied().collect();
+    let mut all = reconcile::known_members(core, holding);
+    all.extend(&concerned);
+    survey::ask(core, core.peers.fresh_topic(holding.wallet(), holding.epoch()), &concerned, &all, SURVEY_REPLY).await
+}
+
+/// The role that a responding member can take in a ceremony.
+enum Part {
+    Deals,
+    /// The member was rolled back but still has its share.
+    Fenced,
+    Receives,
+    None(Absence),
+}
+
+fn part_of(core: &Core, holding: &Holding, kind: RedealKind, field: &Field, member: &MemberId, said: &Status) -> Part {
+    let old = holding.public();
+    let holds = old.roster.index_of(member).is_some_and(|party| !old.absent.contains(&party));
+    let row = said.wallets.iter().find(|row| row.wallet == old.wallet);
+    let shown = field.shown.iter().find(|(from, keys)| from == member && keys.same_wallet(old)).map(|(_, keys)| keys);
+    let epoch = row.map(|row| row.epoch).max(shown.map(|keys| keys.epoch));
+    if let Some(epoch) = epoch.filter(|epoch| *epoch > old.epoch) {
+        // If enough members had reported that epoch, this member would already know that its own share is stale.
+        let count = shown.map_or(0, |keys| survey::witnesses(&field.shown, keys, &old.roster));
+        let needed = old.roster.threshold();
+        return Part::None(Absence::UnprovenEpoch { epoch, count, needed });
+    }
+    match row {
+        Some(row) if row.epoch == old.epoch && holds && row.locked => Part::None(Absence::Refused(Refusal::Locked)),
+        Some(row) if row.suspended => Part::None(Absence::Refused(Refusal::Suspended(peer_name(member)))),
+        Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed && row.fenced => Part::Fenced,
+        Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed => Part::Deals,
+        // The member has lost its share or missed an epoch. Dealing it a share is a repair, which needs consent.
+        _ if old.roster.index_of(member).is_some() && !repairs(core, kind, member) => Part::None(Absence::NeedsRepair),
+        _ => Part::Receives,
+    }
+}
+
+/// Chooses the dealers, the receivers and the absent members, or reports why the ceremony is impossible and which
+/// members are missing. Members in `unwilling` count as absent.
+pub(crate) fn plan(
+    core: &Core,
+    holding: &Holding,
+    request: &Request,
+    field: &Field,
+    unwilling: &BTreeMap<MemberId, Missing>,
+) -> Result<Proposal, QuorumError> {
+    let old = holding.public();
+    let suspended = holding.suspended();
+    let (mut dealers, mut fenced) = (BTreeSet::new(), Vec::new());
+    if holding.is_fenced() {
+        fenced.push(core.me());
+    } else {
+        dealers.insert(core.me());
+    }
+    let mut missing = field.missing.clone();
+    for (member, status) in &field.ready {
+        let part = match unwilling.get(member) {
+            _ if suspended.contains(member) => Part::None(Absence::Suspended),
+            Some(refused) => Part::None(refused.why.clone()),
+            None => part_of(core, holding, request.kind, field, member, status),
+        };
+        match part {
+            Part::Deals => {
+                dealers.insert(*member);
+            }
+            Part::Fenced => fenced.push(*member),
+            Part::Receives => {}
+            Part::None(why) => {
+                missing.insert(*member, Missing { member: *member, why });
+            }
+        }
+    }
+    for member in fenced {
+        // Rolled-back members deal only in a repair or replacement, and only if there are too few other dealers.
+        if request.kind.for_whom().is_some() && dealers.len() < enough(&old.roster) {
+            dealers.insert(member);
+        } else if member == core.me() {
+            return Err(QuorumError::OwnRefusal(Refusal::Fenced));
+        } else if !repairs(core, request.kind, &member) {
+            missing.insert(member, Missing::refused(member, &Refusal::Fenced));
+        }
+    }
+    let proposal = propose(holding, request, next_epoch(holding, field)?, dealers, &missing)?;
+    match objection(core, holding, request, &proposal, &missing) {
+        None => Ok(proposal),
+        Some(why) => Err(QuorumError::CannotRedeal { why, missing: MissingList(missing.into_values().collect()) }),
+    }
+}
+
+/// An epoch higher than any that a member has signed for.
+fn next_epoch(holding: &Holding, field: &Field) -> Result<Epoch, QuorumError> {
+    let present = holding.epoch().0;
+    let taken = reconcile::taken(holding).map_err(QuorumError::from)?;
+    let mut highest = present.max(taken.map_or(0, |epoch| epoch.0));
+    let suspended = holding.suspended();
+    for (member, status) in field.ready.iter().filter(|(member, _)| !suspended.contains(member)) {
+        let row = status.wallets.iter().find(|row| row.wallet == holding.wallet());
+        let joining = status.joining.iter().find(|(wallet, _)| *wallet == holding.wallet()).map(|(_, epoch)| *epoch);
+        let said = row.and_then(|row| row.promised).max(joining).map_or(0, |epoch| epoch.0);
+        // Allow only half the maximum jump: other members may be a few epochs behind and would reject the same number
+        // as too large a jump.
+        if said <= present.saturating_add(MAX_EPOCH_JUMP / 2) {
+            highest = highest.max(said);
+        } else {
+            tracing::warn!(%member, said, "a member speaks of an epoch that nobody can have come to; not believed");
+        }
+    }
+    Ok(Epoch(highest.saturating_add(1)))
+}
+
+fn propose(
+    holding: &Holding,
+    request: &Request,
+    epoch: Epoch,
+    dealers: BTreeSet<MemberId>,
+    missing: &BTreeMap<MemberId, Missing>,
+) -> Result<Proposal, QuorumError> {
+    let (old, next) = (holding.public(), &request.roster);
+    let mut facts = holding.facts().clone();
+    facts.version = PROTOCOL_VERSION;
+    facts.threshold = next.threshold();
+    facts.members = next.members().to_vec();
+    facts.split = 2 * usize::from(next.threshold()) <= usize::from(next.count());
+    let (made_by, _) = directory::stored_facts(holding.db())?
+        .ok_or_else(|| HoldingError::Damaged(holding.dir().to_owned(), "it has no description"))?;
+    let stays = |member: &&MemberId| next.index_of(member).is_some() && old.roster.index_of(member).is_some();
+    Ok(Proposal {
+        version: PROTOCOL_VERSION,
+        kind: request.kind,
+        facts,
+        made_by: tss_wallet::SessionId(made_by),
+        keys: encode_keys(old).ok_or_else(|| QuorumError::Internal("public keys".to_owned()))?,
+        epoch,
+        dealers: dealers.into_iter().collect(),
+        absent: missing.keys().filter(stays).copied().collect(),
+    })
+}
+
+/// The reason why the proposal cannot be made, if there is one.
+fn objection(
+    core: &Core,
+    holding: &Holding,
+    request: &Request,
+    proposal: &Proposal,
+    missing: &BTreeMap<MemberId, Missing>,
+) -> Option<Obstacle> {
+    let old = holding.public();
+    let params = match params_of(&core.peers.fresh_topic(old.wallet, old.epoch), proposal) {
+        Ok(params) => params,
+        Err(refusal) => return Some(Obstacle::Invalid(refusal)),
+    };
+    if let Err(refusal) = params.check() {
+        return Some(Obstacle::Rules(refusal));
+    }
+    let is_new = |member: &MemberId| old.roster.index_of(member).is_none();
+    if request.roster.members().iter().any(|member| missing.contains_key(member) && is_new(member)) {
+        return Some(Obstacle::NewMemberAbsent);
+    }
+    let loses = |member: &MemberId| old.roster.index_of(member).is_some_and(|party| !old.absent.contains(&party));
+    if request.unasked && proposal.absent.iter().any(loses) {
+        return Some(Obstacle::WouldExclude);
+    }
+    let target = request.kind.for_whom().filter(|target| missing.contains_key(target));
+    target.map(|_| Obstacle::TargetAbsent)
+}
+
+/// The minimum number of dealers: the threshold or a majority, whichever is larger.
+pub(crate) fn enough(roster: &Roster) -> usize {
+    usize::from(roster.threshold()).max(usize::from(roster.count()) / 2 + 1)
+}
+
+/// Whether this ceremony may deal a share to a member that has none in the current epoch.
+pub(crate) fn repairs(core: &Core, kind: RedealKind, member: &MemberId) -> bool {
+    kind.for_whom() == Some(*member) || core.network() == Network::Regtest
+}
+
+/// Converts a proposal into the parameters of the reshare state machine.
+pub(crate) fn params_of(topic: &Topic, proposal: &Proposal) -> Result<RedealParams, Refusal> {
+    let malformed = |why: &str| Refusal::Malformed(why.to_owned());
+    let old = decode_keys(&proposal.keys).ok_or_else(|| malformed("the public keys"))?;
+    let split = if proposal.facts.split { Split::Accepted } else { Split::Refused };
+    let roster = Roster::new(proposal.facts.threshold, proposal.facts.members.clone(), split);
+    let encoded = postcard::to_allocvec(proposal).map_err(|error| Refusal::Malformed(error.to_string()))?;
+    Ok(RedealParams {
+        old: Arc::new(old),
+        epoch: proposal.epoch,
+        roster: roster.map_err(|error| Refusal::Malformed(error.to_string()))?,
+        dealers: proposal.dealers.iter().copied().collect(),
+        absent: proposal.absent.iter().copied().collect(),
+        session: topic.session,
+        context: sha256::Hash::hash(&encoded).to_byte_array(),
+    })
+}

@@ -1,0 +1,414 @@
+//! Reconciles an epoch switch for members that did not see it finish, and erases shares that are no longer needed.
+//!
+//! A member that signed a certificate but does not hold it complete asks the others for their public keys. Keys that
+//! complete one of its pending shares activate that share. A member that has dealt to others and keeps no share leaves
+//! when the new epoch's certificate is complete and all its share holders have confirmed it, or when the quorum
+//! continues without this member in a later epoch.
+//!
+//! A later epoch in which this member has no share is believed when t other members report it. The member is then stale
+//! and has its share repaired, automatically if the operator allows it. All of this is retried periodically until
+//! nothing is left to reconcile.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
+
+use crate::context::Core;
+use crate::context::locks::LockKey;
+use crate::error::state::HoldingError;
+use crate::protocol::keygen::outcomes;
+use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
+use crate::protocol::reshare::survey::{self, believed};
+use crate::protocol::reshare::{bans, encode_keys, join, note, note_once, plan, repair, restore, schedule};
+use crate::protocol::rollback;
+use crate::schema::rows;
+use crate::share::epoch::Holding;
+use crate::share::joins::{self, Join};
+use crate::share::sealed::nonce;
+use crate::timeouts::SURVEY_REPLY;
+use crate::wire::{Message, Outcome, Status, Topic};
+
+/// The number of epochs that other members may have advanced between a backup and its forced restore. A jump twice as
+/// large is still accepted.
+const FORCED_JUMP: u32 = MAX_EPOCH_JUMP / 4;
+
+/// The highest epoch whose certificate this member has signed but does not hold complete.
+pub fn promised(holding: &Holding) -> Result<Option<Epoch>, HoldingError> {
+    let pending = holding.pending_epochs()?;
+    let epochs = pending.holding.iter().chain(&pending.leaving).map(|keys| keys.epoch);
+    Ok(epochs.max().filter(|epoch| *epoch > holding.epoch()))
+}
+
+/// The highest epoch that other members may have reached since `epoch`, which was restored by force.
+pub(crate) fn reached_since(epoch: Epoch) -> Epoch {
+    Epoch(epoch.0.saturating_add(FORCED_JUMP))
+}
+
+/// The highest epoch number that may be in use, as far as this member knows. After a forced restore, other members may
+/// have advanced since the backup, and the next epoch must be later than that of any member that returns.
+pub fn taken(holding: &Holding) -> Result<Option<Epoch>, HoldingError> {
+    let (guard, epoch) = (holding.guard(), holding.epoch());
+    let forced = guard.is_forced(epoch).then(|| reached_since(epoch));
+    Ok(promised(holding)?.max(forced).max(guard.outlives(epoch)))
+}
+
+/// Answers a request for the public keys that this member holds. Former members are answered too, so that they can
+/// learn that they have left.
+pub fn asked_for_keys(core: &Arc<Core>, from: MemberId, topic: Topic) {
+    let known = core.shares.holding(&topic.wallet).filter(|holding| {
+        let former = || {
+            rows::or_warn(holding.db(), holding.store().is_former(&from)) == Some(true)
+                || joins::was_dealt_by(holding.db(), &from)
+        };
+        holding.index_of(&from).is_some() || former()
+    });
+    let history = |holding: &Arc<Holding>| rows::or_warn(holding.db(), holding.store().history_since(topic.epoch));
+    let earlier = known.as_ref().and_then(history).unwrap_or_default();
+    if !earlier.is_empty() {
+        core.peers.send(&topic, 0, from, &Message::Earlier(earlier.iter().filter_map(encode_keys).collect()));
+    }
+    let keys = known.and_then(|holding| encode_keys(holding.public()));
+    core.peers.send(&topic, 0, from, &Message::Keys(keys));
+}
+
+/// Answers a member that signed for an epoch and asks for its outcome.
+pub fn asked_for_epoch(core: &Arc<Core>, from: MemberId, topic: Topic, statement: &[u8; 32]) {
+    // While a ceremony finishes, the signed epoch is briefly neither pending nor active. A member that has left may
+    // also have signed for it. Both cases answer `Running`.
+    let outcome = match core.locks.try_lock(LockKey::Ceremony(topic.wallet)) {
+        Some(_alone) => {
+            core.shares.holding(&topic.wallet).map_or(Outcome::Running, |holding| outcome_of(&holding, statement))
+        }
+        None => Outcome::Running,
+    };
+    core.peers.send(&topic, 0, from, &Message::Outcome(outcome));
+}
+
+/// `Unknown` is a commitment: this member has not signed for that epoch and never will, or has moved on to a later one.
+fn outcome_of(holding: &Holding, statement: &[u8; 32]) -> Outcome {
+    let Some(pending) = rows::or_warn(holding.db(), holding.pending_epochs()) else { return Outcome::Running };
+    let is_it = |keys: &PublicKeys| keys.statement() == *statement;
+    // A rolled-back or restored disk may have no record of an epoch that this member signed for.
+    let forgetful = holding.is_fenced() || holding.is_unconfirmed();
+    if is_it(holding.public()) {
+        Outcome::Live
+    } else if pending.holding.iter().chain(&pending.leaving).any(is_it) {
+        Outcome::Stored
+    } else if forgetful {
+        Outcome::Running
+    } else {
+        Outcome::Unknown
+    }
+}
+
+/// The state of a wallet's share after reconciliation.
+pub(crate) enum Left {
+    Nothing,
+    /// The quorum is in this later epoch, and this member has no share of it.
+    Stale(Epoch),
+    /// The quorum is in this later epoch, and this member is not in its roster.
+    Out(Epoch),
+    /// This share was restored by force, and the operator has not approved continuing despite a later epoch.
+    Asked,
+}
+
+/// Reconciles every wallet that has unfinished work. Runs periodically and whenever a member connects.
+pub async fn tend(core: &Arc<Core>) {
+    for join in core.shares.joins() {
+        if !core.is_stopping() {
+            settle_join(core, join).await;
+        }
+    }
+    for holding in core.shares.take_unloaded(|member| core.peers.is_online(member)) {
+        core.spawn(async move |core| join::open(core, holding.public()).await);
+    }
+    for holding in core.shares.holdings() {
+        if core.is_stopping() {
+            return;
+        }
+        restore::lift(core, &holding).await;
+        // The member that reported the later epoch may be offline again by the time the operator answers.
+        let (guard, epoch) = (holding.guard(), holding.epoch());
+        if let Some(later) = guard.signed_later(epoch).filter(|_| guard.is_forced(epoch)) {
+            restore::has_word(core, &holding, later);
+        }
+        bans::settle(core, &holding);
+        rollback::settle(core, &holding);
+        rollback::remind(core, &holding);
+        holding.secret().scrub();
+        match settle(core, &holding).await {
+            Left::Stale(epoch) => {
+                repair::catch_up(core, &holding, &format!("its share is stale: the quorum is in epoch {epoch}"));
+            }
+            Left::Out(epoch) => {
+                tracing::debug!(wallet = holding.name(), %epoch, "the quorum goes on without this member")
+            }
+            Left::Asked => {}
+            Left::Nothing if holding.is_fenced() => repair::catch_up(core, &holding, "it was rolled back"),
+            Left::Nothing if rollback::is_unknown(core, &holding).await => {
+                repair::catch_up(core, &holding, "the others know its share from a later epoch alone");
+            }
+            Left::Nothing => schedule::refresh_when_due(core, &holding).await,
+        }
+    }
+}
+
+/// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
+/// needed.
+pub async fn is_left_behind(core: &Core, holding: &Holding) -> bool {
+    let mine = holding.public();
+    let shown = ask(core, holding.wallet(), holding.epoch(), &known_members(core, holding)).await;
+    let later = later(&shown, mine, Some(mine.epoch));
+    survey::later_epoch(core, mine, &later, &shown).is_some_and(|keys| {
+        let alive = survey::witnesses(&shown, keys, &keys.roster);
+        keys.roster.index_of(&core.me()).is_none() && alive >= usize::from(keys.roster.threshold())
+    })
+}
+
+/// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a
+/// second.
+pub async fn others_can_sign(core: &Core, holding: &Holding) -> bool {
+    let (keys, wallet) = (holding.public(), holding.wallet());
+    let dealt = keys.holders().filter(|party| *party != holding.me());
+    let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
+    let has_none = |status: &&Status| {
+        status.wallets.iter().all(|row| row.wallet != wallet) && status.joining.iter().all(|(of, _)| *of != wallet)
+    };
+    let lost = plan::probe(core, &dealt).await.map_or(0, |field| field.ready.values().filter(has_none).count());
+    dealt.len() - lost >= usize::from(holding.threshold())
+}
+
+/// The reported keys of the same wallet as `known` with an epoch after `than`, in ascending epoch order.
+pub(crate) fn later<'a>(
+    shown: &'a [(MemberId, PublicKeys)],
+    known: &PublicKeys,
+    than: Option<Epoch>,
+) -> Vec<&'a PublicKeys> {
+    let same = shown.iter().map(|(_, keys)| keys).filter(|keys| keys.same_wallet(known));
+    let mut later: Vec<&PublicKeys> = same.filter(|keys| than.is_none_or(|than| keys.epoch > than)).collect();
+    later.sort_by_key(|keys| keys.epoch);
+    later
+}
+
+async fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
+    let promised = || match join.store(core.me()).promised() {
+        Ok(promised) => Some(promised),
+        Err(error) => {
+            tracing::error!(wallet = join.name, %error, "a share that was dealt cannot be read");
+            None
+        }
+    };
+    // A running ceremony has created the directory and is about to store its share. The lock is dropped again at once,
+    // so that no ceremony waits while other members are queried.
+    if core.locks.try_lock(LockKey::Ceremony(join.wallet)).is_none() {
+        return;
+    }
+    let Some(asked) = promised() else { return };
+    let members = asked.iter().flat_map(|keys| keys.roster.members().iter().copied()).collect();
+    let shown = match asked.first() {
+        Some(known) => ask(core, known.wallet, known.epoch, &members).await,
+        None => Vec::new(),
+    };
+    let is_asked = |keys: &&PublicKeys| asked.iter().any(|mine| mine.statement() == keys.statement());
+    let later = asked.first().map_or_else(Vec::new, |known| later(&shown, known, None));
+    let certified = later.iter().copied().find(is_asked);
+    let mut is_over = certified.is_none();
+    for keys in &asked {
+        is_over = is_over && is_void(core, &join, keys).await;
+    }
+    let Some(_one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(join.wallet)) else { return };
+    let statements = |all: &[PublicKeys]| all.iter().map(PublicKeys::statement).collect::<Vec<_>>();
+    // A ceremony may have ended this join while other members were queried, about this wallet or another.
+    let is_open = core.shares.join(&join.name).is_some_and(|now| Arc::ptr_eq(&now, &join));
+    if !is_open || promised().is_none_or(|now| statements(&now) != statements(&asked)) {
+        return;
+    }
+    let lives = match certified {
+        Some(keys) => join::come_true(&join, core, keys),
+        None if !is_over => return,
+        // The share was activated, but this member's disk failed before the wallet was marked complete.
+        None if rows::or_warn(&join.db, join.store(core.me()).has_share()).unwrap_or(true) => join::live(&join, core),
+        None => return join::give_up(core, join),
+    };
+    match lives {
+        Ok(holding) => {
+            core.shares.end_join(&join);
+            core.shares.note_unloaded(holding.wallet());
+        }
+        Err(error) => tracing::error!(wallet = join.name, %error, "a share could not be put in force"),
+    }
+}
+
+/// Whether an epoch that this member has signed for can no longer become active. That is the case when t of the dealers
+/// report that they have not signed for it or have moved past it. At least one of them is honest. Without its signature
+/// no member's ceremony can have finished, and if it has moved on, too few members stayed behind to form a quorum.
+async fn is_void(core: &Core, join: &Join, keys: &PublicKeys) -> bool {
+    let Some(dealers) = join.dealers(keys) else { return false };
+    let topic = core.peers.fresh_topic(keys.wallet, keys.epoch);
+    let is_enough = |said: &[Outcome]| {
+        said.iter().filter(|outcome| **outcome == Outcome::Unknown).count() >= usize::from(dealers.threshold)
+    };
+    is_enough(&outcomes(core, topic, &dealers.members, &Message::AskEpoch(keys.statement()), is_enough).await)
+}
+
+/// All members that may know the outcome of an epoch that this member is in, was in or has signed for, or of a later
+/// one.
+pub(crate) fn known_members(core: &Core, holding: &Holding) -> BTreeSet<MemberId> {
+    let pending = rows::or_warn(holding.db(), holding.pending_epochs()).into_iter();
+    let signed = pending.flat_map(|pending| pending.holding.into_iter().chain(pending.leaving));
+    let known = signed.chain(previous(holding));
+    let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(holding.members().iter().copied());
+    known.chain(core.policy().cosigners).collect()
+}
+
+/// The keys of the previous epoch, while its share is kept. If they are unreadable, the next reshare replaces that share.
+fn previous(holding: &Holding) -> Option<PublicKeys> {
+    rows::or_warn(holding.db(), holding.store().previous())?
+}
+
+/// Queries the other members about shares that lack a certificate, old shares that can be erased, and later epochs.
+async fn settle(core: &Arc<Core>, holding: &Arc<Holding>) -> Left {
+    let Some(promised) = rows::or_warn(holding.db(), promised(holding)) else { return Left::Nothing };
+    if previous(holding).is_none() && promised.is_none() && holding.later().later_epoch().is_none() {
+        return Left::Nothing;
+    }
+    // A running ceremony reconciles its own result. The lock is not held during the query, so that no ceremony waits
+    // for it; the reported keys stay valid regardless.
+    if core.locks.try_lock(LockKey::Ceremony(holding.wallet())).is_none() {
+        return Left::Nothing;
+    }
+    let shown = ask(core, holding.wallet(), holding.epoch(), &known_members(core, holding)).await;
+    let Some(_one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(holding.wallet())) else { return Left::Nothing };
+    let Some(holding) = core.shares.holding(&holding.wallet()) else { return Left::Nothing };
+    settle_by(core, &holding, &shown).await
+}
+
+/// Reconciles a wallet against keys that other members have already reported. The caller holds the wallet's ceremony
+/// lock.
+pub(crate) async fn settle_by(core: &Arc<Core>, holding: &Arc<Holding>, shown: &[(MemberId, PublicKeys)]) -> Left {
+    let (store, mine) = (holding.store(), holding.public());
+    // No share is switched or erased while it is unknown which epochs this member has signed for.
+    let Some(pending) = rows::or_warn(holding.db(), holding.pending_epochs()) else { return Left::Nothing };
+    let promised = pending.holding;
+    let later = later(shown, mine, Some(mine.epoch));
+    // This member has signed for these keys itself, so their certificate is enough.
+    if let Some(keys) = later.iter().find(|keys| promised.iter().any(|mine| mine.statement() == keys.statement())) {
+        if let Err(error) = take_up(core, holding, keys) {
+            tracing::error!(wallet = holding.name(), %error, "a share could not be put in force");
+        }
+        return Left::Nothing;
+    }
+    let leaving = pending.leaving.into_iter().filter(|keys| keys.epoch > mine.epoch);
+    let without = leaving.filter_map(|leaving| goes_on_without(&core.me(), mine, &leaving, &later, shown)).max();
+    if let Some(epoch) = without.filter(|epoch| promised.iter().all(|keys| keys.epoch < *epoch)) {
+        leave(core, holding, epoch).await;
+        return Left::Out(epoch);
+    }
+    if previous(holding).is_some()
+        && can_sign(mine, &core.me(), |member| shows(shown, mine, member))
+        && let Err(error) = store.erase_previous()
+    {
+        tracing::error!(wallet = holding.name(), %error, "an old share could not be erased");
+    }
+    let keys = survey::later_epoch(core, mine, &later, shown);
+    holding.later().set_shown_later(keys.map(|keys| keys.epoch));
+    let Some(keys) = keys else { return Left::Nothing };
+    if holding.guard().is_forced(mine.epoch) && !restore::lives(core, holding, keys, shown) {
+        return if restore::has_word(core, holding, keys.epoch) { Left::Nothing } else { Left::Asked };
+    }
+    let out = keys.roster.index_of(&core.me()).is_none();
+    if holding.later().tells_later(keys.epoch) {
+        let is_locked = !out && holding.share().is_none();
+        let help = if is_locked { ", which this locked share misses until walletpassphrase opens it" } else { "" };
+        let (mine, theirs) = (mine.epoch, keys.epoch);
+        tracing::warn!(wallet = holding.name(), %mine, %theirs, "the quorum is in a later epoch{help}");
+    }
+    holding.later().heard_of_epoch(keys.epoch);
+    holding.later().set_out(out);
+    if out { Left::Out(keys.epoch) } else { Left::Stale(keys.epoch) }
+}
+
+/// The epoch in which the quorum continues without this member, after it has dealt its share to the others. This is the
+/// epoch it dealt for, once all holders have that epoch, or a later one that enough old or new members report.
+fn goes_on_without(
+    me: &MemberId,
+    mine: &PublicKeys,
+    leaving: &PublicKeys,
+    later: &[&PublicKeys],
+    shown_by: &[(MemberId, PublicKeys)],
+) -> Option<Epoch> {
+    let complete = later.iter().find(|keys| keys.statement() == leaving.statement() && all_have(shown_by, keys, me));
+    let without: Vec<&PublicKeys> = later.iter().copied().filter(|keys| keys.roster.index_of(me).is_none()).collect();
+    let seen = || {
+        let shown =
+            believed(&without, shown_by, &mine.roster).or_else(|| believed(&without, shown_by, &leaving.roster));
+        // The signers may still be waiting for the certificate, and a sole holder could withhold it. So the old shares
+        // are needed until other members report it too.
+        let can_go_on = |keys: &&PublicKeys| {
+            survey::witnesses(shown_by, keys, &keys.roster) >= usize::from(keys.roster.threshold())
+        };
+        shown.or_else(|| survey::signed_for(&without, mine).filter(can_go_on))
+    };
+    complete.copied().or_else(seen).map(|keys| keys.epoch)
+}
+
+/// Whether a member has reported being in the epoch of `keys` or a later one.
+fn shows(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, member: &MemberId) -> bool {
+    shown.iter().any(|(from, theirs)| from == member && theirs.epoch >= keys.epoch)
+}
+
+fn other_holders<'a>(keys: &'a PublicKeys, me: &'a MemberId) -> impl Iterator<Item = &'a MemberId> {
+    keys.holders().filter_map(|party| keys.roster.member(party)).filter(move |member| *member != me)
+}
+
+/// Whether all other share holders of an epoch have reported being in that epoch or a later one.
+fn all_have(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, me: &MemberId) -> bool {
+    other_holders(keys, me).all(|member| shows(shown, keys, member))
+}
+
+/// Whether this member and the members known to be in its epoch reach the threshold. If so, its share of the previous
+/// epoch is no longer needed. Waiting for all holders is unnecessary, because every signer of the certificate can
+/// complete its share from it, and one member that never confirms would keep the old shares on disk forever.
+pub(crate) fn can_sign(keys: &PublicKeys, me: &MemberId, is_there: impl Fn(&MemberId) -> bool) -> bool {
+    1 + other_holders(keys, me).filter(|member| is_there(member)).count() >= usize::from(keys.roster.threshold())
+}
+
+/// Erases this member's share and drops the wallet, because the quorum continues without this member.
+pub(crate) async fn leave(core: &Arc<Core>, holding: &Arc<Holding>, epoch: Epoch) {
+    // Write the audit entry before the irreversible step.
+    let detail = format!("the quorum goes on without this member in epoch {epoch}, and its share is erased");
+    if let Err(error) = note_once(core, holding, "left", detail).and_then(|()| holding.secret().erase()) {
+        tracing::error!(wallet = holding.name(), %error, "a share could not be erased");
+        return;
+    }
+    let wallet = holding.wallet();
+    core.shares.forget(&wallet);
+    if let Some(host) = core.host() {
+        host.wallet_left(wallet).await;
+    }
+}
+
+fn take_up(core: &Core, holding: &Holding, keys: &PublicKeys) -> Result<(), HoldingError> {
+    // A locked share is activated later, once it is unlocked.
+    let Some(key) = holding.secret().seal_key()? else { return Ok(()) };
+    holding.store().take_up(keys)?;
+    note(core, holding, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
+    let share = holding.store().switch(keys.certificate.clone(), &key, &nonce())?;
+    let renewed = Arc::new(holding.renewed(share)?);
+    core.hold(Arc::clone(&renewed));
+    bans::settle(core, &renewed);
+    tracing::info!(wallet = holding.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
+    Ok(())
+}
+
+/// Asks members for their public keys of a wallet, and returns those whose certificates verify.
+pub(crate) async fn ask(
+    core: &Core,
+    wallet: WalletId,
+    epoch: Epoch,
+    members: &BTreeSet<MemberId>,
+) -> Vec<(MemberId, PublicKeys)> {
+    let asked = survey::ask(core, core.peers.fresh_topic(wallet, epoch), &BTreeSet::new(), members, SURVEY_REPLY).await;
+    asked.map(|field| field.shown).unwrap_or_default()
+}

@@ -1,0 +1,136 @@
+//! Restoring a share from a backup: checks whether it belongs to the active quorum and whether it has missed anything
+//! since.
+//!
+//! A backup of an older epoch is refused while at least t members of its roster report the certificate of a later
+//! epoch. Fewer members could have forged that certificate, so the backup is then accepted, but as unconfirmed. An
+//! unconfirmed share does not sign, lease addresses or deal until t−1 other members, neither unconfirmed nor rolled
+//! back themselves, are in the same epoch and have sent their address high-water marks.
+//!
+//! After a total loss no member can confirm. The operator's `force` then replaces the confirmation, provided that no
+//! later quorum can sign. Backups from different days detect each other as rolled back and repair each other. If a
+//! member returns from a later epoch afterwards, the restored members stop until their operators approve continuing.
+//! That approval covers the epochs that other members may have reached by then, but none dealt since.
+//!
+//! If no member could be asked, because the node gets its identity only at its next start, `force` lets the restored
+//! members confirm each other, under the same condition.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tss_wallet::{Epoch, MemberId, PublicKeys};
+
+use crate::context::Core;
+use crate::protocol::address_lease;
+use crate::protocol::reshare::{consent, plan, reconcile, survey};
+use crate::share::epoch::Holding;
+
+/// Decides whether a share from a backup may be restored. Returns `true` if it must wait for confirmation. Takes at
+/// most a second.
+///
+/// # Errors
+/// The reason for the refusal, worded for the operator.
+pub async fn admit(core: &Core, keys: &PublicKeys, name: &str, force: bool) -> Result<bool, String> {
+    let others: BTreeSet<MemberId> = keys
+        .roster
+        .members()
+        .iter()
+        .chain(&core.policy().cosigners)
+        .copied()
+        .filter(|member| *member != core.me())
+        .collect();
+    let answers = reconcile::ask(core, keys.wallet, keys.epoch, &others).await;
+    let later = reconcile::later(&answers, keys, Some(keys.epoch));
+    let Some(newest) = survey::later_epoch(core, keys, &later, &answers) else { return Ok(!force) };
+    let holds = |member: &MemberId| {
+        newest.roster.index_of(member).is_some_and(|party| newest.holders().any(|holder| holder == party))
+    };
+    let shows = |(from, theirs): &&(MemberId, PublicKeys)| theirs.statement() == newest.statement() && holds(from);
+    let alive = answers.iter().filter(shows).map(|(from, _)| *from).collect::<BTreeSet<MemberId>>().len();
+    if force && alive < usize::from(newest.roster.threshold()) {
+        tracing::warn!(wallet = name, epoch = %keys.epoch, later = %newest.epoch, alive, "an older epoch is restored by force");
+        return Ok(false);
+    }
+    let (mine, theirs) = (keys.epoch, newest.epoch);
+    let alive = if force { format!(", and {alive} of its members are there") } else { String::new() };
+    let help = if newest.roster.index_of(&core.me()).is_some() {
+        format!("repairshare \"{name}\" gives this node a share of it")
+    } else {
+        format!(
+            "this node is not in it, and repairshare \"{name}\" \"peerid\" gives it the place of a member that is lost"
+        )
+    };
+    Err(format!("it is of epoch {mine}, and the quorum is in epoch {theirs}{alive}: {help}"))
+}
+
+/// Whether an epoch later than that of a force-restored share is active, meaning that a threshold of its members is
+/// reachable. If so, the share is treated like any other stale share.
+pub(crate) fn lives(core: &Arc<Core>, holding: &Holding, later: &PublicKeys, shown: &[(MemberId, PublicKeys)]) -> bool {
+    if survey::witnesses(shown, later, &later.roster) < usize::from(later.roster.threshold()) {
+        return false;
+    }
+    if let Err(error) = holding.guard().forget_force() {
+        tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
+    }
+    // The other members' records of this member's signing counter apply again, so fetch them now.
+    let others: BTreeSet<MemberId> = shown.iter().map(|(from, _)| *from).collect();
+    others
+        .into_iter()
+        .for_each(|member| core.spawn(async move |core| address_lease::compare_marks(core, member).await));
+    true
+}
+
+/// Whether the operator has approved continuing with this share although the quorum has been in a later epoch. With
+/// approval, a restored share signs again and a rolled-back share may deal. While too few members of the later epoch
+/// are reachable to sign, only the operator can know whether the rest are gone. So the operator is asked on every
+/// network, once for all epochs of that period.
+pub(crate) fn has_word(core: &Core, holding: &Holding, later: Epoch) -> bool {
+    let (guard, epoch) = (holding.guard(), holding.epoch());
+    if guard.outlives(epoch) >= Some(later) {
+        return true;
+    }
+    // Two quorums could spend the same coins.
+    if let Err(error) = guard.see_later(epoch, later) {
+        tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
+    }
+    let outlives = reconcile::reached_since(epoch).max(later);
+    let forgets = if holding.is_fenced() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
+    let text = format!(
+        "go on with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}): say yes \
+         only if all but the members seen now are gone for good, with their shares and backups. Otherwise two quorums \
+         could spend the same coins{forgets}"
+    );
+    let (request, question) = consent::bound(core, &core.me(), holding.public(), text);
+    let failed = |error| tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
+    consent::asked(core, holding, request, question).is_ok() && guard.go_on(epoch, outlives).map_err(failed).is_ok()
+}
+
+/// Confirms a restored share once enough other members are in the same epoch, and adopts their address high-water
+/// marks. Takes at most a second.
+pub async fn lift(core: &Arc<Core>, holding: &Arc<Holding>) {
+    if !holding.is_unconfirmed() {
+        return;
+    }
+    let others: BTreeSet<MemberId> = holding.others().collect();
+    let Ok(field) = plan::probe(core, &others).await else { return };
+    let forced = holding.is_forced();
+    let rows: Vec<_> = field
+        .ready
+        .iter()
+        .filter_map(|(from, status)| Some((*from, status.wallets.iter().find(|row| row.wallet == holding.wallet())?)))
+        .filter(|(_, row)| row.epoch == holding.epoch() && (forced || (!row.unconfirmed && !row.fenced)))
+        .collect();
+    let needed = usize::from(holding.threshold()) - 1;
+    if rows.len() < needed {
+        tracing::info!(wallet = holding.name(), confirmed = rows.len(), needed, "the restored share waits for others");
+        return;
+    }
+    if forced && let Err(why) = admit(core, holding.public(), holding.name(), true).await {
+        return tracing::info!(wallet = holding.name(), why, "the restored share is not taken by force");
+    }
+    let raised = rows.iter().try_for_each(|(from, row)| address_lease::follow(core, holding, *from, &row.marks));
+    let raised = raised.and_then(|()| holding.confirm());
+    match raised {
+        Ok(()) => tracing::info!(wallet = holding.name(), epoch = %holding.epoch(), "the restored share is confirmed"),
+        Err(error) => tracing::error!(wallet = holding.name(), %error, "a fence could not be lifted"),
+    }
+}

@@ -1,0 +1,159 @@
+//! Surveys the other members before a ceremony for their status and public keys, and decides how much of the answers to
+//! believe.
+//!
+//! All queries go out in parallel, so that members that are offline, silent, on an old version or on another chain are
+//! identified within a second. Anyone can forge the keys of a later epoch with invented members. Such keys are
+//! therefore believed only if t members of this member's own epoch have signed for them, or t members of a roster that
+//! this member has agreed to report them. At least one of those t is honest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bitcoin::Network;
+use tss_wallet::{MemberId, PublicKeys, Roster, Split};
+
+use crate::context::Core;
+use crate::env::Instant;
+use crate::error::{Absence, Missing, QuorumError};
+use crate::protocol::reshare::decode_keys;
+use crate::session::channel::{Heard, Link};
+use crate::session::table::SessionKind;
+use crate::wire::refusal::Refusal;
+use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, Status, Topic};
+
+/// The maximum number of earlier epochs' public keys accepted from one member.
+const MAX_EARLIER: usize = 64;
+/// How many blocks a member may be behind this node. Not enforced on regtest.
+const MAX_BEHIND: u32 = 6;
+
+/// The answers to a survey.
+#[derive(Default)]
+pub(crate) struct Field {
+    /// The members that can take part in a ceremony, with their reported status.
+    pub ready: BTreeMap<MemberId, Status>,
+    /// The members that cannot take part, with the reason.
+    pub missing: BTreeMap<MemberId, Missing>,
+    /// The public keys that members hold or have held, latest epoch first, with verified certificates.
+    pub shown: Vec<(MemberId, PublicKeys)>,
+}
+
+/// Asks the members in `how` for their status, and those in `keys` for the wallet's public keys. Returns when all have
+/// answered or the timeout expires.
+pub(crate) async fn ask(
+    core: &Core,
+    topic: Topic,
+    how: &BTreeSet<MemberId>,
+    keys: &BTreeSet<MemberId>,
+    patience: Duration,
+) -> Result<Field, QuorumError> {
+    let info = core.session_info(&topic, SessionKind::Probe, core.me());
+    let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let link = Link::new(&core.peers, topic, inbox, how.union(keys).copied());
+    let deadline = Instant::now() + patience;
+    let mut field = Field::default();
+    let mut unheard: BTreeSet<MemberId> = how.intersection(link.others()).copied().collect();
+    let mut unshown: BTreeSet<MemberId> = keys.intersection(link.others()).copied().collect();
+    let mut told_earlier = BTreeSet::new();
+    for member in link.others() {
+        let reached = (!unheard.contains(member) || link.send(*member, 0, &Message::Probe))
+            && (!unshown.contains(member) || link.send(*member, 0, &Message::AskKeys));
+        if !reached {
+            unshown.remove(member);
+            if unheard.remove(member) {
+                field.missing.insert(*member, core.peers.unreachable(*member));
+            }
+        }
+    }
+    while !unheard.is_empty() || !unshown.is_empty() {
+        match link.next(deadline).await {
+            Heard::Message(from, Message::Status(status)) if unheard.remove(&from) => match unfit(core, &status) {
+                Some(why) => {
+                    field.missing.insert(from, Missing { member: from, why });
+                }
+                None => {
+                    field.ready.insert(from, status);
+                }
+            },
+            Heard::Message(from, Message::Earlier(keys))
+                if unshown.contains(&from) && keys.len() <= MAX_EARLIER && told_earlier.insert(from) =>
+            {
+                field.shown.extend(keys.iter().filter_map(decode_keys).map(|keys| (from, keys)));
+            }
+            Heard::Message(from, Message::Keys(keys)) if unshown.remove(&from) => {
+                field.shown.extend(keys.as_ref().and_then(decode_keys).map(|keys| (from, keys)));
+            }
+            Heard::Message(..) => {}
+            Heard::Down(member) => {
+                unshown.remove(&member);
+                if unheard.remove(&member) {
+                    field.missing.insert(member, core.peers.unreachable(member));
+                }
+            }
+            Heard::Stop => return Err(QuorumError::Stopped),
+            Heard::Deadline => break,
+        }
+    }
+    // Put a member's current keys before its earlier ones.
+    field.shown.sort_by_key(|(_, keys)| std::cmp::Reverse(keys.epoch));
+    field.missing.extend(unheard.into_iter().map(|member| (member, Missing::silent(member))));
+    Ok(field)
+}
+
+/// The reason why a member cannot take part in a ceremony now, judging by its reported status.
+fn unfit(core: &Core, status: &Status) -> Option<Absence> {
+    if status.version != PROTOCOL_VERSION {
+        return Some(Absence::Refused(Refusal::OtherVersion(status.version)));
+    }
+    if core.network() == Network::Regtest {
+        return None;
+    }
+    let (theirs, mine) = (status.tip_height, core.chain().tip().height);
+    if theirs.saturating_add(MAX_BEHIND) < mine {
+        return Some(Absence::ChainBehind { theirs, mine });
+    }
+    let buried = theirs.saturating_sub(MAX_FORK);
+    let known = core.chain().active_hash(buried)?;
+    (known != status.buried).then_some(Absence::OtherChain { height: buried, hash: status.buried })
+}
+
+/// The latest believable epoch in `later`. It must be reported by t members of the roster of `known` or, because
+/// membership may have changed, of this node's configured co-signers; or be linked to `known` by threshold signatures.
+pub(crate) fn later_epoch<'a>(
+    core: &Core,
+    known: &PublicKeys,
+    later: &[&'a PublicKeys],
+    shown: &[(MemberId, PublicKeys)],
+) -> Option<&'a PublicKeys> {
+    let configured = core.policy().cosigners.into_iter().chain([core.me()]).collect();
+    let configured = Roster::new(known.roster.threshold(), configured, Split::Accepted).ok();
+    let rosters = [Some(&known.roster), configured.as_ref()].into_iter().flatten();
+    let shown = rosters.filter_map(|roster| believed(later, shown, roster));
+    shown.chain(signed_for(later, known)).max_by_key(|keys| keys.epoch)
+}
+
+/// The latest keys in `later` that are linked to `known` by a chain of epochs, each signed for by a threshold of the
+/// members of the one before. It does not matter who reports them or how many signers have left since.
+pub(crate) fn signed_for<'a>(later: &[&'a PublicKeys], known: &PublicKeys) -> Option<&'a PublicKeys> {
+    let after = |known: &PublicKeys| later.iter().rev().find(|keys| keys.follows(known)).copied();
+    // Follow the chain from one roster to the next.
+    std::iter::successors(after(known), |found| after(found)).last()
+}
+
+/// How many members of a roster report these keys.
+pub(crate) fn witnesses(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, roster: &Roster) -> usize {
+    let statement = keys.statement();
+    let shows = |(member, theirs): &&(MemberId, PublicKeys)| {
+        roster.index_of(member).is_some() && theirs.statement() == statement
+    };
+    // A member may report the same keys more than once.
+    shown.iter().filter(shows).map(|(member, _)| *member).collect::<BTreeSet<MemberId>>().len()
+}
+
+/// The last of `keys` that a threshold of the roster's members report.
+pub(crate) fn believed<'a>(
+    keys: &[&'a PublicKeys],
+    shown: &[(MemberId, PublicKeys)],
+    roster: &Roster,
+) -> Option<&'a PublicKeys> {
+    keys.iter().rev().find(|keys| witnesses(shown, keys, roster) >= usize::from(roster.threshold())).copied()
+}

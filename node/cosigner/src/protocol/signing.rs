@@ -1,0 +1,6 @@
+//! Threshold signing: the coordinator, the signers, and what both check before a partial signature is released.
+
+pub mod authorize;
+pub mod coordinator;
+pub mod pairs;
+pub mod signer;

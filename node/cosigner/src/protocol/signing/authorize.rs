@@ -1,0 +1,353 @@
+//! Authorizes a validated signing request: gathers the policy's inputs, tests mempool acceptance, applies the policy
+//! and writes the audit log.
+//!
+//! Owns no state; the policy enforcer persists the decisions. Used by the coordinator for its own share, by every
+//! participant, and by the dry run, which writes nothing.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::hex::DisplayHex;
+use bitcoin::psbt::PsbtSighashType;
+use bitcoin::{OutPoint, Psbt, Transaction, Txid};
+use tss_wallet::audit::{Entry, Kind};
+use tss_wallet::policy::{Facts, Spend, Subject, Verdict};
+use tss_wallet::wallet::keychain::ChainId;
+use tss_wallet::wallet::signing::{GroupSignature, SigningItem, apply_signatures};
+use tss_wallet::{MemberId, PartyIndex, SessionId, Signature};
+
+use crate::context::Core;
+use crate::env::chain::{Chain, PoolMark, Tested};
+use crate::error::QuorumError;
+use crate::protocol::signing::signer;
+use crate::protocol::{address_lease, gossip, idempotency, rollback};
+use crate::share::enforcer::{Decision, Guard};
+use crate::share::epoch::Holding;
+use crate::share::leases::MAX_HEARD;
+use crate::share::report::note;
+use crate::validate::facts::{facts, own};
+use crate::validate::mempool::{acceptable, objection, tested};
+use crate::validate::request::Checked;
+use crate::validate::summary::{Asking, entry, question, unsigned};
+use crate::wire::refusal::Refusal;
+
+/// An authorized request and the facts behind the decision. Dropping it frees its policy reservation, unless a partial
+/// signature was released.
+#[derive(Debug)]
+pub struct Allowed {
+    guard: Arc<Guard>,
+    facts: Facts,
+    /// The mempool state in which the transaction was found acceptable.
+    acceptable_at: Option<PoolMark>,
+    /// The request's audit log entry, with the time of the decision.
+    entry: Entry,
+    /// Whether the entry has been written. If not, it is written when the partial signature is released.
+    logged: bool,
+    /// Whether the release and the result get audit log entries. False when the same request is signed repeatedly.
+    is_news: bool,
+    /// The policy enforcer's counter, including this decision.
+    count: u64,
+}
+
+impl Drop for Allowed {
+    fn drop(&mut self) {
+        self.guard.let_go(&self.facts.request);
+    }
+}
+
+/// Runs the checks that precede the policy.
+async fn ready(core: &Core, holding: &Holding, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
+    holding.remembers()?;
+    rollback::confirmed(core, holding).await?;
+    if holding.guard().wants_acceptance() { acceptable(core, checked).await } else { Ok(None) }
+}
+
+/// Authorizes or refuses a request. The outcome goes to the audit log; an authorization is durable once the policy
+/// enforcer has synced to disk.
+pub async fn decide(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked) -> Result<Allowed, Refusal> {
+    let entry = entry(core, asking, checked);
+    let acceptable_at = match ready(core, holding, checked).await {
+        Ok(mark) => mark,
+        Err(refusal) => {
+            refused(holding, entry, &refusal);
+            return Err(refusal);
+        }
+    };
+    let facts = facts(core, asking.coordinator, checked);
+    let question = question(core, holding, asking, checked);
+    match holding.guard().decide(&facts, entry.clone(), question) {
+        Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
+            let guard = Arc::clone(holding.guard());
+            let count = guard.count();
+            let (logged, is_news) = (decision != Decision::Sign { logged: false }, decision != Decision::Repeated);
+            Ok(Allowed { guard, facts, acceptable_at, entry, logged, is_news, count })
+        }
+        Ok(Decision::Refuse(denial)) => Err(Refusal::Policy(denial)),
+        Ok(Decision::Crowded) => Err(Refusal::TooManyQuestions),
+        Ok(Decision::Wait(asked)) => {
+            // The request is retried every few moments, so announce it only when it is first opened.
+            if asked.opened {
+                core.env().observer.decided("ask");
+                core.announce_approval(holding, &facts.request);
+                tracing::info!(
+                    wallet = holding.name(), request = %SessionId(facts.request), coordinator = %asking.coordinator,
+                    expires = asked.expires, "a request waits for this node's operator (listpendingapprovals)"
+                );
+            }
+            Err(Refusal::NeedsApproval)
+        }
+        Err(error) => Err(Refusal::Storage(error.to_string())),
+    }
+}
+
+/// The final check before a partial signature is released: the mempool and the current policy must still accept the
+/// request. On success the release is in the audit log, the policy's accounting is on disk, and this member's signing
+/// counter has been sent to the other members.
+pub async fn release(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+    let released = match watch_change(core, holding, allowed, checked) {
+        Ok(()) => look_again(core, holding, allowed, checked).await,
+        refused => refused,
+    };
+    match &released {
+        Ok(()) => rollback::announce(core, holding),
+        Err(refusal) => refused(holding, allowed.entry.clone(), refusal),
+    }
+    released
+}
+
+/// Makes the wallet watch the transaction's change addresses, which may lie beyond the watched range, before a partial
+/// signature is released.
+fn watch_change(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+    if checked.reach.is_empty() {
+        return Ok(());
+    }
+    address_lease::follow(core, holding, allowed.facts.coordinator, &checked.reach)
+        .map_err(|error| Refusal::Storage(error.to_string()))?;
+    let marks = holding.leases().marks();
+    let is_watched = |(chain, end): &(ChainId, u32)| marks.iter().any(|(of, mark)| of == chain && mark >= end);
+    if checked.reach.iter().all(is_watched) { Ok(()) } else { Err(Refusal::UnusedAddresses(MAX_HEARD)) }
+}
+
+/// Builds the audit log entry for the release of a partial signature. The request's details are included only if they
+/// were not logged with the decision.
+fn share_left(decision: &Entry, logged: bool, time: u64) -> Entry {
+    let detail = if logged { String::new() } else { decision.detail.clone() };
+    Entry { time, kind: Kind::Signed, outcome: "share".to_owned(), detail, ..decision.clone() }
+}
+
+async fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+    // The operator may have suspended a member since the session began.
+    let (suspended, coordinator) = (holding.suspended(), allowed.facts.coordinator);
+    if let Some(member) = [core.me(), coordinator].iter().find(|member| suspended.contains(member)) {
+        return Err(Refusal::Suspended(crate::wire::refusal::peer_name(member)));
+    }
+    // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked. For other
+    // coordinators, check the current share: it may belong to another epoch, in which the coordinator is not a member.
+    if coordinator != core.me() {
+        let now = core.shares.holding(&holding.wallet()).filter(|now| now.share().is_some()).ok_or(Refusal::Locked)?;
+        if now.index_of(&coordinator).is_none() {
+            return Err(Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)));
+        }
+    }
+    holding.remembers()?;
+    let unchanged = allowed.acceptable_at.is_some_and(|mark| core.chain().pool_mark() == Some(mark));
+    if holding.guard().wants_acceptance() && !unchanged {
+        acceptable(core, checked).await?;
+    }
+    idempotency::fits(holding, checked)?;
+    let entry = allowed.is_news.then(|| share_left(&allowed.entry, allowed.logged, core.chain().now()));
+    holding.guard().release(&facts(core, coordinator, checked), allowed.entry.time, entry.as_ref())?;
+    // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
+    // its only record and must be synced too.
+    let settled = if allowed.logged { holding.guard().settle_up_to(allowed.count) } else { holding.guard().settle() };
+    settled.map_err(|error| Refusal::Storage(error.to_string()))?;
+    let Some((name, txid)) = &checked.named else { return Ok(()) };
+    match holding.payments().remember_payment(name, *txid, &checked.own) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(Refusal::OtherTransaction),
+        Err(error) => Err(Refusal::Storage(error.to_string())),
+    }
+}
+
+/// Logs a request that was refused before authorization, with its coordinator, its transaction and the reason.
+pub fn turned_away(
+    core: &Core,
+    holding: &Holding,
+    (coordinator, session): (MemberId, Option<SessionId>),
+    txid: Option<Txid>,
+    refusal: &Refusal,
+) {
+    let entry = Entry {
+        time: core.chain().now(),
+        kind: Kind::Request,
+        request: None,
+        session,
+        member: Some(coordinator),
+        txid,
+        outcome: String::new(),
+        detail: String::new(),
+    };
+    refused(holding, entry, refusal);
+}
+
+/// Logs the failure of a request that this member authorized and coordinated.
+pub fn failed(core: &Core, holding: &Holding, allowed: &Allowed, error: &QuorumError) {
+    let (time, outcome, detail) = (core.chain().now(), "failed".to_owned(), error.to_string());
+    if let Err(error) = holding.guard().log_now_and_then(Entry { time, outcome, detail, ..allowed.entry.clone() }) {
+        tracing::error!(wallet = holding.name(), %error, "the audit log could not be written");
+    }
+}
+
+pub(crate) fn refused(holding: &Holding, entry: Entry, refusal: &Refusal) {
+    if let Err(error) = holding.guard().log_refusal(entry, refusal) {
+        tracing::error!(wallet = holding.name(), %error, "the audit log could not be written");
+    }
+}
+
+/// Dry run that writes nothing. Returns the policy's verdict, or the refusal from a check that precedes the policy.
+pub async fn would(
+    core: &Core,
+    holding: &Holding,
+    coordinator: MemberId,
+    checked: &Checked,
+) -> Result<Verdict, Refusal> {
+    let party = holding
+        .index_of(&coordinator)
+        .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
+    signer::ready_share(holding, &[core.me(), coordinator])?;
+    signer::bans_beside(holding, &[party], &signer::sign_items(checked))?;
+    ready(core, holding, checked).await?;
+    Ok(holding.guard().would(&facts(core, coordinator, checked), core.chain().now()))
+}
+
+/// Waits until the decisions are on disk. Releasing a partial signature waits for this too; a caller with idle time can
+/// do it earlier.
+pub fn settle(holding: &Holding) -> Result<(), Refusal> {
+    holding.guard().settle().map_err(|error| Refusal::Storage(error.to_string()))
+}
+
+/// Lists the peer IDs of the signers of a locally open session.
+fn signers(core: &Core, session: Option<SessionId>) -> String {
+    let signers = session.map(|id| core.sessions.signers(&id)).unwrap_or_default();
+    signers.iter().map(crate::wire::refusal::peer_name).collect::<Vec<_>>().join(", ")
+}
+
+/// Logs a completed signing session: what was signed, by whom, and whether the local mempool accepts the finished
+/// transaction. The coordinator also sends the transaction to the other members to test.
+pub fn signed(
+    core: &Core,
+    holding: &Holding,
+    asking: &Asking,
+    allowed: &Allowed,
+    checked: &Checked,
+    signatures: &[Signature],
+) {
+    let tx = finished(checked, signatures);
+    let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
+    let mut detail = format!("{} signatures by {}", signatures.len(), signers(core, asking.session));
+    // A participant knows of the other signers only through the coordinator.
+    if asking.coordinator != core.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
+        detail.push_str(", as its coordinator says");
+    }
+    if let Some(tx) = &tx {
+        match objection(core.chain().test_accept(tx)) {
+            None => detail.push_str("; acceptable to the mempool"),
+            Some(objection) => {
+                tracing::info!(wallet = holding.name(), objection, "a finished transaction is not acceptable");
+                detail.push_str(&format!("; {objection}"));
+            }
+        }
+        if asking.coordinator == core.me() {
+            gossip::finished(core, holding, tx);
+        }
+    }
+    if allowed.is_news {
+        let outcome = "signed".to_owned();
+        note(holding, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(core, asking, checked) });
+    }
+}
+
+/// Tests a transaction that was signed in several sessions, and sends it to the other members to test. Each session is
+/// already in the audit log.
+pub async fn finished_in_parts(core: &Core, holding: &Holding, checked: &Checked, signatures: &[Signature]) {
+    if let Some(tx) = finished(checked, signatures) {
+        try_finished(core, holding, core.me(), &tx).await;
+        gossip::finished(core, holding, &tx);
+    }
+}
+
+/// Tests a finished transaction against the local mempool, unless its coordinator is suspended. A rejection goes to
+/// both the node's log and the audit log.
+pub async fn try_finished(core: &Core, holding: &Holding, coordinator: MemberId, transaction: &Transaction) {
+    if holding.suspended().contains(&coordinator) {
+        return;
+    }
+    let Some(objection) = objection(tested(core, transaction).await) else {
+        // An open approval request for this transaction is now obsolete.
+        if let Err(error) = holding.guard().end_question(&unsigned(transaction, &[])) {
+            tracing::error!(wallet = holding.name(), %error, "a question that is over could not be removed");
+        }
+        return;
+    };
+    let txid = transaction.compute_txid();
+    tracing::warn!(wallet = holding.name(), %coordinator, %txid, objection, "a finished transaction is not acceptable");
+    let entry = Entry {
+        time: core.chain().now(),
+        kind: Kind::Signed,
+        request: None,
+        session: None,
+        member: Some(coordinator),
+        txid: Some(txid),
+        outcome: String::new(),
+        detail: "finished".to_owned(),
+    };
+    refused(holding, entry, &Refusal::Mempool(objection));
+}
+
+/// Assembles the final transaction, if this session produced all the signatures it needs.
+fn finished(checked: &Checked, signatures: &[Signature]) -> Option<Transaction> {
+    let mut tx = checked.dummy.clone().filter(|_| checked.whole)?;
+    let items: Vec<SigningItem> = checked.items.iter().filter_map(|item| item.to_sign.clone()).collect();
+    let made: Vec<GroupSignature> = signatures.iter().map(group_signature).collect();
+    apply_signatures(&mut tx, &items, &made).ok()?;
+    Some(tx)
+}
+
+fn group_signature(signature: &Signature) -> GroupSignature {
+    match signature {
+        Signature::Ecdsa { signature, .. } => GroupSignature::Ecdsa(*signature),
+        Signature::Schnorr(signature) => GroupSignature::Schnorr(*signature),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_says_once_what_a_share_leaves_for() {
+        let decision = Entry {
+            time: 1,
+            kind: Kind::Request,
+            request: Some([1; 32]),
+            session: None,
+            member: None,
+            txid: None,
+            outcome: "sign".to_owned(),
+            detail: "pays".to_owned(),
+        };
+        let left = |logged: bool| share_left(&decision, logged, 2);
+        assert_eq!((left(true).outcome.as_str(), left(true).detail.as_str(), left(true).time), ("share", "", 2));
+        assert_eq!((left(false).detail.as_str(), left(false).request), ("pays", decision.request));
+    }
+
+    #[test]
+    fn a_transaction_that_is_there_already_is_no_objection() {
+        let refused = |reason: &str| objection(Tested::Refused(reason.to_owned()));
+        assert_eq!(refused("txn-already-in-mempool"), None);
+        assert_eq!(refused("txn-already-known"), None);
+        assert_eq!(refused("min relay fee not met"), Some("refused by the mempool: min relay fee not met".to_owned()));
+        assert_eq!([Tested::Accepted, Tested::ScriptsFail].map(|tested| objection(tested).is_some()), [false, true]);
+    }
+}

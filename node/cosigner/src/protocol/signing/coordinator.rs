@@ -1,0 +1,440 @@
+//! The coordinator's side of a signing request: selects the signers and handles those that fail.
+//!
+//! If all inputs are taproot, members sign in one round (ROAST) and silent members are not waited for. Otherwise the
+//! coordinator picks the first t−1 members that are ready. A member that refuses, fails or disconnects is left out of
+//! the next attempt; one that is merely silent is retried when no other is left. Every attempt is a new session with
+//! new nonces. A member that needs operator approval is waited for only when no other member can sign.
+//!
+//! A request ends within the signing timeout, or as soon as fewer than t members are ready, and lists the missing
+//! members. Attempts that fail with no identifiable culprit extend the timeout, by at most its own length. A
+//! transaction with very many inputs is signed in several chunks, each with the full timeout plus an allowance for its
+//! ECDSA signatures.
+
+mod operators;
+mod roast;
+mod rounds;
+mod selection;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::OutPoint;
+use keyless_p2p::cosigners::peer_id_of;
+use tss_wallet::sign::MAX_ECDSA_ITEMS;
+use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, Signature};
+
+use crate::context::Core;
+use crate::env::{Instant, sleep};
+use crate::error::{Absence, Missing, MissingList, QuorumError};
+use crate::protocol::epoch_retry::{self, OtherEpoch};
+use crate::protocol::idempotency;
+use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::coordinator::selection::{Candidate, Field};
+use crate::protocol::signing::signer::{members_of, needs_ecdsa, sign_items};
+use crate::schema::approval::OPEN_SECONDS;
+use crate::session::table::{SessionInfo, SessionKind};
+use crate::share::epoch::Holding;
+use crate::share::failures;
+use crate::share::reservations::coins::TakenCoins;
+use crate::timeouts::{BUSY_BACKOFF, PROMPT_REFUSAL};
+use crate::validate::facts;
+use crate::validate::request::{self, Checked};
+use crate::validate::summary::Asking;
+use crate::wire::refusal::Refusal;
+use crate::wire::{CoinChoice, SignRequest, Subject, Topic};
+
+/// The maximum number of ECDSA inputs in one signing chunk, which keeps the largest message below a few megabytes.
+const CHUNK: usize = if MAX_ECDSA_ITEMS < 100 { MAX_ECDSA_ITEMS } else { 100 };
+
+/// The state shown for a session that is waiting for operator approval.
+pub const FOR_APPROVAL: &str = "waiting for approval";
+
+/// The options of a signing request.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms<'a> {
+    /// The caller's idempotency key for this payment, if any.
+    pub idempotency_key: Option<&'a str>,
+    pub coins: CoinChoice,
+    /// The wallet has already repeated coin selection several times, so a member that reports a coin as taken is left
+    /// out instead.
+    pub last_draw: bool,
+    /// How long to wait for operator approval, if any is needed.
+    pub approval_seconds: u64,
+    /// The id by which a background payment is tracked.
+    pub payment: Option<SessionId>,
+}
+
+impl Default for Terms<'_> {
+    fn default() -> Self {
+        let approval_seconds = OPEN_SECONDS;
+        Self { idempotency_key: None, coins: CoinChoice::Caller, last_draw: false, approval_seconds, payment: None }
+    }
+}
+
+/// Signs a subject with the quorum. Returns one signature for each item of the subject, in the same order.
+pub async fn sign(
+    core: &Core,
+    holding: &Arc<Holding>,
+    subject: &Subject,
+    terms: Terms<'_>,
+) -> Result<Vec<Signature>, QuorumError> {
+    let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
+    let result = coordinate(core, holding, subject, terms, &waited, &released).await;
+    let what = match &result {
+        Ok(_) => "signed",
+        // The caller selects other coins.
+        Err(QuorumError::CoinTaken(_)) => "coin taken",
+        Err(QuorumError::OwnRefusal(_)) => "refused",
+        Err(QuorumError::NotEnough { .. }) => "not enough members",
+        Err(QuorumError::TimedOut { .. } | QuorumError::NotApproved { .. }) => "timed out",
+        Err(_) => "failed",
+    };
+    core.env().observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
+    result.map_err(|error| if released.get() { QuorumError::HalfSigned(Box::new(error)) } else { error })
+}
+
+async fn coordinate(
+    core: &Core,
+    holding: &Arc<Holding>,
+    subject: &Subject,
+    terms: Terms<'_>,
+    waited: &Cell<Duration>,
+    released: &Cell<bool>,
+) -> Result<Vec<Signature>, QuorumError> {
+    if let Some(refusal) = holding.own_refusal(&core.me()) {
+        return Err(QuorumError::OwnRefusal(refusal));
+    }
+    let started = Instant::now();
+    let mut signatures = Vec::new();
+    let parts = parts(subject);
+    let several = parts.len() > 1;
+    let opened = RefCell::new(None);
+    for part in parts {
+        let marks = holding.leases().marks();
+        let checked = request::check(facts::own(core, holding, &marks), &part, terms.idempotency_key);
+        let checked = checked.map_err(|refusal| {
+            authorize::turned_away(core, holding, (core.me(), None), request::txid_of(&part, core.network()), &refusal);
+            QuorumError::OwnRefusal(refusal)
+        })?;
+        let began = Instant::now();
+        // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
+        released.set(false);
+        signatures.extend(
+            epoch_retry::across(core, holding, async |holding, other_epoch| {
+                let time = core.signing_timeout + rounds::allowance(&sign_items(&checked), holding.threshold());
+                let request = Request {
+                    core,
+                    holding,
+                    opened: &opened,
+                    subject: part.clone(),
+                    checked: checked.clone(),
+                    terms,
+                    time,
+                    deadline: Cell::new(began + time),
+                    answers_by: started + Duration::from_secs(terms.approval_seconds),
+                    agreed: RefCell::default(),
+                    last_taken: Cell::new(None),
+                    later: Cell::new(false),
+                    lost: Cell::new(Duration::ZERO),
+                    waited,
+                    released,
+                    other_epoch,
+                };
+                request.run().await
+            })
+            .await?,
+        );
+    }
+    if several
+        && let Ok(whole) =
+            request::check(facts::own(core, holding, &holding.leases().marks()), subject, terms.idempotency_key)
+    {
+        authorize::finished_in_parts(core, holding, &whole, &signatures).await;
+    }
+    let wallet = holding.name();
+    tracing::info!(wallet, signatures = signatures.len(), ms = started.elapsed().as_millis(), "signed by the quorum");
+    Ok(signatures)
+}
+
+/// Splits a transaction with very many inputs into chunks that are signed separately.
+fn parts(subject: &Subject) -> Vec<Subject> {
+    match subject {
+        Subject::Transaction { psbt, inputs, change, .. } if inputs.len() > CHUNK => (0..inputs.len())
+            .step_by(CHUNK)
+            .map(|first| Subject::Transaction {
+                psbt: psbt.clone(),
+                inputs: inputs.clone(),
+                change: change.clone(),
+                // The number of inputs of a transaction fits in a `u32`.
+                first: first as u32,
+                count: CHUNK.min(inputs.len() - first) as u32,
+            })
+            .collect(),
+        other => vec![other.clone()],
+    }
+}
+
+struct Request<'a> {
+    core: &'a Core,
+    holding: &'a Holding,
+    /// The unlocked share that the request started with.
+    opened: &'a RefCell<Option<Arc<KeyShare>>>,
+    subject: Subject,
+    checked: Checked,
+    terms: Terms<'a>,
+    /// The timeout of this chunk, excluding waits for operator approval.
+    time: Duration,
+    /// Extended after each wait for operator approval.
+    deadline: Cell<Instant>,
+    answers_by: Instant,
+    agreed: RefCell<BTreeSet<PartyIndex>>,
+    /// A coin that a member reported as taken when such a report no longer ended the request.
+    last_taken: Cell<Option<OutPoint>>,
+    /// A member reports that another payment holds that coin or this payment's idempotency key. That payment will soon
+    /// finish or have to release them, and the caller then retries.
+    later: Cell<bool>,
+    /// How far the deadline has been extended for attempts that failed with no identifiable culprit.
+    lost: Cell<Duration>,
+    /// Time spent waiting for operator approval.
+    waited: &'a Cell<Duration>,
+    /// This member's partial signature for the transaction was released in some attempt, so other members may complete
+    /// it. No other transaction may be signed in its place.
+    released: &'a Cell<bool>,
+    other_epoch: &'a OtherEpoch,
+}
+
+impl Request<'_> {
+    async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
+        let mut coins = match (self.terms.coins, self.checked.txid) {
+            (CoinChoice::Wallet, Some(txid)) => {
+                let taken = self.holding.take_coins(self.core.me(), txid, &self.checked.inputs);
+                let failed = |refusal: Refusal| match self.coin_of(&refusal) {
+                    Some(coin) => QuorumError::CoinTaken(coin),
+                    None => QuorumError::OwnRefusal(refusal),
+                };
+                Some(taken.map_err(failed)?)
+            }
+            _ => None,
+        };
+        idempotency::admit(self.holding, &self.core.me(), &self.checked)
+            .map_err(|refusal| self.turned_away(refusal))?;
+        self.spare_operator()?;
+        let allowed = self.own_decision().await?;
+        self.agreed.borrow_mut().insert(self.holding.me());
+        let mut field = Field::after(self.holding.failures().lately(Instant::now()));
+        let result = self.rounds(&mut field, &allowed).await;
+        match &result {
+            Ok(_) => coins.iter_mut().for_each(TakenCoins::signed),
+            Err(error) => {
+                authorize::failed(self.core, self.holding, &allowed, error);
+                if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {
+                    self.withdraw_questions(&field);
+                }
+            }
+        }
+        result
+    }
+
+    /// Makes attempts with one signer set after another.
+    async fn rounds(&self, field: &mut Field, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
+        let one_round = !needs_ecdsa(&sign_items(&self.checked));
+        loop {
+            let tried =
+                if one_round { self.roast(field, allowed).await.map(Some) } else { self.one_set(field, allowed).await };
+            match tried {
+                Ok(Some(signatures)) => return Ok(signatures),
+                Ok(None) => {}
+                Err(QuorumError::NotEnough { .. }) if Instant::now() < self.deadline.get() && self.are_back(field) => {
+                    sleep(BUSY_BACKOFF).await;
+                }
+                Err(error) if field.asks() && self.may_suffice(field) => self.wait_for_answers(field, error).await?,
+                // The other payment that spends these coins will soon finish or have to release them.
+                Err(error @ QuorumError::NotEnough { .. }) => {
+                    let taken = self.last_taken.get().filter(|_| !self.released.get());
+                    return Err(taken.map_or(error, QuorumError::CoinTaken));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The share to sign with. As in bitcoind, a request that started while the wallet was unlocked finishes even if
+    /// the wallet is locked between its chunks.
+    fn share(&self) -> Result<Arc<KeyShare>, QuorumError> {
+        let mut opened = self.opened.borrow_mut();
+        let of_epoch = opened.take().filter(|share| share.public().epoch == self.holding.epoch());
+        let share = of_epoch.or_else(|| self.holding.share()).ok_or(QuorumError::Locked)?;
+        *opened = Some(Arc::clone(&share));
+        Ok(share)
+    }
+
+    /// Makes members that disconnected and have since reconnected eligible again. Returns whether there were any.
+    fn are_back(&self, field: &mut Field) -> bool {
+        field.take_back(|member| self.core.peers.is_online(member))
+    }
+
+    /// Whether enough members remain that have not refused.
+    fn may_suffice(&self, field: &Field) -> bool {
+        let (public, suspended) = (self.holding.public(), self.holding.suspended());
+        let holders = public.holders().filter(|party| *party != self.holding.me());
+        let others = holders.filter_map(|party| public.roster.member(party));
+        let left = others.filter(|member| !suspended.contains(member) && !field.has_refused(member)).count();
+        left + 1 >= usize::from(self.holding.threshold())
+    }
+
+    fn turned_away(&self, refusal: Refusal) -> QuorumError {
+        authorize::turned_away(self.core, self.holding, (self.core.me(), None), self.checked.txid, &refusal);
+        QuorumError::OwnRefusal(refusal)
+    }
+
+    /// The coin that a refusal, by this member or another, reports as spent by another payment. `None` if the report
+    /// cannot be true or other coins may no longer be selected.
+    fn coin_of(&self, refusal: &Refusal) -> Option<OutPoint> {
+        let Refusal::CoinTaken(input) = refusal else { return None };
+        let coin = self.checked.inputs.get(*input as usize)?;
+        (self.terms.coins == CoinChoice::Wallet && !self.released.get()).then_some(*coin)
+    }
+
+    /// Returns the error that ends the request when a member reports a coin as taken, so that other coins can be
+    /// selected. The report may be false, so it does not end the last coin selection, and a member that was slow to
+    /// report is asked last next time. While other members' operators are being waited for, the coin must also be seen
+    /// spent here, because those operators would have to be asked again.
+    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, field: &Field) -> Option<QuorumError> {
+        if *refusal == Refusal::NameHeld && self.checked.named.is_some() {
+            self.later.set(true);
+        }
+        let coin = self.coin_of(refusal)?;
+        let is_spent = || self.core.host().is_some_and(|host| host.spender(self.holding.wallet(), &coin).is_some());
+        if self.terms.last_draw || field.asks() && !self.waited.get().is_zero() && !is_spent() {
+            self.last_taken.set(Some(coin));
+            self.later.set(true);
+            return None;
+        }
+        if asked.elapsed() > PROMPT_REFUSAL {
+            self.core.peers.suspect(from);
+        }
+        Some(QuorumError::CoinTaken(coin))
+    }
+
+    /// Extends the deadline by the duration of an attempt that unidentified Byzantine members made fail, because many
+    /// signer sets may contain one. The total extension is at most the original timeout.
+    fn make_up_for(&self, attempt: Duration) {
+        let more = attempt.min(self.time.saturating_sub(self.lost.get()));
+        self.lost.set(self.lost.get() + more);
+        self.deadline.set(self.deadline.get() + more);
+    }
+
+    /// If the wallet selected the coins, reports as taken a coin that would need this node's operator approval, so that
+    /// other coins are selected.
+    fn spare_operator(&self) -> Result<(), QuorumError> {
+        if self.terms.coins != CoinChoice::Wallet || self.terms.last_draw {
+            return Ok(());
+        }
+        let facts = facts::facts(self.core, self.core.me(), &self.checked);
+        self.holding.guard().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
+    }
+
+    fn asking(&self, session: Option<SessionId>) -> Asking {
+        Asking {
+            coordinator: self.core.me(),
+            session,
+            agreed: self.agreed.borrow().iter().copied().collect(),
+            approval_seconds: self.answers_by.saturating_duration_since(Instant::now()).as_secs(),
+        }
+    }
+
+    /// The `listsigningsessions` row for a session of this request.
+    fn session_info(&self, topic: &Topic) -> SessionInfo {
+        let kind = match self.subject {
+            Subject::Transaction { .. } => SessionKind::Transaction,
+            Subject::Message { .. } => SessionKind::Message,
+        };
+        let mut info = self.core.session_info(topic, kind, self.core.me());
+        (info.txid, info.payment) = (self.checked.txid, self.terms.payment);
+        info.expires = info.started.saturating_add(self.time.as_secs());
+        info
+    }
+
+    fn timed_out(&self, field: &Field) -> QuorumError {
+        let missing = MissingList(field.out.values().map(|(missing, _)| missing.clone()).collect());
+        QuorumError::TimedOut { seconds: (self.time + self.lost.get()).as_secs(), missing }
+    }
+
+    /// The members that may be asked to sign, and those that may not, with the reason.
+    fn candidates(&self, field: &Field, banned: &[MemberId]) -> (Vec<Candidate>, Vec<Missing>) {
+        let mut candidates: Vec<Candidate> = Vec::new();
+        let mut missing = Vec::new();
+        let public = self.holding.public();
+        for member in self.holding.others() {
+            if public.roster.index_of(&member).is_some_and(|party| public.absent.contains(&party)) {
+                missing.push(Missing { member, why: Absence::NoShare });
+                continue;
+            }
+            if banned.contains(&member) {
+                missing.push(Missing { member, why: Absence::Banned });
+                continue;
+            }
+            if self.holding.suspended().contains(&member) {
+                missing.push(Missing { member, why: Absence::Suspended });
+                continue;
+            }
+            let status = self.core.peers.carrier().peer(&peer_id_of(member.0));
+            if !self.core.peers.is_online(&member) {
+                missing.push(self.core.peers.unreachable(member));
+                continue;
+            }
+            if let Some(known) = field.why_not(&member, self.later.get()) {
+                missing.push(known.clone());
+                continue;
+            }
+            let latency = status.and_then(|status| status.latency).unwrap_or(Duration::MAX);
+            candidates.push(Candidate { member, suspect: self.core.peers.suspect_since(&member), latency });
+        }
+        (candidates, missing)
+    }
+
+    /// The fastest t−1 members that are ready, in roster order.
+    fn choose(&self, field: &Field) -> Result<Vec<MemberId>, QuorumError> {
+        let banned = members_of(self.holding, &Vec::from_iter(self.holding.bans()));
+        let needed = usize::from(self.holding.threshold()) - 1;
+        let (candidates, mut missing) = self.candidates(field, &banned);
+        if let Some(set) = field.next(candidates.clone(), needed, &self.core.me()) {
+            return Ok(set);
+        }
+        if candidates.len() >= needed {
+            missing.extend(candidates.iter().map(|candidate| match field.out.get(&candidate.member) {
+                Some((known, _)) => known.clone(),
+                None => Missing { member: candidate.member, why: Absence::InFailedSet },
+            }));
+        }
+        let ready = candidates.len().min(needed);
+        Err(QuorumError::NotEnough { what: "sign", needed, ready, missing: MissingList(missing) })
+    }
+
+    /// The error for when fewer than t−1 other members remain.
+    fn not_enough(&self, field: &Field) -> QuorumError {
+        let needed = usize::from(self.holding.threshold()) - 1;
+        let (candidates, mut missing) = self.candidates(field, &[]);
+        let known = candidates.iter().filter_map(|candidate| field.out.get(&candidate.member));
+        missing.extend(known.map(|(missing, _)| missing.clone()));
+        let ready = candidates.len().min(needed);
+        QuorumError::NotEnough { what: "sign", needed, ready, missing: MissingList(missing) }
+    }
+
+    /// The request sent to the signers of an attempt, without the nonces.
+    fn sign_request(&self, session: SessionId, signers: &[PartyIndex], patience: Duration) -> SignRequest {
+        let asking = self.asking(Some(session));
+        SignRequest {
+            approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
+            agreed: asking.agreed.iter().map(|party| party.get()).collect(),
+            idempotency_key: self.terms.idempotency_key.map(str::to_owned),
+            coins: self.terms.coins,
+            signers: signers.iter().map(|party| party.get()).collect(),
+            nonces: Vec::new(),
+            subject: self.subject.clone(),
+            patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! A signing request's waits for operator approval: by this node's operator, and by other members' operators when no
+//! other member can sign.
+//!
+//! No signing session is open during a wait. Members are polled every few seconds, and also report when their operators
+//! have answered. Time spent waiting does not count toward the signing timeout.
+
+use std::time::Duration;
+
+use tss_wallet::{MemberId, SessionId};
+
+use crate::env::{Instant, sleep};
+use crate::error::{Missing, MissingList, QuorumError};
+use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::coordinator::selection::Field;
+use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
+use crate::session::channel::{Heard, Link};
+use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
+use crate::wire::refusal::Refusal;
+use crate::wire::{Message, Topic};
+
+impl Request<'_> {
+    /// Authorizes the request on this node, waiting for its operator if the policy requires approval.
+    pub(crate) async fn own_decision(&self) -> Result<Allowed, QuorumError> {
+        loop {
+            match authorize::decide(self.core, self.holding, &self.asking(None), &self.checked).await {
+                Ok(allowed) => return Ok(allowed),
+                Err(Refusal::NeedsApproval) => {
+                    let me = Missing::refused(self.core.me(), &Refusal::NeedsApproval);
+                    let missing = MissingList(vec![me]);
+                    self.wait(OWN_APPROVAL_POLL, [self.core.me()], &missing).await?;
+                }
+                // With too few members to compare signing counters with, there are also too few to sign, which is the
+                // more useful error.
+                Err(Refusal::NotCompared) if !self.has_partners() => return Err(self.not_enough(&Field::default())),
+                Err(refusal) => return Err(QuorumError::OwnRefusal(refusal)),
+            }
+        }
+    }
+
+    fn has_partners(&self) -> bool {
+        let online = self.holding.others().filter(|member| self.core.peers.is_online(member)).count();
+        online >= usize::from(self.holding.threshold()).saturating_sub(1)
+    }
+
+    /// Called when no other member can sign. Waits until an operator may have answered, then makes the members eligible
+    /// again.
+    pub(crate) async fn wait_for_answers(&self, field: &mut Field, error: QuorumError) -> Result<(), QuorumError> {
+        let missing = match error {
+            // A Byzantine member that uses up the signing timeout must not shorten the time for approval.
+            QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing,
+            // The operator may be about to unlock the share again.
+            QuorumError::Locked => MissingList(vec![Missing::refused(self.core.me(), &Refusal::Locked)]),
+            error => return Err(error),
+        };
+        self.wait(APPROVAL_POLL, field.asked().iter().copied(), &missing).await?;
+        field.again();
+        self.last_taken.set(None);
+        self.later.set(false);
+        Ok(())
+    }
+
+    async fn wait(
+        &self,
+        poll: Duration,
+        asked: impl IntoIterator<Item = MemberId>,
+        missing: &MissingList,
+    ) -> Result<(), QuorumError> {
+        // Approval can take long, and a share that is locked in the meantime must not stay in memory.
+        self.opened.take();
+        let began = Instant::now();
+        let result = self.wait_once(poll, asked, missing).await;
+        // Rate-limit the polling, so that a member cannot speed it up by repeatedly reporting an answer.
+        if result.is_ok() {
+            sleep(poll.min(MIN_APPROVAL_POLL).saturating_sub(began.elapsed())).await;
+        }
+        self.waited.set(self.waited.get() + began.elapsed());
+        result
+    }
+
+    /// Waits once, in a session whose id is the request id. Members report there that their operators have answered.
+    async fn wait_once(
+        &self,
+        poll: Duration,
+        asked: impl IntoIterator<Item = MemberId>,
+        missing: &MissingList,
+    ) -> Result<(), QuorumError> {
+        let Self { core, holding, .. } = *self;
+        let now = Instant::now();
+        if now >= self.answers_by {
+            let seconds = self.terms.approval_seconds;
+            return Err(QuorumError::NotApproved { seconds, missing: missing.clone() });
+        }
+        let topic =
+            Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(self.checked.request) };
+        let mut info = self.session_info(&topic);
+        info.expires = info.started.saturating_add(self.answers_by.saturating_duration_since(now).as_secs());
+        let until = self.answers_by.min(now + poll);
+        let Ok(inbox) = core.sessions.open(info) else {
+            // A member that was asked also knows this id and may have taken it. Then no reports are received, and all
+            // members are polled again.
+            sleep(until.saturating_duration_since(now)).await;
+            self.deadline.set(Instant::now() + self.time);
+            return if core.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
+        };
+        let link = Link::new(&core.peers, topic, inbox, holding.others());
+        link.note(FOR_APPROVAL, asked);
+        let stopped = loop {
+            match link.next(until).await {
+                Heard::Message(_, Message::Answered) | Heard::Deadline => break false,
+                Heard::Stop => break true,
+                Heard::Message(..) | Heard::Down(_) => {}
+            }
+        };
+        self.deadline.set(Instant::now() + self.time);
+        if stopped { Err(QuorumError::Stopped) } else { Ok(()) }
+    }
+
+    /// Withdraws the approval requests before other coins are selected. An operator who approved both transactions
+    /// would have authorized two payments.
+    pub(crate) fn withdraw_questions(&self, field: &Field) {
+        if !field.asks() && self.waited.get().is_zero() {
+            return;
+        }
+        for member in self.holding.others() {
+            let topic = self.core.peers.fresh_topic(self.holding.wallet(), self.holding.epoch());
+            self.core.peers.send(&topic, 0, member, &Message::Withdrawn(self.checked.request));
+        }
+    }
+}

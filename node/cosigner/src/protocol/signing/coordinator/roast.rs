@@ -1,0 +1,512 @@
+//! One-round taproot signing with the members that answer first: the coordinator's side of ROAST, driving
+//! `tss_wallet::sign::Roast`.
+//!
+//! Nonce commitments come from a stock that members refill with each answer. A member with none in stock is asked for
+//! some, and its answer shows that it is responsive. Only one attempt runs while it may still finish soon. Once it
+//! cannot finish, or has not within a short time, another starts in parallel as soon as enough members are responsive.
+//! Silent members are not waited for; they are asked again last and are never blamed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tss_wallet::sign::{Commitment, Roast, Verdict};
+use tss_wallet::{Epoch, MemberId, PartyIndex, SessionId, SignError, Signature};
+
+use crate::env::{Instant, entropy};
+use crate::error::{Absence, Missing, QuorumError};
+use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::coordinator::Request;
+use crate::protocol::signing::coordinator::selection::{Fault, Field};
+use crate::protocol::signing::signer::{members_of, note_failure, sign_items};
+use crate::session::attempts::{Heard, Lines};
+use crate::session::table::SessionInfo;
+use crate::timeouts::{
+    BUSY_BACKOFF, PER_ACTIVE_SESSION, ROAST_HEDGE, ROAST_HEDGE_PER_ITEM, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM,
+};
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message, SignRequest, SignerNonces, Topic};
+
+/// How often in one request a member may report that it does not know its own nonces (because it restarted or had too
+/// many).
+const MAX_UNKNOWN: u32 = 3;
+
+/// A running attempt.
+struct Begun {
+    session: SessionId,
+    at: Instant,
+}
+
+struct Run<'a> {
+    request: &'a Request<'a>,
+    allowed: &'a Allowed,
+    machine: Roast,
+    lines: Lines<'a>,
+    /// The request's first session, used for commitment requests and for the first attempt.
+    home: SessionId,
+    attempts: Vec<Begun>,
+    /// Members that were asked for commitments and have not answered.
+    asked: BTreeMap<MemberId, Instant>,
+    /// Busy members, with the time at which to ask them again.
+    later: BTreeMap<MemberId, Instant>,
+    /// How often each member has reported being busy.
+    busy: BTreeMap<MemberId, u32>,
+    unknown: BTreeMap<MemberId, u32>,
+    /// Whether the first session has been used for an attempt.
+    used: bool,
+    /// When to check again for a free session slot.
+    full_until: Option<Instant>,
+}
+
+impl Request<'_> {
+    /// Signs with the members that answer first. An error for too few members may clear once operators have answered.
+    pub(crate) async fn roast(&self, field: &mut Field, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
+        let internal = |error: SignError| QuorumError::Internal(error.to_string());
+        let machine = Roast::new(self.share()?, sign_items(&self.checked)).map_err(internal)?;
+        let home = self.core.peers.fresh_session();
+        let lines = Lines::new(&self.core.peers, &self.core.sessions, self.holding.public(), self.info(home))
+            .map_err(|_| QuorumError::Busy)?;
+        let mut run = Run {
+            request: self,
+            allowed,
+            machine,
+            lines,
+            home,
+            attempts: Vec::new(),
+            asked: BTreeMap::new(),
+            later: BTreeMap::new(),
+            busy: BTreeMap::new(),
+            unknown: BTreeMap::new(),
+            used: false,
+            full_until: None,
+        };
+        let result = run.drive(field).await;
+        run.end(result)
+    }
+
+    fn info(&self, session: SessionId) -> SessionInfo {
+        let topic = Topic { wallet: self.holding.wallet(), epoch: self.holding.epoch(), session };
+        self.session_info(&topic)
+    }
+}
+
+impl Run<'_> {
+    /// Returns the signatures and the session that produced them.
+    async fn drive(&mut self, field: &mut Field) -> Result<(SessionId, Vec<Signature>), QuorumError> {
+        loop {
+            let now = Instant::now();
+            if now >= self.request.deadline.get() {
+                return Err(self.request.timed_out(field));
+            }
+            self.tire_of(now, field);
+            if self.is_due(now) {
+                let order = self.fill(now, field)?;
+                self.begin(now, &order, field)?;
+            }
+            if self.is_hopeless() {
+                return Err(self.request.not_enough(field));
+            }
+            match self.lines.next(self.wake(now)).await {
+                Heard::Message(session, from, message) => {
+                    if let Some(signatures) = self.hear(session, from, *message, field).await? {
+                        return Ok((session, signatures));
+                    }
+                }
+                Heard::Down(member) => self.gone(member, field),
+                Heard::Stop => return Err(QuorumError::Stopped),
+                Heard::Deadline => {}
+            }
+        }
+    }
+
+    /// Handles a disconnect. Answers that the member has already sent remain valid.
+    fn gone(&mut self, member: MemberId, field: &mut Field) {
+        let Some(party) = self.request.holding.index_of(&member) else { return };
+        if self.asked.contains_key(&member) || !self.machine.wants(party) {
+            self.leave_out(member, self.request.core.peers.unreachable(member), Fault::Gone, field);
+        }
+    }
+
+    fn count(&self) -> u32 {
+        u32::try_from(self.request.checked.items.len()).unwrap_or(u32::MAX).min(2_000)
+    }
+
+    /// The members that have yet to answer.
+    fn waited_for(&self) -> Vec<MemberId> {
+        let parties = self.attempts.iter().flat_map(|begun| self.machine.waiting_for(begun.session));
+        let mut members = self.members(&Vec::from_iter(parties));
+        members.extend(self.asked.keys());
+        members
+    }
+
+    /// Scales a timeout by the number of items and by the active sessions that share this member's CPU.
+    fn grown(&self, base: Duration, per_item: Duration) -> Duration {
+        base + per_item * self.count() + PER_ACTIVE_SESSION * self.lines.others_at_work(&self.waited_for())
+    }
+
+    fn hedge(&self) -> Duration {
+        self.grown(ROAST_HEDGE, ROAST_HEDGE_PER_ITEM)
+    }
+
+    fn pause(&self) -> Duration {
+        self.grown(SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM)
+    }
+
+    /// Whether another attempt may start, because no running attempt will finish soon.
+    fn is_due(&self, now: Instant) -> bool {
+        let hedge = self.hedge();
+        self.full_until.is_none()
+            && !self.attempts.iter().any(|begun| now < begun.at + hedge && self.machine.can_finish(begun.session))
+    }
+
+    /// Whether no running attempt can produce signatures and no member is left to ask.
+    fn is_hopeless(&self) -> bool {
+        let waits = |begun: &Begun| {
+            self.machine.can_finish(begun.session) || !self.machine.waiting_for(begun.session).is_empty()
+        };
+        let rests = self.asked.is_empty() && self.later.is_empty() && self.full_until.is_none();
+        rests && !self.attempts.iter().any(waits)
+    }
+
+    /// When the next timer expires.
+    fn wake(&self, now: Instant) -> Instant {
+        let (hedge, pause) = (self.hedge(), self.pause());
+        let attempts = self.attempts.iter().flat_map(|begun| [begun.at + hedge, begun.at + pause]);
+        let asked = self.asked.values().map(|at| *at + pause);
+        let later = self.later.values().copied().chain(self.full_until);
+        let all = attempts.chain(asked).chain(later).filter(|at| *at > now);
+        all.fold(self.request.deadline.get(), Instant::min)
+    }
+
+    fn members(&self, parties: &[PartyIndex]) -> Vec<MemberId> {
+        members_of(self.request.holding, parties)
+    }
+
+    /// Sets aside members that have been silent for too long. They are asked again when no other member is left.
+    fn tire_of(&mut self, now: Instant, field: &mut Field) {
+        let pause = self.pause();
+        let mut silent: Vec<MemberId> = Vec::new();
+        for begun in std::mem::take(&mut self.attempts) {
+            if now < begun.at + pause {
+                self.attempts.push(begun);
+                continue;
+            }
+            silent.extend(self.members(&self.machine.waiting_for(begun.session)));
+            self.give_up(begun.session);
+        }
+        let overdue = self.asked.iter().filter(|(_, at)| now >= **at + pause).map(|(member, _)| *member);
+        silent.extend(overdue);
+        for member in silent {
+            self.asked.remove(&member);
+            self.request.core.peers.suspect(member);
+            tracing::warn!(wallet = self.request.holding.name(), %member, "signer replaced (does not answer)");
+            field.leave_out(Missing::silent(member), Fault::Silent);
+        }
+        self.later.retain(|_, until| *until > now);
+        self.full_until = self.full_until.filter(|until| *until > now);
+    }
+
+    /// Abandons an attempt and notifies its signers.
+    fn give_up(&mut self, session: SessionId) {
+        self.tell_signers(session, &Message::Refuse(Refusal::Aborted("the attempt failed".to_owned())));
+        self.machine.give_up(session);
+        if session != self.home {
+            self.lines.close(&session);
+        }
+    }
+
+    fn tell_signers(&self, session: SessionId, message: &Message) {
+        for member in self.signers_of(session).into_iter().filter(|member| *member != self.request.core.me()) {
+            self.lines.send(session, member, message);
+        }
+    }
+
+    /// Gathers commitments for one attempt, from the stock or by asking. Returns the members in order of preference.
+    fn fill(&mut self, now: Instant, field: &mut Field) -> Result<Vec<MemberId>, QuorumError> {
+        let Request { core, holding, .. } = *self.request;
+        let (candidates, _) = self.request.candidates(field, &[]);
+        let order = field.order(candidates);
+        let items = self.request.checked.items.len();
+        // Do not count on members that have become unavailable since they answered.
+        let there: Vec<_> = order.iter().filter_map(|member| holding.index_of(member)).collect();
+        for gone in self.machine.ready().filter(|party| !there.contains(party)).collect::<Vec<_>>() {
+            self.machine.ask_again(gone);
+        }
+        for member in &order {
+            if self.machine.ready().count() >= self.machine.needed() {
+                break;
+            }
+            let Some(party) = holding.index_of(member).filter(|party| self.machine.wants(*party)) else { continue };
+            if self.asked.contains_key(member) || self.later.contains_key(member) {
+                continue;
+            }
+            if let Some(commitments) = holding.nonces().draw(member, items) {
+                self.offer(*member, party, commitments, field)?;
+                continue;
+            }
+            let ask = Message::AskNonces {
+                count: u16::try_from(items).unwrap_or(u16::MAX),
+                stock: holding.nonces().stock(member),
+            };
+            if self.lines.send(self.home, *member, &ask) {
+                self.asked.insert(*member, now);
+            } else {
+                self.leave_out(*member, core.peers.unreachable(*member), Fault::Gone, field);
+            }
+        }
+        Ok(order)
+    }
+
+    fn offer(
+        &mut self,
+        member: MemberId,
+        party: PartyIndex,
+        commitments: Vec<Commitment>,
+        field: &mut Field,
+    ) -> Result<(), QuorumError> {
+        let session = self.machine.session_of(party).unwrap_or(self.home);
+        match self.machine.offer(party, commitments) {
+            Ok(_) => {
+                self.lines.progressed(&self.home);
+                Ok(())
+            }
+            Err(error) => self.blame(session, member, &error, field),
+        }
+    }
+
+    /// Starts an attempt if enough members are ready.
+    fn begin(&mut self, now: Instant, order: &[MemberId], field: &mut Field) -> Result<(), QuorumError> {
+        let Request { core, holding, .. } = *self.request;
+        if self.machine.ready().count() < self.machine.needed() {
+            return Ok(());
+        }
+        let session = if self.used { core.peers.fresh_session() } else { self.home };
+        if self.used && self.lines.add(self.request.info(session)).is_err() {
+            // Running attempts continue in the meantime.
+            self.full_until = Some(now + BUSY_BACKOFF);
+            return Ok(());
+        }
+        let preferred: Vec<PartyIndex> = order.iter().filter_map(|member| holding.index_of(member)).collect();
+        let Some(started) = self.machine.start(session, &preferred, &entropy::bytes()) else { return Ok(()) };
+        self.used = true;
+        let nonces = started.commitments.iter().map(|(party, list)| SignerNonces {
+            commitments: Blob(Commitment::concat(list)),
+            stock: holding.public().roster.member(*party).map_or(0, |member| holding.nonces().stock(member)),
+        });
+        let patience = self.request.deadline.get().saturating_duration_since(now);
+        let request = self.request.sign_request(session, &started.signers, patience);
+        let message = Message::Sign(SignRequest { nonces: nonces.collect(), ..request });
+        let signers = self.members(&started.signers);
+        self.lines.show(&session, "signing", signers.clone(), signers.clone());
+        for member in signers.into_iter().filter(|member| *member != core.me()) {
+            if !self.lines.send(session, member, &message) {
+                self.leave_out(member, core.peers.unreachable(member), Fault::Gone, field);
+            }
+        }
+        self.attempts.push(Begun { session, at: now });
+        // Sync the decision to disk while the other signers compute.
+        authorize::settle(holding).map_err(QuorumError::OwnRefusal)?;
+        self.lines.progressed(&session);
+        self.machine.work(session).map_err(|error| QuorumError::Internal(error.to_string()))
+    }
+
+    async fn hear(
+        &mut self,
+        session: SessionId,
+        from: MemberId,
+        message: Message,
+        field: &mut Field,
+    ) -> Result<Option<Vec<Signature>>, QuorumError> {
+        let Some(party) = self.request.holding.index_of(&from) else { return Ok(None) };
+        match message {
+            Message::Nonces(told) if session == self.home && self.asked.remove(&from).is_some() => {
+                self.told(from, party, &told.0, field)?;
+            }
+            Message::Share { answer, next } => return self.answered(session, from, &answer.0, &next.0, field).await,
+            Message::Refuse(refusal) => self.refused(session, from, party, refusal, field)?,
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// Handles a member's nonce commitments.
+    fn told(&mut self, from: MemberId, party: PartyIndex, told: &[u8], field: &mut Field) -> Result<(), QuorumError> {
+        let nonces = self.request.holding.nonces();
+        let Some(told) = Commitment::parse_all(told) else {
+            return self.blame(self.home, from, &SignError::Malformed { culprit: party }, field);
+        };
+        match nonces.learn_and_draw(from, told, self.request.checked.items.len()) {
+            Some(commitments) => self.offer(from, party, commitments, field),
+            None => {
+                let refusal = Refusal::Malformed("too few nonces".to_owned());
+                self.leave_out(from, Missing::refused(from, &refusal), Fault::Wrong, field);
+                Ok(())
+            }
+        }
+    }
+
+    async fn answered(
+        &mut self,
+        session: SessionId,
+        from: MemberId,
+        answer: &[u8],
+        next: &[u8],
+        field: &mut Field,
+    ) -> Result<Option<Vec<Signature>>, QuorumError> {
+        let Request { core, holding, .. } = *self.request;
+        let Some(party) = holding.index_of(&from) else { return Ok(None) };
+        let waiting = self.machine.waiting_for(session);
+        if waiting.contains(&party) {
+            match Commitment::parse_all(next) {
+                Some(next) => holding.nonces().learn(from, next),
+                None => {
+                    let malformed = SignError::Malformed { culprit: party };
+                    return self.blame(session, from, &malformed, field).map(|()| None);
+                }
+            }
+        }
+        match self.machine.receive(session, party, answer) {
+            Ok(signatures) => {
+                self.lines.progressed(&session);
+                self.request.agreed.borrow_mut().insert(party);
+                let waiting = self.members(&self.machine.waiting_for(session));
+                self.lines.show(&session, "signing", self.signers_of(session), waiting);
+                if signatures.is_some() {
+                    // The signatures include this member's partial signature, so run the final checks before releasing
+                    // them.
+                    let released = authorize::release(core, holding, self.allowed, &self.request.checked).await;
+                    released.map_err(QuorumError::OwnRefusal)?;
+                }
+                Ok(signatures)
+            }
+            Err(error) => self.blame(session, from, &error, field).map(|()| None),
+        }
+    }
+
+    fn signers_of(&self, session: SessionId) -> Vec<MemberId> {
+        self.members(&self.machine.signers(session))
+    }
+
+    /// Excludes the member that the error identifies. An error that identifies no member is this member's own fault.
+    fn blame(
+        &mut self,
+        session: SessionId,
+        from: MemberId,
+        error: &SignError,
+        field: &mut Field,
+    ) -> Result<(), QuorumError> {
+        let Request { core, holding, .. } = *self.request;
+        if error.verdict() == Verdict::Dropped {
+            tracing::warn!(%session, %from, %error, "message dropped");
+            return Ok(());
+        }
+        note_failure(core, holding, session, error, || self.lines.evidence(&session));
+        let member = error.culprit().and_then(|party| holding.public().roster.member(party).copied());
+        let member = member.ok_or_else(|| QuorumError::Internal(error.to_string()))?;
+        self.leave_out(member, Missing { member, why: Absence::InvalidMessage(error.clone()) }, Fault::Wrong, field);
+        Ok(())
+    }
+
+    fn leave_out(&mut self, member: MemberId, missing: Missing, fault: Fault, field: &mut Field) {
+        tracing::warn!(wallet = self.request.holding.name(), %missing, "signer replaced");
+        self.asked.remove(&member);
+        if let Some(party) = self.request.holding.index_of(&member) {
+            self.machine.leave_out(party);
+        }
+        field.leave_out(missing, fault);
+    }
+
+    fn refused(
+        &mut self,
+        session: SessionId,
+        from: MemberId,
+        party: PartyIndex,
+        refusal: Refusal,
+        field: &mut Field,
+    ) -> Result<(), QuorumError> {
+        let Request { holding, other_epoch, .. } = *self.request;
+        let asked = if session == self.home { self.asked.remove(&from) } else { None };
+        // Ignore a refusal from a member that has already answered.
+        if asked.is_none() && !self.machine.waiting_for(session).contains(&party) {
+            return Ok(());
+        }
+        let begun = || self.attempts.iter().find(|begun| begun.session == session).map(|begun| begun.at);
+        if let Some(taken) =
+            self.request.taken(&refusal, from, asked.or_else(begun).unwrap_or_else(Instant::now), field)
+        {
+            return Err(taken);
+        }
+        match refusal {
+            Refusal::Busy if field.asks() => {
+                field.leave_out(Missing::refused(from, &refusal), Fault::Busy);
+                self.machine.ask_again(party);
+                return Ok(());
+            }
+            Refusal::Busy => {
+                // Back off until the pause is longer than other members take to answer, so that an always-busy member
+                // cannot spoil every attempt.
+                let longest = self.pause();
+                let times = self.busy.entry(from).or_default();
+                self.later.insert(from, Instant::now() + (BUSY_BACKOFF * 2_u32.saturating_pow(*times)).min(longest));
+                *times += 1;
+                self.machine.ask_again(party);
+                return Ok(());
+            }
+            Refusal::NonceUnknown => {
+                holding.nonces().disbelieve(&from);
+                let times = self.unknown.entry(from).or_default();
+                *times += 1;
+                if *times < MAX_UNKNOWN {
+                    self.machine.ask_again(party);
+                    return Ok(());
+                }
+            }
+            Refusal::OtherEpoch(theirs) => {
+                holding.later().heard_of_epoch(Epoch(theirs));
+                other_epoch.note();
+            }
+            _ => {}
+        }
+        self.leave_out(from, Missing::refused(from, &refusal), Fault::of(&refusal), field);
+        Ok(())
+    }
+
+    /// Marks members that left an attempt unanswered past the hedge delay as suspect. They are ranked last until they
+    /// respond again.
+    fn suspect_overtaken(&self) {
+        let (now, hedge) = (Instant::now(), self.hedge());
+        for begun in self.attempts.iter().filter(|begun| now >= begun.at + hedge) {
+            for member in self.members(&self.machine.waiting_for(begun.session)) {
+                self.request.core.peers.suspect(member);
+            }
+        }
+    }
+
+    /// Sends the result to the signers.
+    fn end(mut self, result: Result<(SessionId, Vec<Signature>), QuorumError>) -> Result<Vec<Signature>, QuorumError> {
+        let Request { core, holding, checked, .. } = self.request;
+        let done = result.as_ref().ok().map(|(session, signatures)| (*session, signatures));
+        if let Some((session, signatures)) = done {
+            let bytes = signatures.iter().filter_map(|signature| match signature {
+                Signature::Schnorr(signature) => Some(signature.serialize()),
+                Signature::Ecdsa { .. } => None,
+            });
+            self.tell_signers(session, &Message::Signatures(Blob(bytes.flatten().collect())));
+        }
+        self.suspect_overtaken();
+        let over = Message::Refuse(Refusal::Aborted("the attempt is over".to_owned()));
+        for Begun { session, .. } in std::mem::take(&mut self.attempts) {
+            if done.is_none_or(|(made, _)| made != session) {
+                self.tell_signers(session, &over);
+            }
+        }
+        for (party, commitments) in self.machine.into_unused() {
+            if let Some(member) = holding.public().roster.member(party) {
+                holding.nonces().put_back(*member, commitments);
+            }
+        }
+        if let Some((session, signatures)) = done {
+            authorize::signed(core, holding, &self.request.asking(Some(session)), self.allowed, checked, signatures);
+        }
+        result.map(|(_, signatures)| signatures)
+    }
+}

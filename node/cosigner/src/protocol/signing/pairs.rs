@@ -1,0 +1,127 @@
+//! Locking and bans for the DKLs23 state that this member shares with each other member.
+//!
+//! All ECDSA sessions of a pair use one oblivious transfer (OT) secret, and the outcome of each consistency check tells a
+//! malicious peer something about that secret. So the check and the ban that follows its failure are one critical section
+//! under the pair's lock: after a failure, no other session of the pair runs a check, however many are open. The other
+//! phases test only per-signature values and run in parallel. Taproot signatures use none of this.
+//! Source: DKLs23 (<https://eprint.iacr.org/2023/765>), on retries after a failed check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use tss_wallet::sign::Verdict;
+use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SignParams, SigningSession};
+
+use crate::context::Core;
+use crate::protocol::signing::signer::needs_ecdsa;
+use crate::session::channel::Link;
+use crate::share::bans::PairLock;
+use crate::share::epoch::Holding;
+use crate::wire::Message;
+
+/// The members that this one must not run DKLs23 with.
+pub(crate) trait BanList {
+    fn banned(&self) -> BTreeSet<PartyIndex>;
+    /// Returns once the ban is in force and stored.
+    fn ban(&self, party: PartyIndex, failure: &SignError);
+}
+
+/// A wallet's bans. A new one is also reported to the banned member and to the pair's open sessions.
+pub(crate) struct WalletBans<'a> {
+    core: &'a Core,
+    holding: &'a Holding,
+}
+
+impl BanList for WalletBans<'_> {
+    fn banned(&self) -> BTreeSet<PartyIndex> {
+        self.holding.bans()
+    }
+
+    fn ban(&self, party: PartyIndex, failure: &SignError) {
+        let Self { core, holding } = self;
+        if let Err(error) = holding.ban(party, failure.to_string(), core.chain().now()) {
+            let wallet = holding.name();
+            tracing::error!(wallet, %party, %error, "a ban could not be stored; it holds until restart alone");
+        }
+        if let Some(member) = holding.public().roster.member(party) {
+            core.sessions.pair_banned(holding.wallet(), *member);
+            core.peers.tell(
+                &core.peers.fresh_topic(holding.wallet(), holding.epoch()),
+                *member,
+                &Message::Apart(holding.epoch()),
+            );
+        }
+    }
+}
+
+/// The pairs that one session uses; none if it signs only taproot inputs.
+pub(crate) struct Pairs<B> {
+    bans: B,
+    /// Locked in member id order, which is the same in every session and epoch, so sessions cannot deadlock.
+    locks: BTreeMap<MemberId, (PartyIndex, PairLock)>,
+}
+
+impl<'a> Pairs<WalletBans<'a>> {
+    /// Also subscribes the session to bans of its pairs.
+    pub fn of(core: &'a Core, holding: &'a Holding, link: &Link<'_>, params: &SignParams) -> Self {
+        let mut locks = BTreeMap::new();
+        if needs_ecdsa(&params.items) {
+            link.use_pairs();
+            for party in params.signers.iter().filter(|party| **party != holding.me()) {
+                if let Some(member) = holding.public().roster.member(*party) {
+                    locks.insert(*member, (*party, holding.pair_bans().pair_locks().of(*member)));
+                }
+            }
+        }
+        Self { bans: WalletBans { core, holding }, locks }
+    }
+}
+
+impl<B: BanList> Pairs<B> {
+    /// Fails if one of the pairs is banned.
+    pub fn check(&self) -> Result<(), SignError> {
+        let banned = if self.locks.is_empty() { return Ok(()) } else { self.bans.banned() };
+        let found = self.locks.values().find(|(party, _)| banned.contains(party));
+        found.map_or(Ok(()), |(party, _)| Err(SignError::Banned(*party)))
+    }
+
+    /// Feeds a message to the session. If a check fails, the ban is stored before this returns.
+    pub fn receive(
+        &self,
+        session: &mut SigningSession,
+        from: PartyIndex,
+        body: &[u8],
+    ) -> Result<Vec<Outgoing>, SignError> {
+        if session.may_check_pair_secret(from) {
+            self.run_locked(|| session.receive(from, body))
+        } else {
+            self.run(|| session.receive(from, body))
+        }
+    }
+
+    fn run_locked<T>(&self, step: impl FnOnce() -> Result<T, SignError>) -> Result<T, SignError> {
+        let guards = self.locks.values().map(|(_, lock)| lock.lock());
+        let _guards: Vec<MutexGuard<'_, ()>> = guards.collect();
+        self.run(step)
+    }
+
+    fn run<T>(&self, step: impl FnOnce() -> Result<T, SignError>) -> Result<T, SignError> {
+        self.check()?;
+        let result = step();
+        if let Err(error) = &result
+            && error.verdict() == Verdict::Ban
+            && let Some(party) = error.culprit()
+        {
+            // Record this ban before checking for others: a second signer could get itself banned during the step to
+            // cover for the culprit.
+            self.bans.ban(party, error);
+            return result;
+        }
+        self.check()?;
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,353 @@
+//! A participant's side of a signing session that another member coordinates.
+//!
+//! The participant validates the request independently, then runs the protocol until it completes, or until the
+//! coordinator, the deadline or a failed check ends it. Every refusal states its reason.
+
+pub mod one_round;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::sign::{Verdict, largest_message};
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{
+    KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SignItem, SignParams, SigningSession,
+};
+
+use crate::context::Core;
+use crate::env::{Instant, entropy};
+use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::pairs::Pairs;
+use crate::protocol::{gossip, idempotency, rollback};
+use crate::schema::accusation::Accusation;
+use crate::session::admission::Opening;
+use crate::session::admission::rate::{Parcel, SPARE_BYTES};
+use crate::session::channel::{Heard, Link};
+use crate::session::table::{OpenError, SessionKind};
+use crate::share::blame;
+use crate::share::epoch::Holding;
+use crate::timeouts::{MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNER_STUCK, SIGNER_STUCK_PER_ITEM};
+use crate::validate::facts;
+use crate::validate::request::{self, Checked};
+use crate::validate::summary::Asking;
+use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::{CoinChoice, Message, SignRequest, Subject, Topic};
+
+/// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
+/// retry.
+const LEAST_OPEN_SECONDS: u64 = 60;
+
+pub(crate) fn needs_ecdsa(items: &[SignItem]) -> bool {
+    items.iter().any(|item| item.key.chain.address_type != AddressType::Bech32m)
+}
+
+pub(crate) fn sign_items(checked: &Checked) -> Vec<SignItem> {
+    checked.items.iter().map(|item| SignItem { key: item.key.id, message: item.message }).collect()
+}
+
+/// Sends a state machine's output. Returns the unreachable peers.
+pub(crate) fn post(link: &Link<'_>, holding: &Holding, outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
+    link.post(&outgoing, |member| holding.index_of(member))
+}
+
+/// A signing request as received.
+pub(crate) struct Asked {
+    pub request: SignRequest,
+    /// The envelope signed by the coordinator.
+    pub envelope: Parcel,
+    pub slot: Opening,
+}
+
+/// Handles a signing request from another member.
+pub(crate) async fn asked(core: &Arc<Core>, from: MemberId, topic: Topic, asked: Asked) {
+    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
+        return core.peers.refuse(&topic, from, Refusal::UnknownWallet);
+    };
+    let txid = request::txid_of(&asked.request.subject, core.network());
+    let mut judged = false;
+    let result = take_part(core, &holding, from, topic, asked, &mut judged).await;
+    match &result {
+        Ok(()) => core.env().observer.decided("sign"),
+        // Counted once when the operator was notified, because the request is retried every few moments.
+        Err(Refusal::NeedsApproval) => {}
+        Err(_) => core.env().observer.decided("refuse"),
+    }
+    if let Err(refusal) = result {
+        if !judged {
+            authorize::turned_away(core, &holding, (from, Some(topic.session)), txid, &refusal);
+        }
+        core.peers.refuse(&topic, from, refusal);
+    }
+}
+
+fn signers_of(holding: &Holding, from: &MemberId, raw: &[u8]) -> Result<Vec<PartyIndex>, Refusal> {
+    let signers = raw
+        .iter()
+        .map(|index| PartyIndex::new(*index).ok().filter(|party| holding.public().roster.contains(*party)))
+        .collect::<Option<Vec<PartyIndex>>>()
+        .ok_or_else(|| Refusal::Malformed("a signer outside the roster".to_owned()))?;
+    let ascending = signers.windows(2).all(|pair| pair[0] < pair[1]);
+    if !ascending || signers.len() != usize::from(holding.threshold()) {
+        return Err(Refusal::Malformed("the set of signers".to_owned()));
+    }
+    let coordinator = holding.index_of(from);
+    if !signers.contains(&holding.me()) || !coordinator.is_some_and(|index| signers.contains(&index)) {
+        return Err(Refusal::NotASigner);
+    }
+    Ok(signers)
+}
+
+/// Requires the session's epoch to be this member's. Different epochs have different shares, and possibly different
+/// members.
+fn in_epoch(holding: &Holding, topic: &Topic) -> Result<(), Refusal> {
+    let epoch = holding.epoch();
+    if epoch == topic.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
+}
+
+/// Returns the key share, if it is usable and none of these members is suspended.
+pub(crate) fn ready_share(holding: &Holding, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
+    let share = holding.share().ok_or(Refusal::Locked)?;
+    if holding.is_unconfirmed() {
+        return Err(Refusal::Restored);
+    }
+    holding.remembers()?;
+    let suspended = holding.suspended();
+    match members.iter().find(|member| suspended.contains(member)) {
+        Some(member) => Err(Refusal::Suspended(peer_name(member))),
+        None => Ok(share),
+    }
+}
+
+/// Returns all parties that this member has banned. Refuses if one of them is a signer and the items need ECDSA.
+pub(crate) fn bans_beside(
+    holding: &Holding,
+    signers: &[PartyIndex],
+    items: &[SignItem],
+) -> Result<BTreeSet<PartyIndex>, Refusal> {
+    let banned = holding.bans();
+    match signers.iter().find(|party| banned.contains(party)) {
+        Some(party) if needs_ecdsa(items) => Err(Refusal::Excluded(u16::from(party.get()))),
+        _ => Ok(banned),
+    }
+}
+
+/// Validates, authorizes and signs a request. Sets `judged` once the authorization step has taken over logging the
+/// outcome.
+async fn take_part(
+    core: &Core,
+    holding: &Holding,
+    from: MemberId,
+    topic: Topic,
+    asked: Asked,
+    judged: &mut bool,
+) -> Result<(), Refusal> {
+    let Asked { request, envelope, slot } = asked;
+    in_epoch(holding, &topic)?;
+    let signers = signers_of(holding, &from, &request.signers)?;
+    ready_share(holding, &members_of(holding, &signers))?;
+    if request.agreed.len() > MAX_MEMBERS {
+        return Err(Refusal::Malformed("more have agreed than there can be members".to_owned()));
+    }
+    let key = request.idempotency_key.as_deref();
+    let marks = holding.leases().marks();
+    let checked = {
+        // Validation can be slow and still end in a refusal, so run one at a time per peer.
+        let turn = core.limits.turn(from);
+        let _turn = turn.lock();
+        request::check(facts::own(core, holding, &marks), &request.subject, key)?
+    };
+    let items = sign_items(&checked);
+    let kind = match request.subject {
+        Subject::Transaction { .. } => SessionKind::Transaction,
+        Subject::Message { .. } => SessionKind::Message,
+    };
+    // Free the PSBT: it can be many times the size of its transaction, and the session may last a minute. Keep a
+    // one-round request's envelope until its nonces are consumed, because it may be needed as evidence.
+    drop(request.subject);
+    let envelope = Some(envelope).filter(|_| !request.nonces.is_empty());
+    let _held = core.sessions.room().take(from, weight(&checked, &items), SPARE_BYTES).ok_or(Refusal::Busy)?;
+    let banned = bans_beside(holding, &signers, &items)?;
+    let mut coins = match (request.coins, checked.txid) {
+        (CoinChoice::Wallet, Some(txid)) => {
+            if let Some(refusal) = gossip::refuse_spent(core, holding, from, &checked.inputs) {
+                return Err(refusal);
+            }
+            Some(holding.take_coins(from, txid, &checked.inputs)?)
+        }
+        _ => None,
+    };
+    idempotency::admit(holding, &from, &checked)?;
+    let members: Vec<MemberId> =
+        signers.iter().filter_map(|party| holding.public().roster.member(*party).copied()).collect();
+    let mut info = core.session_info(&topic, kind, from);
+    info.signers.clone_from(&members);
+    info.txid = checked.txid;
+    let patience = Duration::from_millis(u64::from(request.patience_ms)).min(MAX_SIGNING_TIMEOUT);
+    info.expires = info.started.saturating_add(patience.as_secs());
+    let inbox = match core.sessions.open(info) {
+        Ok(inbox) => inbox,
+        // The transport delivered the same request twice.
+        Err(OpenError::Twice) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    drop(slot);
+    let link = Link::new(&core.peers, topic, inbox, members);
+    let asking = Asking {
+        coordinator: from,
+        session: Some(topic.session),
+        agreed: request.agreed.iter().filter_map(|index| PartyIndex::new(*index).ok()).collect(),
+        approval_seconds: u64::from(request.approval_seconds).max(LEAST_OPEN_SECONDS),
+    };
+    *judged = true;
+    let allowed = authorize::decide(core, holding, &asking, &checked).await?;
+    let params = SignParams { session: topic.session, signers, items, banned };
+    let part = Part { core, holding, link: &link, asking: &asking, allowed: &allowed, checked: &checked };
+    let signed = match envelope {
+        None => run(part, &params, patience).await?,
+        Some(envelope) => one_round::give(part, &params, &request.nonces, envelope, patience).await?,
+    };
+    if let Some(coins) = coins.as_mut().filter(|_| signed) {
+        coins.signed();
+    }
+    Ok(())
+}
+
+/// The bytes that an open session charges to its coordinator's quota: the transaction or message text, plus one
+/// protocol message.
+fn weight(checked: &Checked, items: &[SignItem]) -> usize {
+    let subject = checked.dummy.as_ref().map_or(0, |transaction| transaction.total_size());
+    largest_message(items) + subject + checked.text.as_ref().map_or(0, String::len)
+}
+
+/// The context of one member's part in one signing attempt.
+#[derive(Clone, Copy)]
+struct Part<'a> {
+    core: &'a Core,
+    holding: &'a Holding,
+    link: &'a Link<'a>,
+    asking: &'a Asking,
+    allowed: &'a Allowed,
+    checked: &'a Checked,
+}
+
+/// Runs the signing protocol. Returns true if this member completed its part.
+async fn run(part: Part<'_>, params: &SignParams, patience: Duration) -> Result<bool, Refusal> {
+    let Part { core, holding, link, asking, allowed, checked } = part;
+    let coordinator = asking.coordinator;
+    let deadline = Instant::now() + patience;
+    let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
+    let stuck_after = SIGNER_STUCK + SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * link.others_at_work();
+    let share = holding.share().ok_or(Refusal::Locked)?;
+    let pairs = Pairs::of(core, holding, link, params);
+    let started = pairs.check().and_then(|()| SigningSession::start(share, params, &entropy::bytes()));
+    let (mut session, outgoing) = started.map_err(|error| failed(core, holding, link, &error))?;
+    post(link, holding, outgoing);
+    authorize::settle(holding)?;
+    let mut told = false;
+    let mut next_deadline = (Instant::now() + stuck_after).min(deadline);
+    let signatures = loop {
+        if let Some(signatures) = session.finished() {
+            break signatures;
+        }
+        let waiting: Vec<MemberId> = members_of(holding, &session.waiting_for());
+        link.note("signing", waiting.iter().copied());
+        let heard = link.next(next_deadline).await;
+        // Another session may have banned one of the pairs meanwhile.
+        pairs.check().map_err(|error| failed(core, holding, link, &error))?;
+        match heard {
+            Heard::Message(from, Message::Protocol(bodies)) => {
+                let Some(index) = holding.index_of(&from) else { continue };
+                let mut moved = false;
+                for body in bodies {
+                    match pairs.receive(&mut session, index, &body.0) {
+                        Ok(outgoing) => {
+                            if session.gives_share() {
+                                authorize::release(core, holding, allowed, checked).await?;
+                            }
+                            if !outgoing.is_empty() {
+                                pairs.check().map_err(|error| failed(core, holding, link, &error))?;
+                            }
+                            moved = true;
+                            link.progressed();
+                            post(link, holding, outgoing);
+                        }
+                        Err(error) if error.verdict() == Verdict::Dropped => {
+                            tracing::warn!(session = %link.topic().session, %from, %error, "message dropped");
+                            // Skip the rest of the batch: an honest peer sends nothing more along with a dropped
+                            // message.
+                            break;
+                        }
+                        Err(error) => return Err(failed(core, holding, link, &error)),
+                    }
+                }
+                if moved {
+                    told = false;
+                    next_deadline = (Instant::now() + stuck_after).min(deadline);
+                }
+            }
+            // Only the coordinator ends an attempt. It receives the other signers' refusals directly.
+            Heard::Message(from, Message::Refuse(reason)) if from == coordinator => {
+                tracing::info!(session = %link.topic().session, %reason, "the coordinator ended the attempt");
+                return Ok(false);
+            }
+            Heard::Message(..) => {}
+            Heard::Down(member) if member == coordinator => {
+                tracing::info!(session = %link.topic().session, "the coordinator is gone; attempt dropped");
+                return Ok(false);
+            }
+            Heard::Down(member) => {
+                link.send(coordinator, 0, &Message::Stuck(vec![member]));
+            }
+            Heard::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
+            Heard::Deadline if Instant::now() >= deadline => return Ok(false),
+            Heard::Deadline => {
+                if !told {
+                    link.send(coordinator, 0, &Message::Stuck(waiting));
+                    told = true;
+                }
+                next_deadline = deadline;
+            }
+        }
+    };
+    authorize::signed(core, holding, asking, allowed, checked, &signatures);
+    tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
+    Ok(true)
+}
+
+pub(crate) fn members_of(holding: &Holding, parties: &[PartyIndex]) -> Vec<MemberId> {
+    parties.iter().filter_map(|party| holding.public().roster.member(*party).copied()).collect()
+}
+
+/// Logs a signing failure and converts it to a refusal for the coordinator.
+fn failed(core: &Core, holding: &Holding, link: &Link<'_>, error: &SignError) -> Refusal {
+    note_failure(core, holding, link.topic().session, error, || link.evidence());
+    match error {
+        // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
+        SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),
+        _ => Refusal::Failed(error.to_string()),
+    }
+}
+
+/// Logs a failure with its culprit. Any ban was already stored when the message was processed.
+pub(crate) fn note_failure(
+    core: &Core,
+    holding: &Holding,
+    session: SessionId,
+    error: &SignError,
+    evidence: impl FnOnce() -> Vec<Vec<u8>>,
+) {
+    tracing::warn!(%session, wallet = holding.name(), culprit = ?error.culprit(), %error, "signing failed");
+    if error.verdict() == Verdict::Ban {
+        rollback::announce(core, holding);
+    }
+    let member = error.culprit().and_then(|party| holding.public().roster.member(party).copied());
+    let Some((kind, member)) = blame::kind_of(error).zip(member) else { return };
+    let evidence = if error.verdict() == Verdict::Ban { Vec::new() } else { evidence() };
+    let (reason, time) = (error.to_string(), core.chain.now());
+    let accusation = Accusation { member, kind: kind.to_owned(), session, time, reason, evidence };
+    if let Err(error) = blame::accuse(core.env().observer.as_ref(), holding, &accusation) {
+        tracing::error!(%session, %error, "an accusation could not be stored");
+    }
+}

@@ -1,0 +1,171 @@
+//! A participant's side of one-round signing: it answers the request with its partial signature, using nonces that it
+//! committed to earlier.
+//!
+//! The usual safeguards apply, in this order: the nonces are consumed, the policy is checked again, the decision is
+//! synced to disk, and the partial signature is released. Used or unknown nonces are refused. A coordinator that
+//! requests a used nonce for different messages is accused, with its request as evidence.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tss_wallet::sign::{Commitment, Commitments, NonceError, answer, nonce_use, verify};
+use tss_wallet::{KeyShare, MemberId, PartyIndex, SignParams, Signature};
+
+use crate::context::Core;
+use crate::env::{Instant, entropy};
+use crate::protocol::signing::authorize;
+use crate::protocol::signing::signer::{Part, in_epoch, ready_share};
+use crate::schema::accusation::Accusation;
+use crate::session::admission::rate::Parcel;
+use crate::session::channel::Heard;
+use crate::session::evidence::Evidence;
+use crate::share::blame;
+use crate::share::epoch::Holding;
+use crate::wire::refusal::Refusal;
+use crate::wire::{self, Blob, Message, SignerNonces, Topic};
+
+/// The round number in the envelope of a partial signature; see `tss_wallet::sign::answer`.
+const SHARE_ROUND: u16 = 2;
+const SIGNATURE_BYTES: usize = 64;
+
+/// Handles a coordinator's request for nonce commitments.
+pub(crate) fn asked(core: &Core, from: MemberId, topic: &Topic, count: u16, stock: u16) {
+    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
+        return core.peers.refuse(topic, from, Refusal::UnknownWallet);
+    };
+    let share = match tellable(core, &holding, from, topic) {
+        Ok(share) => share,
+        Err(refusal) => {
+            authorize::turned_away(core, &holding, (from, Some(topic.session)), None, &refusal);
+            return core.peers.refuse(topic, from, refusal);
+        }
+    };
+    match holding.nonces().tell(from, &share, (count, stock), &entropy::bytes()) {
+        Some(told) => {
+            core.peers.send(topic, 0, from, &Message::Nonces(Blob(Commitment::concat(&told))));
+            holding.nonces().restock(&from, &share, &entropy::bytes());
+        }
+        None => core.peers.refuse(topic, from, Refusal::Busy),
+    }
+}
+
+fn tellable(core: &Core, holding: &Holding, from: MemberId, topic: &Topic) -> Result<Arc<KeyShare>, Refusal> {
+    in_epoch(holding, topic)?;
+    ready_share(holding, &[from, core.me()])
+}
+
+/// Parses a request's commitments by signer. Returns `None` unless there is exactly one per signer and item.
+fn read(nonces: &[SignerNonces], params: &SignParams) -> Option<Commitments> {
+    let signers: BTreeSet<PartyIndex> = params.signers.iter().copied().collect();
+    if nonces.len() != params.signers.len() || signers.len() != params.signers.len() {
+        return None;
+    }
+    let each = params.signers.iter().zip(nonces);
+    each.map(|(party, nonces)| {
+        let list = Commitment::parse_all(&nonces.commitments.0)?;
+        (list.len() == params.items.len()).then_some((*party, list))
+    })
+    .collect()
+}
+
+/// Releases this member's partial signature and waits for the final signatures. Returns true if they arrived.
+pub(crate) async fn give(
+    part: Part<'_>,
+    params: &SignParams,
+    of_signers: &[SignerNonces],
+    envelope: Parcel,
+    patience: Duration,
+) -> Result<bool, Refusal> {
+    let Part { core, holding, link, asking, allowed, checked } = part;
+    let coordinator = asking.coordinator;
+    let deadline = Instant::now() + patience;
+    let malformed = || Refusal::Malformed("its nonces".to_owned());
+    let share = holding.share().ok_or(Refusal::Locked)?;
+    let commitments = read(of_signers, params).ok_or_else(malformed)?;
+    let own = commitments.get(&holding.me()).ok_or_else(malformed)?;
+    let mine = params.signers.iter().zip(of_signers).find(|(party, _)| **party == holding.me());
+    let stock = mine.map_or(0, |(_, SignerNonces { stock, .. })| *stock);
+    let taken = holding.nonces().take(&coordinator, own, &nonce_use(params));
+    let nonces = match taken {
+        Ok(nonces) => nonces,
+        Err(error) => return Err(refused(part, error, envelope)),
+    };
+    // Free the envelope: it is no longer needed, and the session may last a while.
+    drop(envelope);
+    let body = answer(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
+    authorize::release(core, holding, allowed, checked).await?;
+    let next = Blob(Commitment::concat(&holding.nonces().next(&coordinator, params.items.len(), stock)));
+    link.progressed();
+    link.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
+    holding.nonces().restock(&coordinator, &share, &entropy::bytes());
+    let Some(signatures) = signatures(part, params, &share, deadline).await? else { return Ok(false) };
+    authorize::signed(core, holding, asking, allowed, checked, &signatures);
+    tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
+    Ok(true)
+}
+
+/// Waits for valid aggregated signatures from the coordinator.
+async fn signatures(
+    part: Part<'_>,
+    params: &SignParams,
+    share: &KeyShare,
+    deadline: Instant,
+) -> Result<Option<Vec<Signature>>, Refusal> {
+    let Part { link, asking, .. } = part;
+    let (coordinator, session) = (asking.coordinator, link.topic().session);
+    link.note("signing", [coordinator]);
+    loop {
+        match link.next(deadline).await {
+            Heard::Message(from, Message::Signatures(bytes)) if from == coordinator => {
+                match parse(&bytes.0).filter(|made| verify(share, &params.items, made).is_ok()) {
+                    Some(made) => return Ok(Some(made)),
+                    None => tracing::warn!(%session, %from, "signatures that are not valid"),
+                }
+            }
+            Heard::Message(from, Message::Refuse(reason)) if from == coordinator => {
+                tracing::info!(%session, %reason, "the coordinator ended the attempt");
+                return Ok(None);
+            }
+            Heard::Down(member) if member == coordinator => return Ok(None),
+            Heard::Message(..) | Heard::Down(_) => {}
+            Heard::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
+            Heard::Deadline => return Ok(None),
+        }
+    }
+}
+
+fn parse(bytes: &[u8]) -> Option<Vec<Signature>> {
+    let (chunks, []) = bytes.as_chunks::<SIGNATURE_BYTES>() else { return None };
+    let read = |bytes: &[u8; SIGNATURE_BYTES]| bitcoin::secp256k1::schnorr::Signature::from_slice(bytes).ok();
+    chunks.iter().map(|bytes| read(bytes).map(Signature::Schnorr)).collect()
+}
+
+/// Converts a nonce error to a refusal. An honest coordinator never requests one nonce for two messages, so that case
+/// is recorded as an accusation.
+fn refused(part: Part<'_>, error: NonceError, envelope: Parcel) -> Refusal {
+    let Part { core, holding, link, asking, .. } = part;
+    let session = link.topic().session;
+    tracing::warn!(%session, coordinator = %asking.coordinator, %error, "a request for nonces refused");
+    if error == (NonceError::Used { other: true }) {
+        let mut evidence = Evidence::default();
+        if let Ok(head) = wire::head_of(&envelope, core.me(), asking.coordinator) {
+            evidence.keep(envelope, head);
+        }
+        let accusation = Accusation {
+            member: asking.coordinator,
+            kind: "nonce reuse".to_owned(),
+            session,
+            time: core.chain().now(),
+            reason: "it asked for a second signature with a nonce, for other messages".to_owned(),
+            evidence: evidence.shown(),
+        };
+        if let Err(error) = blame::accuse(core.env().observer.as_ref(), holding, &accusation) {
+            tracing::error!(%session, %error, "an accusation could not be stored");
+        }
+    }
+    match error {
+        NonceError::Unknown => Refusal::NonceUnknown,
+        NonceError::Used { .. } => Refusal::NonceUsed,
+    }
+}

@@ -1,0 +1,50 @@
+//! The key of every row that a co-signer stores in the `Claims` column family. These bytes are a stored format.
+
+// Wallet
+
+pub const INVITATION: &[u8] = b"invitation";
+pub const CEREMONY: &[u8] = b"ceremony";
+pub const KEYGEN_ACKNOWLEDGEMENTS: &[u8] = b"kept";
+/// Present while a restored share awaits confirmation by other members.
+pub const RESTORED: &[u8] = b"restored";
+/// Stores the current epoch and the time at which this member first observed it.
+pub const EPOCH_START: &[u8] = b"dealt";
+/// Key prefix of stored rosters, keyed by the epoch in which this member first held a share under each.
+pub const ROSTER_PREFIX: &[u8] = b"roster/";
+/// Key prefix for the members that dealt this member a share when it was new to the wallet, indexed by the statement it
+/// signed.
+pub const DEALERS_PREFIX: &[u8] = b"dealers/";
+/// Present from before this member signs the certificate for a share until the wallet is loaded with that share.
+/// Neither the wallet's completion marker nor its ledger can serve this purpose, because an earlier membership leaves
+/// both behind.
+pub const JOINING: &[u8] = b"joining";
+
+// Address leases
+
+pub const HIGH_WATER_MARK_PREFIX: &[u8] = b"mark/";
+pub const GRANTED_PREFIX: &[u8] = b"held/";
+pub const REPORTED_PREFIX: &[u8] = b"told/";
+
+// Idempotent payments
+
+pub const PAYMENT_PREFIX: &[u8] = b"payment/";
+/// Key prefix of a second index of idempotent payments, in signing order.
+pub const PAYMENT_ORDER_PREFIX: &[u8] = b"named/";
+/// Key prefix of the rows, one per sender.
+pub const GOSSIPED_PAYMENTS_PREFIX: &[u8] = b"hearsay/";
+
+// Policy
+
+pub const POLICY: &[u8] = b"policy";
+pub const SPEND_PREFIX: &[u8] = b"spend/";
+pub const AUDIT_HEAD: &[u8] = b"audit-head";
+pub const APPROVAL_PREFIX: &[u8] = b"approval/";
+pub const ACCUSATION_PREFIX: &[u8] = b"blame/";
+pub const SUSPENDED_PREFIX: &[u8] = b"suspended/";
+
+// Signing counters
+
+pub const OWN_COUNTER: &[u8] = b"fence/3/own";
+pub const PEER_COUNTER_PREFIX: &[u8] = b"fence/3/of/";
+/// Key prefix for the last counter of a member's previous run.
+pub const REPLACED_COUNTER_PREFIX: &[u8] = b"fence/3/replaced/";

@@ -1,0 +1,58 @@
+//! The smaller stored rows. Field order is the stored format.
+
+use bitcoin::{OutPoint, Txid};
+use serde::{Deserialize, Serialize};
+use tss_wallet::MemberId;
+use tss_wallet::policy::Policy;
+
+use crate::share::leases::unused;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PaymentRecord {
+    pub(crate) txid: Txid,
+    /// The inputs common to every transaction signed under the idempotency key.
+    pub(crate) inputs: Vec<OutPoint>,
+}
+
+/// A policy with its version, which counts how often a policy was set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versioned {
+    /// 0 if no policy was ever set.
+    pub version: u64,
+    pub policy: Option<Policy>,
+}
+
+/// The dealers of one reshare ceremony.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Dealers {
+    /// The signing threshold of the dealers' epoch.
+    pub threshold: u8,
+    pub members: Vec<MemberId>,
+}
+
+/// One coordinator's leases on one chain.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Held {
+    /// An upper bound on the number of unused addresses.
+    pub(crate) count: u32,
+    /// The start of the coordinator's latest run of leases with no other member's lease in between.
+    pub(crate) first: u32,
+    pub(crate) end: u32,
+}
+
+impl Held {
+    pub(crate) fn unused(&self, used_end: u32) -> u32 {
+        self.count.min(self.end.saturating_sub(used_end))
+    }
+
+    /// Adds the indexes from the high-water mark `mark` to the end of a lease.
+    pub(crate) fn add(&mut self, used_end: u32, mark: u32, end: u32) {
+        let count = self.unused(used_end).saturating_add(end.saturating_sub(mark.max(used_end)));
+        *self = Self { count, first: if self.end == mark { self.first } else { mark }, end };
+    }
+
+    /// Whether every leased index from `first` on belongs to this coordinator.
+    pub(crate) fn is_its_own(&self, first: u32, mark: u32) -> bool {
+        self.end == mark && first >= self.first
+    }
+}

@@ -1,0 +1,11 @@
+//! Sessions between members: the table of open ones, their channels, and the limits on what a peer can make this member do.
+
+pub mod aborted;
+pub mod admission;
+pub mod attempts;
+pub mod channel;
+pub mod early_messages;
+pub mod evidence;
+pub mod gather;
+pub mod messenger;
+pub mod table;

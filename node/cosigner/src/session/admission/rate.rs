@@ -1,0 +1,229 @@
+//! Per-peer resource limits: token buckets for the request rate, and a quota on the bytes held in memory.
+
+use std::collections::HashMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tss_wallet::MemberId;
+
+use crate::env::Instant;
+use crate::session::table::CONCURRENT_SIGNATURES;
+
+/// Request rate limit: burst size and refill per second.
+pub const BURST: u32 = 8 * CONCURRENT_SIGNATURES as u32;
+pub const PER_SECOND: u32 = 256;
+/// Frames read per request allowed. It is more than one because a payment request comes with gossip that needs no
+/// answer, and refused requests are retried.
+const READ: u32 = 8;
+
+/// Byte quota per peer. Covers requests being validated, frames queued for their sessions, and data held by open
+/// sessions. The largest frame fits six times.
+pub const MEMBER_BYTES: usize = 96 << 20;
+/// The part of the quota available to work that can wait, so that frames of running sessions always fit.
+pub const SPARE_BYTES: usize = MEMBER_BYTES / 2;
+/// The part of the deferrable quota available for data that is kept without being needed. The sender cannot free that
+/// data: a coordinator that leaves its sessions open makes the signers keep each other's messages, which must not crowd
+/// out their own requests.
+pub const KEPT_BYTES: usize = SPARE_BYTES / 2;
+
+const NANOS: u128 = 1_000_000_000;
+
+/// A token bucket for one peer.
+#[derive(Debug, Clone, Copy)]
+pub struct Bucket {
+    burst: u32,
+    per_second: u32,
+    tokens: u32,
+    at: Instant,
+}
+
+impl Bucket {
+    /// Creates a full bucket with the given burst size and refill rate.
+    pub fn of(burst: u32, per_second: u32, now: Instant) -> Self {
+        Self { burst, per_second: per_second.max(1), tokens: burst, at: now }
+    }
+
+    /// Takes a token; false if there is none.
+    pub fn take(&mut self, now: Instant) -> bool {
+        self.take_many(1, now)
+    }
+
+    /// Takes `count` tokens, or none if there are too few.
+    pub fn take_many(&mut self, count: u32, now: Instant) -> bool {
+        let elapsed = now.saturating_duration_since(self.at).as_nanos();
+        let due = elapsed.saturating_mul(u128::from(self.per_second)) / NANOS;
+        let due = u32::try_from(due).unwrap_or(u32::MAX);
+        if due > 0 {
+            self.tokens = self.tokens.saturating_add(due).min(self.burst);
+            let full = self.tokens == self.burst;
+            self.at = if full { now } else { self.at + Duration::from_secs(u64::from(due)) / self.per_second };
+        }
+        match self.tokens.checked_sub(count) {
+            Some(left) => {
+                self.tokens = left;
+                true
+            }
+            None => false,
+        }
+    }
+}
+
+/// One peer's rate limits on frames and requests.
+pub struct Allowance {
+    read: Bucket,
+    requests: Bucket,
+}
+
+impl Allowance {
+    pub fn full(now: Instant) -> Self {
+        let of = |times| Bucket::of(times * BURST, times * PER_SECOND, now);
+        Self { read: of(READ), requests: of(1) }
+    }
+
+    /// Whether another frame may be read.
+    pub fn read(&mut self, now: Instant) -> bool {
+        self.read.take(now)
+    }
+
+    /// Whether another request may be served.
+    pub fn request(&mut self, now: Instant) -> bool {
+        self.requests.take(now)
+    }
+}
+
+/// The per-peer byte quota: tracks the bytes held for each member. Clones share the state.
+#[derive(Debug, Clone, Default)]
+pub struct Room(Arc<Mutex<HashMap<MemberId, usize>>>);
+
+impl Room {
+    fn taken(&self) -> MutexGuard<'_, HashMap<MemberId, usize>> {
+        self.0.lock()
+    }
+
+    /// Returns the bytes held for a member.
+    pub fn of(&self, member: &MemberId) -> usize {
+        self.taken().get(member).copied().unwrap_or(0)
+    }
+
+    /// Reserves bytes in a member's quota; `None` if its total would exceed `limit`.
+    pub fn take(&self, by: MemberId, bytes: usize, limit: usize) -> Option<Taken> {
+        let mut taken = self.taken();
+        let sum = taken.get(&by).copied().unwrap_or(0).checked_add(bytes).filter(|sum| *sum <= limit)?;
+        taken.insert(by, sum);
+        Some(Taken { room: self.clone(), by, bytes })
+    }
+
+    /// Charges a member's data to its quota; `None` if its total would exceed `limit`.
+    pub fn admit(&self, from: MemberId, bytes: Vec<u8>, limit: usize) -> Option<Parcel> {
+        let taken = self.take(from, bytes.len(), limit)?;
+        Some(Parcel { bytes, taken })
+    }
+}
+
+/// A reservation in a member's byte quota, released on drop.
+#[derive(Debug)]
+pub struct Taken {
+    room: Room,
+    by: MemberId,
+    bytes: usize,
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        let mut taken = self.room.taken();
+        if let Some(sum) = taken.get_mut(&self.by) {
+            *sum = sum.saturating_sub(self.bytes);
+            if *sum == 0 {
+                taken.remove(&self.by);
+            }
+        }
+    }
+}
+
+/// Data from a member, with its quota reservation.
+#[derive(Debug)]
+pub struct Parcel {
+    bytes: Vec<u8>,
+    taken: Taken,
+}
+
+impl Parcel {
+    /// Wraps data for which quota is already reserved.
+    pub fn new(bytes: Vec<u8>, taken: Taken) -> Self {
+        Self { bytes, taken }
+    }
+
+    /// Whether the sender uses so much of its quota that none of its data should be kept unless needed.
+    pub fn is_scarce(&self) -> bool {
+        self.taken.room.of(&self.taken.by) > KEPT_BYTES
+    }
+}
+
+impl Deref for Parcel {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn bytes_of_a_member_have_a_limit_of_their_own_and_are_given_back() {
+        let (room, liar, honest) = (Room::default(), MemberId([2; 32]), MemberId([3; 32]));
+        let large = || vec![0; 16 << 20];
+        let mut held: Vec<Parcel> = std::iter::from_fn(|| room.admit(liar, large(), MEMBER_BYTES)).take(100).collect();
+        assert_eq!((held.len(), room.of(&liar)), (6, MEMBER_BYTES));
+        assert!(room.admit(liar, vec![0], MEMBER_BYTES).is_none() && held.iter().all(Parcel::is_scarce));
+        assert!(room.admit(honest, large(), SPARE_BYTES).is_some_and(|parcel| !parcel.is_scarce()));
+        held.truncate(2);
+        assert!(room.take(liar, 17 << 20, SPARE_BYTES).is_none() && room.take(liar, 16 << 20, SPARE_BYTES).is_some());
+        drop(held);
+        assert_eq!((room.of(&liar), room.of(&honest), room.taken().len()), (0, 0, 0));
+        assert!(room.take(liar, usize::MAX, MEMBER_BYTES).is_none());
+    }
+
+    fn taken(bucket: &mut Bucket, now: Instant) -> u32 {
+        (0..2 * BURST).filter(|_| bucket.take(now)).count() as u32
+    }
+
+    #[test]
+    fn several_are_taken_together_or_not_at_all() {
+        let start = Instant::now();
+        let mut bucket = Bucket::of(10, 5, start);
+        assert!(bucket.take_many(7, start) && !bucket.take_many(4, start) && bucket.take_many(3, start));
+        assert!(!bucket.take_many(6, start + Duration::from_secs(1)));
+        assert!(bucket.take_many(5, start + Duration::from_secs(1)));
+    }
+
+    #[test]
+    fn what_is_no_request_leaves_all_requests_and_what_is_one_too_many_is_read() {
+        let start = Instant::now();
+        let mut allowance = Allowance::full(start);
+        assert!((0..4 * BURST).all(|_| allowance.read(start)));
+        assert!((0..BURST).all(|_| allowance.read(start) && allowance.request(start)));
+        assert!(allowance.read(start) && !allowance.request(start));
+        assert_eq!((0..READ * BURST).filter(|_| allowance.read(start)).count() as u32, (READ - 5) * BURST - 1);
+    }
+
+    #[test]
+    fn a_burst_is_let_through_and_then_so_many_a_second() {
+        let start = Instant::now();
+        let mut bucket = Bucket::of(BURST, PER_SECOND, start);
+        assert_eq!(taken(&mut bucket, start), BURST);
+        assert_eq!(taken(&mut bucket, start + Duration::from_millis(3)), 0);
+        assert_eq!(taken(&mut bucket, start + Duration::from_secs(1)), PER_SECOND);
+        let mut slow = 0;
+        for step in 1..=1_000 {
+            slow += u32::from(bucket.take(start + Duration::from_millis(1_000 + step)));
+        }
+        assert_eq!(slow, PER_SECOND);
+        assert_eq!(taken(&mut bucket, start + Duration::from_secs(3_600)), BURST);
+    }
+}

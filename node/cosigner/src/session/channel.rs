@@ -1,0 +1,434 @@
+//! The session channel: sends signed messages under one session's header, and receives that session's messages.
+//!
+//! Invalid frames (forged, for another session, or malformed) are logged and dropped. They never end a session by
+//! themselves, because the claimed sender may not be the real one.
+
+mod away;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use tss_wallet::{DkgError, MemberId, Outgoing, PartyIndex, Recipient};
+
+use crate::env::{Instant, sleep};
+use crate::error::{Missing, MissingList, QuorumError};
+use crate::session::channel::away::Away;
+use crate::session::early_messages::Early;
+use crate::session::evidence::Evidence;
+use crate::session::gather::{Gather, Reply};
+use crate::session::messenger::Messenger;
+use crate::session::table::{Inbound, Inbox};
+use crate::timeouts::{CONNECT_GRACE, CONNECT_POLL, MIN_RETRANSMIT_GAP, RETRANSMIT_AFTER};
+use crate::wire::contributions::Parts;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message, Topic};
+
+/// Number of recent rounds retransmitted. A peer can lack at most the last two messages of a member that is one round
+/// ahead.
+const REPEATED: usize = 2;
+
+/// Maximum number of messages read after the deadline. Lets a slow node drain what arrived in time, without letting a
+/// peer extend the deadline.
+const MAX_LATE: usize = 256;
+
+/// An event received by a session.
+#[derive(Debug)]
+pub enum Heard {
+    Message(MemberId, Message),
+    /// A participant disconnected or was never connected; or it was banned and the session uses the pair.
+    Down(MemberId),
+    Stop,
+    Deadline,
+}
+
+/// The participants' answers to a proposed session.
+#[derive(Default)]
+pub struct Answers {
+    /// The session-id contributions of the members that accepted.
+    pub parts: Parts,
+    /// The members that do not take part, with the reasons.
+    pub missing: Vec<Missing>,
+    /// The refusals of those that refused explicitly.
+    pub refusals: BTreeMap<MemberId, Refusal>,
+}
+
+/// This member's end of a session channel.
+pub struct Link<'a> {
+    peers: &'a Messenger,
+    topic: Topic,
+    inbox: Inbox,
+    others: BTreeSet<MemberId>,
+    is_redeal: bool,
+    /// Signed messages kept as evidence: one record for all senders, or one per sender in a reshare.
+    evidence: RefCell<BTreeMap<Option<MemberId>, Evidence>>,
+    /// The latest messages sent in a session that needs all participants, kept for retransmission.
+    posted: RefCell<VecDeque<Vec<Outgoing>>>,
+    /// The time of the next retransmission, and the current interval.
+    repeat: Cell<(Instant, Duration)>,
+    /// The time of the last retransmission to each member. New messages do not count, because the member may lack
+    /// earlier ones.
+    told: RefCell<BTreeMap<MemberId, Instant>>,
+    /// Awaited members that were sent a retransmission and have been silent since.
+    unheard: RefCell<BTreeSet<MemberId>>,
+    /// Members to which a send failed, not yet reported to the session as down.
+    unreached: RefCell<BTreeSet<MemberId>>,
+    /// Required participants that have disconnected and may reconnect shortly.
+    away: RefCell<Away>,
+    /// Number of reads since the deadline passed.
+    late: Cell<usize>,
+}
+
+impl<'a> Link<'a> {
+    /// Creates a channel between this member and `others`.
+    pub fn new(peers: &'a Messenger, topic: Topic, inbox: Inbox, others: impl IntoIterator<Item = MemberId>) -> Self {
+        let me = peers.me();
+        let others = others.into_iter().filter(|member| *member != me).collect();
+        let (evidence, posted, unreached) = (RefCell::default(), RefCell::default(), RefCell::default());
+        let (told, unheard) = (RefCell::default(), RefCell::default());
+        let repeat = Cell::new((Instant::now() + RETRANSMIT_AFTER, RETRANSMIT_AFTER));
+        let (away, late) = (RefCell::default(), Cell::new(0));
+        let is_redeal = false;
+        Self { peers, topic, inbox, others, is_redeal, evidence, posted, repeat, told, unheard, unreached, away, late }
+    }
+
+    /// Configures the channel for a reshare, which keeps evidence per sender: the messages are large, and one member's
+    /// are no evidence against another.
+    pub fn of_redeal(self) -> Self {
+        Self { is_redeal: true, ..self }
+    }
+
+    pub fn topic(&self) -> &Topic {
+        &self.topic
+    }
+
+    pub fn others(&self) -> &BTreeSet<MemberId> {
+        &self.others
+    }
+
+    pub fn note(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
+        self.inbox.note(state, waiting_for);
+    }
+
+    /// Records that the session has completed a step, so that it briefly counts as load on other sessions.
+    pub fn progressed(&self) {
+        self.inbox.progressed(&self.topic.session);
+    }
+
+    /// Counts the other sessions now using this node's CPU, excluding those coordinated by this session's peers.
+    pub fn others_at_work(&self) -> u32 {
+        self.inbox.others_at_work(|member| self.others.contains(member))
+    }
+
+    /// Declares that the session uses the pairwise DKLs23 state shared with its peers.
+    pub fn use_pairs(&self) {
+        self.inbox.use_pairs();
+    }
+
+    /// Sends to one member. Returns false if it is unreachable.
+    pub fn send(&self, to: MemberId, round: u16, message: &Message) -> bool {
+        self.peers.send(&self.topic, round, to, message)
+    }
+
+    /// Sends to all other participants. Returns the unreachable ones.
+    pub fn send_all(&self, round: u16, message: &Message) -> BTreeSet<MemberId> {
+        self.others.iter().copied().filter(|other| !self.send(*other, round, message)).collect()
+    }
+
+    /// Aborts a session that needs all participants. Disconnected members receive the reason when they reconnect.
+    pub fn give_up(&self, why: Refusal) {
+        self.peers.aborted.keep(&self.topic, &self.others, why.clone());
+        self.send_all(0, &Message::Refuse(why));
+    }
+
+    /// Records that this member finished without some participants, so that they are notified when they reconnect.
+    pub fn leave_behind(&self, others: Vec<MemberId>, why: Refusal) {
+        self.peers.aborted.keep(&self.topic, &others.into_iter().collect(), why);
+    }
+
+    /// Sends a state machine's output, as one message per peer. Returns the unreachable peers.
+    pub fn post(
+        &self,
+        outgoing: &[Outgoing],
+        index_of: impl Fn(&MemberId) -> Option<PartyIndex>,
+    ) -> BTreeSet<MemberId> {
+        self.post_to(&self.others, outgoing, &index_of)
+    }
+
+    /// Sends a state machine's output in a session that needs all participants. A peer still unreachable after a short
+    /// wait is reported as down. The wait is needed because two members may still be connecting when a third starts the
+    /// session.
+    pub async fn post_to_all(&self, outgoing: &[Outgoing], index_of: impl Fn(&MemberId) -> Option<PartyIndex>) {
+        self.away.borrow_mut().meet(self.peers, &self.others);
+        if !outgoing.is_empty() {
+            let mut posted = self.posted.borrow_mut();
+            posted.push_back(outgoing.to_vec());
+            if posted.len() > REPEATED {
+                posted.pop_front();
+            }
+            self.repeat.set((Instant::now() + RETRANSMIT_AFTER, RETRANSMIT_AFTER));
+        }
+
+        let deadline = Instant::now() + CONNECT_GRACE;
+        let mut left = self.post(outgoing, &index_of);
+        while !left.is_empty() && Instant::now() < deadline {
+            sleep(CONNECT_POLL).await;
+            left = self.post_to(&left, outgoing, &index_of);
+        }
+        self.unreached.borrow_mut().extend(left);
+    }
+
+    /// Returns the next event in a session that needs all participants. While this member has nothing new to send, it
+    /// retransmits its latest messages to the awaited members: frames may be lost, and one member that lacks a frame
+    /// stalls everyone. Retransmissions from peers do not postpone this.
+    pub async fn next_of_all(
+        &self,
+        deadline: Instant,
+        waiting: &[MemberId],
+        index_of: impl Fn(&MemberId) -> Option<PartyIndex>,
+    ) -> Heard {
+        let waiting: BTreeSet<MemberId> = waiting.iter().copied().collect();
+        loop {
+            let (at, pause) = self.repeat.get();
+            let again = |member| self.repeat_to(&BTreeSet::from([member]), &index_of);
+            match self.next_needed(deadline.min(at), again).await {
+                Heard::Deadline if Instant::now() < deadline => {
+                    self.repeat.set((Instant::now() + pause * 2, pause * 2));
+                    self.unheard.borrow_mut().clone_from(&waiting);
+                    self.repeat_to(&waiting, &index_of);
+                }
+                heard => return heard,
+            }
+        }
+    }
+
+    /// Explains, for each awaited member, why a session that needs all participants ended without it.
+    pub fn missing(&self, waiting: &[MemberId]) -> MissingList {
+        let (told, unheard) = (self.told.borrow(), self.unheard.borrow());
+        let answers = |member: &MemberId| told.contains_key(member) && !unheard.contains(member);
+        let why = |member: &MemberId| if answers(member) { Missing::waits(*member) } else { Missing::silent(*member) };
+        MissingList(waiting.iter().map(why).collect())
+    }
+
+    /// Answers a duplicate message with a retransmission. The sender is waiting for this member and may lack a message
+    /// that the others received long ago. Without an answer, three members could wait for each other in a cycle.
+    pub fn repeat_for(&self, member: MemberId, index_of: impl Fn(&MemberId) -> Option<PartyIndex>) {
+        if !self.was_just_told(member) {
+            self.repeat_to(&BTreeSet::from([member]), &index_of);
+        }
+    }
+
+    fn was_just_told(&self, member: MemberId) -> bool {
+        self.told.borrow().get(&member).is_some_and(|at| at.elapsed() < MIN_RETRANSMIT_GAP)
+    }
+
+    fn repeat_to(&self, others: &BTreeSet<MemberId>, index_of: &impl Fn(&MemberId) -> Option<PartyIndex>) {
+        self.told.borrow_mut().extend(others.iter().map(|other| (*other, Instant::now())));
+        for outgoing in self.posted.borrow().iter() {
+            // Unreachable members are covered by a later retransmission.
+            let _ = self.post_to(others, outgoing, index_of);
+        }
+    }
+
+    /// Returns the next event after this member has finished and sent its final message, while it waits for those of
+    /// the others. Silent members are resent the final message. A member that still sends protocol messages has missed
+    /// something, and is resent the latest rounds too.
+    pub async fn next_at_the_end(
+        &self,
+        deadline: Instant,
+        waiting: &[MemberId],
+        word: &Message,
+        index_of: impl Fn(&MemberId) -> Option<PartyIndex>,
+    ) -> Heard {
+        let mut again = Instant::now() + RETRANSMIT_AFTER;
+        // Check the deadline on every iteration, so that a peer cannot extend it by sending more.
+        while Instant::now() < deadline {
+            let tell_all = |member| {
+                self.repeat_to(&BTreeSet::from([member]), &index_of);
+                self.send(member, 0, word);
+            };
+            match self.next_needed(deadline.min(again), tell_all).await {
+                Heard::Message(from, Message::Protocol(_)) => {
+                    // A member that has sent its final message lacks nothing.
+                    if waiting.contains(&from) && !self.was_just_told(from) {
+                        tell_all(from);
+                    }
+                }
+                Heard::Deadline if Instant::now() < deadline => {
+                    for member in waiting {
+                        self.send(*member, 0, word);
+                    }
+                    again = Instant::now() + RETRANSMIT_AFTER;
+                }
+                heard => return heard,
+            }
+        }
+        Heard::Deadline
+    }
+
+    /// Returns the next event, giving a disconnected member a grace period to reconnect. On reconnection, `again`
+    /// resends what may have been lost. The member is reported as down if it has restarted or the grace period expires.
+    async fn next_needed(&self, deadline: Instant, again: impl Fn(MemberId)) -> Heard {
+        loop {
+            let (back, gone) = self.away.borrow_mut().look(self.peers);
+            back.into_iter().for_each(&again);
+            if let Some(member) = gone {
+                return Heard::Down(member);
+            }
+            let until = self.away.borrow().until(deadline);
+            match self.next(until).await {
+                Heard::Down(member) => self.away.borrow_mut().lose(member),
+                Heard::Deadline if until < deadline => {}
+                heard => return heard,
+            }
+        }
+    }
+
+    fn post_to(
+        &self,
+        others: &BTreeSet<MemberId>,
+        outgoing: &[Outgoing],
+        index_of: &impl Fn(&MemberId) -> Option<PartyIndex>,
+    ) -> BTreeSet<MemberId> {
+        let mut unreachable = BTreeSet::new();
+        for other in others {
+            let Some(index) = index_of(other) else { continue };
+            let for_it = |to: &Recipient| match to {
+                Recipient::All => true,
+                Recipient::One(party) => *party == index,
+            };
+            let mut round = 0;
+            let mut bodies = Vec::new();
+            for message in outgoing.iter().filter(|message| for_it(&message.to)) {
+                round = message.round();
+                bodies.push(Blob(message.body.clone()));
+            }
+            if bodies.is_empty() {
+                continue;
+            }
+            if !self.send(*other, round, &Message::Protocol(bodies)) {
+                unreachable.insert(*other);
+            }
+        }
+        unreachable
+    }
+
+    /// Sends a proposal to all other participants and collects their answers until the timeout.
+    pub async fn ask_all(
+        &self,
+        message: &Message,
+        state: &'static str,
+        patience: Duration,
+    ) -> Result<Answers, QuorumError> {
+        self.away.borrow_mut().meet(self.peers, &self.others);
+        let mut answers = Answers::default();
+        let deadline = Instant::now() + patience;
+        let mut replies = self.gather(message).showing(state);
+        while let Some(reply) =
+            replies.next(deadline, |message| matches!(message, Message::Join(_) | Message::Refuse(_))).await?
+        {
+            match reply {
+                Reply::Answer(from, message) => match *message {
+                    Message::Join(part) => drop(answers.parts.insert(from, part)),
+                    Message::Refuse(refusal) => {
+                        answers.missing.push(Missing::refused(from, &refusal));
+                        answers.refusals.insert(from, refusal);
+                    }
+                    _ => {}
+                },
+                Reply::Unreachable(member) => answers.missing.push(self.peers.unreachable(member)),
+                Reply::Silent(members) => answers.missing.extend(members.into_iter().map(Missing::silent)),
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Sends a question to all other participants.
+    pub fn gather(&self, question: &Message) -> Gather<'_> {
+        Gather::send(self, question)
+    }
+
+    /// Waits until the coordinator starts the ceremony, and keeps the protocol messages of members that heard it first. The
+    /// wait fails if a member that `is_needed` disconnects.
+    pub(crate) async fn await_begin(
+        &self,
+        coordinator: MemberId,
+        timeout: Duration,
+        is_needed: impl Fn(&MemberId) -> bool,
+        failed: fn(Missing) -> QuorumError,
+    ) -> Result<(Parts, Early), QuorumError> {
+        let mut early = Early::default();
+        let deadline = Instant::now() + timeout;
+        loop {
+            match self.next(deadline).await {
+                Heard::Message(from, Message::Begin(parts)) if from == coordinator => return Ok((parts, early)),
+                Heard::Message(from, Message::Refuse(refusal)) => return Err(failed(Missing::refused(from, &refusal))),
+                Heard::Message(from, message @ Message::Protocol(_)) => {
+                    early.keep(from, message);
+                }
+                Heard::Down(member) if is_needed(&member) => return Err(failed(self.peers.unreachable(member))),
+                Heard::Message(..) | Heard::Down(_) => {}
+                Heard::Stop => return Err(QuorumError::Stopped),
+                Heard::Deadline => return Err(failed(Missing::silent(coordinator))),
+            }
+        }
+    }
+
+    /// Returns the signed protocol envelopes kept as evidence, or their headers.
+    pub fn evidence(&self) -> Vec<Vec<u8>> {
+        self.evidence.borrow().get(&None::<MemberId>).map(Evidence::shown).unwrap_or_default()
+    }
+
+    /// Broadcasts the proof of a fault before this member aborts the session. Each recipient does the same, so no
+    /// member learns of the failure before it can verify the cause. A false complaint is never forwarded, because
+    /// recipients would attribute it to this member.
+    pub fn show(&self, round: u8, error: &DkgError) {
+        if let Some(shown) = error.complaint() {
+            self.send_all(u16::from(round), &Message::Complaint(Blob(shown)));
+        }
+    }
+
+    /// Returns the last signed message of a member in a reshare.
+    pub fn last_of(&self, member: &MemberId) -> Option<Vec<Vec<u8>>> {
+        let last = self.evidence.borrow().get(&Some(*member))?.shown().pop()?;
+        Some(vec![last])
+    }
+
+    /// Returns the signed messages of a member in a reshare, or `None` if some may belong to another session.
+    pub fn evidence_against(&self, member: &MemberId) -> Option<Vec<Vec<u8>>> {
+        self.evidence.borrow().get(&Some(*member)).filter(|kept| kept.is_in_order()).map(Evidence::shown)
+    }
+
+    /// Returns the next message from a participant, or another event that ends the wait.
+    pub async fn next(&self, deadline: Instant) -> Heard {
+        if let Some(member) = self.unreached.borrow_mut().pop_first() {
+            return Heard::Down(member);
+        }
+        loop {
+            let late = if Instant::now() < deadline { 0 } else { self.late.get() + 1 };
+            self.late.set(late);
+            if late > MAX_LATE {
+                return Heard::Deadline;
+            }
+            match self.inbox.next(deadline).await {
+                None => return Heard::Deadline,
+                Some(Inbound::Stop) => return Heard::Stop,
+                Some(Inbound::Down(member)) if self.others.contains(&member) => return Heard::Down(member),
+                Some(Inbound::Down(_)) => {}
+                Some(Inbound::Frame { from, envelope, .. }) => {
+                    if !self.others.contains(&from) {
+                        tracing::warn!(session = %self.topic.session, %from, "frame of a member that takes no part");
+                        continue;
+                    }
+                    let Some((message, head)) = self.peers.open(&self.topic, from, &envelope) else { continue };
+                    if matches!(message, Message::Protocol(_) | Message::Complaint(_)) {
+                        let of = self.is_redeal.then_some(from);
+                        self.evidence.borrow_mut().entry(of).or_default().keep(envelope, head);
+                    }
+                    self.unheard.borrow_mut().remove(&from);
+                    return Heard::Message(from, message);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! This member's end of the transport: signs and sends messages, opens the ones that arrive, and knows who is reachable.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use keyless_p2p::cosigners::{Carrier, DownReason, peer_id_of};
+use parking_lot::Mutex;
+use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletId};
+
+use crate::env::{Instant, entropy};
+use crate::error::{Absence, Missing};
+use crate::session::aborted::GivenUp;
+use crate::session::admission::rate::Parcel;
+use crate::timeouts::SUSPICION_TTL;
+use crate::wire::refusal::Refusal;
+use crate::wire::{self, Message, Topic};
+
+pub struct Messenger {
+    identity: SigningIdentity,
+    me: MemberId,
+    carrier: Arc<dyn Carrier>,
+    /// When each member last missed a deadline. Suspects are asked last.
+    suspects: Mutex<HashMap<MemberId, Instant>>,
+    /// Aborts to repeat to members that were offline.
+    pub(crate) aborted: GivenUp,
+}
+
+impl Messenger {
+    pub(crate) fn new(identity: SigningIdentity, carrier: Arc<dyn Carrier>) -> Self {
+        Self { me: identity.member_id(), identity, carrier, suspects: Mutex::default(), aborted: GivenUp::default() }
+    }
+
+    pub fn me(&self) -> MemberId {
+        self.me
+    }
+
+    pub fn identity(&self) -> &SigningIdentity {
+        &self.identity
+    }
+
+    pub fn carrier(&self) -> &Arc<dyn Carrier> {
+        &self.carrier
+    }
+
+    pub(crate) fn is_online(&self, member: &MemberId) -> bool {
+        self.carrier.is_online(&peer_id_of(member.0))
+    }
+
+    /// When a member missed a deadline, unless it has regained trust since.
+    pub(crate) fn suspect_since(&self, member: &MemberId) -> Option<Instant> {
+        self.suspects.lock().get(member).copied()
+    }
+
+    pub(crate) fn suspect(&self, member: MemberId) {
+        self.suspects.lock().insert(member, Instant::now());
+    }
+
+    /// Restores trust in an unresponsive member that sends a message, but only after a delay: it may be sending just to
+    /// be selected first.
+    pub(crate) fn heard(&self, member: &MemberId) {
+        let mut suspects = self.suspects.lock();
+        if !suspects.is_empty() {
+            suspects.retain(|suspect, since| suspect != member || since.elapsed() < SUSPICION_TTL);
+        }
+    }
+
+    /// Clears the suspicion of a member that has reconnected.
+    pub(crate) fn trust(&self, member: &MemberId) {
+        self.suspects.lock().remove(member);
+    }
+
+    pub(crate) fn fresh_session(&self) -> SessionId {
+        let random: [u8; 16] = entropy::bytes();
+        SessionId::opened_by(&self.me(), random)
+    }
+
+    /// A session header with a fresh session id. The session may concern no wallet, or a wallet in its first epoch.
+    pub(crate) fn fresh_topic(&self, wallet: WalletId, epoch: Epoch) -> Topic {
+        Topic { wallet, epoch, session: self.fresh_session() }
+    }
+
+    /// Signs, frames and queues one message. False if the member cannot be reached now.
+    pub(crate) fn send(&self, topic: &Topic, round: u16, to: MemberId, message: &Message) -> bool {
+        let frame = match wire::seal(&self.identity, topic, round, to, message) {
+            Ok(frame) => frame,
+            Err(error) => {
+                tracing::warn!(session = %topic.session, %to, %error, "message not sent");
+                return false;
+            }
+        };
+        match self.carrier.send(&peer_id_of(to.0), frame) {
+            Ok(()) => true,
+            Err(error) => {
+                tracing::debug!(session = %topic.session, %to, %error, "message not sent");
+                false
+            }
+        }
+    }
+
+    /// Sends a message for a session that runs elsewhere. The message is lost if the member is unreachable.
+    pub fn tell(&self, topic: &Topic, to: MemberId, message: &Message) -> bool {
+        self.send(topic, 0, to, message)
+    }
+
+    pub(crate) fn refuse(&self, topic: &Topic, to: MemberId, refusal: Refusal) {
+        tracing::info!(session = %topic.session, coordinator = %to, reason = %refusal, "request refused");
+        self.send(topic, 0, to, &Message::Refuse(refusal));
+    }
+
+    /// Verifies and decodes a frame of a session, and returns its message and signed head. A bad frame is logged and ends
+    /// nothing, since its sender may not be who it claims.
+    pub(crate) fn open(&self, topic: &Topic, from: MemberId, envelope: &Parcel) -> Option<(Message, Vec<u8>)> {
+        let opened = wire::open_with_head(envelope, self.me, from, topic);
+        opened.inspect_err(|error| tracing::warn!(session = %topic.session, %from, %error, "frame dropped")).ok()
+    }
+
+    /// Why the transport cannot reach a member.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the transport reports wall-clock time, and this only goes into a message"
+    )]
+    pub(crate) fn unreachable(&self, member: MemberId) -> Missing {
+        // The member joined the quorum while this node was offline.
+        let Some(status) = self.carrier.peer(&peer_id_of(member.0)) else {
+            return Missing { member, why: Absence::NotConfigured };
+        };
+        // Without a reason, the member has reconnected since.
+        let reason = status.reason_offline.unwrap_or(DownReason::ConnectionLost);
+        let since = |seen| SystemTime::now().duration_since(seen).unwrap_or_default().as_secs();
+        Missing { member, why: Absence::Offline { reason, seen_seconds_ago: status.last_seen.map(since) } }
+    }
+}

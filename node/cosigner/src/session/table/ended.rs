@@ -1,0 +1,53 @@
+//! The ids of signing sessions that have ended here. An id cannot be reused while frames of its first session may still
+//! be in flight.
+
+use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
+
+use tss_wallet::SessionId;
+
+use crate::env::Instant;
+use crate::timeouts::ENDED_SESSION_TTL;
+
+/// The maximum number of ids remembered. The oldest are evicted first.
+const MAX_KEPT: usize = 500_000;
+
+#[derive(Default)]
+pub(crate) struct Ended {
+    names: HashSet<SessionId>,
+    order: VecDeque<(Instant, SessionId)>,
+}
+
+impl Ended {
+    pub fn add(&mut self, id: SessionId, now: Instant) {
+        while let Some((ended, oldest)) = self.order.front().copied()
+            && (self.order.len() >= MAX_KEPT || now.saturating_duration_since(ended) >= ENDED_SESSION_TTL)
+        {
+            self.names.remove(&oldest);
+            self.order.pop_front();
+        }
+        if self.names.insert(id) {
+            self.order.push_back((now, id));
+        }
+    }
+
+    pub fn has(&self, id: &SessionId) -> bool {
+        self.names.contains(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_kept_for_its_time() {
+        let (mut ended, now) = (Ended::default(), Instant::now());
+        let [one, two, three] = [1, 2, 3].map(|id| SessionId([id; 32]));
+        ended.add(one, now);
+        ended.add(two, now + ENDED_SESSION_TTL / 2);
+        assert!(ended.has(&one) && ended.has(&two) && !ended.has(&three));
+        ended.add(three, now + ENDED_SESSION_TTL);
+        assert!(!ended.has(&one) && ended.has(&two) && ended.has(&three));
+    }
+}

@@ -1,0 +1,259 @@
+//! Approval requests that wait for this member's operator, and the operator's answers.
+//!
+//! Owns their database rows. An answer is bound to the request id, and so to one transaction. It is durable before it
+//! is reported and valid until it expires. The number of open requests is limited, per requester and in total.
+
+pub mod joins;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bitcoin::Txid;
+use serde::{Deserialize, Serialize};
+use tss_wallet::audit::{self, Entry};
+use tss_wallet::policy::Denial;
+use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::store::{Batch, StoreError, Sync};
+use tss_wallet::{Family, MemberId, WalletDb};
+
+use crate::env::Instant;
+use crate::error::state::{GuardError, HoldingError};
+use crate::schema::approval::{Answer, Approval};
+use crate::schema::keys::APPROVAL_PREFIX;
+use crate::schema::rows::encode;
+use crate::share::epoch::Holding;
+use crate::timeouts::APPROVAL_ABANDONED;
+
+/// Maximum open approval requests per member, so that no member can use up another's quota.
+pub const MAX_OPEN_PER_ASKER: usize = 64;
+/// Maximum open approval requests in total: a full quota for every member of the largest quorum.
+pub const MAX_OPEN: usize = MAX_MEMBERS * MAX_OPEN_PER_ASKER;
+
+/// How long an answered request is retained after it expires.
+const KEEP_SECONDS: u64 = 24 * 60 * 60;
+
+/// The state of an approval request after it was submitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Asked {
+    pub expires: u64,
+    /// Whether this submission opened the request.
+    pub opened: bool,
+}
+
+/// The state of an approval request for a roster change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Said {
+    Answered(Result<(), String>),
+    /// The operator has not answered yet.
+    Waits(Asked),
+    /// The request was not opened because the requester has too many open.
+    Crowded,
+}
+
+/// Why the stored approval requests could not be read.
+pub(crate) enum OpenError {
+    Store(StoreError),
+    Damaged,
+}
+
+/// In-memory state of an approval request, since process start.
+#[derive(Debug)]
+pub(crate) struct Heard {
+    /// When the request was last submitted.
+    at: Instant,
+    /// Members that submitted the request and have not withdrawn it. Any member can also submit another member's
+    /// request.
+    pub(crate) askers: BTreeSet<MemberId>,
+}
+
+/// All approval requests of one wallet.
+#[derive(Debug)]
+pub(crate) struct Approvals {
+    pub(crate) all: BTreeMap<[u8; 32], Approval>,
+    pub(crate) heard: BTreeMap<[u8; 32], Heard>,
+    started: Instant,
+}
+
+impl Default for Approvals {
+    fn default() -> Self {
+        Self { all: BTreeMap::new(), heard: BTreeMap::new(), started: Instant::now() }
+    }
+}
+
+/// Why the operator's answer was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum AnswerError {
+    #[error("no such request is waiting for an approval")]
+    Unknown,
+    #[error("the request has expired")]
+    Expired,
+    #[error(transparent)]
+    Holding(#[from] HoldingError),
+}
+
+pub(crate) fn row_key(request: &[u8; 32]) -> Vec<u8> {
+    [APPROVAL_PREFIX, request.as_slice()].concat()
+}
+
+impl Approvals {
+    pub fn open(db: &WalletDb) -> Result<Self, OpenError> {
+        let mut all = BTreeMap::new();
+        for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(OpenError::Store)? {
+            let request = key.strip_prefix(APPROVAL_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
+            let approval = postcard::from_bytes(&value).ok();
+            let (request, approval) = request.zip(approval).ok_or(OpenError::Damaged)?;
+            all.insert(request, approval);
+        }
+        Ok(Self { all, ..Self::default() })
+    }
+
+    /// Whether a request is open and not abandoned. Roster requests are not polled, only resubmitted on a retry, so
+    /// they never count as abandoned.
+    fn is_wanted(&self, request: &[u8; 32], row: &Approval, now: u64) -> bool {
+        let is_polled = row.txid.is_some() || row.signer.is_some();
+        let heard = self.heard.get(request).map_or(self.started, |heard| heard.at);
+        row.answer.is_none() && row.expires > now && (!is_polled || heard.elapsed() < APPROVAL_ABANDONED)
+    }
+
+    fn is_withdrawn(&self, request: &[u8; 32]) -> bool {
+        self.heard.get(request).is_some_and(|heard| heard.askers.is_empty())
+    }
+
+    /// The operator's answer, if it is valid at `now`.
+    pub fn answer(&self, request: &[u8; 32], now: u64) -> Option<Result<(), String>> {
+        let approval = self.all.get(request).filter(|approval| approval.expires > now)?;
+        approval.answer.as_ref().map(as_result)
+    }
+
+    /// The operator's answer to a request that the policy referred for approval. An approval counts only if the request
+    /// showed the operator this concern: the coin may have been signed for in other transactions since.
+    pub fn answer_to(&self, request: &[u8; 32], doubt: Option<&Denial>, now: u64) -> Option<Result<(), String>> {
+        let is_named = |row: &Approval| match doubt {
+            None => true,
+            // Ignore the count, which changes as attempts start and end.
+            Some(Denial::Often(coin, _)) => row.rule.contains(&format!("signed for {coin} ")),
+            Some(doubt) => row.rule.contains(&doubt.to_string()),
+        };
+        self.answer(request, now).filter(|answer| answer.is_err() || self.all.get(request).is_some_and(is_named))
+    }
+
+    /// Opens an approval request, or keeps the one already open. Returns `None` if the quota is exhausted.
+    pub fn ask(
+        &mut self,
+        batch: &mut Batch,
+        request: [u8; 32],
+        mut ask: Approval,
+    ) -> Result<Option<Asked>, GuardError> {
+        let now = ask.asked;
+        // Carry over the concerns already approved, so that each new concern does not reopen the earlier ones.
+        if let Some(agreed) = self.all.get(&request).filter(|_| self.answer(&request, now) == Some(Ok(()))) {
+            ask.rule = format!("{}; agreed before: {}", ask.rule, agreed.rule);
+        }
+        let mut askers = self.heard.remove(&request).map(|heard| heard.askers).unwrap_or_default();
+        askers.insert(ask.coordinator);
+        self.heard.insert(request, Heard { at: Instant::now(), askers });
+        let is_open = |approval: &Approval| approval.answer.is_none() && approval.expires > now;
+        if let Some(known) = self.all.get_mut(&request).filter(|known| is_open(known)) {
+            // Keep the reason that the operator was shown: an approval does not cover a different reason.
+            known.agreed = ask.agreed;
+            // Extend the expiry, so that a first requester with a short timeout cannot shorten it for the others.
+            if known.expires < ask.expires {
+                known.expires = ask.expires;
+                batch.put(Family::Claims, row_key(&request), encode(known)?);
+            }
+            return Ok(Some(Asked { expires: known.expires, opened: false }));
+        }
+        let wanted = self.all.iter().filter(|(known, row)| self.is_wanted(known, row, now));
+        let of_asker = wanted.clone().filter(|(_, row)| row.coordinator == ask.coordinator).count();
+        if of_asker >= MAX_OPEN_PER_ASKER || wanted.count() >= MAX_OPEN {
+            self.heard.remove(&request);
+            return Ok(None);
+        }
+        // Evict the requester's oldest abandoned request, so that a flood of requests leaves few rows behind.
+        let is_open = |row: &Approval| row.answer.is_none() && row.expires > now && row.coordinator == ask.coordinator;
+        if self.all.values().filter(|row| is_open(row)).count() >= MAX_OPEN_PER_ASKER {
+            let unwanted = self.all.iter().filter(|(key, row)| is_open(row) && !self.is_wanted(key, row, now));
+            if let Some(key) = unwanted.min_by_key(|(_, row)| row.asked).map(|(key, _)| *key) {
+                self.all.remove(&key);
+                self.heard.remove(&key);
+                batch.delete(Family::Claims, row_key(&key));
+            }
+        }
+        // Delete expired requests: unanswered ones at once, answered ones after the retention period.
+        let old = |approval: &Approval| {
+            let kept = if approval.answer.is_some() { KEEP_SECONDS } else { 0 };
+            approval.expires.saturating_add(kept) <= now
+        };
+        for key in self.all.iter().filter(|(_, approval)| old(approval)).map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.all.remove(&key);
+            self.heard.remove(&key);
+            batch.delete(Family::Claims, row_key(&key));
+        }
+        batch.put(Family::Claims, row_key(&request), encode(&ask)?);
+        let expires = ask.expires;
+        self.all.insert(request, ask);
+        Ok(Some(Asked { expires, opened: true }))
+    }
+}
+
+fn as_result(answer: &Answer) -> Result<(), String> {
+    match answer {
+        Answer::Approved => Ok(()),
+        Answer::Rejected(reason) => Err(reason.clone()),
+    }
+}
+
+impl Approvals {
+    pub(crate) fn unanswered(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+        let open =
+            self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now) && !self.is_withdrawn(request));
+        open.map(|(request, row)| (*request, row.clone())).collect()
+    }
+
+    /// Looks up the request that an answer applies to. Until the request expires, an approval can be changed to a
+    /// rejection and vice versa.
+    pub(crate) fn waiting(&self, request: &[u8; 32], answer: &Answer, now: u64) -> Result<&Approval, AnswerError> {
+        let is_new = |row: &&Approval| {
+            let is_other = |known: &Answer| (*known == Answer::Approved) != (*answer == Answer::Approved);
+            row.answer.as_ref().map_or_else(|| !self.is_withdrawn(request), is_other)
+        };
+        let row = self.all.get(request).filter(is_new).ok_or(AnswerError::Unknown)?;
+        if row.expires <= now { Err(AnswerError::Expired) } else { Ok(row) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_yes_can_become_a_no_and_a_no_a_yes() {
+        let (mut approvals, request) = (Approvals::default(), [1; 32]);
+        let question = Approval::new(MemberId([1; 32]), "large", 0, 60);
+        approvals.ask(&mut Batch::new(), request, question).unwrap().unwrap();
+        let (yes, no) = (Answer::Approved, Answer::Rejected("too much".to_owned()));
+        for (given, other) in [(&yes, &no), (&no, &yes)] {
+            approvals.all.get_mut(&request).unwrap().answer = Some(given.clone());
+            assert!(matches!(approvals.waiting(&request, given, 1), Err(AnswerError::Unknown)));
+            assert!(approvals.waiting(&request, other, 1).is_ok());
+            assert!(matches!(approvals.waiting(&request, other, 60), Err(AnswerError::Expired)));
+        }
+    }
+
+    #[test]
+    fn whoever_asks_much_and_waits_for_no_answer_leaves_little_behind() {
+        let mut approvals = Approvals::default();
+        let mut ask = |number: u64, now: u64| {
+            let mut request = [0; 32];
+            request[..8].copy_from_slice(&number.to_be_bytes());
+            let question = Approval::new(MemberId([1; 32]), "large", now, 1);
+            approvals.ask(&mut Batch::new(), request, question).unwrap().map(|_| approvals.all.len())
+        };
+        let most = MAX_OPEN_PER_ASKER as u64;
+        for second in 0..10 {
+            let opened: Vec<_> = (0..=most).filter_map(|number| ask(second * 1_000 + number, second)).collect();
+            assert_eq!((opened.len(), opened.last().copied()), (MAX_OPEN_PER_ASKER, Some(MAX_OPEN_PER_ASKER)));
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Approval requests to join a wallet that this node does not have yet, and therefore has no database for.
+//!
+//! The requests and their answers are in memory only. After a restart the other members repeat the request and the
+//! operator is asked again.
+
+use parking_lot::Mutex;
+use tss_wallet::MemberId;
+use tss_wallet::policy::Denial;
+use tss_wallet::store::Batch;
+
+use crate::env::Observer;
+use crate::schema::approval::{Answer, Approval};
+use crate::share::approvals::{AnswerError, Approvals, Asked};
+use crate::wire::refusal::Refusal;
+
+/// The approval requests of wallets that this node is asked to join.
+#[derive(Default)]
+pub struct JoinApprovals(Mutex<Approvals>);
+
+impl JoinApprovals {
+    /// Returns the operator's answer on joining a wallet, opening an approval request if there is none.
+    pub(crate) fn ask_about_join(
+        &self,
+        observer: &dyn Observer,
+        me: &MemberId,
+        name: &str,
+        request: [u8; 32],
+        question: Approval,
+    ) -> Result<(), Refusal> {
+        let asked = {
+            let mut joins = self.0.lock();
+            if let Some(answer) = joins.answer(&request, question.asked) {
+                return answer.map_err(|reason| Refusal::Policy(Denial::Rejected(reason)));
+            }
+            joins.ask(&mut Batch::new(), request, question.clone())
+        };
+        match asked {
+            Ok(Some(Asked { opened, .. })) => {
+                if opened {
+                    tracing::warn!(
+                        wallet = name,
+                        "others ask this node to join a wallet: listpendingapprovals shows which"
+                    );
+                    observer.approval_requested(name, me, &request, &question);
+                }
+                Err(Refusal::NeedsApproval)
+            }
+            Ok(None) => Err(Refusal::TooManyQuestions),
+            Err(error) => Err(Refusal::Storage(error.to_string())),
+        }
+    }
+
+    /// The join requests that currently await an answer.
+    pub fn open_joins(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+        self.0.lock().unanswered(now)
+    }
+
+    /// Records the operator's answer to a join request.
+    pub fn answer_join(&self, request: &[u8; 32], answer: Answer, now: u64) -> Result<(), AnswerError> {
+        let mut joins = self.0.lock();
+        let row = joins.waiting(request, &answer, now)?.clone();
+        let answered = Approval { answer: Some(answer), ..row };
+        tracing::warn!(question = answered.text, answer = ?answered.answer, "a join answered by the operator");
+        joins.all.insert(*request, answered);
+        Ok(())
+    }
+}

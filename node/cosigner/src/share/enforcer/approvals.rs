@@ -1,0 +1,148 @@
+//! The enforcer's approval requests. An operator's answer and its audit entry are one write.
+
+use bitcoin::Txid;
+use tss_wallet::audit::{self, Entry};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId};
+
+use crate::error::state::HoldingError;
+use crate::schema::approval::{Answer, Approval, OPEN_SECONDS};
+use crate::schema::rows::encode;
+use crate::share::approvals::{AnswerError, Asked, Said, row_key};
+use crate::share::enforcer::{Guard, State};
+
+impl Guard {
+    /// Returns the operator's answer to a roster request. Opens and logs the request if it does not exist yet.
+    pub(crate) fn ask_operator(&self, request: [u8; 32], ask: Approval) -> Result<Said, HoldingError> {
+        let mut state = self.state();
+        if let Some(answer) = state.approvals.answer(&request, ask.asked) {
+            return Ok(Said::Answered(answer));
+        }
+        let known = state.approvals.all.get(&request).filter(|known| known.expires > ask.asked);
+        if let Some(known) = known {
+            return Ok(Said::Waits(Asked { expires: known.expires, opened: false }));
+        }
+        let entry = Entry {
+            time: ask.asked,
+            kind: audit::Kind::Shares,
+            request: Some(request),
+            session: None,
+            member: Some(ask.coordinator),
+            txid: None,
+            outcome: "ask".to_owned(),
+            detail: ask.text.clone(),
+        };
+        let mut batch = Batch::new();
+        let asked = state.approvals.ask(&mut batch, request, ask);
+        let asked = asked.map_err(|error| HoldingError::Guard(self.db.path().to_owned(), error))?;
+        let Some(asked) = asked else { return Ok(Said::Crowded) };
+        self.write_answer(&mut state, batch, &entry)?;
+        Ok(Said::Waits(asked))
+    }
+
+    /// Returns a request if it is still unanswered.
+    pub(crate) fn question(&self, request: &[u8; 32]) -> Option<Approval> {
+        let state = self.state();
+        state.approvals.all.get(request).filter(|row| row.answer.is_none()).cloned()
+    }
+
+    /// The approval requests that are open at `now`.
+    pub fn open_questions(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+        self.state().approvals.unanswered(now)
+    }
+
+    /// Removes the request for a transaction that was signed without this operator's approval. `transaction` is
+    /// unsigned.
+    pub(crate) fn end_question(&self, transaction: &[u8]) -> Result<(), HoldingError> {
+        let mut state = self.state();
+        let is_it = |(_, row): &(&[u8; 32], &Approval)| row.answer.is_none() && row.transaction == transaction;
+        let Some(request) = state.approvals.all.iter().find(is_it).map(|(request, _)| *request) else { return Ok(()) };
+        let mut batch = Batch::new();
+        batch.delete(Family::Claims, row_key(&request));
+        self.db.write(&batch, Sync::No)?;
+        state.approvals.all.remove(&request);
+        state.approvals.heard.remove(&request);
+        Ok(())
+    }
+
+    /// Records that a member has withdrawn its request. The request still counts toward the quota, so that withdrawing
+    /// cannot be used to flood the operator with notifications.
+    pub(crate) fn withdraw_question(&self, request: &[u8; 32], by: &MemberId) {
+        if let Some(heard) = self.state().approvals.heard.get_mut(request) {
+            heard.askers.remove(by);
+        }
+    }
+
+    /// Whether this member has released its partial signature for a request since the request was opened.
+    pub fn has_given(&self, request: &[u8; 32], question: &Approval) -> Result<bool, HoldingError> {
+        self.has_signed_since(question.asked, |entry| entry.request.as_ref() == Some(request))
+    }
+
+    /// Whether this member released a partial signature for the transaction with this unsigned txid.
+    pub fn has_signed(&self, txid: &Txid) -> Result<bool, HoldingError> {
+        self.has_signed_since(0, |entry| entry.outcome == "share" && entry.txid == Some(*txid))
+    }
+
+    pub(crate) fn has_signed_since(&self, time: u64, is_it: impl Fn(&Entry) -> bool) -> Result<bool, HoldingError> {
+        const PAGE: u64 = 100;
+        for page in 0.. {
+            let entries = self.entries(PAGE, page * PAGE)?;
+            if entries.iter().any(|(_, _, entry)| entry.kind == audit::Kind::Signed && is_it(entry)) {
+                return Ok(true);
+            }
+            if entries.first().is_none_or(|(number, _, entry)| *number == 0 || entry.time < time) {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Records the operator's answer durably and returns the answered request.
+    pub fn answer(&self, request: &[u8; 32], answer: Answer, now: u64) -> Result<Approval, AnswerError> {
+        let mut state = self.state();
+        let row = state.approvals.waiting(request, &answer, now)?;
+        // Extend the expiry, so that a requester that retries shortly afterwards still gets the answer.
+        let expires = row.expires.max(now.saturating_add(OPEN_SECONDS));
+        let answered = Approval { answer: Some(answer), expires, ..row.clone() };
+        self.write_down(&mut state, request, &answered, now)?;
+        Ok(answered)
+    }
+
+    /// Copies an answer that the operator gave to another of its members, for when the request arrives here. Concerns
+    /// that already have the same answer here stay covered.
+    pub fn adopt(&self, request: &[u8; 32], answered: &Approval, now: u64) -> Result<(), AnswerError> {
+        let mut state = self.state();
+        let known = state.approvals.all.get(request).filter(|known| known.answer == answered.answer);
+        let rule = known.map_or_else(|| answered.rule.clone(), |known| format!("{}; {}", known.rule, answered.rule));
+        self.write_down(&mut state, request, &Approval { rule, ..answered.clone() }, now)
+    }
+
+    pub(crate) fn write_down(
+        &self,
+        state: &mut State,
+        request: &[u8; 32],
+        answered: &Approval,
+        now: u64,
+    ) -> Result<(), AnswerError> {
+        let (outcome, detail) = match answered.answer.as_ref().ok_or(AnswerError::Unknown)? {
+            Answer::Approved => ("approve", String::new()),
+            Answer::Rejected(reason) => ("reject", reason.clone()),
+        };
+        let entry = Entry {
+            time: now,
+            kind: audit::Kind::Approval,
+            request: Some(*request),
+            session: None,
+            member: Some(answered.coordinator),
+            txid: answered.txid,
+            outcome: outcome.to_owned(),
+            detail,
+        };
+        let mut batch = Batch::new();
+        let stored = encode(answered).map_err(|_| AnswerError::Unknown)?;
+        batch.put(Family::Claims, row_key(request), stored);
+        self.write_answer(state, batch, &entry)?;
+        state.approvals.all.insert(*request, answered.clone());
+        Ok(())
+    }
+}

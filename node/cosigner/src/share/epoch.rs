@@ -1,0 +1,251 @@
+//! The part of a wallet's state that a reshare replaces: the public keys, the share, and what holds for one epoch only.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+use bitcoin::{OutPoint, Txid};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tss_wallet::seal::{Protection, SealKey};
+use tss_wallet::store::{Ban, Batch, StoreError, Sync};
+use tss_wallet::wallet::keychain::Keychains;
+use tss_wallet::{Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Roster, ShareStore, WalletDb, WalletId};
+
+use crate::error::state::HoldingError;
+use crate::schema::keys::{EPOCH_START, RESTORED};
+use crate::share::directory::stored_facts;
+use crate::share::failures::Failures;
+use crate::share::later_epochs::LaterEpochs;
+use crate::share::nonces::Nonces;
+use crate::share::sealed::SealedShare;
+use crate::share::wallet::WalletState;
+use crate::share::{bans, leases, rosters, suspensions};
+use crate::wire::refusal::Refusal;
+
+/// One wallet of this member in one epoch. It dereferences to the state that all epochs of the wallet share.
+pub struct Holding {
+    lasting: Arc<WalletState>,
+    public: Arc<PublicKeys>,
+    me: PartyIndex,
+    secret: SealedShare,
+    failures: Failures,
+    later: LaterEpochs,
+    /// The share was restored from a backup, and other members have not yet confirmed its epoch.
+    unconfirmed: AtomicBool,
+}
+
+impl Deref for Holding {
+    type Target = WalletState;
+
+    fn deref(&self) -> &WalletState {
+        &self.lasting
+    }
+}
+
+impl Holding {
+    /// Opens the share in a wallet directory whose database is open.
+    pub fn open(
+        name: &str,
+        dir: &Path,
+        db: Arc<WalletDb>,
+        seal_key: &Path,
+        me: MemberId,
+    ) -> Result<Self, HoldingError> {
+        let damaged = |what| HoldingError::Damaged(dir.to_owned(), what);
+        let (_, facts) = stored_facts(&db)?.ok_or_else(|| damaged("it has no description"))?;
+        let store = ShareStore::new(Arc::clone(&db), me);
+        let secret = SealedShare::open(&store, &db, seal_key)?;
+        let public = match secret.share() {
+            Some(share) => Arc::clone(share.public()),
+            None => Arc::new(store.public()?.ok_or_else(|| damaged("it holds no share"))?),
+        };
+        let index = public.roster.index_of(&me).ok_or_else(|| damaged("its share is another member's"))?;
+        let lasting = Arc::new(WalletState::open(name, dir, db, store, facts, &public)?);
+        rosters::note_roster(lasting.db(), &public)?;
+        let unconfirmed = lasting.db().get(Family::Claims, RESTORED)?.is_some();
+        Ok(Self::new(lasting, public, index, secret, unconfirmed))
+    }
+
+    fn new(
+        lasting: Arc<WalletState>,
+        public: Arc<PublicKeys>,
+        me: PartyIndex,
+        secret: SealedShare,
+        unconfirmed: bool,
+    ) -> Self {
+        let (later, unconfirmed) = (LaterEpochs::new(public.epoch), AtomicBool::new(unconfirmed));
+        Self { lasting, public, me, secret, failures: Failures::default(), later, unconfirmed }
+    }
+
+    /// The state of the next epoch, whose share is already stored.
+    pub(crate) fn renewed(&self, share: KeyShare) -> Result<Self, HoldingError> {
+        // A share that the others have just dealt needs no confirmation.
+        self.confirm()?;
+        let (public, me) = (Arc::clone(share.public()), share.me());
+        rosters::note_roster(self.db(), &public)?;
+        self.warn_of_departed(&public.roster);
+        Ok(Self::new(Arc::clone(&self.lasting), public, me, self.secret.renewed(share), false))
+    }
+
+    /// Logs the former members that a change of membership leaves able to sign.
+    fn warn_of_departed(&self, now: &Roster) {
+        if *now == self.public.roster {
+            return;
+        }
+        match self.departed(now) {
+            Ok(None) => {}
+            Ok(Some(departed)) => tracing::warn!(wallet = self.name(), "{departed}"),
+            Err(error) => tracing::warn!(wallet = self.name(), %error, "it is not known who could still sign"),
+        }
+    }
+
+    pub fn secret(&self) -> &SealedShare {
+        &self.secret
+    }
+
+    pub fn later(&self) -> &LaterEpochs {
+        &self.later
+    }
+
+    /// The key share, or `None` while it is locked.
+    pub fn share(&self) -> Option<Arc<KeyShare>> {
+        self.secret.share()
+    }
+
+    /// The nonces of one-round signatures.
+    pub fn nonces(&self) -> &Nonces {
+        self.secret.nonces()
+    }
+
+    /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
+    pub fn suspend(&self, member: MemberId, reason: Option<&str>) -> Result<(), HoldingError> {
+        self.suspensions().set(member, reason)?;
+        if reason.is_none() {
+            return Ok(());
+        }
+        if self.index_of(&member) == Some(self.me) {
+            self.nonces().clear()
+        } else {
+            self.nonces().forget(&member)
+        }
+        self.failures.forget();
+        self.leases().forget_words()
+    }
+
+    /// The members, this one included, whose operators are known to have suspended `member`.
+    pub fn suspended_by(&self, member: &MemberId) -> Vec<MemberId> {
+        self.suspensions().suspended_by(&self.public.roster, self.me, member)
+    }
+
+    /// Members of this epoch that this one does not sign ECDSA with.
+    pub fn bans(&self) -> BTreeSet<PartyIndex> {
+        let banned = self.members().iter().filter(|member| self.pair_bans().applies(member, self.epoch()));
+        banned.filter_map(|member| self.index_of(member)).collect()
+    }
+
+    /// Bans a member until the pairwise state is set up again and the operator lifts the ban. The ban takes effect even
+    /// if it could not be stored.
+    pub fn ban(&self, party: PartyIndex, reason: String, now: u64) -> Result<(), HoldingError> {
+        let member = self.public().roster.member(party).copied();
+        let member = member.ok_or_else(|| HoldingError::Damaged(self.dir().to_owned(), "a ban of no member"))?;
+        self.pair_bans().keep_ban(Ban { member, epoch: self.epoch(), time_seconds: now, reason })
+    }
+
+    /// Signer sets that failed recently.
+    pub(crate) fn failures(&self) -> &Failures {
+        &self.failures
+    }
+
+    /// Whether this share was restored from a backup and waits for others to confirm its epoch.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.unconfirmed.load(Ordering::Relaxed)
+    }
+
+    /// Marks a restored share as confirmed.
+    pub(crate) fn confirm(&self) -> Result<(), HoldingError> {
+        if self.is_unconfirmed() {
+            let mut batch = Batch::new();
+            batch.delete(Family::Claims, RESTORED);
+            self.db().write(&batch, Sync::Yes)?;
+            self.unconfirmed.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Why this member refuses to take part in anything, if it does.
+    pub fn own_refusal(&self, me: &MemberId) -> Option<Refusal> {
+        if self.suspended().contains(me) {
+            return Some(Refusal::Suspended("its own share".to_owned()));
+        }
+        if self.is_unconfirmed() {
+            return Some(Refusal::Restored);
+        }
+        self.remembers().err()
+    }
+
+    /// Refuses if this member has signed more than it has a record of.
+    pub(crate) fn remembers(&self) -> Result<(), Refusal> {
+        if self.guard().waits_for_word(self.epoch()) {
+            return Err(Refusal::NeedsWord);
+        }
+        if self.is_fenced() { Err(Refusal::Fenced) } else { Ok(()) }
+    }
+
+    /// Whether this member was rolled back and has not received a new share since.
+    pub fn is_fenced(&self) -> bool {
+        self.guard().is_fenced(self.epoch())
+    }
+
+    /// When this member entered its current epoch, in Unix seconds. Stores and returns `now` if no time is recorded
+    /// yet.
+    pub(crate) fn dealt_at(&self, now: u64) -> Result<u64, HoldingError> {
+        if let Some(row) = self.db().get(Family::Claims, EPOCH_START)?
+            && let Some((epoch, time)) = row.split_first_chunk::<4>()
+            && u32::from_be_bytes(*epoch) == self.epoch().0
+            && let Ok(time) = <[u8; 8]>::try_from(time)
+        {
+            return Ok(u64::from_be_bytes(time));
+        }
+        let mut batch = Batch::new();
+        batch.put(Family::Claims, EPOCH_START, [self.epoch().0.to_be_bytes().as_slice(), &now.to_be_bytes()].concat());
+        self.db().write(&batch, Sync::Yes)?;
+        Ok(now)
+    }
+
+    pub fn public(&self) -> &Arc<PublicKeys> {
+        &self.public
+    }
+
+    pub fn wallet(&self) -> WalletId {
+        self.public().wallet
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        self.public().epoch
+    }
+
+    pub fn me(&self) -> PartyIndex {
+        self.me
+    }
+
+    pub fn threshold(&self) -> u8 {
+        self.public().roster.threshold()
+    }
+
+    pub fn members(&self) -> &[MemberId] {
+        self.public().roster.members()
+    }
+
+    /// All members but this one.
+    pub fn others(&self) -> impl Iterator<Item = MemberId> + '_ {
+        let me = self.public().roster.member(self.me()).copied();
+        self.members().iter().copied().filter(move |member| Some(*member) != me)
+    }
+
+    pub fn index_of(&self, member: &MemberId) -> Option<PartyIndex> {
+        self.public().roster.index_of(member)
+    }
+}

@@ -1,0 +1,66 @@
+//! What a member has learned about epochs after its own, and which of it the log has already reported.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+use tss_wallet::Epoch;
+
+pub struct LaterEpochs {
+    own: Epoch,
+    /// The highest epoch that another member claims to be in. It explains failures and decides nothing.
+    claimed: AtomicU32,
+    /// The later epoch that enough members have proved; 0 for none.
+    shown_later: AtomicU32,
+    /// The quorum has continued without this member.
+    out: AtomicBool,
+    /// How many missed refreshes the log has reported.
+    told_missed: AtomicU64,
+    /// The highest later epoch that the log has reported.
+    told_later: AtomicU32,
+}
+
+impl LaterEpochs {
+    pub(crate) fn new(own: Epoch) -> Self {
+        let (claimed, shown_later, out, told_missed, told_later) = Default::default();
+        Self { own, claimed, shown_later, out, told_missed, told_later }
+    }
+
+    /// Records that another member claims to be in `epoch`.
+    pub fn heard_of_epoch(&self, epoch: Epoch) {
+        self.claimed.fetch_max(epoch.0, Ordering::Relaxed);
+    }
+
+    /// The highest epoch claimed by another member, if it is later than this share's.
+    pub fn later_epoch(&self) -> Option<Epoch> {
+        let claimed = Epoch(self.claimed.load(Ordering::Relaxed));
+        (claimed > self.own).then_some(claimed)
+    }
+
+    pub(crate) fn set_out(&self, out: bool) {
+        self.out.store(out, Ordering::Relaxed);
+    }
+
+    /// Whether the quorum has moved to an epoch without this member.
+    pub fn is_out(&self) -> bool {
+        self.out.load(Ordering::Relaxed)
+    }
+
+    /// Returns true once for each scheduled refresh missed in this epoch. `missed` is the total so far.
+    pub(crate) fn tells_missed(&self, missed: u64) -> bool {
+        self.told_missed.fetch_max(missed, Ordering::Relaxed) < missed
+    }
+
+    /// Returns true once for each later epoch that the quorum is seen in.
+    pub(crate) fn tells_later(&self, epoch: Epoch) -> bool {
+        self.told_later.fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
+    }
+
+    pub(crate) fn set_shown_later(&self, later: Option<Epoch>) {
+        self.shown_later.store(later.map_or(0, |epoch| epoch.0), Ordering::Relaxed);
+    }
+
+    /// The later epoch that the quorum is in, as shown by enough other members when they were last queried.
+    pub fn shown_later(&self) -> Option<Epoch> {
+        let shown = Epoch(self.shown_later.load(Ordering::Relaxed));
+        (shown > self.own).then_some(shown)
+    }
+}

@@ -1,0 +1,84 @@
+//! This member's first-hand record of what it has signed under each idempotency key. It is what keeps a key from paying twice.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bitcoin::{OutPoint, Txid};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tss_wallet::store::{Batch, ShareStore, ShareStoreError};
+use tss_wallet::{Family, MemberId, PublicKeys, WalletDb};
+
+use crate::error::state::HoldingError;
+use crate::schema::keys::{PAYMENT_ORDER_PREFIX, PAYMENT_PREFIX};
+use crate::schema::records::PaymentRecord;
+use crate::schema::rows;
+use crate::share::enforcer::Guard;
+use crate::wire::idempotency::{self, Claim, NamedPayment};
+
+const PAYMENT: &str = "a payment";
+
+fn payment_key(name: &[u8; 32]) -> Vec<u8> {
+    [PAYMENT_PREFIX, name.as_slice()].concat()
+}
+
+/// The payments that this member has signed under an idempotency key.
+pub struct PaymentRecords {
+    db: Arc<WalletDb>,
+    guard: Arc<Guard>,
+    /// Held from the check of a record until its update is written.
+    payments: Mutex<()>,
+}
+
+impl PaymentRecords {
+    pub(crate) fn new(db: &Arc<WalletDb>, guard: &Arc<Guard>) -> Self {
+        Self { db: Arc::clone(db), guard: Arc::clone(guard), payments: Mutex::default() }
+    }
+
+    /// The last transaction signed under an idempotency key, and the inputs that a retry must share with it.
+    pub fn payment(&self, name: &str) -> Result<Option<Claim>, HoldingError> {
+        self.payment_named(&idempotency::digest(name))
+    }
+
+    /// Looks up a payment by the digest of its idempotency key, which is how members refer to it.
+    pub fn payment_named(&self, name: &[u8; 32]) -> Result<Option<Claim>, HoldingError> {
+        let known: Option<PaymentRecord> = rows::get(&self.db, PAYMENT, &payment_key(name))?;
+        Ok(known.map(|known| Claim { txid: known.txid, inputs: known.inputs }))
+    }
+
+    /// The latest `count` payments signed under an idempotency key, newest first.
+    pub(crate) fn named_payments(&self, count: usize) -> Result<Vec<NamedPayment>, HoldingError> {
+        let latest = self.db.last_rows_with_prefix(Family::Claims, PAYMENT_ORDER_PREFIX, count)?;
+        latest.iter().map(|(key, value)| Ok(rows::decode(&self.db, PAYMENT, key, value)?)).collect()
+    }
+
+    /// Durably records that a transaction is about to be signed under an idempotency key. Returns false if another
+    /// transaction was signed under the key and both could confirm.
+    pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, HoldingError> {
+        let _one_at_a_time = self.payments.lock();
+        let key = payment_key(&idempotency::digest(name));
+        let mut common = inputs.to_vec();
+        if let Some(known) = self.payment(name)? {
+            if known.txid == txid {
+                return Ok(true);
+            }
+            common.retain(|input| known.inputs.contains(input));
+            if common.is_empty() {
+                return Ok(false);
+            }
+        }
+        let mut batch = Batch::new();
+        if let Some(&input) = common.first() {
+            // This write increments the signing counter, so each payment gets its own position.
+            let place = [PAYMENT_ORDER_PREFIX, &self.guard.settled_count().to_be_bytes()].concat();
+            batch.put(
+                Family::Claims,
+                place,
+                rows::encoded(&self.db, &NamedPayment { name: idempotency::digest(name), input })?,
+            );
+        }
+        batch.put(Family::Claims, key, rows::encoded(&self.db, &PaymentRecord { txid, inputs: common })?);
+        self.guard.write_counted(batch)?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,129 @@
+//! All wallets that a co-signer has a share of: active ones, pending ones, and ones that it is joining.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tss_wallet::{MemberId, WalletId};
+
+use crate::share::epoch::Holding;
+use crate::share::joins::Join;
+use crate::share::pending::Pending;
+
+#[derive(Default)]
+pub struct Shares {
+    holdings: Mutex<BTreeMap<WalletId, Arc<Holding>>>,
+    pending: Mutex<Vec<Arc<Pending>>>,
+    /// By wallet name.
+    joins: Mutex<BTreeMap<String, Arc<Join>>>,
+    /// The names of wallets whose share could not be opened at startup.
+    unopened: Mutex<BTreeSet<String>>,
+    /// Wallets that have not been loaded since they became active here.
+    unloaded: Mutex<Vec<WalletId>>,
+}
+
+impl Shares {
+    pub fn holding(&self, wallet: &WalletId) -> Option<Arc<Holding>> {
+        self.holdings.lock().get(wallet).cloned()
+    }
+
+    pub fn holding_named(&self, name: &str) -> Option<Arc<Holding>> {
+        self.holdings.lock().values().find(|holding| holding.name() == name).cloned()
+    }
+
+    pub fn holdings(&self) -> Vec<Arc<Holding>> {
+        self.holdings.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn pending(&self) -> Vec<Arc<Pending>> {
+        self.pending.lock().clone()
+    }
+
+    /// Whether any wallet's key generation is unfinished.
+    pub fn has_pending(&self) -> bool {
+        !self.pending.lock().is_empty()
+    }
+
+    pub(crate) fn add_pending(&self, pending: Arc<Pending>) {
+        self.pending.lock().push(pending);
+    }
+
+    pub(crate) fn end_pending(&self, pending: &Arc<Pending>) {
+        self.pending.lock().retain(|other| !Arc::ptr_eq(other, pending));
+    }
+
+    pub(crate) fn note_unopened(&self, name: &str) {
+        self.unopened.lock().insert(name.to_owned());
+    }
+
+    pub(crate) fn note_opened(&self, name: &str) {
+        self.unopened.lock().remove(name);
+    }
+
+    /// Schedules a wallet's first load for when another member is online.
+    pub fn note_unloaded(&self, wallet: WalletId) {
+        self.unloaded.lock().push(wallet);
+    }
+
+    pub(crate) fn joins(&self) -> Vec<Arc<Join>> {
+        self.joins.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn join(&self, name: &str) -> Option<Arc<Join>> {
+        self.joins.lock().get(name).cloned()
+    }
+
+    /// Whether this member is in the process of receiving a share of the named wallet.
+    pub fn is_joining(&self, name: &str) -> bool {
+        self.joins.lock().contains_key(name)
+    }
+
+    pub(crate) fn add_join(&self, join: Arc<Join>) {
+        self.joins.lock().insert(join.name.clone(), join);
+    }
+
+    pub(crate) fn end_join(&self, join: &Arc<Join>) {
+        self.joins.lock().remove(&join.name);
+    }
+
+    /// Closes the share of a wallet that this member has left. The wallet's sessions end on their own.
+    pub(crate) fn forget(&self, wallet: &WalletId) {
+        let old = self.holdings.lock().remove(wallet);
+        old.iter().for_each(|old| old.nonces().clear());
+    }
+
+    /// Removes and returns the not yet loaded wallets that have another member online to report the address high-water
+    /// marks.
+    pub(crate) fn take_unloaded(&self, is_online: impl Fn(&MemberId) -> bool) -> Vec<Arc<Holding>> {
+        let is_met = |holding: &Arc<Holding>| holding.others().any(|member| is_online(&member));
+        let of = |wallet: &mut WalletId| self.holding(wallet).is_none_or(|holding| is_met(&holding));
+        let taken: Vec<WalletId> = self.unloaded.lock().extract_if(.., of).collect();
+        taken.iter().filter_map(|wallet| self.holding(wallet)).collect()
+    }
+
+    /// The wallet, if `peer` is one of its members. Every request of a peer starts here.
+    pub(crate) fn of_member(&self, wallet: &WalletId, peer: &MemberId) -> Option<Arc<Holding>> {
+        self.holding(wallet).filter(|holding| holding.index_of(peer).is_some())
+    }
+
+    /// Makes an epoch the wallet's current one, and returns the one that it replaces.
+    pub(crate) fn insert(&self, holding: Arc<Holding>) -> Option<Arc<Holding>> {
+        self.holdings.lock().insert(holding.wallet(), holding)
+    }
+
+    pub(crate) fn remove(&self, wallet: &WalletId) -> Option<Arc<Holding>> {
+        self.holdings.lock().remove(wallet)
+    }
+
+    /// Whether every share on disk could be opened.
+    pub(crate) fn are_all_open(&self) -> bool {
+        self.unopened.lock().is_empty()
+    }
+
+    /// Closes all shares.
+    pub(crate) fn clear(&self) {
+        self.holdings.lock().clear();
+        self.pending.lock().clear();
+        self.joins.lock().clear();
+    }
+}

@@ -1,0 +1,227 @@
+//! Coin reservations for the payments in progress that this member coordinates or signs.
+//!
+//! Stops two coordinators from selecting the same coin at once: any two sets of t signers share a member, which refuses
+//! the second request. Reservations are advisory, among honest members, and in memory only; the wallet tracks spends in
+//! the mempool and in blocks. Coins that the caller selected explicitly are never refused. A member that reserves coins
+//! without paying cannot block the others: a coordinator that has been refused for longer than a payment takes gets the
+//! coins.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::{OutPoint, Txid};
+use parking_lot::Mutex;
+use tss_wallet::MemberId;
+
+use crate::env::Instant;
+use crate::share::reservations::Wait;
+use crate::timeouts::{
+    COIN_RESERVED_AFTER_SIGNING, COIN_RESERVED_WHILE_SIGNING, COIN_WAIT, COIN_WAIT_PER_COIN, COIN_WAITER_TTL,
+    MAX_COIN_WAIT,
+};
+
+/// Maximum reserved coins. Beyond it, payments are signed without a reservation.
+const MAX_COINS: usize = 50_000;
+
+struct Taken {
+    by: MemberId,
+    txid: Txid,
+    until: Instant,
+    /// Signing attempts in progress for the payment.
+    attempts: u32,
+    signed: bool,
+}
+
+/// The coin reservations of one wallet.
+#[derive(Default)]
+pub struct CoinClaims {
+    taken: HashMap<OutPoint, Taken>,
+    waits: HashMap<MemberId, Wait>,
+}
+
+impl CoinClaims {
+    /// Reserves all coins of a payment or none. The error is the position of the first coin that another coordinator
+    /// has reserved.
+    pub fn take(&mut self, by: MemberId, txid: Txid, coins: &[OutPoint], now: Instant) -> Result<(), usize> {
+        self.taken.retain(|_, taken| taken.until > now);
+        self.waits.retain(|_, wait| now.saturating_duration_since(wait.last) < COIN_WAITER_TTL);
+        let others = |coin: &OutPoint| self.taken.get(coin).filter(|taken| taken.by != by);
+        if let Some(position) = coins.iter().position(|coin| others(coin).is_some()) {
+            let payments: HashSet<Txid> = coins.iter().filter_map(others).map(|taken| taken.txid).collect();
+            let patience = self.patience(&payments);
+            let wait = self.waits.entry(by).or_insert(Wait { since: now, last: now });
+            wait.last = now;
+            if now.saturating_duration_since(wait.since) < patience {
+                return Err(position);
+            }
+        }
+        self.waits.remove(&by);
+        if self.taken.len().saturating_add(coins.len()) <= MAX_COINS {
+            for coin in coins {
+                let known = self.taken.get(coin).filter(|taken| taken.txid == txid);
+                let (attempts, signed) = known.map_or((0, false), |taken| (taken.attempts, taken.signed));
+                let taken = Taken {
+                    by,
+                    txid,
+                    until: now + COIN_RESERVED_WHILE_SIGNING,
+                    attempts: attempts.saturating_add(1),
+                    signed,
+                };
+                self.taken.insert(*coin, taken);
+            }
+        }
+        Ok(())
+    }
+
+    /// How long other coordinators must wait for the slowest of these payments.
+    fn patience(&self, payments: &HashSet<Txid>) -> Duration {
+        let mut of_each: HashMap<Txid, (Duration, bool)> = HashMap::new();
+        for taken in self.taken.values().filter(|taken| payments.contains(&taken.txid)) {
+            let (patience, signed) = of_each.entry(taken.txid).or_insert((COIN_WAIT, false));
+            *patience = (*patience + COIN_WAIT_PER_COIN).min(MAX_COIN_WAIT);
+            *signed |= taken.signed;
+        }
+        let in_all = |(patience, signed)| if signed { patience + COIN_WAIT } else { patience };
+        of_each.into_values().map(in_all).max().unwrap_or_default()
+    }
+
+    /// Records that an attempt ended with the payment signed.
+    pub fn signed(&mut self, txid: &Txid, now: Instant) {
+        for taken in self.taken.values_mut().filter(|taken| taken.txid == *txid) {
+            taken.until = now + COIN_RESERVED_AFTER_SIGNING;
+            taken.attempts = taken.attempts.saturating_sub(1);
+            taken.signed = true;
+        }
+    }
+
+    /// Records that an attempt ended without a signature. The coins are released after the last attempt, unless another
+    /// attempt signed.
+    pub fn free(&mut self, txid: &Txid) {
+        self.taken.retain(|_, taken| {
+            if taken.txid == *txid {
+                taken.attempts = taken.attempts.saturating_sub(1);
+            }
+            taken.txid != *txid || taken.attempts > 0 || taken.signed
+        });
+    }
+}
+
+/// The coin reservation of a payment being signed. Released on drop, unless the payment was signed.
+pub struct TakenCoins {
+    coins: Arc<Mutex<CoinClaims>>,
+    txid: Txid,
+    signed: bool,
+}
+
+impl TakenCoins {
+    /// Reserves all coins or none. The error is the position of the first coin that another coordinator has reserved.
+    pub fn take(coins: &Arc<Mutex<CoinClaims>>, by: MemberId, txid: Txid, inputs: &[OutPoint]) -> Result<Self, usize> {
+        coins.lock().take(by, txid, inputs, Instant::now())?;
+        Ok(Self { coins: Arc::clone(coins), txid, signed: false })
+    }
+
+    pub fn signed(&mut self) {
+        self.signed = true;
+    }
+}
+
+impl Drop for TakenCoins {
+    fn drop(&mut self) {
+        let mut coins = self.coins.lock();
+        if self.signed { coins.signed(&self.txid, Instant::now()) } else { coins.free(&self.txid) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use bitcoin::hashes::Hash;
+
+    use super::*;
+
+    fn txid(number: u8) -> Txid {
+        Txid::from_byte_array([number; 32])
+    }
+
+    fn coin(number: u8) -> OutPoint {
+        OutPoint::new(txid(number), 0)
+    }
+
+    const ONE: MemberId = MemberId([1; 32]);
+    const TWO: MemberId = MemberId([2; 32]);
+
+    #[test]
+    fn a_coin_is_taken_by_one_coordinator_at_a_time() {
+        let now = Instant::now();
+        let mut coins = CoinClaims::default();
+        coins.take(ONE, txid(10), &[coin(1), coin(2)], now).unwrap();
+        assert_eq!(coins.take(TWO, txid(11), &[coin(3), coin(2)], now), Err(1));
+        coins.take(TWO, txid(11), &[coin(3)], now).unwrap();
+        // The same transaction from another coordinator belongs to another caller.
+        assert_eq!(coins.take(TWO, txid(10), &[coin(1)], now), Err(0));
+        // The coordinator may retry, with the same outputs or different ones.
+        coins.take(ONE, txid(10), &[coin(1), coin(2)], now).unwrap();
+        coins.take(ONE, txid(12), &[coin(1)], now).unwrap();
+    }
+
+    #[test]
+    fn an_attempt_that_fails_beside_one_that_signed_frees_nothing() {
+        let now = Instant::now();
+        let mut coins = CoinClaims::default();
+        for _ in 0..3 {
+            coins.take(ONE, txid(10), &[coin(1)], now).unwrap();
+        }
+        coins.free(&txid(10));
+        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], now), Err(0), "two attempts are under way");
+        coins.signed(&txid(10), now);
+        coins.free(&txid(10));
+        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], now), Err(0), "one of them signed");
+        coins.take(TWO, txid(11), &[coin(1)], now + COIN_RESERVED_AFTER_SIGNING).unwrap();
+    }
+
+    #[test]
+    fn a_coin_is_free_again_after_a_failure_or_a_while() {
+        let now = Instant::now();
+        let mut coins = CoinClaims::default();
+        coins.take(ONE, txid(10), &[coin(1)], now).unwrap();
+        coins.free(&txid(10));
+        coins.take(TWO, txid(11), &[coin(1)], now).unwrap();
+        coins.signed(&txid(11), now);
+        assert_eq!(coins.take(ONE, txid(10), &[coin(1)], now + COIN_RESERVED_AFTER_SIGNING / 2), Err(0));
+        coins.take(ONE, txid(10), &[coin(1)], now + COIN_RESERVED_AFTER_SIGNING).unwrap();
+        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], now + COIN_RESERVED_AFTER_SIGNING), Err(0));
+        coins.take(TWO, txid(11), &[coin(1)], now + COIN_RESERVED_AFTER_SIGNING + COIN_RESERVED_WHILE_SIGNING).unwrap();
+    }
+
+    #[test]
+    fn a_payment_that_is_signed_again_and_again_has_time_to_be_sent_and_no_more() {
+        let start = Instant::now();
+        let mut coins = CoinClaims::default();
+        let patience = 2 * COIN_WAIT + COIN_WAIT_PER_COIN;
+        for waited in [Duration::ZERO, COIN_WAIT, patience - Duration::from_millis(1)] {
+            coins.take(ONE, txid(10), &[coin(1)], start + waited).unwrap();
+            coins.signed(&txid(10), start + waited);
+            assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + waited), Err(0), "{waited:?}");
+        }
+        coins.take(TWO, txid(11), &[coin(1)], start + patience).unwrap();
+    }
+
+    #[test]
+    fn whoever_takes_coins_again_and_again_and_pays_nothing_keeps_them_from_nobody() {
+        let start = Instant::now();
+        let mut coins = CoinClaims::default();
+        let patience = COIN_WAIT + 2 * COIN_WAIT_PER_COIN;
+        for second in 0..2 {
+            let now = start + Duration::from_secs(second);
+            coins.take(ONE, txid(10), &[coin(1), coin(2)], now).unwrap();
+            assert_eq!(coins.take(TWO, txid(11), &[coin(1 + second as u8)], now), Err(0), "{second}");
+        }
+        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + patience - Duration::from_millis(1)), Err(0));
+        coins.take(TWO, txid(11), &[coin(1)], start + patience).unwrap();
+        assert_eq!(coins.take(ONE, txid(10), &[coin(1)], start + patience), Err(0), "now it is the other one's turn");
+        // A coordinator that stopped retrying starts its wait again.
+        let later = start + patience + COIN_WAITER_TTL;
+        assert_eq!(coins.take(ONE, txid(10), &[coin(1)], later), Err(0));
+    }
+}

@@ -1,0 +1,158 @@
+//! The part of a wallet's state that outlasts a reshare. Every epoch shares it, so sessions of two epochs promise nothing twice.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bitcoin::{OutPoint, Txid};
+use parking_lot::Mutex;
+use tss_wallet::wallet::keychain::Keychains;
+use tss_wallet::{MemberId, PublicKeys, Roster, ShareStore, WalletDb};
+
+use crate::error::state::HoldingError;
+use crate::share::bans::PairBans;
+use crate::share::directory;
+use crate::share::enforcer::Guard;
+use crate::share::gossiped::Hearsay;
+use crate::share::leases::{self, AddressLeases};
+use crate::share::payments::{self, PaymentRecords};
+use crate::share::pending::PendingEpochs;
+use crate::share::reservations::coins::{CoinClaims, TakenCoins};
+use crate::share::reservations::keys::Holds;
+use crate::share::rosters::{self, Departed};
+use crate::share::suspensions::{self, Suspensions};
+use crate::wire::Invitation;
+use crate::wire::refusal::Refusal;
+
+pub struct WalletState {
+    name: String,
+    dir: PathBuf,
+    facts: Invitation,
+    keys: Keychains,
+    db: Arc<WalletDb>,
+    store: ShareStore,
+    guard: Arc<Guard>,
+    leases: AddressLeases,
+    payments: PaymentRecords,
+    names: Mutex<Holds>,
+    hearsay: Mutex<Hearsay>,
+    coins: Arc<Mutex<CoinClaims>>,
+    suspensions: Suspensions,
+    pair_bans: PairBans,
+}
+
+impl WalletState {
+    /// Reads every row that protects money, and fails if one is unreadable.
+    pub(crate) fn open(
+        name: &str,
+        dir: &Path,
+        db: Arc<WalletDb>,
+        store: ShareStore,
+        facts: Invitation,
+        public: &PublicKeys,
+    ) -> Result<Self, HoldingError> {
+        let damaged = |what| HoldingError::Damaged(dir.to_owned(), what);
+        let accounts = public.accounts().map_err(|_| damaged("its accounts cannot be derived"))?;
+        let keys = Keychains::new(public.network, &accounts).map_err(|_| damaged("its accounts do not fit"))?;
+        let leases = AddressLeases::open(&db, dir)?;
+        let hearsay = Hearsay::open(&db)?.ok_or_else(|| damaged("names of others' payments cannot be read"))?;
+        PendingEpochs::read(&store, dir)?;
+        let guard = Arc::new(Guard::open(Arc::clone(&db), public.network)?);
+        Ok(Self {
+            name: name.to_owned(),
+            dir: dir.to_owned(),
+            facts,
+            keys,
+            leases,
+            payments: PaymentRecords::new(&db, &guard),
+            names: Mutex::default(),
+            hearsay: Mutex::new(hearsay),
+            coins: Arc::default(),
+            suspensions: Suspensions::open(&db, dir, &guard)?,
+            pair_bans: PairBans::open(&store, &guard)?,
+            db,
+            store,
+            guard,
+        })
+    }
+
+    pub fn leases(&self) -> &AddressLeases {
+        &self.leases
+    }
+
+    pub fn payments(&self) -> &PaymentRecords {
+        &self.payments
+    }
+
+    pub(crate) fn suspensions(&self) -> &Suspensions {
+        &self.suspensions
+    }
+
+    pub(crate) fn pair_bans(&self) -> &PairBans {
+        &self.pair_bans
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub fn facts(&self) -> &Invitation {
+        &self.facts
+    }
+
+    pub fn db(&self) -> &Arc<WalletDb> {
+        &self.db
+    }
+
+    pub fn keys(&self) -> &Keychains {
+        &self.keys
+    }
+
+    pub fn store(&self) -> &ShareStore {
+        &self.store
+    }
+
+    /// This member's policy enforcer: its policy, record of signed spends and audit log.
+    pub fn guard(&self) -> &Arc<Guard> {
+        &self.guard
+    }
+
+    /// The idempotency keys of payments in progress.
+    pub(crate) fn names(&self) -> &Mutex<Holds> {
+        &self.names
+    }
+
+    /// Whether members that await confirmation themselves may confirm this share, because all were restored at once.
+    pub fn is_forced(&self) -> bool {
+        directory::is_forced(&self.db)
+    }
+
+    pub(crate) fn pending_epochs(&self) -> Result<PendingEpochs, HoldingError> {
+        PendingEpochs::read(&self.store, &self.dir)
+    }
+
+    /// Reserves a payment's coins for its coordinator, unless another coordinator is spending one of them.
+    pub fn take_coins(&self, by: MemberId, txid: Txid, inputs: &[OutPoint]) -> Result<TakenCoins, Refusal> {
+        // The number of inputs fits in a u32.
+        TakenCoins::take(&self.coins, by, txid, inputs).map_err(|position| Refusal::CoinTaken(position as u32))
+    }
+
+    /// The idempotency records gossiped by other members.
+    pub(crate) fn hearsay(&self) -> &Mutex<Hearsay> {
+        &self.hearsay
+    }
+
+    /// The members that this member's own operator has suspended.
+    pub fn suspended(&self) -> BTreeSet<MemberId> {
+        self.suspensions.suspended()
+    }
+
+    /// The former members that could still sign without anyone in the roster `now`.
+    pub fn departed(&self, now: &Roster) -> Result<Option<Departed>, HoldingError> {
+        rosters::departed(&self.db, now)
+    }
+}
