@@ -26,6 +26,16 @@ impl Cluster {
 
     /// `chain` must have no blocks.
     pub async fn with_wallet_over(chain: FakeChain, count: usize, change: impl Fn(&mut WalletOptions)) -> Self {
+        Self::with_wallet_and_spares(chain, count, 0, change).await
+    }
+
+    /// The first `count` nodes share the wallet, and `spares` more have none. Each lists all others as its co-signers.
+    pub async fn with_wallet_and_spares(
+        chain: FakeChain,
+        count: usize,
+        spares: usize,
+        change: impl Fn(&mut WalletOptions),
+    ) -> Self {
         let kept = kept(chain.network(), count);
         {
             // Tests run in parallel processes: one makes the quorum, and the others wait for it.
@@ -43,8 +53,11 @@ impl Cluster {
             copy(&from, dir.path());
             (Identity::load_or_create(&from.join(IDENTITY)).unwrap(), dir)
         });
-        Self::of(chain, members.collect(), |options| {
-            options.load = vec![WALLET.to_owned()];
+        let spares = (0..spares).map(|_| (Identity::generate(), tempfile::tempdir().unwrap()));
+        Self::of(chain, members.chain(spares).collect(), |options| {
+            if options.wallets_dir.join(WALLET).exists() {
+                options.load = vec![WALLET.to_owned()];
+            }
             change(options);
         })
         .await

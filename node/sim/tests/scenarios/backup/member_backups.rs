@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bitcoin::{Amount, OutPoint};
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_p2p::cosigners::Identity;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{RestoreWallet, SighashType, Wallets};
@@ -18,7 +19,7 @@ use keyless_wallet::WalletOptions;
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::{Family, MemberId};
 
 use crate::backup::restore::{back_up, lose, restore};
 use crate::reshare::missed_membership_change::closed_wallet_state;
@@ -195,7 +196,10 @@ async fn backup_of_a_locked_wallet_needs_the_passphrase_to_restore() {
     node.manager.restore(request(Some("right"))).await.unwrap();
     let node = restarted(node, &cluster.chain, &cluster.hub).await;
     let wallet = node.wallet("w");
-    assert_eq!(send(&wallet, SOME).await.unwrap_err().code, -13);
+    let core = node.manager.core().unwrap();
+    wait_for("the others confirm it", async || !core.holding_named("w").unwrap().is_unconfirmed()).await;
+    let error = send(&wallet, SOME).await.unwrap_err();
+    assert_eq!(error.code, -13, "{error}");
     wallet.unlock("right", 600).await.unwrap();
     wait_for("it signs", async || send(&wallet, SOME).await.is_ok()).await;
     cluster.nodes.push(node);
@@ -207,7 +211,7 @@ async fn node_with_a_share_cannot_restore_another_members_identity() {
     let cluster = Cluster::with_wallet(3).await;
     let kept = tempfile::tempdir().unwrap();
     let file = back_up(&cluster, kept.path(), "w").await[0].clone();
-    let others = Cluster::new(3).await;
+    let others = Cluster::new(2).await;
     others.nodes[0].create("v").await.unwrap();
     fund(&others.chain, &others.nodes[0].wallet("v")).await;
     let node = &others.nodes[0];
@@ -368,7 +372,7 @@ async fn interrupted_restore_leaves_no_share_and_can_be_retried() {
     let Node { manager, options, dir: machine } = node;
     drop(manager);
     // A remaining task of the stopped node may still have the database open.
-    drop(WalletDb::open_when_free(&dir.join("db"), Duration::from_secs(20)).unwrap());
+    drop(open_when_free(&Disk, &dir.join("db"), Duration::from_secs(20)).await.unwrap());
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(&killed, &dir).unwrap();
     let node = Node::start(&cluster.chain, machine, options, Some(&cluster.hub)).await;
@@ -468,8 +472,8 @@ async fn backup_replaces_the_previous_file_atomically() {
 }
 
 /// The audit log is written continuously. Its head is stored among so many rows that the backup reads the log entries
-/// much later than the head.
-#[keyless_sim::test]
+/// much later than the head. Runs on threads, because the writer must preempt the backup.
+#[keyless_sim::test(threads)]
 async fn backup_during_writes_is_a_consistent_snapshot() {
     let cluster = Cluster::with_wallet(3).await;
     let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
@@ -526,18 +530,12 @@ async fn backup_is_verified_without_restoring_and_a_stale_one_is_detected() {
     wallet.refresh_shares().await.unwrap();
     drop(wallet);
     // Temporary files that a crash could leave are in the directory that the next startup cleans.
-    let (manager, datadir) = (Arc::clone(&cluster.nodes[0].manager), cluster.nodes[0].dir.path().to_owned());
-    let before = entries(&datadir);
-    let copy = file.clone();
-    let check = tokio::spawn(async move { manager.verify_backup(&copy, None).await.unwrap() });
-    let mut seen = BTreeSet::new();
-    while !check.is_finished() {
-        seen.extend(entries(&datadir));
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    let reason = check.await.unwrap().reason.unwrap();
+    let datadir = cluster.nodes[0].dir.path().to_owned();
+    // Creating an entry changes the directory's modification time, even if the entry is removed again.
+    std::fs::File::open(&datadir).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    let reason = cluster.nodes[0].manager.verify_backup(&file, None).await.unwrap().reason.unwrap();
     assert!(reason.contains("it is of epoch 0, and the quorum is in epoch 1"), "{reason}");
-    assert!(seen.is_subset(&before), "{seen:?}");
+    assert_eq!(datadir.metadata().unwrap().modified().unwrap(), UNIX_EPOCH, "a file was created in the data directory");
     assert_eq!(entries(&datadir.join("indexes")), BTreeSet::from(["keyless-tmp".to_owned()]));
     let left = datadir.join("indexes/keyless-tmp/left");
     std::fs::create_dir_all(&left).unwrap();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bitcoin::secp256k1::Secp256k1;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, CompressedPublicKey, OutPoint, ScriptBuf, Transaction, TxOut, XOnlyPublicKey, ecdsa, taproot};
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::{Policy, fence};
@@ -19,7 +20,7 @@ use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
 use rand::seq::SliceRandom;
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{Epoch, MemberId, ShareStore, WalletDb};
+use tss_wallet::{Epoch, MemberId, ShareStore};
 
 use crate::reshare::epoch_switch::read;
 use crate::reshare::missed_membership_change::name;
@@ -42,7 +43,7 @@ pub async fn lose(node: Node, chain: &Arc<FakeChain>, hub: &Hub) -> Node {
     if wallet.exists() {
         // Wait for the database to be released. Otherwise the stopped node could still hold it, and then hold a new one
         // created in its place.
-        drop(WalletDb::open_when_free(&wallet.join("db"), Duration::from_secs(20)).unwrap());
+        drop(open_when_free(&Disk, &wallet.join("db"), Duration::from_secs(20)).await.unwrap());
         std::fs::remove_dir_all(wallet).unwrap();
     }
     Node::start(chain, dir, options, Some(hub)).await

@@ -7,7 +7,8 @@
 //! - every coin can be spent.
 //!
 //! By default one case of each kind runs. Set `KEYLESS_PARTITIONS=1000` for many cases (`contrib/long partitions`), and
-//! `KEYLESS_PARTITIONS_OF=Repair` to run one kind only.
+//! `KEYLESS_PARTITIONS_OF=Repair` to run one kind only. A case counts only if the partition begins before the operation
+//! ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +21,7 @@ use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, WalletHandle, Wallets};
-use keyless_sim::cluster::{Cluster, Node, fund, payment, send, until};
+use keyless_sim::cluster::{Cluster, Node, fund, payment, send};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -33,15 +34,14 @@ use crate::reshare::epoch_switch::{TIMEOUT, epochs, wait_for, wait_for_same_epoc
 
 const MEMBERS: usize = 3;
 const PAYMENT_AMOUNT: Amount = Amount::from_sat(40_000);
-/// Number of quorums run concurrently. With more, the timings would measure CPU contention instead of waits for
-/// members.
+/// Number of quorums that share the cases. With two, the short run repairs a share in a quorum that is still 2-of-3.
 const LANES: u64 = 2;
 /// Initial estimate of the most frames each operation takes. The test learns the actual counts as it runs.
 const FRAMES: [(PartitionedOperation, usize); 5] = [
     (PartitionedOperation::Payment, 24),
     (PartitionedOperation::Wallet, 90),
-    (PartitionedOperation::Refresh, 80),
-    (PartitionedOperation::Reshare, 80),
+    (PartitionedOperation::Refresh, 66),
+    (PartitionedOperation::Reshare, 66),
     (PartitionedOperation::Repair, 80),
 ];
 
@@ -111,17 +111,18 @@ impl PartitionedNetwork {
     }
 
     /// Waits for the case's frame count, keeps the members partitioned for the case's duration, then heals the network.
+    /// Returns the number of frames sent, which is at most the case's count if the task ended first.
     async fn part<T>(&self, case: &Case, task: &JoinHandle<T>) -> usize {
-        while self.frames.load(Ordering::Relaxed) < case.after_frames && !task.is_finished() {
+        while self.frames.load(Ordering::Relaxed) <= case.after_frames && !task.is_finished() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+        let frames = self.frames.load(Ordering::Relaxed);
         if case.noticed {
             for (a, b) in self.pairs().filter(|(a, b)| case.parts(*a, *b)) {
                 self.hub.cut(&self.peers[a], &self.peers[b]);
             }
         }
         tokio::time::sleep(case.lasts).await;
-        let frames = self.frames.load(Ordering::Relaxed);
         self.hub.clear_rule();
         for (a, b) in self.pairs() {
             self.hub.heal(&self.peers[a], &self.peers[b]);
@@ -136,8 +137,8 @@ struct Lane {
     random: StdRng,
     number: u64,
     made: u64,
-    /// How long wallet creation takes without a partition, while the other lanes are running.
-    undisturbed: Duration,
+    /// Whether the last case's operation ended before its partition began.
+    missed: bool,
     frames: Vec<(PartitionedOperation, usize)>,
     slowest: Vec<(PartitionedOperation, Duration)>,
 }
@@ -147,17 +148,21 @@ impl Lane {
         let cluster = Cluster::with_wallet(MEMBERS).await;
         fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
         let random = StdRng::seed_from_u64(seed ^ number);
-        let started = Instant::now();
-        cluster.nodes[0].create("undisturbed").await.unwrap();
-        let undisturbed = started.elapsed();
-        for node in &cluster.nodes {
-            until("all have it", || node.manager.get("undisturbed").is_some()).await;
-            node.manager.unload("undisturbed", None).await.unwrap();
-        }
-        Self { cluster, random, number, made: 0, undisturbed, frames: FRAMES.to_vec(), slowest: Vec::new() }
+        Self { cluster, random, number, made: 0, missed: false, frames: FRAMES.to_vec(), slowest: Vec::new() }
     }
 
-    async fn play(&mut self, mut asked: PartitionedOperation) {
+    /// Draws cases until one interrupts the operation. Each miss lowers the frame count from which the next is drawn.
+    async fn play(&mut self, asked: PartitionedOperation) {
+        loop {
+            let measured = self.play_once(asked).await;
+            if !self.missed {
+                return self.slowest.push(measured);
+            }
+        }
+    }
+
+    /// Returns the operation that ran, and how long it took after the heal.
+    async fn play_once(&mut self, mut asked: PartitionedOperation) -> (PartitionedOperation, Duration) {
         let threshold = self.cluster.nodes[0].wallet("w").quorum().await.unwrap().unwrap().threshold;
         if asked == PartitionedOperation::Repair && usize::from(threshold) == MEMBERS {
             // In an n-of-n wallet, too few members remain to repair a share.
@@ -175,16 +180,16 @@ impl Lane {
             PartitionedOperation::Repair => self.repair(&case).await,
         };
         println!("lane {} {case:?}: {went}; {took:?} after the heal", self.number);
-        // Allow for two ceremonies: one to redo the interrupted operation, and one for a member that missed it.
-        assert!(took < TIMEOUT + 2 * self.undisturbed, "{case:?}: {took:?}");
-        self.slowest.push((asked, took));
+        assert!(took < TIMEOUT, "{case:?}: {took:?}");
         self.every_coin_can_be_spent(&case).await;
+        (asked, took)
     }
 
     /// Records the frame count of an uninterrupted run, so that later partitions can fall anywhere within it.
     fn learn(&mut self, case: &Case, frames: usize) {
         let known = self.frames.iter_mut().find(|(kind, _)| *kind == case.asked).unwrap();
-        if frames <= case.after_frames {
+        self.missed = frames <= case.after_frames;
+        if self.missed {
             known.1 = frames;
         }
     }
@@ -368,7 +373,7 @@ async fn lane(asked: Vec<PartitionedOperation>, seed: u64, number: u64) -> Vec<(
 #[keyless_sim::test]
 async fn partition_at_any_message_only_delays_payments_and_ceremonies() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = number("KEYLESS_SEED").unwrap_or_else(rand::random);
+    let seed = keyless_sim::runtime::seed();
     println!("KEYLESS_SEED={seed}");
     let count = number("KEYLESS_PARTITIONS").unwrap_or(FRAMES.len() as u64);
     // In a long run, every second case is a payment.

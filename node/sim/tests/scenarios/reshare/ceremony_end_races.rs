@@ -14,6 +14,7 @@ use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::links::{self, Link};
 use tss_wallet::{Epoch, KeyShare, MemberId, WalletDb};
 
 use crate::reshare::epoch_switch::{epochs, read};
@@ -28,6 +29,7 @@ const CERTIFICATE: u8 = 7;
 /// epoch without the proposer, which wants to reshare the old shares with itself included.
 #[keyless_sim::test]
 async fn proposal_for_the_previous_epoch_is_refused_right_after_a_ceremony() {
+    links::set_all(Link::STEPWISE);
     let mut one = Proposer::over(FakeChain::new()).await;
     let (victim, me, third) = (one.asker.victim, one.asker.raw.me, one.third);
     let (from, to) = (peer_id_of(third.0), peer_id_of(victim.0));
@@ -63,12 +65,14 @@ async fn proposal_for_the_previous_epoch_is_refused_right_after_a_ceremony() {
 
 #[keyless_sim::test]
 async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
+    links::set_all(Link::STEPWISE);
     let cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     let (wallet, sealed) = (cluster.nodes[0].wallet("w"), cluster.nodes[1].wallet("w"));
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
     let core = cluster.nodes[1].manager.core().unwrap();
     wait_for("it deals", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
+    assert_eq!(core.holding_named("w").unwrap().epoch(), Epoch(0));
     sealed.encrypt("words").await.unwrap();
     assert_eq!(core.holding_named("w").unwrap().epoch(), Epoch(1));
     refresh.await.unwrap().unwrap();
@@ -80,6 +84,7 @@ async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
 
 #[keyless_sim::test]
 async fn locking_during_a_refresh_does_not_abort_it() {
+    links::set_all(Link::STEPWISE);
     let cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     let (wallet, sealed) = (cluster.nodes[0].wallet("w"), cluster.nodes[1].wallet("w"));
@@ -147,7 +152,7 @@ async fn active_share_without_completion_marker_is_recovered_and_logged_once() {
 
 #[keyless_sim::test]
 async fn offline_member_rejoins_after_all_other_members_were_replaced() {
-    let cluster = three_of(Cluster::new(5).await).await;
+    let cluster = three_of(FakeChain::new(), 5).await;
     let all: BTreeSet<MemberId> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().me()).collect();
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();

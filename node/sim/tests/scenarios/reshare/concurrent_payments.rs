@@ -1,24 +1,31 @@
 //! Payments continue during a refresh or reshare, without a noticeable gap.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf};
+use keyless_cosigner::wire::Message;
 use keyless_cosigner::{Core, peer_name};
+use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::WalletHandle;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send};
+use keyless_sim::links::{self, Link};
 use tokio::time::Instant;
 use tss_wallet::{Epoch, MemberId};
+
+use crate::reshare::epoch_switch::read;
 
 const SOME: Amount = Amount::from_sat(10_000);
 /// Maximum delay that an epoch switch may cause.
 const MAX_SWITCH_DELAY: Duration = Duration::from_secs(1);
-/// Allowed slowdown of a payment during a ceremony, as a factor plus a fixed margin. Both compete for CPU, and a
-/// virtual machine may pause briefly.
+/// Allowed slowdown of a payment during a ceremony.
 const SLOWDOWN_FACTOR: u32 = 3;
-const SLOWDOWN_MARGIN: Duration = Duration::from_secs(2);
+/// The time that a member takes to compute one round of a ceremony. A payment that waited for all rounds would exceed
+/// the allowed slowdown.
+const ROUND_TIME: Duration = Duration::from_millis(600);
 /// Poll interval for the members' epochs.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Number of payments per mined block, to keep unconfirmed chains short.
@@ -49,8 +56,21 @@ fn longest<'a>(paid: impl IntoIterator<Item = &'a PaymentSpan>) -> Duration {
     paid.into_iter().map(|(began, made)| *made - *began).max().unwrap_or_default()
 }
 
+/// Delays the protocol messages of ceremonies, but not those of payments.
+fn slow_down_ceremonies(cluster: &Cluster) {
+    let mut ceremonies = BTreeSet::new();
+    cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
+        Some((session, Message::Redeal(_))) => {
+            ceremonies.insert(session);
+            Fate::Deliver
+        }
+        Some((session, Message::Protocol(_))) if ceremonies.contains(&session) => Fate::Delay(ROUND_TIME),
+        _ => Fate::Deliver,
+    });
+}
+
 /// Returns the times at which the first and the last member entered the next epoch.
-fn watch(cores: &[Arc<Core>]) -> (Instant, Instant) {
+async fn watch(cores: &[Arc<Core>]) -> (Instant, Instant) {
     let epochs = || cores.iter().map(|core| core.holding_named("w").unwrap().epoch()).collect::<Vec<Epoch>>();
     let before = epochs();
     let mut first = None;
@@ -62,7 +82,7 @@ fn watch(cores: &[Arc<Core>]) -> (Instant, Instant) {
                 return (first, Instant::now());
             }
         }
-        std::thread::sleep(POLL_INTERVAL);
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -70,6 +90,7 @@ fn watch(cores: &[Arc<Core>]) -> (Instant, Instant) {
 /// latency of a payment that spans the epoch switch and the time that members spend in different epochs.
 #[keyless_sim::test]
 async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
+    links::set_all(Link::STEPWISE);
     let cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     let payer = cluster.nodes[1].wallet("w");
@@ -79,6 +100,7 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
     let cores: Vec<Arc<Core>> = cluster.nodes.iter().map(|node| Arc::clone(node.manager.core().unwrap())).collect();
     let members: Vec<String> =
         cluster.nodes.iter().map(|node| peer_name(&MemberId(node.options.identity.public_key()))).collect();
+    slow_down_ceremonies(&cluster);
     // Refresh, reshare to 3-of-3, then reshare back to 2-of-3 with a different coordinator.
     for (what, coordinator, threshold) in
         [("refresh", 0, None), ("reshare to 3 of 3", 0, Some(3)), ("reshare to 2 of 3", 2, Some(2))]
@@ -89,14 +111,14 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
             tokio::spawn(async move { pay(&payer, &chain, |_| over.load(Ordering::Relaxed)).await })
         };
         let watched = cores.clone();
-        let switch = std::thread::spawn(move || watch(&watched));
+        let switch = tokio::spawn(async move { watch(&watched).await });
         let wallet = cluster.nodes[coordinator].wallet("w");
         let done = match threshold {
             None => wallet.refresh_shares().await.unwrap(),
             Some(threshold) => wallet.reshare(threshold, &members).await.unwrap(),
         };
         let end = Instant::now();
-        let (first, last) = tokio::task::spawn_blocking(|| switch.join().unwrap()).await.unwrap();
+        let (first, last) = switch.await.unwrap();
         // Make a few more payments in the new epoch.
         tokio::time::sleep(Duration::from_millis(500)).await;
         over.store(true, Ordering::Relaxed);
@@ -114,7 +136,7 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
         );
         assert!(meanwhile > 2, "{what}: only {meanwhile} payments");
         assert!(apart <= MAX_SWITCH_DELAY, "{what}: members were in different epochs for {apart:?}");
-        assert!(others <= usual * SLOWDOWN_FACTOR + SLOWDOWN_MARGIN, "{what}: {others:?} beside it, {usual:?} before");
+        assert!(others <= usual * SLOWDOWN_FACTOR, "{what}: {others:?} beside it, {usual:?} before");
         assert!(
             across <= others.max(usual) + MAX_SWITCH_DELAY,
             "{what}: {across:?} over the switch, {others:?} beside it"

@@ -10,6 +10,7 @@
 //! A few cases run by default. `KEYLESS_SWITCHES=200` runs many, equally many of each fault kind (`contrib/long
 //! switches`), and `KEYLESS_SWITCHES_OF=MadeUpKeys` runs one kind only. Within each kind, the cases rotate through the
 //! targeted messages and the ceremony types. A case counts only if its fault actually hit a message.
+//! `KEYLESS_SWITCHES_SEED`, if set, replaces `KEYLESS_SEED` for this test.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -23,6 +24,7 @@ use keyless_p2p::cosigners::{PeerId, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send};
+use keyless_sim::runtime;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -39,7 +41,7 @@ use crate::support::epoch_switch_faults::{
 const THRESHOLD: u16 = 2;
 const PAYMENT_AMOUNT: Amount = Amount::from_sat(20_000);
 /// Without progress, a member waits 8 s plus 3 s for each other member. The maintenance tick runs every 3 s, and a
-/// query takes 1 s. The remainder allows for CPU load from other tests.
+/// query takes 1 s. The remainder is a margin.
 pub const TIMEOUT: Duration = Duration::from_secs(8 + 2 * 3 + 3 + 1 + 12);
 /// Interval at which members compare epochs. A member that took no part in the last ceremony learns of it then.
 const EPOCH_COMPARISON_INTERVAL: Duration = Duration::from_secs(30);
@@ -350,18 +352,25 @@ async fn lane(cases: Vec<(FaultKind, usize)>, seed: u64) -> Duration {
     longest
 }
 
-#[keyless_sim::test]
-async fn members_converge_and_sign_after_any_fault_in_epoch_switch() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = number("KEYLESS_SWITCHES_SEED").unwrap_or_else(rand::random);
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+#[test]
+fn members_converge_and_sign_after_any_fault_in_epoch_switch() {
+    let seed = env_number("KEYLESS_SWITCHES_SEED").unwrap_or_else(runtime::seed);
     println!("seed {seed}");
+    runtime::simulate_seed(seed, async || run_cases(seed).await);
+}
+
+async fn run_cases(seed: u64) {
     let only = std::env::var("KEYLESS_SWITCHES_OF").ok();
     let mut kinds = FaultKind::ALL.to_vec();
     kinds.retain(|how| only.as_ref().is_none_or(|only| *only == format!("{how:?}")));
     assert!(!kinds.is_empty(), "{only:?} is none of {:?}", FaultKind::ALL);
     let mut random = StdRng::seed_from_u64(seed);
     kinds.shuffle(&mut random);
-    let count = usize::try_from(number("KEYLESS_SWITCHES").unwrap_or(2)).unwrap();
+    let count = usize::try_from(env_number("KEYLESS_SWITCHES").unwrap_or(2)).unwrap();
     // Start the rotation at a random index, so that a short run samples any case and a long run covers all.
     let first: usize = random.gen_range(0..1_000);
     let mine = |lane: usize| {

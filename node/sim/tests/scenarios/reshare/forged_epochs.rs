@@ -148,7 +148,9 @@ async fn readiness_check_sends_no_requests_to_other_members() {
     until("it has heard of that epoch", || holding(&cluster, 0).later_epoch().is_some()).await;
     let before = asked.load(Ordering::Relaxed);
     for _ in 0..TIMES {
-        assert_eq!(tokio::task::block_in_place(|| cluster.nodes[0].manager.not_ready()), None);
+        assert_eq!(cluster.nodes[0].manager.not_ready(), None);
+        // Let any request reach the other member.
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     // Periodic maintenance on both honest members adds a few requests.
     assert!(asked.load(Ordering::Relaxed) < before + TIMES);

@@ -1,6 +1,7 @@
 //! Members that leave a quorum: voluntarily, by the other members' decision, or unattended.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bitcoin::{Amount, Network};
 use keyless_cosigner::wire::Message;
@@ -8,6 +9,7 @@ use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::links::{self, Link};
 use tss_wallet::MemberId;
 
 use crate::reshare::epoch_switch::read;
@@ -44,6 +46,7 @@ async fn quorum_continues_after_a_member_deletes_its_share() {
 
 #[keyless_sim::test]
 async fn members_leaving_concurrently_do_not_re_add_each_other() {
+    links::set_all(Link::STEPWISE);
     let cluster = Cluster::with_wallet(5).await;
     let leave = |index: usize| {
         let manager = Arc::clone(&cluster.nodes[index].manager);
@@ -51,6 +54,7 @@ async fn members_leaving_concurrently_do_not_re_add_each_other() {
         tokio::spawn(async move {
             while !manager.list().is_empty() {
                 let _ = manager.delete_share("w", false).await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
         })
     };
@@ -86,8 +90,7 @@ async fn share_is_not_deleted_while_the_others_are_unreachable() {
 #[keyless_sim::test]
 async fn deleting_a_share_warns_if_another_member_has_lost_its_share() {
     // On regtest, the member that lost its share would get a new one automatically during the ceremony.
-    let mut cluster = Cluster::over(FakeChain::on(Network::Signet), 3).await;
-    cluster.nodes[0].create("w").await.unwrap();
+    let mut cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
     let node = lose_a_disk(&mut cluster).await;
     cluster.nodes.push(node);
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();

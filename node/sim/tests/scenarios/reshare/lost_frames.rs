@@ -17,15 +17,16 @@ use crate::reshare::epoch_switch::read;
 use crate::reshare::share_lifecycle::with_a_lost_disk;
 
 /// Longer than the retransmission interval, and well below a three-member ceremony's timeout for a silent member.
-/// Excludes computation time.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 /// Drops the first frame of `round` from each member to the next in a ring, so that each member waits for one that is
-/// not waiting for it.
-fn drop_frames_in_a_ring(cluster: &Cluster, round: u8) {
+/// not waiting for it. Returns the senders whose frame was dropped.
+fn drop_frames_in_a_ring(cluster: &Cluster, round: u8) -> Arc<Mutex<BTreeSet<usize>>> {
     let peers: Vec<_> = cluster.nodes.iter().map(|node| node.options.identity.peer_id()).collect();
-    let mut lost = BTreeSet::new();
+    let senders: Arc<Mutex<BTreeSet<usize>>> = Arc::default();
+    let lost = Arc::clone(&senders);
     cluster.hub.set_rule(move |from, to, bytes| {
+        let mut lost = lost.lock().unwrap();
         let place = |peer| peers.iter().position(|other| other == peer);
         let (Some(from_place), Some(to_place)) = (place(from), place(to)) else { return Fate::Deliver };
         if (from_place + 1) % peers.len() != to_place || lost.contains(&from_place) {
@@ -39,27 +40,26 @@ fn drop_frames_in_a_ring(cluster: &Cluster, round: u8) {
             _ => Fate::Deliver,
         }
     });
+    senders
 }
 
 #[keyless_sim::test]
 async fn circular_wait_after_lost_frames_recovers_by_retransmission() {
     let cluster = Cluster::new(3).await;
-    let started = Instant::now();
-    cluster.nodes[0].create("undisturbed").await.unwrap();
-    // Allow for the machine being busier in later runs.
-    let most = started.elapsed() * 3 + RECOVERY_TIME;
     for round in [1, 4] {
-        drop_frames_in_a_ring(&cluster, round);
+        let lost = drop_frames_in_a_ring(&cluster, round);
         let started = Instant::now();
         cluster.nodes[0].create(&format!("w{round}")).await.unwrap();
-        assert!(started.elapsed() < most, "key generation, round {round}: {:?}", started.elapsed());
+        assert!(started.elapsed() < RECOVERY_TIME, "key generation, round {round}: {:?}", started.elapsed());
+        assert_eq!(lost.lock().unwrap().len(), 3, "key generation, round {round}");
     }
     let wallet = cluster.nodes[0].wallet("w1");
     for (epoch, round) in [(1, 1), (2, 3), (3, 5)] {
-        drop_frames_in_a_ring(&cluster, round);
+        let lost = drop_frames_in_a_ring(&cluster, round);
         let started = Instant::now();
         assert_eq!(wallet.refresh_shares().await.unwrap().epoch, epoch);
-        assert!(started.elapsed() < most, "refresh, round {round}: {:?}", started.elapsed());
+        assert!(started.elapsed() < RECOVERY_TIME, "refresh, round {round}: {:?}", started.elapsed());
+        assert_eq!(lost.lock().unwrap().len(), 3, "refresh, round {round}");
     }
     drop(wallet);
     cluster.shutdown().await;
@@ -70,11 +70,9 @@ async fn member_that_silently_missed_a_refresh_is_repaired_in_seconds() {
     let cluster = Cluster::with_wallet(3).await;
     let missed = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.set_rule(move |from, to, _| if [from, to].contains(&&missed) { Fate::Drop } else { Fate::Deliver });
-    let started = Instant::now();
     assert_eq!(cluster.nodes[0].wallet("w").refresh_shares().await.unwrap().epoch, 1);
-    // A repair deals to one more member than the refresh did. Members run share maintenance every 3 s and compare
-    // epochs every 30 s.
-    let most = started.elapsed() * 3 + Duration::from_secs(2 * 3 + 2);
+    // Members run share maintenance every 3 s and compare epochs every 30 s.
+    let most = Duration::from_secs(2 * 3 + 2);
     cluster.hub.clear_rule();
     let healed = Instant::now();
     let epoch = async || cluster.nodes[2].wallet("w").quorum().await.unwrap().unwrap().epoch;
@@ -142,6 +140,7 @@ async fn helper_disconnect_after_the_share_arrives_causes_no_second_repair() {
     let has_share = || core.holding_named("w").is_some() && core.sessions().iter().all(|row| !row.kind.is_ceremony());
     until("the share has come", has_share).await;
     let helper = *helpers.lock().unwrap().first().unwrap();
+    assert!(!repair.is_finished(), "the member still waits for the helper's report");
     cluster.hub.cut(&helper, &lost);
     assert_eq!(repair.await.unwrap().unwrap().epoch, 1);
     assert_eq!(*helpers.lock().unwrap(), BTreeSet::from([helper]));

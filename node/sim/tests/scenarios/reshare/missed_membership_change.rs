@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::guard::Guard;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::{Policy, peer_name};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
+use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until};
 use tss_wallet::store::LET_GO;
-use tss_wallet::{Epoch, MemberId, ShareStore, WalletDb};
+use tss_wallet::{Epoch, MemberId, ShareStore};
 
 use crate::reshare::epoch_switch::read;
 
@@ -28,23 +29,21 @@ pub fn name(cluster: &Cluster, index: usize) -> String {
 
 /// Four nodes, the first three of which share a wallet.
 pub async fn three_of_four(chain: FakeChain) -> Cluster {
-    three_of(Cluster::over(chain, 4).await).await
+    three_of(chain, 4).await
 }
 
-/// Creates a wallet among the first three nodes, then lists every other node as a co-signer of the first.
-pub async fn three_of(cluster: Cluster) -> Cluster {
+/// `count` nodes, the first three of which share a wallet. The second and third list only the wallet's members as their
+/// co-signers. The other nodes list every node.
+pub async fn three_of(chain: FakeChain, count: usize) -> Cluster {
+    let mut cluster = Cluster::with_wallet_and_spares(chain, 3, count - 3, |_| {}).await;
+    // A member may leave, and then has no wallet to load at its next start.
+    cluster.nodes.iter_mut().for_each(|node| node.options.load.clear());
     let members: Vec<MemberId> = (0..3).map(|index| cluster.nodes[index].manager.core().unwrap().me()).collect();
-    for node in &cluster.nodes[..3] {
+    for node in &cluster.nodes[1..3] {
         let core = node.manager.core().unwrap();
         let cosigners = members.iter().copied().filter(|other| *other != core.me()).collect();
         core.set_policy(Policy { cosigners, ..core.policy() });
     }
-    let quorum = QuorumSpec { members: Some(members.iter().map(peer_name).collect()), ..QuorumSpec::default() };
-    let request = CreateWallet { name: "w".to_owned(), quorum: Some(quorum), ..CreateWallet::default() };
-    cluster.nodes[0].manager.create(request).await.unwrap();
-    let core = cluster.nodes[0].manager.core().unwrap();
-    let cosigners = cluster.nodes[1..].iter().map(|node| node.manager.core().unwrap().me()).collect();
-    core.set_policy(Policy { cosigners, ..core.policy() });
     cluster
 }
 
@@ -66,7 +65,7 @@ pub fn abort_running_ceremony(node: &Node) {
 
 /// Returns the outcome of a closed wallet's last audit entry, and whether the wallet still holds a share.
 pub async fn closed_wallet_state(dir: &Path, me: MemberId) -> (String, bool) {
-    let db = Arc::new(WalletDb::open_when_free(&dir.join("db"), LET_GO).unwrap());
+    let db = open_when_free(&Disk, &dir.join("db"), LET_GO).await.unwrap();
     let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
     assert_eq!(guard.verify().unwrap().1, Ok(()));
     let (_, _, last) = guard.entries(1, 0).unwrap().remove(0);

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::Amount;
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::Message;
 use keyless_cosigner::{Policy, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, WalletHandle, Wallets};
@@ -14,9 +17,10 @@ use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
 use tokio::time::Instant;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::{Family, MemberId};
 
-use crate::reshare::missed_membership_change::name;
+use crate::reshare::epoch_switch::read;
+use crate::reshare::missed_membership_change::{CERTIFICATE, LAST_TRIAL, is_of_round, name};
 use crate::support::log_capture::Log;
 
 const ONE: Amount = Amount::ONE_BTC;
@@ -42,7 +46,6 @@ async fn refresh_keeps_addresses_and_signs_for_every_address_type() {
     fund(&cluster.chain, &wallet).await;
     let before = xpubs_of(&wallet).await;
     let done = wallet.refresh_shares().await.unwrap();
-    println!("refreshshares over three nodes: {} ms", done.milliseconds);
     assert_eq!((done.epoch, done.absent.len(), done.helpers.len()), (1, 0, 3));
     assert_eq!(xpubs_of(&wallet).await, before);
     for node in &cluster.nodes {
@@ -283,7 +286,6 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
     cluster.nodes[0].manager.core().unwrap().set_policy(Policy { cosigners, ..policy });
     let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
     let done = wallet.reshare(2, &next).await.unwrap();
-    println!("resharequorum to three of four nodes: {} ms", done.milliseconds);
     assert_eq!((done.epoch, done.threshold, done.members.len()), (1, 2, 3));
     wait_for("the new member has the wallet", async || cluster.nodes[3].manager.list() == ["w"]).await;
     wait_for("the one that left has it no more", async || cluster.nodes[2].manager.list().is_empty()).await;
@@ -311,7 +313,8 @@ pub async fn lose_a_disk(cluster: &mut Cluster) -> Node {
     lost.without("w", &cluster.chain, &cluster.hub).await
 }
 
-#[keyless_sim::test]
+/// Runs on threads, because the held block read blocks the thread that scans the chain.
+#[keyless_sim::test(threads)]
 async fn next_ceremony_does_not_wait_for_a_new_members_chain_scan() {
     let (mut cluster, node) = with_a_lost_disk().await;
     cluster.chain.hold_blocks(true);
@@ -351,7 +354,7 @@ async fn repair_refuses_a_nonmember_and_replacement_by_an_existing_member() {
 #[keyless_sim::test]
 async fn directory_left_by_an_unfinished_ceremony_does_not_block_repair() {
     let (mut cluster, node) = with_a_lost_disk().await;
-    drop(WalletDb::open_when_free(&node.options.wallets_dir.join("w/db"), Duration::from_secs(20)).unwrap());
+    drop(open_when_free(&Disk, &node.options.wallets_dir.join("w/db"), Duration::from_secs(20)).await.unwrap());
     assert_eq!(node.manager.repair_share("w", None).await.unwrap().epoch, 1);
     cluster.nodes.push(node);
     wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;
@@ -421,18 +424,29 @@ async fn concurrent_refreshes_converge_on_one_epoch() {
 async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
     use rand::Rng;
     let many: usize = std::env::var("KEYLESS_CUTS").ok().map_or(0, |text| text.parse().unwrap());
-    // A refresh takes about seventy frames, and ends with the test signature and certificate rounds.
-    let mut cuts = vec![(0, 36), (0, 62), (1, 66), (2, 68)];
-    cuts.extend((0..many).map(|_| (rand::thread_rng().gen_range(0..3), rand::thread_rng().gen_range(1..76))));
+    // The member, the round from whose first frame the count starts, and the number of frames that still arrive.
+    let mut cuts = vec![(0, None, 36), (0, Some(LAST_TRIAL), 3), (1, Some(CERTIFICATE), 2), (2, Some(CERTIFICATE), 4)];
+    let fixed = cuts.len();
+    // A refresh takes about sixty frames.
+    cuts.extend((0..many).map(|_| (rand::thread_rng().gen_range(0..3), None, rand::thread_rng().gen_range(1..66))));
     let mut cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
-    for (cut, frames) in cuts {
+    for (case, (cut, round, frames)) in cuts.into_iter().enumerate() {
         let away = cluster.nodes[cut].options.identity.peer_id();
         let hub = cluster.hub.clone();
-        let mut seen = 0;
-        cluster.hub.set_rule(move |from, to, _| {
-            seen += 1;
-            if seen > frames && (*from == away || *to == away) { Fate::Drop } else { Fate::Deliver }
+        let (mut seen, was_hit) = (0, Arc::new(AtomicBool::new(false)));
+        let hit = Arc::clone(&was_hit);
+        cluster.hub.set_rule(move |from, to, bytes| {
+            if seen > 0 || round.is_none_or(|round| is_of_round(round, from, to, bytes)) {
+                seen += 1;
+            }
+            if seen <= frames || (*from != away && *to != away) {
+                return Fate::Deliver;
+            }
+            if matches!(read(from, to, bytes), Some((_, Message::Protocol(_) | Message::Stored))) {
+                hit.store(true, Ordering::Relaxed);
+            }
+            Fate::Drop
         });
         let before = epoch(&cluster.nodes[0]).await;
         let wallet = cluster.nodes[0].wallet("w");
@@ -441,6 +455,7 @@ async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
         hub.clear_rule();
         hub.detach(&away);
         let finished = task.await.unwrap();
+        assert!(case >= fixed || was_hit.load(Ordering::Relaxed), "case {case}: the refresh ended before the cut");
         let node = cluster.nodes.remove(cut).restart(&cluster.chain, Some(&hub)).await;
         cluster.nodes.insert(cut, node);
         let mut epochs = Vec::new();
@@ -453,10 +468,12 @@ async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
             if epochs.iter().all(|epoch| *epoch == epochs[0]) {
                 break;
             }
-            assert!(Instant::now() < deadline, "{cut} cut off after {frames} frames: {epochs:?}");
+            assert!(Instant::now() < deadline, "{cut} cut off after {frames} frames from {round:?}: {epochs:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        println!("{cut} cut off after {frames} frames: finished {finished}, epochs {before} to {epochs:?}");
+        println!(
+            "{cut} cut off after {frames} frames from {round:?}: finished {finished}, epochs {before} to {epochs:?}"
+        );
         for node in &cluster.nodes {
             let wallet = node.wallet("w");
             wait_for("it signs", async || send(&wallet, Amount::from_sat(50_000)).await.is_ok()).await;

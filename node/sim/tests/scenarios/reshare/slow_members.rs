@@ -1,15 +1,18 @@
 //! Ceremonies with slow members: a slow member is waited for, and no work is done for an aborted ceremony.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt;
 use keyless_cosigner::wire::Message;
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
+use keyless_sim::links::{self, Link};
 use tokio::time::Instant;
 
 use crate::reshare::epoch_switch::read;
@@ -18,6 +21,8 @@ use crate::support::scripted_member::{message, spend_all};
 
 /// Longer than the timeout, in a quorum of three, for a message that needs no prior computation.
 const COMPUTE_TIME: Duration = Duration::from_secs(17);
+/// The time that a member of normal speed takes to compute the oblivious-transfer setup for one peer.
+const SETUP_TIME_PER_PEER: Duration = Duration::from_secs(1);
 /// Frames that carry the oblivious-transfer setup are larger than this.
 const OT_SETUP_MIN_BYTES: usize = 16 << 10;
 
@@ -28,23 +33,37 @@ async fn quorum() -> (Cluster, PeerId) {
     (cluster, slow)
 }
 
+/// Moves the clock while the calling task is running, as a computation does.
+fn compute_for(duration: Duration) {
+    // The first poll moves the clock. The rest of this future only yields.
+    let _ = tokio::time::advance(duration).now_or_never();
+}
+
+/// A member extends its timeout in proportion to the time that its own computation took.
 #[keyless_sim::test]
 async fn ceremony_waits_for_member_with_long_computation() {
     let (cluster, slow) = quorum().await;
-    // Simulate a long computation by delaying the slow member's setup frames.
-    let mut ready = None;
-    cluster.hub.set_rule(move |from, _, bytes| {
-        if *from != slow || bytes.len() <= OT_SETUP_MIN_BYTES {
+    let pairs: Arc<Mutex<BTreeSet<(PeerId, PeerId)>>> = Arc::default();
+    let computed = Arc::clone(&pairs);
+    // The rule runs in the sender's task. Holding the slow member's setup frames simulates its longer computation.
+    cluster.hub.set_rule(move |from, to, bytes| {
+        if bytes.len() <= OT_SETUP_MIN_BYTES {
             return Fate::Deliver;
         }
-        let ready = *ready.get_or_insert_with(|| Instant::now() + COMPUTE_TIME);
-        let left = ready.saturating_duration_since(Instant::now());
-        if left.is_zero() { Fate::Deliver } else { Fate::Delay(left) }
+        if computed.lock().unwrap().insert((*from, *to)) {
+            compute_for(SETUP_TIME_PER_PEER);
+        }
+        if *from == slow { Fate::Hold } else { Fate::Deliver }
     });
-    let started = Instant::now();
-    let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    let wallet = cluster.nodes[0].wallet("w");
+    let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
+    until("each has computed its setup for both others", || pairs.lock().unwrap().len() == 6).await;
+    tokio::time::sleep(COMPUTE_TIME).await;
+    assert!(!refresh.is_finished(), "{:?}", refresh.await);
+    cluster.hub.clear_rule();
+    cluster.hub.release();
+    let done = refresh.await.unwrap().unwrap();
     assert_eq!((done.epoch, done.absent.len()), (1, 0));
-    assert!(started.elapsed() > COMPUTE_TIME, "nothing was late");
     cluster.shutdown().await;
 }
 
@@ -154,6 +173,8 @@ async fn disconnect_mid_ceremony(cluster: &Cluster, (a, b): (PeerId, PeerId), la
         Fate::Deliver
     });
     until("they deal with each other", || frames.load(Ordering::Relaxed) > 0).await;
+    let sessions = cluster.nodes[0].manager.core().unwrap().sessions();
+    assert!(sessions.iter().any(|row| row.kind.is_ceremony()), "the ceremony ended before the disconnection");
     cluster.hub.clear_rule();
     cluster.hub.cut(&a, &b);
     tokio::time::sleep(lasts).await;
@@ -162,6 +183,7 @@ async fn disconnect_mid_ceremony(cluster: &Cluster, (a, b): (PeerId, PeerId), la
 
 #[keyless_sim::test]
 async fn brief_disconnection_does_not_abort_ceremony() {
+    links::set_all(Link::STEPWISE);
     let (cluster, last) = quorum().await;
     let second = cluster.nodes[1].options.identity.peer_id();
     let moment = Duration::from_secs(1);
@@ -181,6 +203,7 @@ async fn brief_disconnection_does_not_abort_ceremony() {
 
 #[keyless_sim::test]
 async fn member_offline_too_long_is_notified_of_abort_on_reconnect() {
+    links::set_all(Link::STEPWISE);
     let (cluster, last) = quorum().await;
     let wallet = cluster.nodes[0].wallet("w");
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
@@ -207,6 +230,7 @@ async fn member_offline_too_long_is_notified_of_abort_on_reconnect() {
 /// The restarted member has forgotten the ceremony, so the others do not wait for it.
 #[keyless_sim::test]
 async fn member_restart_aborts_ceremony_immediately() {
+    links::set_all(Link::STEPWISE);
     let (mut cluster, last) = quorum().await;
     let wallet = cluster.nodes[0].wallet("w");
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
