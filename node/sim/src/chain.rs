@@ -1,4 +1,6 @@
 //! An in-memory chain and mempool: enough for wallets to follow, with no consensus rules.
+//!
+//! Calls to the chain are synchronous, like calls to the kernel. So the hooks that delay a call need a scenario on threads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -17,6 +19,7 @@ use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
 };
 use keyless_wallet::{ChainFeed, FeedEvent};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use tss_wallet::wallet::signing::PrevCoin;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
@@ -32,6 +35,37 @@ struct State {
     startup: Vec<String>,
 }
 
+/// Blocks the threads that pass it while it is closed.
+#[derive(Default)]
+struct Gate {
+    is_closed: Mutex<bool>,
+    opened: Condvar,
+    waiting: AtomicU32,
+}
+
+impl Gate {
+    fn set_closed(&self, is_closed: bool) {
+        assert_threads();
+        *self.is_closed.lock().unwrap_or_else(PoisonError::into_inner) = is_closed;
+        self.opened.notify_all();
+    }
+
+    fn pass(&self) {
+        let is_closed = self.is_closed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *is_closed {
+            self.waiting.fetch_add(1, Ordering::Relaxed);
+            drop(self.opened.wait_while(is_closed, |is_closed| *is_closed));
+            self.waiting.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Fails a scenario that would otherwise hang, because a blocked call stops a simulation's only thread.
+fn assert_threads() {
+    let flavor = Handle::current().runtime_flavor();
+    assert_eq!(flavor, RuntimeFlavor::MultiThread, "this hook blocks its thread: use #[keyless_sim::test(threads)]");
+}
+
 pub struct FakeChain {
     network: Network,
     started: Instant,
@@ -42,10 +76,9 @@ pub struct FakeChain {
     takes_signed: AtomicBool,
     /// Height of the lowest stored block; 0 if nothing is pruned.
     lowest: AtomicU32,
-    /// While true, block reads and mempool acceptance tests wait.
-    unreadable: Mutex<bool>,
-    readable: Condvar,
-    waiting: AtomicU32,
+    /// Block reads and mempool acceptance tests.
+    blocks: Gate,
+    lookups: Gate,
     /// Artificial delay for each coin lookup.
     slowness: Mutex<Duration>,
     /// Current and peak number of concurrent coin lookups.
@@ -77,9 +110,8 @@ impl FakeChain {
             downloading: AtomicBool::new(false),
             takes_signed: AtomicBool::new(false),
             lowest: AtomicU32::new(0),
-            unreadable: Mutex::new(false),
-            readable: Condvar::new(),
-            waiting: AtomicU32::new(0),
+            blocks: Gate::default(),
+            lookups: Gate::default(),
             slowness: Mutex::default(),
             looking: Mutex::default(),
         }
@@ -90,19 +122,24 @@ impl FakeChain {
         self.takes_signed.store(true, Ordering::Relaxed);
     }
 
-    /// Pauses or resumes block reads and mempool acceptance tests.
+    /// Pauses or resumes block reads and mempool acceptance tests. Needs threads.
     pub fn hold_blocks(&self, hold: bool) {
-        *self.unreadable.lock().unwrap_or_else(PoisonError::into_inner) = hold;
-        self.readable.notify_all();
+        self.blocks.set_closed(hold);
     }
 
-    /// Number of paused block reads and acceptance tests.
+    /// Pauses or resumes coin lookups. Needs threads.
+    pub fn hold_lookups(&self, hold: bool) {
+        self.lookups.set_closed(hold);
+    }
+
+    /// Number of paused calls.
     pub fn held(&self) -> u32 {
-        self.waiting.load(Ordering::Relaxed)
+        self.blocks.waiting.load(Ordering::Relaxed) + self.lookups.waiting.load(Ordering::Relaxed)
     }
 
-    /// Sets the delay for each coin lookup.
+    /// Sets the delay for each coin lookup. Needs threads.
     pub fn slow_down(&self, by: Duration) {
+        assert_threads();
         *self.slowness.lock().unwrap() = by;
     }
 
@@ -112,6 +149,7 @@ impl FakeChain {
     }
 
     fn look(&self) {
+        self.lookups.pass();
         let slowness = *self.slowness.lock().unwrap();
         if slowness.is_zero() {
             return;
@@ -123,13 +161,6 @@ impl FakeChain {
         }
         std::thread::sleep(slowness);
         self.looking.lock().unwrap().0 -= 1;
-    }
-
-    fn wait_while_held(&self) {
-        let unreadable = self.unreadable.lock().unwrap_or_else(PoisonError::into_inner);
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        drop(self.readable.wait_while(unreadable, |held| *held));
-        self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -193,8 +224,9 @@ impl FakeChain {
         block.txdata
     }
 
-    /// Mines each submitted transaction and notifies the wallets before the submission returns.
+    /// Mines each submitted transaction and notifies the wallets before the submission returns. Needs threads.
     pub fn mine_on_submit(&self) {
+        assert_threads();
         self.mines_at_once.store(true, Ordering::Relaxed);
     }
 
@@ -332,7 +364,7 @@ impl Chain for FakeChain {
     }
 
     fn test_accept(&self, transaction: &Transaction) -> Tested {
-        self.wait_while_held();
+        self.blocks.pass();
         let state = self.state();
         if state.mempool.values().any(|tx| tx.compute_wtxid() == transaction.compute_wtxid()) {
             return Tested::Refused("txn-already-in-mempool".to_owned());
@@ -365,7 +397,7 @@ impl Chain for FakeChain {
 
 impl ChainView for FakeChain {
     fn read_block(&self, hash: &BlockHash) -> Option<Block> {
-        self.wait_while_held();
+        self.blocks.pass();
         let lowest = self.lowest.load(Ordering::Relaxed);
         find(&self.state(), hash).filter(|(height, _)| *height >= lowest).map(|(_, block)| block)
     }

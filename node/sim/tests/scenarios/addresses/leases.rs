@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::holding::marks::{Grant, MAX_HEARD, MAX_UNUSED};
+use keyless_cosigner::lease;
 use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
 use keyless_rpc::wallet::backend::Wallets;
@@ -138,8 +139,15 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(50)).await.unwrap_err();
     assert!(error.message.contains("Keypool ran out"), "{error}");
+    lease::lease(cluster.nodes[0].manager.core().unwrap(), &first, &[(chain, 50)]).await.unwrap_err();
     cluster.nodes[1].wallet("w").suspend(&keyless_cosigner::peer_name(&liar), Some("it lies")).await.unwrap();
-    wallet.keypool_refill(Some(50)).await.unwrap();
-    drop((first, second, wallet));
+    // Lease without the wallets, which would spend seconds deriving every address up to the new mark.
+    drop(wallet);
+    for node in &cluster.nodes[..2] {
+        node.manager.unload("w", None).await.unwrap();
+    }
+    let (core, raised) = (cluster.nodes[0].manager.core().unwrap(), mark(&first));
+    assert_eq!(lease::lease(core, &first, &[(chain, 50)]).await.unwrap(), range(chain, raised, 50));
+    drop((first, second));
     cluster.shutdown().await;
 }

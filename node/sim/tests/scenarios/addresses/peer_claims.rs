@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex};
 
 use bitcoin::ScriptBuf;
-use keyless_cosigner::holding::marks::MAX_HEARD;
 use keyless_cosigner::sharing::AddressLabel;
 use keyless_cosigner::wire::{Blob, Message, Status};
 use keyless_cosigner::{lease, peer_name};
@@ -95,7 +94,7 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     let (liar, core) = (raw.me, cluster.nodes[0].manager.core().unwrap().clone());
     let chain = ChainId::new(AddressType::Legacy, Branch::External);
     let mark = || holding(&cluster, 0).marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
-    let told = mark() + MAX_HEARD / 2;
+    let told = mark() + 1_000;
     let mut status = forged_epoch_status(&cluster, raw.holding.wallet());
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);
     spawn_responder(raw, move |message| matches!(message, Message::Probe).then(|| Message::Status(status.clone())));

@@ -11,7 +11,7 @@ use keyless_cosigner::sessions::MAX_SESSIONS_PER_PEER;
 use keyless_cosigner::wire::{self, Frame, Message, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event, peer_id_of};
-use keyless_sim::cluster::until;
+use keyless_sim::cluster::{WAIT_TIMEOUT, until};
 use tokio::time::Instant;
 use tss_wallet::SessionId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -20,23 +20,23 @@ use crate::admission::floods::{Answers, REQUESTS, padded, repeat};
 use crate::signing::request_refusals::{Requester, edit, unknown_outpoint};
 use crate::support::scripted_member::message;
 
-/// How long the first request takes to process, while the sender's other requests queue behind it.
-const PROCESSING_DELAY: Duration = Duration::from_secs(4);
 /// Number of padded requests. Together they exceed one peer's byte quota.
 const LARGE_REQUESTS: usize = 16;
 
-#[keyless_sim::test]
+/// Runs on threads: the first request blocks in a chain call, and the sender's other requests queue behind it.
+#[keyless_sim::test(threads)]
 async fn large_requests_are_limited_by_per_peer_byte_quota() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     let (core, liar, request) = (asker.core(), asker.raw.me, padded(&asker));
-    asker.cluster.chain.slow_down(PROCESSING_DELAY);
+    asker.raw.reply_timeout = WAIT_TIMEOUT;
+    asker.cluster.chain.hold_lookups(true);
     let topics: Vec<Topic> = (0..LARGE_REQUESTS).map(|_| asker.raw.topic()).collect();
     topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &request));
     let refused = asker.raw.next_in_session(topics.last().unwrap()).await;
     assert_eq!(refused, Message::Refuse(Refusal::Busy));
     let held = core.bytes_of(&liar);
     assert!((SPARE_BYTES / 2..=SPARE_BYTES).contains(&held), "{held}");
-    asker.cluster.chain.slow_down(Duration::ZERO);
+    asker.cluster.chain.hold_lookups(false);
     drop(core);
     asker.cluster.shutdown().await;
 }
@@ -45,12 +45,15 @@ async fn large_requests_are_limited_by_per_peer_byte_quota() {
 const EXCESS_REQUESTS: usize = 2 * MAX_SESSIONS_PER_PEER + 10;
 
 /// Without the rate limit, the event loop would compute a refusal for each request and delay all members.
-#[keyless_sim::test]
+///
+/// Runs on threads: the first request blocks in a chain call, and the sender's other requests queue behind it.
+#[keyless_sim::test(threads)]
 async fn busy_refusals_are_rate_limited_per_peer() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     let mut unknown = asker.request();
     edit(&mut unknown, |psbt, _, _| psbt.unsigned_tx.input[0].previous_output = unknown_outpoint());
-    asker.cluster.chain.slow_down(PROCESSING_DELAY);
+    asker.raw.reply_timeout = WAIT_TIMEOUT;
+    asker.cluster.chain.hold_lookups(true);
     let (started, unknown) = (Instant::now(), Message::Sign(unknown));
     let last = (0..EXCESS_REQUESTS).map(|_| {
         let topic = asker.raw.topic();
@@ -62,7 +65,7 @@ async fn busy_refusals_are_rate_limited_per_peer() {
     let topic = asker.raw.topic();
     let answers = Answers::count(&asker, &topic);
     repeat(&asker, &topic, &Message::Probe, REQUESTS).await;
-    asker.cluster.chain.slow_down(Duration::ZERO);
+    asker.cluster.chain.hold_lookups(false);
     let (answered, took) = (answers.final_count().await, started.elapsed());
     println!("{answered} of {REQUESTS} were answered within {took:?}");
     assert!(answered <= BURST + PER_SECOND * (took.as_secs() as u32 + 1), "{answered} within {took:?}");
@@ -126,7 +129,8 @@ async fn state_gossip_replies_are_rate_limited() {
 /// Far longer than the timeout for an unresponsive member.
 const MAX_WAIT_UNDER_FLOOD: Duration = Duration::from_secs(5);
 
-#[keyless_sim::test]
+/// Runs on threads: frames must keep arriving while the session reads them.
+#[keyless_sim::test(threads)]
 async fn flooding_a_session_does_not_extend_its_timeout() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     let silent = asker.cluster.nodes[1].options.identity.peer_id();

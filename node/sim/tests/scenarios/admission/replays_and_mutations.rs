@@ -430,7 +430,7 @@ async fn mutated_messages_of_every_kind_round_trip_or_are_rejected() {
     }
     assert_eq!(samples.len(), KINDS, "{:?}", samples.keys());
     let each = long("KEYLESS_MUTANTS", 100);
-    let mut random = StdRng::seed_from_u64(each as u64);
+    let mut random = StdRng::seed_from_u64(keyless_sim::runtime::seed());
     let kinds = samples.iter();
     let some = kinds.flat_map(|(name, recorded)| changed((name, recorded), &identities, each, &mut random)).collect();
     say(&mut cluster, some).await;

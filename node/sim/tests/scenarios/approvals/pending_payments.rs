@@ -147,7 +147,9 @@ async fn unloading_wallet_cancels_payment_awaiting_approval() {
 }
 
 /// If the wallet closed early and was reloaded, it could spend the coins of a payment that is still running.
-#[keyless_sim::test]
+///
+/// Runs on threads: the payment blocks in a chain call.
+#[keyless_sim::test(threads)]
 async fn unloading_wallet_waits_for_running_payments() {
     let timeout = Duration::from_secs(2);
     let cluster = Cluster::with_wallet_over(FakeChain::new(), 3, |options| options.signing_timeout = timeout).await;
@@ -158,6 +160,7 @@ async fn unloading_wallet_waits_for_running_payments() {
     let task = tokio::spawn(async move { send(&wallet, Amount::ONE_BTC).await });
     let core = Arc::clone(manager.core().unwrap());
     until("it is being signed", || core.sessions().iter().any(|session| session.txid.is_some())).await;
+    until("a signer waits for the chain", || cluster.chain.held() > 0).await;
     let mut unload = tokio::spawn(async move { manager.unload("w", None).await });
     let early = tokio::time::timeout(timeout + Duration::from_secs(4), &mut unload).await;
     assert!(early.is_err(), "a payment is under way");

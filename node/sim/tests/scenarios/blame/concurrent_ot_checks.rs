@@ -1,8 +1,9 @@
 //! Each pair of members shares one oblivious-transfer state. These tests check what a Byzantine member can learn about
 //! that state from many concurrent sessions.
+//!
+//! They run on threads, because a check never yields: on one thread, two checks of a pair could not overlap.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use keyless_cosigner::blame::accusations;
@@ -10,13 +11,12 @@ use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::signing::{self, Terms};
 use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SignRequest, Subject, Topic};
 use keyless_p2p::cosigners::Event;
-use keyless_sim::cluster::Cluster;
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{PartyIndex, SessionId, SignItem, SignParams, SigningSession};
 
 use crate::signing::request_refusals::Requester;
-
-const FRAME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of sessions open when the first consistency check fails. `contrib/long sessions` uses the maximum that one
 /// member may coordinate.
@@ -80,7 +80,7 @@ async fn frame(asker: &mut Requester) -> Frame {
             }
         }
     };
-    tokio::time::timeout(FRAME_TIMEOUT, next).await.expect("a frame")
+    tokio::time::timeout(WAIT_TIMEOUT, next).await.expect("a frame")
 }
 
 /// The next message in any session that the Byzantine member has opened.
@@ -114,7 +114,7 @@ fn failed_checks(asker: &Requester) -> usize {
     accusations(&asker.holding()).unwrap().iter().filter(|row| row.kind == "failed check").count()
 }
 
-#[keyless_sim::test]
+#[keyless_sim::test(threads)]
 async fn signer_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     let (mut asker, count) = (asker().await, concurrent_session_count());
     let opened = (0..count).map(|number| open(&asker, &number.to_string()));
@@ -144,7 +144,7 @@ async fn signer_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     asker.cluster.shutdown().await;
 }
 
-#[keyless_sim::test]
+#[keyless_sim::test(threads)]
 async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     let (mut asker, count) = (asker().await, concurrent_session_count());
     // Leave the Byzantine member as the only reachable co-signer.
@@ -174,9 +174,10 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
 }
 
 /// With three signers each session takes two pair locks, and the sessions of different coordinators overlap.
-#[keyless_sim::test]
+#[keyless_sim::test(threads)]
 async fn concurrent_honest_sessions_of_three_signers_all_finish() {
-    let cluster = Cluster::with_wallet(4).await;
+    let cluster =
+        Cluster::with_wallet_over(FakeChain::new(), 4, |options| options.signing_timeout = WAIT_TIMEOUT).await;
     let holding = |index: usize| cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap();
     assert_eq!(holding(0).threshold(), 3);
     let mut keys = Vec::new();

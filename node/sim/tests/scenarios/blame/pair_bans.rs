@@ -60,6 +60,7 @@ async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
     let node = cluster.nodes.remove(1).restart(&cluster.chain, Some(&hub)).await;
     cluster.nodes.insert(1, node);
     assert_eq!(holding(&cluster, 1).bans().len(), 1);
+    until("the banned member learns of the ban on reconnecting", || holding(&cluster, 0).bans().len() == 1).await;
 
     let wallet = cluster.nodes[1].wallet("w");
     let asked = next_approval_request(&wallet).await;
@@ -67,7 +68,7 @@ async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
     assert!(asked.text.as_ref().unwrap().contains("a failed check"), "{asked:?}");
     wallet.answer_approval(&asked.id, None).await.unwrap();
     until("the ban ends", || holding(&cluster, 1).bans().is_empty()).await;
-    // The banned member learned of the ban on reconnecting, and its operator must also approve.
+    // The banned member's operator must also approve.
     let wallet = cluster.nodes[0].wallet("w");
     let asked = next_approval_request(&wallet).await;
     wallet.answer_approval(&asked.id, None).await.unwrap();

@@ -16,6 +16,7 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate, Replacement, SendNote, WalletHandle};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, payment};
+use tokio::time::Instant;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
 
@@ -164,19 +165,10 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
     let under = |request: &mut SignRequest| request.idempotency_key = Some("invoice 7".to_owned());
     // While the honest coordinator holds the key, requests from other coordinators are refused.
     let core = Arc::clone(asker.cluster.nodes[1].manager.core().unwrap());
-    let (held, hold) = std::sync::mpsc::channel();
-    let (done, over) = std::sync::mpsc::channel::<()>();
-    let keeper = keyless_sim::spawn(async move || {
-        let wallet = core.holding_named("w").unwrap();
-        let lease = names::lease(&core, &wallet, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
-        held.send(()).unwrap();
-        over.recv().unwrap();
-        drop(lease);
-    });
-    tokio::task::block_in_place(|| hold.recv().unwrap());
+    let share = core.holding_named("w").unwrap();
+    let lease = names::lease(&core, &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
     assert_eq!(asker.refused(under).await, Refusal::NameHeld);
-    done.send(()).unwrap();
-    keeper.await.unwrap();
+    drop(lease);
     // Afterwards, a foreign coin that the Byzantine member includes in every request does not bind the key to anything.
     let with_nobodys = |request: &mut SignRequest| {
         under(request);
@@ -208,19 +200,12 @@ async fn key_held_by_a_member_delays_but_does_not_block_payment() {
     let (cluster, wallets) = funded().await;
     let core = cluster.nodes[1].manager.core().unwrap().clone();
     let holding = core.holding_named("w").unwrap();
-    let (send, held) = std::sync::mpsc::channel();
-    let keeper = keyless_sim::spawn(async move || {
-        let lease = names::lease(&core, &holding, "invoice 7", Duration::from_secs(60), &|| false).await;
-        send.send(()).unwrap();
-        std::thread::sleep(Duration::from_secs(20));
-        drop(lease.unwrap());
-    });
-    tokio::task::spawn_blocking(move || held.recv().unwrap()).await.unwrap();
-    let started = std::time::Instant::now();
+    let lease = names::lease(&core, &holding, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let started = Instant::now();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     assert!(started.elapsed() >= cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
     assert_eq!(pay(&wallets[0], ONE).await.unwrap(), txid);
-    keeper.await.unwrap();
+    drop(lease);
     cluster.shutdown().await;
 }
 
@@ -302,7 +287,7 @@ async fn key_held_by_a_byzantine_member_at_a_required_signer_expires() {
     let taken = raw.ask(victim, &Message::Name(request)).await;
     assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
     grant_all_idempotency_keys(raw, Vec::new());
-    let (wallet, started) = (cluster.nodes[1].wallet("w"), std::time::Instant::now());
+    let (wallet, started) = (cluster.nodes[1].wallet("w"), Instant::now());
     wallet.synced().await.unwrap();
     pay(&wallet, ONE).await.unwrap();
     let took = started.elapsed();

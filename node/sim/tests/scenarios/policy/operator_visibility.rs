@@ -61,7 +61,7 @@ async fn suspension_is_gossiped_but_does_not_bind_other_members() {
 async fn member_suspended_by_all_others_is_not_ready_and_its_attempts_are_audited() {
     let (cluster, coins) = with_coins(Cluster::with_wallet(3).await, 1).await;
     let wallets: Vec<_> = cluster.nodes.iter().map(|node| node.wallet("w")).collect();
-    let not_ready = || tokio::task::block_in_place(|| cluster.nodes[0].manager.not_ready());
+    let not_ready = || cluster.nodes[0].manager.not_ready();
     for by in 1..3 {
         assert_eq!(not_ready(), None);
         wallets[by].suspend(&name(&cluster.nodes[0]), Some("stolen")).await.unwrap();
@@ -120,7 +120,7 @@ async fn member_left_out_of_refresh_shows_no_share_and_does_not_count_as_ready()
     for member in wallet.quorum().await.unwrap().unwrap().members {
         assert_eq!((member.online, member.has_share), (true, member.peerid != sleeper.to_string()));
     }
-    let not_ready = || tokio::task::block_in_place(|| cluster.nodes[0].manager.not_ready());
+    let not_ready = || cluster.nodes[0].manager.not_ready();
     assert_eq!(not_ready(), None);
     wallet.suspend(&second.to_string(), Some("stolen")).await.unwrap();
     assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are there and not suspended");

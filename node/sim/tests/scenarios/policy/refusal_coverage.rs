@@ -2,23 +2,28 @@
 
 use std::path::{Path, PathBuf};
 
-/// The error enums and their source files.
-const REASONS: [(&str, &str); 14] = [
-    ("Refusal", "node/src/quorum/refusal.rs"),
-    ("GuardError", "node/src/quorum/guard.rs"),
-    ("OpenError", "node/src/quorum/sessions.rs"),
-    ("WireError", "node/src/quorum/wire.rs"),
-    ("AuditError", "tss-wallet/src/audit.rs"),
-    ("CertificateError", "tss-wallet/src/keys/certificate.rs"),
-    ("Denial", "tss-wallet/src/policy.rs"),
-    ("DkgError", "tss-wallet/src/dkg/error.rs"),
-    ("EnvelopeError", "tss-wallet/src/envelope.rs"),
-    ("NonceError", "tss-wallet/src/sign/nonces.rs"),
-    ("PolicyError", "tss-wallet/src/policy.rs"),
-    ("RedealRefusal", "tss-wallet/src/redeal/params.rs"),
-    ("RosterError", "tss-wallet/src/roster.rs"),
-    ("SignError", "tss-wallet/src/sign/error.rs"),
+/// The error enums.
+const REASONS: [&str; 14] = [
+    "Refusal",
+    "GuardError",
+    "OpenError",
+    "WireError",
+    "AuditError",
+    "CertificateError",
+    "Denial",
+    "DkgError",
+    "EnvelopeError",
+    "NonceError",
+    "PolicyError",
+    "RedealRefusal",
+    "RosterError",
+    "SignError",
 ];
+
+/// Where the enums are defined.
+const SOURCE_DIRS: [&str; 2] = ["node/cosigner/src", "tss-wallet/src"];
+/// The crates whose tests count.
+const TESTED_CRATES: [&str; 4] = ["node/cosigner", "node/wallet", "node/sim", "tss-wallet"];
 
 /// Variants that no test can trigger.
 const CANNOT_FIRE: [&str; 1] = [
@@ -26,48 +31,54 @@ const CANNOT_FIRE: [&str; 1] = [
     "GuardError::Encode",
 ];
 
-fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
+/// Reads the Rust files below these directories of the repository. The paths are relative to its root.
+fn sources(dirs: &[&str]) -> Vec<(PathBuf, String)> {
+    let root = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../..");
+    let (mut dirs, mut found) = (Vec::from_iter(dirs.iter().map(PathBuf::from)), Vec::new());
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(root.join(&dir)).unwrap().map(Result::unwrap) {
+            let path = dir.join(entry.file_name());
+            if entry.path().is_dir() {
+                dirs.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                found.push((path, std::fs::read_to_string(entry.path()).unwrap()));
+            }
         }
     }
+    found
 }
 
-/// Extracts the variant names of an enum from its rustfmt-formatted source.
-fn variants<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
-    let body = source.split_once(&format!("pub enum {name} {{\n")).unwrap().1.split_once("\n}").unwrap().0;
+/// Finds an enum in rustfmt-formatted sources, and returns its variant names.
+fn variants<'a>(sources: &'a [(PathBuf, String)], name: &str) -> Vec<&'a str> {
+    let header = format!("pub enum {name} {{\n");
+    let definitions: Vec<&str> = sources.iter().filter_map(|(_, text)| Some(text.split_once(&header)?.1)).collect();
+    assert_eq!(definitions.len(), 1, "definitions of `pub enum {name}` in {SOURCE_DIRS:?}");
+    let body = definitions[0].split_once("\n}").unwrap().0;
     let names =
         body.lines().filter_map(|line| line.strip_prefix("    ").filter(|line| line.starts_with(char::is_uppercase)));
     names.map(|line| line.split(|letter: char| !letter.is_alphanumeric()).next().unwrap()).collect()
 }
 
+/// The text of all tests except this one.
+fn test_code() -> String {
+    let mut tests = String::new();
+    for (path, text) in sources(&TESTED_CRATES).iter().filter(|(path, _)| !path.ends_with(file!())) {
+        let whole = path.iter().any(|step| step == "tests" || step == "tests.rs");
+        tests.extend(if whole { Some(text.as_str()) } else { text.split_once("mod tests {").map(|(_, tests)| tests) });
+    }
+    tests
+}
+
 #[test]
 fn every_refusal_reason_has_a_test() {
-    let manifest = std::env::var_os("CARGO_MANIFEST_DIR").unwrap();
-    let root = Path::new(&manifest).parent().unwrap();
-    let mut tests = String::new();
-    for place in ["node/tests", "tss-wallet/tests", "node/src", "tss-wallet/src"] {
-        let mut paths = Vec::new();
-        sources(&root.join(place), &mut paths);
-        for path in paths.into_iter().filter(|path| !path.ends_with("named.rs")) {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let whole = path.strip_prefix(root).unwrap().iter().any(|step| step == "tests" || step == "tests.rs");
-            let part = if whole { Some(text.as_str()) } else { text.split_once("mod tests {").map(|(_, tests)| tests) };
-            tests.extend(part);
-        }
-    }
+    let (sources, tests) = (sources(&SOURCE_DIRS), test_code());
     let is_named = |reason: &str| {
         let mut rest = tests.split(reason).skip(1);
         rest.any(|after| !after.starts_with(|letter: char| letter.is_alphanumeric()))
     };
     let (mut count, mut unnamed) = (0, Vec::new());
-    for (name, path) in REASONS {
-        let source = std::fs::read_to_string(root.join(path)).unwrap();
-        for variant in variants(&source, name) {
+    for name in REASONS {
+        for variant in variants(&sources, name) {
             let reason = format!("{name}::{variant}");
             count += 1;
             if !is_named(&reason) && !CANNOT_FIRE.contains(&reason.as_str()) {

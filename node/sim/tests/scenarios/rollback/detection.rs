@@ -6,21 +6,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, Message};
 use keyless_cosigner::{Holding, fence};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
-use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, send, until, wait_for};
 use keyless_sim::stored_quorum::copy;
 use keyless_wallet::WalletOptions;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::Rng;
 use tokio::time::Instant;
 use tss_wallet::policy::{Action, Limit, Policy};
 use tss_wallet::sign::Commitment;
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{MemberId, SigningIdentity, WalletDb};
+use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::policy::enforcement::{rule, strict};
 use crate::signing::request_refusals::Requester;
@@ -73,7 +73,7 @@ pub async fn reconfigured(cluster: &mut Cluster, index: usize, change: impl FnOn
     let (dir, mut options) = node.stop(Some(&hub)).await;
     let wallet = options.wallets_dir.join("w");
     // A remaining task of the stopped node may still be writing to the database.
-    drop(WalletDb::open_when_free(&wallet.join("db"), Duration::from_secs(20)).unwrap());
+    drop(open_when_free(&Disk, &wallet.join("db"), WAIT_TIMEOUT).await.unwrap());
     options.load = loaded;
     change(&wallet, &mut options);
     let node = Node::start(&cluster.chain, dir, options, Some(&hub)).await;
@@ -460,11 +460,9 @@ impl RollbackScenario {
 /// Does four runs by default; `contrib/long rollbacks` does many more.
 #[keyless_sim::test]
 async fn snapshot_during_a_payment_is_detected_as_rollback_or_records_it() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = number("KEYLESS_SEED").unwrap_or_else(rand::random);
-    println!("KEYLESS_SEED={seed}");
-    let (mut random, mut scene, mut most) = (StdRng::seed_from_u64(seed), RollbackScenario::begin().await, 0);
-    for run in 0..number("KEYLESS_ROLLBACKS").unwrap_or(4) {
+    let runs: u64 = std::env::var("KEYLESS_ROLLBACKS").map_or(4, |text| text.parse().unwrap());
+    let (mut random, mut scene, mut most) = (rand::thread_rng(), RollbackScenario::begin().await, 0);
+    for run in 0..runs {
         // The first two runs use a snapshot from before the payment, one for each kind of coin.
         let frame = if run < 2 { 0 } else { random.gen_range(0..=most) };
         let coordinator = random.gen_range(0..2);

@@ -1,16 +1,19 @@
 //! Fault tolerance: members that are offline, silent or partitioned, and crashes in the middle of a ceremony.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::Amount;
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
+use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
 use keyless_sim::cluster::{Cluster, Node, fund, send};
 use keyless_wallet::WalletManager;
 use tokio::time::Instant;
-use tss_wallet::WalletDb;
 use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::keychain::AddressType;
+
+use crate::rollback::detection::holding;
 
 const ONE: Amount = Amount::ONE_BTC;
 
@@ -78,10 +81,8 @@ async fn silent_member_delays_at_most_one_payment() {
 /// silent.
 #[keyless_sim::test]
 async fn member_silent_only_to_other_signers_does_not_block_signing() {
-    let cluster = Cluster::new(4).await;
-    let quorum = QuorumSpec { threshold: Some(3), ..QuorumSpec::default() };
-    let request = CreateWallet { name: "w".to_owned(), quorum: Some(quorum), ..CreateWallet::default() };
-    cluster.nodes[0].manager.create(request).await.unwrap();
+    let cluster = Cluster::with_wallet(4).await;
+    assert_eq!(holding(&cluster, 0).threshold(), 3);
     let wallet = cluster.nodes[0].wallet("w");
     fund(&cluster.chain, &wallet).await;
     let address = wallet.new_address("", AddressType::Legacy).await.unwrap().script_pubkey();
@@ -128,6 +129,7 @@ async fn keygen_error_identifies_offline_or_refusing_members() {
 
 #[keyless_sim::test]
 async fn coordinator_crash_during_keygen_is_all_or_nothing() {
+    let mut outcomes = BTreeSet::new();
     for frames in [4, 30, 50, 53, 55, 57, 59, 61, 63] {
         let mut cluster = Cluster::new(3).await;
         let coordinator = cluster.nodes[0].options.identity.peer_id();
@@ -138,7 +140,7 @@ async fn coordinator_crash_during_keygen_is_all_or_nothing() {
             if seen > frames && (*from == coordinator || *to == coordinator) { Fate::Drop } else { Fate::Deliver }
         });
         let manager = cluster.nodes[0].manager.clone();
-        let request = keyless_rpc::wallet::backend::CreateWallet { name: "w".to_owned(), ..Default::default() };
+        let request = CreateWallet { name: "w".to_owned(), ..Default::default() };
         let task = tokio::spawn(async move { manager.create(request).await.is_ok() });
         tokio::time::sleep(Duration::from_millis(2_500)).await;
         hub.clear_rule();
@@ -158,6 +160,7 @@ async fn coordinator_crash_during_keygen_is_all_or_nothing() {
             let half_made = cluster.nodes.iter().any(|node| node.manager.core().is_some_and(|core| core.has_pending()));
             if !half_made && on_disk.iter().all(|count| *count == on_disk[0]) {
                 println!("{frames} frames: {} wallets", on_disk[0]);
+                outcomes.insert(on_disk[0]);
                 break;
             }
             let pending: Vec<_> =
@@ -168,6 +171,7 @@ async fn coordinator_crash_during_keygen_is_all_or_nothing() {
         }
         cluster.shutdown().await;
     }
+    assert_eq!(outcomes, [0, 1].into(), "the crashes fall on both sides of the commit point");
 }
 
 #[keyless_sim::test]
@@ -200,7 +204,7 @@ async fn member_that_cannot_open_its_share_does_not_report_it_as_unknown() {
     // The second member never saw key generation finish, and the third has no record of the wallet.
     keyless_cosigner::holding::unset_complete(&dirs[1]).unwrap();
     std::fs::remove_dir_all(&dirs[2]).unwrap();
-    let in_use = WalletDb::open_when_free(&dirs[0].join("db"), LET_GO).unwrap();
+    let in_use = open_when_free(&Disk, &dirs[0].join("db"), LET_GO).await.unwrap();
 
     for (dir, options) in stopped {
         cluster.nodes.push(Node::start(&cluster.chain, dir, options, Some(&cluster.hub)).await);

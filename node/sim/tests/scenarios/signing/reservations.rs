@@ -134,7 +134,9 @@ async fn coordinator_that_withholds_signed_transaction_does_not_block_payments()
 }
 
 /// Validating a request costs more than sending it, and the work may be wasted.
-#[keyless_sim::test]
+///
+/// Runs on threads: validation never yields, so on one thread it is always sequential.
+#[keyless_sim::test(threads)]
 async fn requests_from_one_member_are_validated_sequentially() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     asker.cluster.chain.slow_down(Duration::from_millis(50));

@@ -1,19 +1,19 @@
 //! Helpers that decode messages on the transport, and a scripted member that sends whatever a test wants.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::absolute::LockTime;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, transaction};
 use keyless_cosigner::Holding;
+use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::wire::{self, Frame, Message, Topic};
 use keyless_p2p::cosigners::memory::{Hub, Memory};
 use keyless_p2p::cosigners::{Carrier, Event, Events, PeerId, peer_id_of, public_key_of};
-use keyless_sim::cluster::{Cluster, Node};
+use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT};
 use keyless_wallet::WalletOptions;
 use tempfile::TempDir;
-use tss_wallet::{Envelope, Expected, MemberId, SessionId, SigningIdentity, WalletDb};
+use tss_wallet::{Envelope, Expected, MemberId, SessionId, SigningIdentity};
 
 /// Decodes a frame in transit into its session id and message.
 pub fn message(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(SessionId, Message)> {
@@ -53,6 +53,8 @@ pub struct ScriptedPeer {
     pub me: MemberId,
     pub carrier: Memory,
     pub events: Events,
+    /// How long to wait for a reply. Scenarios on threads raise it, because their machine may be busy.
+    pub reply_timeout: Duration,
 }
 
 impl ScriptedPeer {
@@ -60,7 +62,7 @@ impl ScriptedPeer {
     pub fn of(hub: &Hub, options: &WalletOptions) -> Self {
         let identity = SigningIdentity::from_seed(options.identity.seed());
         let (carrier, events) = hub.member(options.identity.peer_id());
-        Self { me: identity.member_id(), identity, carrier, events }
+        Self { me: identity.member_id(), identity, carrier, events, reply_timeout: Duration::from_secs(10) }
     }
 
     /// Returns a fresh id for a session opened by this member.
@@ -75,6 +77,7 @@ impl ScriptedPeer {
 
     /// Returns the next message of a session, dropping messages of other sessions.
     pub async fn next_in_session(&mut self, topic: &Topic) -> Message {
+        let timeout = self.reply_timeout;
         let wait = async {
             loop {
                 let Some(Event::Frame { from, bytes }) = self.events.recv().await else { continue };
@@ -88,7 +91,7 @@ impl ScriptedPeer {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), wait).await.expect("an answer")
+        tokio::time::timeout(timeout, wait).await.expect("an answer")
     }
 
     /// Returns the messages received so far in the given sessions, in any order.
@@ -151,7 +154,7 @@ impl ScriptedMember {
         let Node { manager, options, dir: kept } = node;
         drop(manager);
         // A remaining task of the stopped node may still have the database open.
-        let db = Arc::new(WalletDb::open_when_free(&dir.join("db"), Duration::from_secs(10)).unwrap());
+        let db = open_when_free(&Disk, &dir.join("db"), WAIT_TIMEOUT).await.unwrap();
         let holding = Holding::open("w", &dir, db, &seal_key, me).unwrap();
         Self { voice: ScriptedPeer::of(&cluster.hub, &options), holding, _dir: kept }
     }

@@ -14,7 +14,7 @@ use keyless_rpc::wallet::backend::{
     BumpRequest, CreateWallet, FeeChoice, FeeRate, Replacement, RestoreWallet, SendNote, WalletHandle, Wallets,
 };
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, Node, fund, payment, send, until};
+use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, payment, send, until};
 use tokio::time::Instant;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -27,16 +27,12 @@ use crate::support::scripted_member::{message, spend};
 async fn embedded_cosigners_make_a_wallet_that_receives_and_sends_from_every_type() {
     let chain = Arc::new(FakeChain::new());
     let node = Node::embedded(&chain).await;
-    let started = Instant::now();
     node.create("w").await.unwrap();
-    println!("createwallet: {:?}", started.elapsed());
     let wallet = node.wallet("w");
     fund(&chain, &wallet).await;
     assert_eq!(node.balance("w").await, Amount::from_int_btc(200));
     for _ in 0..4 {
-        let started = Instant::now();
         send(&wallet, Amount::from_int_btc(40)).await.unwrap();
-        println!("send: {:?}", started.elapsed());
     }
     assert_eq!(chain.mempool_len(), 4);
     let address = wallet.new_address("", AddressType::Bech32m).await.unwrap();
@@ -69,9 +65,7 @@ async fn an_embedded_wallet_is_the_same_after_unload_and_restart() {
 #[keyless_sim::test]
 async fn wallet_created_on_one_node_appears_on_all_and_each_can_coordinate() {
     let cluster = Cluster::new(3).await;
-    let started = Instant::now();
     cluster.nodes[0].create("w").await.unwrap();
-    println!("createwallet over three nodes: {:?}", started.elapsed());
     for node in &cluster.nodes {
         assert_eq!(node.manager.list(), ["w"]);
     }
@@ -125,13 +119,10 @@ async fn coordinators_never_issue_the_same_address() {
 
 #[keyless_sim::test]
 async fn one_idempotency_key_pays_once() {
-    let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
     // Cover every address type, because signing changes the txid of a transaction with legacy or P2SH-wrapped inputs.
     for kind in AddressType::ALL {
-        let name = format!("{kind:?}");
-        node.create(&name).await.unwrap();
-        let wallet = node.wallet(&name);
+        let cluster = Cluster::with_wallet(3).await;
+        let (chain, wallet) = (&cluster.chain, cluster.nodes[0].wallet("w"));
         let own = wallet.new_address("", kind).await.unwrap();
         chain.mine(&own.script_pubkey());
         (0..100).for_each(|_| drop(chain.mine(&ScriptBuf::new_op_return([]))));
@@ -151,18 +142,18 @@ async fn one_idempotency_key_pays_once() {
             assert_eq!(again.is_ok_and(|again| again.txid == first.txid), is_paid, "{kind:?}, {amount}");
         }
         assert_eq!(chain.mempool_len(), before + 1);
+        cluster.shutdown().await;
     }
-    node.manager.shutdown().await;
 }
 
-#[keyless_sim::test]
+/// Runs on threads: the wallet must process the block while the broadcast call is still running.
+#[keyless_sim::test(threads)]
 async fn payment_mined_before_broadcast_returns_stays_confirmed() {
-    let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    let wallet = node.wallet("w");
-    fund(&chain, &wallet).await;
-    chain.mine_on_submit();
+    let cluster =
+        Cluster::with_wallet_over(FakeChain::new(), 2, |options| options.signing_timeout = WAIT_TIMEOUT).await;
+    let wallet = cluster.nodes[0].wallet("w");
+    fund(&cluster.chain, &wallet).await;
+    cluster.chain.mine_on_submit();
     for _ in 0..3 {
         let txid = send(&wallet, Amount::from_int_btc(1)).await.unwrap();
         wallet.synced().await.unwrap();
@@ -170,7 +161,7 @@ async fn payment_mined_before_broadcast_returns_stays_confirmed() {
         wallet.read(&mut |ledger| confirmations = ledger.confirmations(&txid));
         assert_eq!(confirmations, Some(1));
     }
-    node.manager.shutdown().await;
+    cluster.shutdown().await;
 }
 
 #[keyless_sim::test]
@@ -374,11 +365,10 @@ async fn wallet_nested_under_closed_wallet_is_preserved_under_any_name() {
 
 #[keyless_sim::test]
 async fn fee_bump_replaces_payment_only_once() {
-    let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    let wallet = node.wallet("w");
-    fund(&chain, &wallet).await;
+    let cluster = Cluster::with_wallet(3).await;
+    drop_payment_announcements(&cluster);
+    let (chain, wallet) = (&cluster.chain, cluster.nodes[0].wallet("w"));
+    fund(chain, &wallet).await;
     let nowhere = ScriptBuf::new_p2wsh(&ScriptBuf::new().wscript_hash());
     let request = payment(nowhere, Amount::from_int_btc(3));
     let first = wallet.send(&request, &SendNote::default()).await.unwrap().txid;
@@ -416,7 +406,7 @@ async fn fee_bump_replaces_payment_only_once() {
     wallet.synced().await.unwrap();
     let late = wallet.bump(&BumpRequest { txid: second, ..bump }, false).await.unwrap_err();
     assert!(late.code == -1 && late.message.ends_with(" is already spent"), "{}", late.message);
-    node.manager.shutdown().await;
+    cluster.shutdown().await;
 }
 
 #[keyless_sim::test]
@@ -454,7 +444,8 @@ async fn ours(wallet: &Arc<dyn WalletHandle>) -> ScriptBuf {
     wallet.new_address("", AddressType::Bech32).await.unwrap().script_pubkey()
 }
 
-#[keyless_sim::test]
+/// Runs on threads: a rescan never yields.
+#[keyless_sim::test(threads)]
 async fn rescan_can_be_aborted_only_once() {
     let cluster = Cluster::with_wallet(3).await;
     let wallet = cluster.nodes[0].wallet("w");
@@ -465,7 +456,8 @@ async fn rescan_can_be_aborted_only_once() {
         let wallet = Arc::clone(&wallet);
         tokio::spawn(async move { wallet.rescan(0, None).await })
     };
-    until("it is under way", || wallet.abort_rescan()).await;
+    until("the rescan waits for a block", || cluster.chain.held() > 0).await;
+    assert!(wallet.abort_rescan());
     assert!(!wallet.abort_rescan(), "it is aborted already");
     cluster.chain.hold_blocks(false);
     assert_eq!(rescan.await.unwrap().unwrap_err().message, "Rescan aborted.");

@@ -4,17 +4,20 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, mpsc};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bitcoin::Amount;
+use futures::FutureExt;
+use keyless_cosigner::env::Chain;
 use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::{Core, Host};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, send, until, wait_for};
+use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
@@ -99,8 +102,7 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     let cluster = Cluster::with_wallet(3).await;
     let (core, id) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), holding(&cluster, 2).wallet());
     let last = cluster.nodes[2].options.identity.peer_id();
-    let (signed, (told, let_go)) = (Arc::new(Mutex::new(BTreeSet::new())), mpsc::channel());
-    let runtime = tokio::runtime::Handle::current();
+    let (signed, (told, mut let_go)) = (Arc::new(Mutex::new(BTreeSet::new())), mpsc::unbounded_channel());
     let (others, mut once) = (Arc::clone(&signed), Some(Arc::clone(&core)));
     // The third member signs the certificate last, so its own signature completes the certificate.
     cluster.hub.set_rule(move |from, to, bytes| {
@@ -112,14 +114,12 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
             others.insert(*from);
         }
         if let Some(core) = once.take_if(|_| *from == last && is_of_round(CERTIFICATE, from, to, bytes)) {
+            // Poll the release here, so that it starts before the ceremony takes its last step.
             let releases = Arc::clone(&core);
-            let runtime = runtime.clone();
-            let _ = told.send(std::thread::spawn(move || runtime.block_on(releases.release(id))));
-            let deadline = Instant::now() + WAIT_TIMEOUT;
-            while core.holding(&id).is_some() {
-                assert!(Instant::now() < deadline, "it is let go");
-                std::thread::yield_now();
-            }
+            let mut release = Box::pin(async move { releases.release(id).await });
+            assert!(release.as_mut().now_or_never().is_none(), "the release waits for the ceremony");
+            assert!(core.holding(&id).is_none());
+            told.send(tokio::spawn(release)).unwrap();
         }
         Fate::Deliver
     });
@@ -128,7 +128,7 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     until("the others have signed", || signed.lock().unwrap().len() == 2).await;
     cluster.hub.release();
     assert_eq!(refresh.await.unwrap().unwrap().epoch, 1);
-    let_go.try_recv().unwrap().join().unwrap();
+    let_go.try_recv().unwrap().await.unwrap();
     assert!(core.holding(&id).is_none());
     drop(core);
     cluster.shutdown().await;
@@ -236,7 +236,9 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
 
 /// Other calls lock a wallet name only briefly. The test therefore reports the share's arrival directly, while a
 /// payment keeps `unloadwallet` from finishing.
-#[keyless_sim::test]
+///
+/// Runs on threads: the payment blocks in a chain call.
+#[keyless_sim::test(threads)]
 async fn wallet_loads_later_if_its_name_was_locked_when_the_share_arrived() {
     let cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
@@ -264,19 +266,26 @@ async fn wallet_loads_later_if_its_name_was_locked_when_the_share_arrived() {
 #[keyless_sim::test]
 async fn repair_waiting_for_wallet_load_does_not_delay_shutdown() {
     let (mut cluster, node) = with_a_lost_disk().await;
-    cluster.chain.hold_blocks(true);
+    // Prune the blocks once the node has agreed to take the share, so that its wallet cannot load.
+    let chain = Arc::clone(&cluster.chain);
+    cluster.hub.set_rule(move |from, to, bytes| {
+        if is_of_round(CERTIFICATE, from, to, bytes) {
+            chain.prune(chain.tip().height);
+        }
+        Fate::Deliver
+    });
     let manager = Arc::clone(&node.manager);
     let repair = tokio::spawn(async move { manager.repair_share("w", None).await });
     let core = Arc::clone(node.manager.core().unwrap());
-    until("the wallet reads the chain", || cluster.chain.held() > 0).await;
+    until("the share has arrived", || core.holding_named("w").is_some()).await;
     // The repair call polls once a second for the share.
     tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!repair.is_finished(), "the call waits for the wallet");
     let (stopped, stop) = (Instant::now(), keyless_sim::spawn(async move || core.stop().await));
     let repaired = repair.await.unwrap().unwrap();
     // Without the shutdown, the call would wait ten seconds.
     assert!(stopped.elapsed() < Duration::from_secs(5), "{:?}", stopped.elapsed());
     assert!(repaired.warnings[0].contains("its wallet is not loaded yet"), "{:?}", repaired.warnings);
-    cluster.chain.hold_blocks(false);
     stop.await.unwrap();
     cluster.nodes.push(node);
     cluster.shutdown().await;

@@ -133,7 +133,7 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     let core = manager.core().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();
     let topic = Topic { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
-    tokio::task::block_in_place(|| redeal::asked_for_keys(core, stranger, topic));
+    redeal::asked_for_keys(core, stranger, topic);
 
     for key in keys {
         assert!(log.count(&format!("cannot be read (row {key})")) > 0, "{key}");
