@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
 use keyless_cosigner::devquorum::Devquorum;
-use keyless_p2p::cosigners::Identity;
+use keyless_cosigner::env::Environment;
 use keyless_p2p::cosigners::memory::Hub;
+use keyless_p2p::cosigners::{Carrier, Events, Identity};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     CreateWallet, PsbtVersion, Recipient, SendNote, SpendRequest, WalletHandle, Wallets,
@@ -82,13 +83,24 @@ impl Node {
     }
 
     pub async fn start(chain: &Arc<FakeChain>, dir: TempDir, options: WalletOptions, hub: Option<&Hub>) -> Self {
-        let view: Arc<dyn ChainView> = chain.clone();
         let env = environment();
-        let manager = WalletManager::new(options.clone(), view, env.clone()).unwrap();
         let carrier = hub.map(|hub| {
             let (carrier, events) = hub.member(options.identity.peer_id());
             (Arc::new(Shaped::new(carrier, env.spawner.as_ref())) as _, events)
         });
+        Self::start_in(env, chain, dir, options, carrier).await
+    }
+
+    /// Starts a node on the given seams.
+    pub async fn start_in(
+        env: Environment,
+        chain: &Arc<FakeChain>,
+        dir: TempDir,
+        options: WalletOptions,
+        carrier: Option<(Arc<dyn Carrier>, Events)>,
+    ) -> Self {
+        let view: Arc<dyn ChainView> = chain.clone();
+        let manager = WalletManager::new(options.clone(), view, env).unwrap();
         let feed = manager.start_over(carrier).await.unwrap();
         chain.attach(feed);
         Self { manager, options, dir }

@@ -6,10 +6,13 @@
 
 pub mod chain;
 pub mod cluster;
+pub mod disk;
 mod entropy;
 pub mod links;
+pub mod process;
 pub mod runtime;
 pub mod stored_quorum;
+pub mod sweep;
 
 pub use keyless_sim_macros::test;
 pub use runtime::spawn;

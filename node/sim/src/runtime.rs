@@ -39,10 +39,15 @@ pub fn simulate<T: Send>(scenario: impl AsyncFnOnce() -> T + Send) -> T {
 /// Runs a test's scenario in virtual time. A failure prints the command that replays it.
 pub fn simulate_seed<T: Send>(seed: u64, scenario: impl AsyncFnOnce() -> T + Send) -> T {
     try_seed(seed, scenario).unwrap_or_else(|panic| {
-        let test = std::thread::current().name().unwrap_or_default().to_owned();
-        eprintln!("Replay this failure: KEYLESS_SEED={seed} contrib/simulate {test}");
+        eprintln!("{}", replay_hint(seed));
         resume_unwind(panic)
     })
+}
+
+/// Says how to run the calling test again under `seed`. Call it on the test's own thread, which has the test's name.
+pub fn replay_hint(seed: u64) -> String {
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    format!("Replay this failure: KEYLESS_SEED={seed} contrib/simulate {test}")
 }
 
 /// Runs a scenario in virtual time, and returns the panic if it or any task that it spawned has one.

@@ -1,0 +1,43 @@
+//! The seed sweep: a seed chooses a quorum, its faults and a workload, and invariants are checked after every step.
+//!
+//! | Module | Owns |
+//! | --- | --- |
+//! | `plan` | what a seed chooses |
+//! | `workload` | running the plan through the wallet API, and the final payment |
+//! | `world` | the members, their crashes and their restarts |
+//! | `network` | each member's carrier: the checks of every frame, loss, duplication, crashes at a frame |
+//! | `byzantine` | the lies of a Byzantine member |
+//! | `frames` | opening and sealing frames |
+//! | `invariants` | the rules, on what members sent, stored and returned |
+//! | `stored` | reading a member's disk for the invariants |
+//! | `trace` | the record of a run |
+
+mod byzantine;
+mod frames;
+mod invariants;
+mod network;
+mod plan;
+mod stored;
+mod trace;
+mod workload;
+mod world;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use self::plan::Plan;
+pub use self::trace::{Event, Trace};
+use crate::runtime;
+
+/// Runs one seed. A broken invariant or a panic is the trace's [`Trace::failure`].
+pub fn run(seed: u64) -> Trace {
+    let trace = Arc::new(Mutex::new(Trace::default()));
+    let result = runtime::try_seed(seed, async || workload::run(Plan::of(seed), Arc::clone(&trace)).await);
+    let mut trace = std::mem::take(&mut *trace.lock());
+    if let Err(panic) = result {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        trace.fail(format!("panic: {}", text.unwrap_or_default()));
+    }
+    trace
+}

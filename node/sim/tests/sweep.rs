@@ -1,0 +1,174 @@
+//! The seed sweep (`keyless_sim::sweep`), and tests of the simulation itself.
+//!
+//! | Variable | Seeds |
+//! | --- | --- |
+//! | none | a fixed set, in which every kind of fault must occur |
+//! | `KEYLESS_SEED=n` | that one, with its whole trace |
+//! | `KEYLESS_SEEDS=count` | that many, from `KEYLESS_FIRST_SEED` or 0 |
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use keyless_cosigner::env::Unobserved;
+use keyless_sim::disk::CrashImage;
+use keyless_sim::process::Process;
+use keyless_sim::runtime::{self, replay_hint};
+use keyless_sim::sweep::{self, Event, Trace};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, WalletDb};
+
+const DEFAULT_SEEDS: Range<u64> = 0..24;
+const TAIL_LINES: usize = 40;
+/// What each half of the default seeds must exercise.
+const EXPECTED: [Event; 23] = [
+    Event::FiveMembers,
+    Event::LostFrame,
+    Event::DuplicatedFrame,
+    Event::Partition,
+    Event::Crash,
+    Event::CrashAtPartialSignature,
+    Event::CrashAtLeaseGrant,
+    Event::LostWrites,
+    Event::CorruptPartialSignature,
+    Event::CorruptProtocolMessage,
+    Event::FalseRefusal,
+    Event::FalseHighWaterMarks,
+    Event::Replay,
+    Event::RequestWithUsedNonce,
+    Event::RequestWithUsedKey,
+    Event::RequestOutsidePolicy,
+    Event::PolicyRefusal,
+    Event::Accusation,
+    Event::TaprootPayment,
+    Event::EcdsaPayment,
+    Event::RepeatedPayment,
+    Event::Address,
+    Event::NewEpoch,
+];
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
+}
+
+/// Runs a seed. A failure is printed with the last `lines` of the trace and the command that replays it.
+fn run(seed: u64, lines: usize) -> Trace {
+    let began = Instant::now();
+    let trace = sweep::run(seed);
+    let all = trace.lines();
+    if trace.failure().is_some() || lines == usize::MAX {
+        println!("{}", all[all.len().saturating_sub(lines)..].join("\n"));
+    }
+    println!("seed {seed}: {} lines in {:.1?}, trace {}", all.len(), began.elapsed(), trace.digest());
+    if let Some(failure) = trace.failure() {
+        println!("seed {seed}: {failure}\n{}", replay_hint(seed));
+    }
+    trace
+}
+
+/// The seeds are split by parity, so that two cores share them.
+fn sweep_half(parity: u64) {
+    if let Some(seed) = number("KEYLESS_SEED") {
+        return assert_eq!(run(seed, usize::MAX).failure(), None);
+    }
+    let first = number("KEYLESS_FIRST_SEED").unwrap_or(0);
+    let chosen = number("KEYLESS_SEEDS").map(|count| first..first + count);
+    let (mut failed, mut counts) = (Vec::new(), BTreeMap::<Event, u32>::new());
+    for seed in chosen.clone().unwrap_or(DEFAULT_SEEDS).filter(|seed| seed % 2 == parity) {
+        let trace = run(seed, TAIL_LINES);
+        failed.extend(trace.failure().map(|failure| format!("seed {seed}: {failure}\n{}", replay_hint(seed))));
+        trace.counts().iter().for_each(|(event, count)| *counts.entry(*event).or_default() += count);
+    }
+    println!("{counts:?}");
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let missing: Vec<&Event> = EXPECTED.iter().filter(|event| !counts.contains_key(event)).collect();
+    assert!(chosen.is_some() || missing.is_empty(), "the default seeds no longer exercise {missing:?}");
+}
+
+#[test]
+fn invariants_hold_for_even_seeds() {
+    sweep_half(0);
+}
+
+#[test]
+fn invariants_hold_for_odd_seeds() {
+    sweep_half(1);
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_again_and_in_another_process() {
+    let seed = runtime::seed();
+    let (first, other, again) = (sweep::run(seed), sweep::run(seed + 1), sweep::run(seed));
+    let difference = first.lines().iter().zip(again.lines()).find(|(first, again)| first != again);
+    assert_eq!(difference, None, "{}", replay_hint(seed));
+    assert_eq!(first.digest(), again.digest());
+    assert_ne!(first.digest(), other.digest());
+
+    let mut replay = Command::new(std::env::current_exe().unwrap());
+    replay.args(["--exact", "invariants_hold_for_even_seeds", "--nocapture"]).env("KEYLESS_SEED", seed.to_string());
+    let output = String::from_utf8(replay.output().unwrap().stdout).unwrap();
+    assert_eq!(first.lines().iter().find(|line| !output.contains(*line)), None, "{}", replay_hint(seed));
+    assert!(output.contains(&format!("trace {}", first.digest())), "{output}");
+}
+
+fn put(db: &WalletDb, key: &str, bytes: usize, sync: Sync) {
+    db.write(Batch::new().put(Family::Claims, key, vec![7; bytes]), sync).unwrap();
+}
+
+fn surviving_keys(image: &CrashImage) -> Vec<String> {
+    let keys = WalletDb::open(&image.dir.path().join("db")).unwrap().keys_with_prefix(Family::Claims, b"").unwrap();
+    keys.into_iter().map(|key| String::from_utf8(key).unwrap()).collect()
+}
+
+#[test]
+fn a_crash_keeps_synced_writes_and_loses_the_others() {
+    // The larger records span several blocks of the log.
+    for bytes in [10, 100_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = WalletDb::open(&dir.path().join("db")).unwrap();
+        let crash = || surviving_keys(&CrashImage::capture(dir.path()));
+        put(&db, "a", bytes, Sync::No);
+        assert_eq!(crash(), [""; 0]);
+        put(&db, "b", bytes, Sync::Yes);
+        put(&db, "c", bytes, Sync::No);
+        assert_eq!(crash(), ["a", "b"]);
+        db.sync().unwrap();
+        put(&db, "d", bytes, Sync::No);
+        assert_eq!(crash(), ["a", "b", "c"]);
+        db.flush().unwrap();
+        put(&db, "e", bytes, Sync::No);
+        assert_eq!(crash(), ["a", "b", "c", "d"]);
+    }
+}
+
+#[keyless_sim::test]
+async fn a_crash_stops_all_work_at_once_and_no_destructor_saves_a_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let process = Process::new(dir.path());
+    let env = process.environment(Arc::new(Unobserved));
+    let db = env.store.open(&dir.path().join("db")).unwrap();
+    let went_on = Arc::new(AtomicBool::new(false));
+    let (by_sleeper, by_writer, crashing) = (Arc::clone(&went_on), Arc::clone(&went_on), Arc::clone(&process));
+    let sleeper = env.spawn(async move || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        by_sleeper.store(true, Ordering::Relaxed);
+    });
+    // It owns the database, whose destructor flushes.
+    let writer = env.spawn(async move || {
+        put(&db, "synced", 1, Sync::Yes);
+        put(&db, "unsynced", 1, Sync::No);
+        crashing.crash();
+        by_writer.store(true, Ordering::Relaxed);
+    });
+    let image = process.crashed().await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    process.abort();
+    assert!(sleeper.await.is_err() && writer.await.is_err());
+    assert!(!went_on.load(Ordering::Relaxed));
+    assert!(process.database().is_none());
+    assert_eq!(surviving_keys(&image), ["synced"]);
+}
