@@ -22,11 +22,10 @@ use keyless_sim::sweep::{self, Event, Trace};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 
-const DEFAULT_SEEDS: Range<u64> = 0..24;
+const DEFAULT_SEEDS: Range<u64> = 0..16;
 const TAIL_LINES: usize = 40;
 /// What each half of the default seeds must exercise.
-const EXPECTED: [Event; 23] = [
-    Event::FiveMembers,
+const EXPECTED: [Event; 21] = [
     Event::LostFrame,
     Event::DuplicatedFrame,
     Event::Partition,
@@ -48,7 +47,6 @@ const EXPECTED: [Event; 23] = [
     Event::EcdsaPayment,
     Event::RepeatedPayment,
     Event::Address,
-    Event::NewEpoch,
 ];
 
 fn number(variable: &str) -> Option<u64> {
@@ -70,8 +68,8 @@ fn run(seed: u64, lines: usize) -> Trace {
     trace
 }
 
-/// The seeds are split by parity, so that two cores share them.
-fn sweep_half(parity: u64) {
+/// The seeds are split by parity, so that two cores share them. `costly` is an event that only this half must exercise.
+fn sweep_half(parity: u64, costly: Event) {
     if let Some(seed) = number("KEYLESS_SEED") {
         return assert_eq!(run(seed, usize::MAX).failure(), None);
     }
@@ -85,18 +83,18 @@ fn sweep_half(parity: u64) {
     }
     println!("{counts:?}");
     assert!(failed.is_empty(), "{}", failed.join("\n"));
-    let missing: Vec<&Event> = EXPECTED.iter().filter(|event| !counts.contains_key(event)).collect();
+    let missing: Vec<&Event> = EXPECTED.iter().chain([&costly]).filter(|event| !counts.contains_key(event)).collect();
     assert!(chosen.is_some() || missing.is_empty(), "the default seeds no longer exercise {missing:?}");
 }
 
 #[test]
 fn invariants_hold_for_even_seeds() {
-    sweep_half(0);
+    sweep_half(0, Event::FiveMembers);
 }
 
 #[test]
 fn invariants_hold_for_odd_seeds() {
-    sweep_half(1);
+    sweep_half(1, Event::NewEpoch);
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Liar {
                 self.flip_bit(answer);
                 Event::CorruptPartialSignature
             }
-            Message::Protocol(bodies) if self.rng.gen_bool(0.15) => {
+            Message::Protocol(bodies) if self.rng.gen_bool(0.25) => {
                 let body = bodies.choose_mut(&mut self.rng)?;
                 self.flip_bit(body);
                 Event::CorruptProtocolMessage

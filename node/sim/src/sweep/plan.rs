@@ -100,7 +100,7 @@ impl Plan {
         });
         let allowances = allowances.collect();
         // ECDSA costs far more CPU than taproot, so most coins of most seeds are taproot.
-        let ecdsa = *[0.0, 0.2, 0.2, 0.6].choose(&mut rng).unwrap();
+        let ecdsa = *[0.1, 0.3, 0.3, 0.8].choose(&mut rng).unwrap();
         let coin = |_| if rng.gen_bool(ecdsa) { AddressType::Bech32 } else { AddressType::Bech32m };
         let coins = (0..COINS).map(coin).collect();
         let mut plan = Self {
@@ -122,8 +122,12 @@ impl Plan {
     fn choose_steps(&mut self) {
         let rounds = if self.members == 3 { 16 } else { 10 };
         // A ceremony costs seconds of CPU, and four times as much for five members.
-        let ceremony_round = (self.members == 3 && self.rng.gen_bool(0.15)).then(|| self.rng.gen_range(0..rounds));
+        let ceremony_round = (self.members == 3 && self.rng.gen_bool(0.2)).then(|| self.rng.gen_range(0..rounds));
+        let mut heal_round = rounds;
         for round in 0..rounds {
+            if heal_round == round {
+                self.steps.push(Step::Heal);
+            }
             if ceremony_round == Some(round) {
                 self.add_ceremony();
             }
@@ -145,8 +149,10 @@ impl Plan {
                 }
                 73..77 => self.steps.push(Step::CrashAt(CrashPoint::Frame(self.rng.gen_range(0..30)))),
                 77..80 => self.steps.push(Step::Crash { member: self.rng.gen_range(0..self.members) }),
-                80..87 => self.add_partition(),
-                87..93 => self.steps.push(Step::Heal),
+                80..90 => {
+                    self.add_partition();
+                    heal_round = round + self.rng.gen_range(1..5);
+                }
                 _ => self.steps.push(Step::Mine),
             }
             let longest_ms = *[0, 100, 1_000, 3_000].choose(&mut self.rng).unwrap();
@@ -200,9 +206,10 @@ impl Plan {
     }
 
     fn add_ceremony(&mut self) {
-        self.steps.push(Step::Heal);
+        // Otherwise most ceremonies would be refused for a missing member before they begin.
+        self.steps.extend([Step::Heal, Step::Wait(Duration::from_secs(3))]);
         if self.rng.gen_bool(0.5) {
-            self.steps.push(Step::CrashAt(CrashPoint::Frame(self.rng.gen_range(20..90))));
+            self.steps.push(Step::CrashAt(CrashPoint::Frame(self.rng.gen_range(10..70))));
         }
         let member = self.rng.gen_range(0..self.members);
         self.steps.push(if self.rng.gen_bool(0.6) { Step::Refresh { member } } else { Step::Repair { member } });
