@@ -8,7 +8,6 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +21,8 @@ use keyless_sim::sweep::{self, Event, Trace};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 
-const DEFAULT_SEEDS: Range<u64> = 0..16;
+/// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes.
+const DEFAULT_SEEDS: [u64; 17] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 33];
 const TAIL_LINES: usize = 40;
 /// What each half of the default seeds must exercise.
 const EXPECTED: [Event; 21] = [
@@ -76,7 +76,8 @@ fn sweep_half(parity: u64, costly: Event) {
     let first = number("KEYLESS_FIRST_SEED").unwrap_or(0);
     let chosen = number("KEYLESS_SEEDS").map(|count| first..first + count);
     let (mut failed, mut counts) = (Vec::new(), BTreeMap::<Event, u32>::new());
-    for seed in chosen.clone().unwrap_or(DEFAULT_SEEDS).filter(|seed| seed % 2 == parity) {
+    let seeds = chosen.clone().map_or(DEFAULT_SEEDS.to_vec(), Iterator::collect);
+    for seed in seeds.into_iter().filter(|seed| seed % 2 == parity) {
         let trace = run(seed, TAIL_LINES);
         failed.extend(trace.failure().map(|failure| format!("seed {seed}: {failure}\n{}", replay_hint(seed))));
         trace.counts().iter().for_each(|(event, count)| *counts.entry(*event).or_default() += count);

@@ -69,6 +69,8 @@ pub enum Step {
         member: usize,
     },
     CrashAt(CrashPoint),
+    /// Forgets the crash points that no frame has reached.
+    CancelCrashes,
     Wait(Duration),
 }
 
@@ -205,15 +207,19 @@ impl Plan {
         self.steps.push(Step::Partition((0..self.members).choose_multiple(&mut self.rng, size).into_iter().collect()));
     }
 
+    /// One crash voids a ceremony, so most run without new faults. The others meet whatever steps follow.
     fn add_ceremony(&mut self) {
-        // Otherwise most ceremonies would be refused for a missing member before they begin.
-        self.steps.extend([Step::Heal, Step::Wait(Duration::from_secs(3))]);
-        if self.rng.gen_bool(0.5) {
-            self.steps.push(Step::CrashAt(CrashPoint::Frame(self.rng.gen_range(10..70))));
-        }
+        // Otherwise most would be refused for a missing member before they begin.
+        self.steps.extend([Step::Heal, Step::CancelCrashes, Step::Wait(Duration::from_secs(3))]);
         let member = self.rng.gen_range(0..self.members);
         self.steps.push(if self.rng.gen_bool(0.6) { Step::Refresh { member } } else { Step::Repair { member } });
-        self.add_wait(3_000);
+        if self.rng.gen_bool(0.4) {
+            self.steps.push(Step::CrashAt(CrashPoint::Frame(self.rng.gen_range(10..90))));
+            self.add_wait(3_000);
+        } else {
+            self.add_payment();
+            self.steps.push(Step::Wait(Duration::from_secs(8)));
+        }
     }
 }
 

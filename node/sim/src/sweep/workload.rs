@@ -155,6 +155,7 @@ impl Run<'_> {
             Step::Heal => return self.world.partition(&BTreeSet::new()),
             Step::Crash { member } => return self.world.crash(member),
             Step::CrashAt(point) => return self.world.monitor.lock().crash_points.push(point),
+            Step::CancelCrashes => return self.world.monitor.lock().crash_points.clear(),
             Step::Wait(time) => return sleep(time).await,
         };
         self.calls.extend(call);
