@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, Transaction, Txid};
-pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
 use tss_wallet::wallet::signing::PrevCoin;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
+
+pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
 
 /// Unconfirmed ancestors of a mempool transaction, itself included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -65,7 +65,7 @@ pub(crate) fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let mut name = path.file_name().ok_or_else(|| io::Error::other("it has no name"))?.to_owned();
     name.push(UNFINISHED);
     let unfinished = path.with_file_name(name);
-    let _one_at_a_time = REPLACING.lock();
+    let _guard = REPLACING.lock();
     let replaced = write(&unfinished, parts).and_then(|()| rename(&unfinished, &path));
     if replaced.is_err() {
         // What is left is of no use, and may hold secrets; the error that counts is the first.

@@ -20,7 +20,7 @@ const MAX_EVENTS: usize = 200_000;
 const MAX_TRANSACTIONS: usize = 50_000;
 
 /// How long the consumer waits for an event before it does periodic work.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A chain or mempool notification from the node.
 #[derive(Debug, Clone)]
@@ -52,7 +52,7 @@ pub enum FeedEvent {
 
 /// An entry in the queue.
 #[derive(Debug)]
-pub(super) enum Queued {
+pub(crate) enum Queued {
     Event(FeedEvent),
     /// A connected block whose body was dropped to save memory.
     Connected {
@@ -76,7 +76,7 @@ struct Queue {
 }
 
 #[derive(Default)]
-struct Shared {
+struct Inner {
     queue: Mutex<Queue>,
     changed: Notify,
 }
@@ -84,12 +84,12 @@ struct Shared {
 /// The queue's handle, through which the node sends events. Cheap to clone; never blocks for long.
 #[derive(Clone, Default)]
 pub struct ChainFeed {
-    shared: Arc<Shared>,
+    inner: Arc<Inner>,
 }
 
 impl ChainFeed {
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.shared.queue.lock()
+        self.inner.queue.lock()
     }
 
     /// Queues an event.
@@ -123,7 +123,7 @@ impl ChainFeed {
         queue.events.push_back(queued);
         queue.pushed += 1;
         drop(queue);
-        self.shared.changed.notify_waiters();
+        self.inner.changed.notify_waiters();
     }
 
     /// Makes the wallets reread the chain and mempool because events may have been missed.
@@ -132,15 +132,15 @@ impl ChainFeed {
         queue.events.push_back(Queued::Resync);
         queue.pushed += 1;
         drop(queue);
-        self.shared.changed.notify_waiters();
+        self.inner.changed.notify_waiters();
     }
 
     /// Returns when every event queued before this call has been applied.
-    pub async fn settle(&self) {
+    pub async fn wait_until_applied(&self) {
         let goal = self.queue().pushed;
         let is_reached = |queue: &Queue| queue.done >= goal || queue.stopped;
         loop {
-            let changed = self.shared.changed.notified();
+            let changed = self.inner.changed.notified();
             if is_reached(&self.queue()) {
                 return;
             }
@@ -155,9 +155,9 @@ impl ChainFeed {
     }
 
     /// Returns the next event, or `None` once stopped. The caller must report each event as applied, except for `Idle`.
-    pub(super) async fn next(&self) -> Option<Queued> {
+    pub(crate) async fn next(&self) -> Option<Queued> {
         loop {
-            let changed = self.shared.changed.notified();
+            let changed = self.inner.changed.notified();
             {
                 let mut queue = self.queue();
                 if let Some(event) = queue.events.pop_front() {
@@ -173,29 +173,29 @@ impl ChainFeed {
                     return None;
                 }
             }
-            if timeout(IDLE, changed).await.is_err() && self.queue().events.is_empty() {
+            if timeout(IDLE_TIMEOUT, changed).await.is_err() && self.queue().events.is_empty() {
                 return Some(Queued::Idle);
             }
         }
     }
 
-    pub(super) fn applied(&self) {
+    pub(crate) fn mark_applied(&self) {
         self.queue().done += 1;
-        self.shared.changed.notify_waiters();
+        self.inner.changed.notify_waiters();
     }
 
     /// Stops the consumer after the events already queued. Later events are dropped.
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let mut queue = self.queue();
         queue.events.push_back(Queued::Stop);
         drop(queue);
-        self.shared.changed.notify_waiters();
+        self.inner.changed.notify_waiters();
     }
 
     /// Records that the consumer has exited and wakes all waiters.
-    pub(super) fn ended(&self) {
+    pub(crate) fn mark_stopped(&self) {
         self.queue().stopped = true;
-        self.shared.changed.notify_waiters();
+        self.inner.changed.notify_waiters();
     }
 }
 
@@ -205,19 +205,19 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn settle_waits_for_what_was_queued_before() {
+    async fn waits_for_the_events_queued_before_the_call() {
         let feed = ChainFeed::default();
-        feed.settle().await;
+        feed.wait_until_applied().await;
         feed.notify(FeedEvent::TipChanged { height: 1 });
         assert!(!feed.is_settled());
         let apply = async {
             tokio::task::yield_now().await;
             assert!(feed.next().await.is_some());
-            feed.applied();
+            feed.mark_applied();
         };
         tokio::join!(
             async {
-                feed.settle().await;
+                feed.wait_until_applied().await;
                 assert!(feed.is_settled());
             },
             apply
@@ -226,13 +226,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_the_end_nobody_waits() {
+    async fn nothing_waits_once_the_consumer_has_exited() {
         let feed = ChainFeed::default();
         feed.notify(FeedEvent::TipChanged { height: 1 });
         feed.stop();
         assert!(feed.next().await.is_some());
         assert!(feed.next().await.is_none());
-        feed.ended();
-        feed.settle().await;
+        feed.mark_stopped();
+        feed.wait_until_applied().await;
     }
 }

@@ -1,69 +1,72 @@
-//! The owner of all wallets: loads them, feeds them the chain, fills their address pools, and sends.
+//! The wallet service: loads a node's wallets, keeps them in step with the chain, fills their address pools and makes
+//! their payments.
 //!
-//! Owns: the set of wallets ([`manager`]), the queue of chain events and the one thread that applies them ([`feed`]),
-//! catching up and rescanning ([`follow`]), leases of addresses ([`pool`]), fees ([`fees`]), payments ([`spend`]) and
-//! signatures ([`sign`]). A wallet's ledger is `tss_wallet::wallet::Wallet`, behind a mutex that is held for short
-//! work and never over an `await`; whatever waits for the quorum or the disk runs on blocking threads.
+//! A wallet's ledger is `tss_wallet::wallet::Wallet`, behind a mutex that is held briefly and never across an `await`.
+//! Key shares belong to [`keyless_cosigner`], whose `env` also supplies the clock, spawning and randomness. Operations
+//! return typed errors, and only `rpc` converts them to RPC errors.
 //!
-//! Refuses: key shares (they are [`keyless_cosigner`]'s), JSON (it is `keyless_rpc`'s), and consensus.
+//! The modules form layers, lowest first. Each imports only modules listed before it.
 //!
-//! | module | owns |
+//! | Module | Owns |
 //! | --- | --- |
-//! | [`options`] | what the configuration says about wallets |
-//! | [`chain_view`] | what wallets need of the node |
-//! | [`manager`] | the set of wallets: create, load, unload, list |
-//! | [`loaded`] | one loaded wallet |
-//! | [`feed`], [`follow`] | chain events, in order; catching up, rescans |
-//! | [`pool`], [`fees`], [`spend`], [`sign`] | addresses, fee rates, payments, signatures |
-//! | [`detached`], [`named`] | payments that nobody waits for; payments with an `idempotency_key`, each made once |
-//! | [`shared`] | what the other members of a quorum are told, and tell |
-//! | [`imports`] | wallets without keys: descriptors taken in, and looked for |
-//! | [`names`], [`container`] | where a wallet lies; `wallet.dat`, which it is while it is closed |
-//! | [`locking`], [`backup`] | passphrases; copies of a wallet |
-//! | [`unpacked`], [`last_backup`] | the share in a backup; whether the last backup is outdated |
-//! | [`guard`] | policy, approvals, audit log, accusations |
-//! | [`lifecycle`] | shares dealt again, repaired; members suspended |
-//! | [`notify`] | `-walletnotify` |
-//! | [`funding`], [`bump`] | coins and change of a payment; one replaced by another that pays more |
-//! | [`unconfirmed`] | the mempool as coin selection sees it |
-//! | [`handle`], [`info`] | one wallet as RPC sees it; its quorum as RPC shows it |
+//! | `durable` | atomic and synced file writes |
+//! | `node_files` | the node's own files in the data directory |
+//! | `chain_view` | the interface to the node's chain and mempool |
+//! | `feed` | the queue of chain events |
+//! | `database` | the error for failures of a wallet's database |
+//! | `disk` | wallets on disk: names, locations, `wallet.dat` and the backup format |
+//! | `options` | the settings that all wallets share |
+//! | `ledger` | a loaded wallet's ledger, its lock and `-walletnotify` |
+//! | `quorum` | a loaded wallet's share and quorum |
+//! | `gossip` | transactions and labels exchanged with the other members |
+//! | `chain_sync` | chain events, catching up and rescans |
+//! | `imports` | imports of descriptors and proven transactions |
+//! | `address_pool` | address leases and the addresses handed out |
+//! | `broadcast` | recording, submission and rebroadcast of signed transactions |
+//! | `signer` | signing requests for transactions, PSBTs and messages |
+//! | `fees` | fee rate selection |
+//! | `payments` | funding, sends, idempotent and background payments, fee bumps |
+//! | `backup` | backups, watch-only exports and the record of the last backup |
+//! | `passphrase` | encryption of the share and the relock timer |
+//! | `policy` | the signing policy, approvals and the audit log |
+//! | `membership` | refresh, reshare and suspension |
+//! | `status` | readiness to sign, and metrics |
+//! | `loaded_wallet` | one loaded wallet, composed of the components above |
+//! | `manager` | the set of wallets: start, create, load, restore, repair, delete |
+//! | `rpc` | the traits of `keyless_rpc`, its result types and all RPC error codes |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
+mod address_pool;
 mod backup;
-mod bump;
+mod broadcast;
+mod chain_sync;
 pub mod chain_view;
-mod container;
-mod detached;
+mod database;
+mod disk;
 pub mod durable;
-pub mod feed;
+mod feed;
 mod fees;
-mod follow;
-mod funding;
-mod guard;
-mod handle;
+mod gossip;
 mod imports;
-mod info;
-mod last_backup;
-mod lifecycle;
-pub mod loaded;
-mod locking;
-pub mod manager;
-mod named;
-mod names;
+mod ledger;
+mod loaded_wallet;
+mod manager;
+mod membership;
 pub mod node_files;
-mod notify;
-pub mod options;
-mod pool;
-mod shared;
-mod sign;
-mod spend;
-mod unconfirmed;
-mod under_way;
-mod unpacked;
+mod options;
+mod passphrase;
+mod payments;
+mod policy;
+mod quorum;
+mod rpc;
+mod signer;
+mod status;
 
 pub use chain_view::ChainView;
 pub use feed::{ChainFeed, FeedEvent};
-pub use guard::pending_approval;
-pub use info::{Snapshot, WalletSnapshot};
-pub use manager::WalletManager;
+pub use loaded_wallet::LoadedWallet;
+pub use manager::{StartError, WalletManager};
 pub use options::WalletOptions;
+pub use quorum::{Keys, Quorum};
+pub use rpc::views::pending_approval;
+pub use status::{Snapshot, WalletSnapshot};

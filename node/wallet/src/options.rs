@@ -13,7 +13,7 @@ use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
-use crate::container::Place;
+use crate::disk::container::Location;
 use crate::node_files::NodeFiles;
 
 /// Options shared by all wallets of this node.
@@ -75,7 +75,7 @@ pub struct WalletOptions {
 impl WalletOptions {
     /// Whether the wallets directory holds the wallet without a name.
     pub fn has_unnamed_wallet(wallets: &Path) -> bool {
-        let unnamed = Place::of(wallets, "");
+        let unnamed = Location::of(wallets, "");
         unnamed.is_packed() || holding::is_complete(&unnamed.dir)
     }
 
@@ -84,11 +84,11 @@ impl WalletOptions {
         self.wallets_fallback.as_deref().filter(|_| !self.wallets_dir.is_dir()).unwrap_or(&self.wallets_dir)
     }
 
-    pub(super) fn place(&self, name: &str) -> Place {
-        Place::of(self.wallets_dir(), name)
+    pub(crate) fn location(&self, name: &str) -> Location {
+        Location::of(self.wallets_dir(), name)
     }
 
     pub fn wallet_dir(&self, name: &str) -> PathBuf {
-        self.place(name).dir
+        self.location(name).dir
     }
 }

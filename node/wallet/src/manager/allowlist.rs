@@ -4,50 +4,70 @@
 //! persisted in settings.json, in addition to the configured entries.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
 use keyless_cosigner::{Core, peer_name};
 use keyless_p2p::cosigners::{self, Member, MemberChangeError, PeerId, public_key_of};
-use keyless_rpc::error::RpcError;
-use keyless_rpc::wallet::backend::Result;
 use tss_wallet::MemberId;
 
-use crate::manager::WalletManager;
+use crate::chain_view::ChainView;
+use crate::manager::member::LocalMember;
+use crate::options::WalletOptions;
 
-fn refused(error: &MemberChangeError) -> RpcError {
-    match error {
-        MemberChangeError::Stopped => RpcError::wallet(format!("Error: {error}")),
-        error => RpcError::invalid_parameter(format!("Invalid cosigner: {error}")),
+/// Why the allow-list was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum AllowlistError {
+    #[error("Error: this node takes part in no quorum of nodes (-cosigner, -cosignerbind)")]
+    NoNetwork,
+    #[error(transparent)]
+    Syntax(#[from] cosigners::config::MemberError),
+    #[error("{0} is not on the list of co-signers")]
+    NotListed(String),
+    #[error("The threshold of the configuration (-threshold={threshold}) would be above the number of members")]
+    BelowThreshold { threshold: u8 },
+    #[error("Error: {}", MemberChangeError::Stopped)]
+    NetworkStopped,
+    #[error("Invalid cosigner: {0}")]
+    Refused(MemberChangeError),
+}
+
+impl From<MemberChangeError> for AllowlistError {
+    fn from(error: MemberChangeError) -> Self {
+        if matches!(error, MemberChangeError::Stopped) { Self::NetworkStopped } else { Self::Refused(error) }
     }
 }
 
-impl WalletManager {
-    fn networked(&self) -> Result<(&Core, &cosigners::Network)> {
-        let both = self.core.get().zip(self.network.get());
-        let (core, network) = both.ok_or_else(|| {
-            RpcError::wallet("Error: this node takes part in no quorum of nodes (-cosigner, -cosignerbind)")
-        })?;
-        Ok((core, network))
+/// Changes the allow-list.
+pub(crate) struct Allowlist<'a> {
+    pub options: &'a WalletOptions,
+    pub chain: &'a dyn ChainView,
+    pub member: &'a LocalMember,
+}
+
+impl Allowlist<'_> {
+    fn networked(&self) -> Result<(&Arc<Core>, &cosigners::Network), AllowlistError> {
+        self.member.core().zip(self.member.network()).ok_or(AllowlistError::NoNetwork)
     }
 
     /// `addcosigner`.
-    pub(super) async fn allow(&self, cosigner: &str) -> Result<(String, Vec<String>)> {
+    pub(crate) async fn add(&self, cosigner: &str) -> Result<(String, Vec<String>), AllowlistError> {
         let (core, network) = self.networked()?;
-        let invalid = |error: cosigners::config::MemberError| RpcError::invalid_parameter(error.to_string());
-        let member = Member::parse(cosigner, &self.options.identity.peer_id()).map_err(invalid)?;
+
+        let member = Member::parse(cosigner, &self.options.identity.peer_id())?;
         let peer = member.peer.to_string();
-        let id = public_key_of(&member.peer).map(MemberId).ok_or_else(|| refused(&MemberChangeError::Unknown))?;
-        network.allow(member).await.map_err(|error| refused(&error))?;
+        let id = public_key_of(&member.peer).map(MemberId).ok_or(MemberChangeError::Unknown)?;
+        network.allow(member).await?;
         core.change_policy(|policy| policy.cosigners.insert(id));
         tracing::warn!(cosigner, "put on the list of co-signers by the operator");
-        let kept = self.chain.set_cosigner(&peer, Some(cosigner));
-        Ok((peer, kept.err().map(str::to_owned).into_iter().collect()))
+        let persisted = self.chain.set_cosigner(&peer, Some(cosigner));
+        Ok((peer, persisted.err().map(str::to_owned).into_iter().collect()))
     }
 
     /// `removecosigner`.
-    pub(super) async fn disallow(&self, peerid: &str) -> Result<(String, Vec<String>)> {
+    pub(crate) async fn remove(&self, peerid: &str) -> Result<(String, Vec<String>), AllowlistError> {
         let (core, network) = self.networked()?;
         let peer = PeerId::from_str(peerid).ok();
-        let unknown = || RpcError::invalid_parameter(format!("{peerid} is not on the list of co-signers"));
+        let unknown = || AllowlistError::NotListed(peerid.to_owned());
         let (peer, id) = peer.and_then(|peer| Some((peer, MemberId(public_key_of(&peer)?)))).ok_or_else(unknown)?;
         let policy = core.policy();
         if !policy.cosigners.contains(&id) {
@@ -55,11 +75,9 @@ impl WalletManager {
         }
         // The node would refuse to start with a threshold above the number of members.
         if let Some(threshold) = policy.threshold.filter(|threshold| usize::from(*threshold) > policy.cosigners.len()) {
-            return Err(RpcError::invalid_parameter(format!(
-                "The threshold of the configuration (-threshold={threshold}) would be above the number of members"
-            )));
+            return Err(AllowlistError::BelowThreshold { threshold });
         }
-        network.remove(peer).await.map_err(|error| refused(&error))?;
+        network.remove(peer).await?;
         core.change_policy(|policy| policy.cosigners.remove(&id));
         tracing::warn!(peerid, "taken off the list of co-signers by the operator");
         let mut warnings: Vec<String> =

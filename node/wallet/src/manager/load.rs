@@ -1,142 +1,221 @@
 //! Wallet loading: opens a wallet on disk, catches up with the chain and adds the wallet to the loaded set.
+//! Unloading is the reverse.
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bdk_chain::BlockId;
 use bitcoin::Network;
-use keyless_cosigner::devquorum::{Embedded, EmbeddedError};
+use keyless_cosigner::devquorum::{Embedded, EmbeddedError, Surroundings};
 use keyless_cosigner::env::open_when_free;
+use keyless_cosigner::holding::{self, HoldingError};
 use keyless_cosigner::redeal::join;
-use keyless_cosigner::{Core, Holding, holding, keygen};
-use keyless_rpc::error::{RpcError, code};
-use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadedName, Result};
-use tss_wallet::store::LET_GO;
+use keyless_cosigner::{Core, Holding, keygen, rows};
+use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome};
+use tss_wallet::WalletDb;
+use tss_wallet::keys::DeriveError;
+use tss_wallet::store::{LET_GO, StoreError};
 use tss_wallet::wallet::{Kind, Wallet, WalletOptions as LedgerOptions, WalletParams};
-use tss_wallet::{MemberId, ShareStore, WalletDb};
 
-use crate::backup::{self, BackupError};
-use crate::container::ContainerError;
-use crate::follow::FollowError;
-use crate::imports::{is_plain, open_plain};
-use crate::last_backup;
-use crate::loaded::{Keys, Loaded, Quorum, storage_error};
-use crate::manager::{Busy, OTHER_CHAIN, PRUNED, UNVERIFIED, WalletManager, unverified};
+use crate::backup::last_backup;
+use crate::chain_sync::SyncError;
+use crate::database::DatabaseError;
+use crate::disk::UNVERIFIED;
+use crate::disk::archive::{self, ArchiveError};
+use crate::disk::container::ContainerError;
+use crate::disk::keyless::is_keyless;
+use crate::loaded_wallet::{LoadedWallet, NodeServices};
+use crate::manager::checks::{
+    UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, unusable,
+};
+use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::registry::{NameReservation, NameReserved, Registry};
+use crate::manager::startup_list::StartupList;
+use crate::payments::background::BackgroundError;
+use crate::quorum::{Keys, Quorum};
 
-const UNKNOWN_FORMAT: &str = "Data is not in recognized format.";
-pub(super) const NO_SHARE: &str =
-    "Error: this node holds no share of this wallet: it has left the quorum, or has lost its share";
-const OTHER_IDENTITY: &str = "Error: the share of this wallet is that of another identity than this node has now. If cosigner_identity and \
+/// Why a wallet was not loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error(transparent)]
+    NameReserved(#[from] NameReserved),
+    #[error("Wallet \"{0}\" is already loaded.")]
+    AlreadyLoaded(String),
+    #[error("{UNVERIFIED}{0}")]
+    Unverified(#[from] VerificationError),
+    #[error(transparent)]
+    Unusable(#[from] UnusableWallet),
+    #[error("Error: this node holds no share of this wallet: it has left the quorum, or has lost its share")]
+    NoShare,
+    #[error(
+        "Error: the share of this wallet is that of another identity than this node has now. If cosigner_identity and \
      cosigner_seal_key were removed from the data directory or left behind, put them back. Otherwise restore a backup \
-     of the share on a new node";
-pub(super) const NO_NETWORK: &str =
-    "Error: this wallet belongs to a quorum of nodes; start with -cosigner=<PeerId>@<multiaddr> for each of them";
+     of the share on a new node"
+    )]
+    OtherIdentity,
+    #[error(
+        "Error: this wallet belongs to a quorum of nodes; start with -cosigner=<PeerId>@<multiaddr> for each of them"
+    )]
+    NoNetwork,
+    #[error(transparent)]
+    RestartPending(#[from] RestartPending),
+    #[error("Error: a wallet of embedded co-signers is not available on the main chain")]
+    EmbeddedOnMainnet,
+    #[error("Error: {0}")]
+    Embedded(EmbeddedError),
+    #[error("Error: {0}")]
+    Share(HoldingError),
+    #[error(transparent)]
+    Accounts(#[from] DeriveError),
+    /// The stored ledger cannot be read. The text names the damaged row, if it is known.
+    #[error("Error: {0}")]
+    DamagedLedger(String),
+    #[error(
+        "Wallet loading failed. Prune: last wallet synchronisation goes beyond pruned data. You need to \
+                      -reindex (download the whole blockchain again in case of a pruned node)"
+    )]
+    Pruned,
+    #[error("Error: {0}")]
+    Sync(#[from] SyncError),
+    #[error(transparent)]
+    PaymentState(#[from] BackgroundError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
 
-impl WalletManager {
-    pub(super) async fn load_now(&self, name: &str) -> Result<LoadedName> {
-        let busy = self.reserve(name)?;
-        self.load_reserved(&busy).await?.ok_or_else(|| RpcError::wallet(NO_SHARE))
+/// Why a wallet was not unloaded.
+#[derive(Debug, thiserror::Error)]
+pub enum UnloadError {
+    #[error(transparent)]
+    NameReserved(#[from] NameReserved),
+    #[error("Requested wallet does not exist or is not loaded")]
+    NotLoaded,
+}
+
+/// Loads and unloads wallets.
+pub(crate) struct Loader<'a> {
+    pub node: &'a NodeServices,
+    pub registry: &'a Registry,
+    pub member: &'a LocalMember,
+    pub startup: &'a StartupList,
+}
+
+impl Loader<'_> {
+    pub(crate) async fn load(&self, name: &str) -> Result<LoadOutcome, LoadError> {
+        let reservation = self.registry.reserve(name)?;
+        self.load_reserved(&reservation).await?.ok_or(LoadError::NoShare)
     }
 
     /// Loads a wallet at startup. A quorum wallet without a local share is skipped and removed from the startup list:
     /// the share may have been erased while the wallet was not loaded, or just before a crash.
-    pub(super) async fn load_at_start(&self, name: &str) -> Result<()> {
+    pub(crate) async fn load_at_start(&self, name: &str) -> Result<(), LoadError> {
         // A message from another member may have triggered the load already.
-        let Ok(busy) = self.reserve(name) else { return Ok(()) };
-        if self.loaded(name).is_some() || self.load_reserved(&busy).await?.is_some() {
+        let Ok(reservation) = self.registry.reserve(name) else { return Ok(()) };
+        if self.registry.get(name).is_some() || self.load_reserved(&reservation).await?.is_some() {
             return Ok(());
         }
         tracing::warn!("Skipping -wallet {name}: this node has left its quorum, or has lost its share (repairshare)");
         let mut warnings = Vec::new();
-        self.set_startup(name, Some(false), &mut warnings);
+        self.startup.set(name, Some(false), &mut warnings);
         warnings.iter().for_each(|warning| tracing::warn!(wallet = name, warning));
         Ok(())
     }
 
     /// Loads a wallet whose name is already reserved. Returns `None` for a quorum wallet of which this node holds no
     /// share.
-    pub(super) async fn load_reserved(&self, busy: &Busy<'_>) -> Result<Option<LoadedName>> {
-        let name = busy.name.as_str();
-        if self.loaded(name).is_some() {
-            let text = format!("Wallet \"{name}\" is already loaded.");
-            return Err(RpcError::new(code::RPC_WALLET_ALREADY_LOADED, text));
+    pub(crate) async fn load_reserved(
+        &self,
+        reservation: &NameReservation<'_>,
+    ) -> Result<Option<LoadOutcome>, LoadError> {
+        let name = reservation.name.as_str();
+        if self.registry.get(name).is_some() {
+            return Err(LoadError::AlreadyLoaded(name.to_owned()));
         }
-        self.check_name(name)?;
-        let place = self.options.place(name);
-        let dir = place.dir.clone();
-        let missing = |why: &str| {
-            let mut path = self.options.wallets_dir().to_owned();
+        check_name(&self.node.options, name)?;
+        let location = self.node.options.location(name);
+        let dir = location.dir.clone();
+        let missing = |cause: UnusableCause| {
+            let mut path = self.node.options.wallets_dir().to_owned();
             if !name.is_empty() {
                 path.push(name);
             }
-            RpcError::new(
-                code::RPC_WALLET_NOT_FOUND,
-                format!("{UNVERIFIED}Failed to load database path '{}'. {why}", path.display()),
-            )
+            LoadError::from(unusable(&path, cause))
         };
         if dir.is_file() {
-            return Err(missing(UNKNOWN_FORMAT));
+            return Err(missing(UnusableCause::UnknownFormat));
         }
-        if !place.is_taken() && !dir.exists() {
-            return Err(missing(if name.is_empty() { UNKNOWN_FORMAT } else { "Path does not exist." }));
+        if !location.is_taken() && !dir.exists() {
+            return Err(missing(if name.is_empty() { UnusableCause::UnknownFormat } else { UnusableCause::Missing }));
         }
-        place.unpack().await.map_err(|error| match error {
-            ContainerError::Copy(BackupError::Newer(newer)) => unverified(format!("{}: {newer}", place.file.display())),
-            ContainerError::Copy(error) => missing(&error.to_string()),
-            other => unverified(other.to_string()),
+        location.unpack().await.map_err(|error| match error {
+            ContainerError::Archive(ArchiveError::Newer(newer)) => {
+                VerificationError::NewerFormat { file: location.file.clone(), newer }.into()
+            }
+            ContainerError::Archive(error) => missing(error.into()),
+            other => LoadError::Unverified(other.into()),
         })?;
         if !holding::is_ours(&dir) || !holding::is_complete(&dir) {
-            return Err(missing(UNKNOWN_FORMAT));
+            return Err(missing(UnusableCause::UnknownFormat));
         }
-        if !is_plain(&dir) && backup::is_self_contained(&dir) {
-            let db = open_when_free(self.env.store.as_ref(), &dir.join("db"), LET_GO)
+        if !is_keyless(&dir) && archive::is_self_contained(&dir) {
+            let db = open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO)
                 .await
-                .map_err(|error| unverified(ContainerError::from(error).to_string()))?;
-            self.same_chain(&db).map_err(missing)?;
+                .map_err(|error| VerificationError::Container(error.into()))?;
+            ensure_same_chain(self.node.chain.as_ref(), &db).map_err(missing)?;
         }
-        if is_plain(&dir) {
-            let db = open_plain(self.env.store.as_ref(), &dir).await?;
-            let network = Wallet::stored_network(&db).map_err(storage_error)?;
-            if network.is_some_and(|network| network != self.chain.network()) {
-                return Err(missing(OTHER_CHAIN));
+        if is_keyless(&dir) {
+            let db = self.open_keyless(&dir).await?;
+            let network = Wallet::stored_network(&db).map_err(DatabaseError::from)?;
+            if network.is_some_and(|network| network != self.node.chain.network()) {
+                return Err(missing(UnusableCause::OtherChain));
             }
             self.open_ledger(name, db, None, None)?;
         } else {
             let Some(keys) = self.open_quorum(name, &dir).await? else { return Ok(None) };
-            if keys.holding.facts().genesis != self.chain.genesis() {
-                return Err(missing(OTHER_CHAIN));
+            if keys.holding.facts().genesis != self.node.chain.genesis() {
+                return Err(missing(UnusableCause::OtherChain));
             }
             self.open_ledger(name, Arc::clone(keys.holding.db()), Some(keys), None)?;
         }
         // Return the memory used for the raw database rows to the OS.
-        self.chain.release_memory();
-        Ok(Some(LoadedName { name: name.to_owned(), warnings: self.options.warnings.clone() }))
+        self.node.chain.release_memory();
+        Ok(Some(LoadOutcome { name: name.to_owned(), warnings: self.node.options.warnings.clone() }))
+    }
+
+    /// Opens the database of a wallet without keys.
+    async fn open_keyless(&self, dir: &Path) -> Result<Arc<WalletDb>, LoadError> {
+        match open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO).await {
+            Ok(db) => Ok(db),
+            Err(StoreError::InUse(_)) => Err(LoadError::Unverified(ContainerError::InUse.into())),
+            Err(error) => Err(LoadError::Database(error.into())),
+        }
     }
 
     /// Opens the wallet's share and quorum. Returns `None` for a networked wallet of which this node holds no share.
-    async fn open_quorum(&self, name: &str, dir: &Path) -> Result<Option<Keys>> {
+    async fn open_quorum(&self, name: &str, dir: &Path) -> Result<Option<Keys>, LoadError> {
         if !dir.join("identity").is_file() {
-            self.ensure_same_member()?;
-            let Some(core) = self.core.get() else {
-                return if self.may_hold_share(dir) { Err(RpcError::wallet(NO_NETWORK)) } else { Ok(None) };
+            self.member.ensure_no_restart_pending()?;
+            let Some(core) = self.member.core() else {
+                return if self.member.may_hold_share(dir) { Err(LoadError::NoNetwork) } else { Ok(None) };
             };
-            let holding = self.held_share(core, name, dir).await?;
+            let holding = self.open_share(core, name, dir).await?;
             return Ok(holding.map(|holding| Keys { quorum: Quorum::Network(Arc::clone(core)), holding }));
         }
-        if self.chain.network() == Network::Bitcoin {
-            return Err(RpcError::wallet("Error: a wallet of embedded co-signers is not available on the main chain"));
+        if self.node.chain.network() == Network::Bitcoin {
+            return Err(LoadError::EmbeddedOnMainnet);
         }
         match Embedded::open(name, dir, &self.surroundings()).await {
             Ok((embedded, holding)) => Ok(Some(Keys { quorum: Quorum::Embedded(Arc::new(embedded)), holding })),
             Err(EmbeddedError::Holding(error)) if error.is_in_use() => {
-                Err(unverified(ContainerError::InUse.to_string()))
+                Err(LoadError::Unverified(ContainerError::InUse.into()))
             }
-            Err(error) => Err(RpcError::wallet(format!("Error: {error}"))),
+            Err(error) => Err(LoadError::Embedded(error)),
         }
     }
 
     /// Returns the share that this node's co-signer opened at startup, or tries to open it now.
-    async fn held_share(&self, core: &Arc<Core>, name: &str, dir: &Path) -> Result<Option<Arc<Holding>>> {
+    async fn open_share(&self, core: &Arc<Core>, name: &str, dir: &Path) -> Result<Option<Arc<Holding>>, LoadError> {
         if let Some(holding) = core.holding_named(name) {
             return Ok(Some(holding));
         }
@@ -147,17 +226,10 @@ impl WalletManager {
         let opened = keygen::open_one(core, name, dir).await;
         // If a concurrent caller opened the share meanwhile, use that instance.
         match (core.holding_named(name), opened) {
-            (None, Err(error)) => Err(RpcError::wallet(format!("Error: {error}"))),
-            (None, Ok(())) if self.may_hold_share(dir) => Err(RpcError::wallet(OTHER_IDENTITY)),
+            (None, Err(error)) => Err(LoadError::Share(error)),
+            (None, Ok(())) if self.member.may_hold_share(dir) => Err(LoadError::OtherIdentity),
             (holding, _) => Ok(holding),
         }
-    }
-
-    /// Whether a directory holds an active or pending share of this node. Returns true if the directory cannot be read.
-    pub(super) fn may_hold_share(&self, dir: &Path) -> bool {
-        let Ok(db) = WalletDb::open(&dir.join("db")) else { return true };
-        let store = ShareStore::new(Arc::new(db), MemberId(self.options.identity.public_key()));
-        store.has_share().unwrap_or(true) || !store.promised().is_ok_and(|promised| promised.is_empty())
     }
 
     /// The parameters and starting height for a new ledger.
@@ -166,92 +238,81 @@ impl WalletManager {
         name: &str,
         keys: Option<&Keys>,
         request: Option<&CreateWallet>,
-    ) -> Result<(WalletParams, u32)> {
+    ) -> Result<(WalletParams, u32), LoadError> {
         let mut params = WalletParams {
             name: name.to_owned(),
-            network: self.chain.network(),
+            network: self.node.chain.network(),
             accounts: Vec::new(),
-            birth_time: self.chain.now(),
+            birth_time: self.node.chain.now(),
             avoid_reuse: request.is_some_and(|request| request.avoid_reuse),
             kind: Kind {
                 watch_only: request.is_some_and(|request| request.disable_private_keys),
                 blank: request.is_some_and(|request| request.blank),
             },
         };
-        let Some(keys) = keys else { return Ok((params, self.chain.tip().height)) };
+        let Some(keys) = keys else { return Ok((params, self.node.chain.tip().height)) };
         let facts = keys.holding.facts();
-        let accounts = keys.holding.public().accounts().map_err(|error| RpcError::internal(error.to_string()))?;
+        let accounts = keys.holding.public().accounts()?;
         params.accounts = accounts.to_vec();
         params.birth_time = facts.birth_time;
         params.avoid_reuse = facts.avoid_reuse;
         params.kind = Kind::default();
-        Ok((params, facts.birth_height.min(self.chain.tip().height)))
+        Ok((params, facts.birth_height.min(self.node.chain.tip().height)))
     }
 
     /// Opens or creates the ledger, catches up with the chain and adds the wallet to the loaded set.
-    pub(super) fn open_ledger(
+    pub(crate) fn open_ledger(
         &self,
         name: &str,
         db: Arc<WalletDb>,
         keys: Option<Keys>,
         request: Option<&CreateWallet>,
-    ) -> Result<Arc<Loaded>> {
+    ) -> Result<Arc<LoadedWallet>, LoadError> {
         if let Some(Keys { quorum: Quorum::Network(_), holding }) = &keys {
-            holding.keep_identity(self.options.identity.seed()).map_err(storage_error)?;
-            join::finish(&db).map_err(storage_error)?;
+            holding.keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
+            join::finish(&db).map_err(DatabaseError::from)?;
         }
         let storage = Box::new(Arc::clone(&db));
         let options = LedgerOptions {
-            keypool_size: self.options.keypool,
-            spend_zero_conf_change: self.options.spend_zero_conf_change,
+            keypool_size: self.node.options.keypool,
+            spend_zero_conf_change: self.node.options.spend_zero_conf_change,
         };
-        let wallet = if Wallet::exists(storage.as_ref()).map_err(storage_error)? {
-            Wallet::load(storage, options)
-                .map_err(|error| storage_error(keyless_cosigner::rows::explain(&db, &error)))?
+        let wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
+            Wallet::load(storage, options).map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
         } else {
             let (params, height) = self.ledger_params(name, keys.as_ref(), request)?;
-            let tip = self.chain.active_hash(height).map(|hash| BlockId { height, hash });
-            Wallet::create(params, options, tip, storage).map_err(storage_error)?
+            let tip = self.node.chain.active_hash(height).map(|hash| BlockId { height, hash });
+            Wallet::create(params, options, tip, storage).map_err(DatabaseError::from)?
         };
-        let loaded = Arc::new(Loaded::new(
-            name.to_owned(),
-            Arc::clone(&self.options),
-            Arc::clone(&self.chain),
-            self.env.clone(),
-            self.feed.clone(),
-            keys,
-            db,
-            wallet,
-        ));
-        adopt_marks(&loaded)?;
+        let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
+        loaded.pool.watch_leased_addresses()?;
         loaded
             .wallet()
-            .reconcile(|hash| self.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
-            .map_err(storage_error)?;
-        loaded.catch_up().map_err(|error| match error {
-            FollowError::NoBlock(_) if self.chain.prune_height().is_some() => RpcError::wallet(PRUNED),
-            other => storage_error(other),
+            .reconcile(|hash| self.node.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
+            .map_err(DatabaseError::from)?;
+        loaded.sync.catch_up().map_err(|error| match error {
+            SyncError::MissingBlock(_) if self.node.chain.prune_height().is_some() => LoadError::Pruned,
+            other => other.into(),
         })?;
         // Load the stored payment state first: payments can start as soon as the wallet is in the loaded set.
-        loaded.recall_payments()?;
-        loaded.recall_detached()?;
+        loaded.payments.load()?;
         {
             // Finish catching up while event delivery is paused, so that no event is missed or applied too early.
-            let _applying = self.applying.lock();
-            loaded.catch_up().map_err(storage_error)?;
-            loaded.scan_mempool().map_err(storage_error)?;
-            self.loaded.lock().push(Arc::clone(&loaded));
+            let _applying = self.registry.lock_events();
+            loaded.sync.catch_up()?;
+            loaded.sync.scan_mempool()?;
+            self.registry.insert(Arc::clone(&loaded));
         }
         // Address high-water marks received before the wallet was in the loaded set reached only the share state.
-        let opened = adopt_marks(&loaded).and_then(|()| {
-            loaded.watch_ahead_soon();
-            loaded.resume()
+        let opened = loaded.pool.watch_leased_addresses().map_err(LoadError::from).and_then(|()| {
+            loaded.pool.extend_lookahead_in_background();
+            Ok(loaded.broadcaster.resubmit_after_load()?)
         });
         if let Err(error) = opened {
-            self.loaded.lock().retain(|other| !Arc::ptr_eq(other, &loaded));
+            self.registry.discard(&loaded);
             return Err(error);
         }
-        loaded.ask_news();
+        loaded.gossip.request_missed();
         if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.holding);
         }
@@ -264,17 +325,32 @@ impl WalletManager {
         }
         Ok(loaded)
     }
-}
 
-/// Makes the ledger watch every address below the share's address high-water marks.
-fn adopt_marks(loaded: &Loaded) -> Result<()> {
-    let marks = loaded.keys().map(|keys| keys.holding.marks()).unwrap_or_default();
-    let mut wallet = loaded.wallet();
-    for (chain, mark) in marks {
-        let known = wallet.pool().leased_end(chain);
-        if mark > known {
-            wallet.leased_elsewhere(chain, known..mark).map_err(storage_error)?;
+    /// The settings for the embedded co-signers of a wallet.
+    pub(crate) fn surroundings(&self) -> Surroundings {
+        Surroundings {
+            signing_timeout: self.node.options.signing_timeout,
+            refresh_interval: self.node.options.refresh_interval,
+            env: self.node.env.clone(),
+            chain: self.node.chain.clone(),
         }
     }
-    Ok(())
+
+    /// Whether the node still has the blocks that a wallet needs. `earlier` is the database of an earlier membership.
+    pub(crate) fn has_blocks(&self, earlier: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {
+        let Some(lowest) = self.node.chain.prune_height() else { return true };
+        let is_kept_after = |height: u32| height.saturating_add(1) >= lowest;
+        // A ledger left by an earlier membership resumes from its last block.
+        let known = || Wallet::load(Box::new(Arc::clone(earlier?)), LedgerOptions::default()).ok()?.best_block();
+        is_kept_after(birth_height) || known().is_some_and(|block| is_kept_after(block.height))
+    }
+
+    pub(crate) async fn unload(&self, name: &str) -> Result<(), UnloadError> {
+        let _reservation = self.registry.reserve(name)?;
+        let wallet = self.registry.remove(name).ok_or(UnloadError::NotLoaded)?;
+        // No timeout is needed: no new payment can start, and each running one has its own deadlines.
+        wallet.close(&self.node.options.location(name), Duration::MAX).await;
+        self.node.chain.release_memory();
+        Ok(())
+    }
 }

@@ -1,0 +1,243 @@
+//! The pool of addresses confirmed by the quorum. It is refilled ahead of use, and on demand when empty.
+//!
+//! Owns the lock that serializes address leases, and the background refill.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bitcoin::Address;
+use keyless_cosigner::env::{Environment, Instant, sleep};
+use keyless_cosigner::wire::LeaseRange;
+use keyless_cosigner::{QuorumError, lease};
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::addresses::AddressError;
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
+
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::gossip::Gossip;
+use crate::ledger::SharedLedger;
+use crate::options::WalletOptions;
+use crate::quorum::QuorumAccess;
+
+/// Number of addresses leased for each derivation chain at wallet creation: enough to start with, and quick to lease.
+const FIRST_LEASE: u32 = 10;
+
+/// Number of scripts derived per acquisition of the wallet lock.
+const LOOKAHEAD_BATCH: usize = 50;
+
+/// Poll interval while waiting for a refill to finish.
+const REFILL_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Why no address is available.
+#[derive(Debug, thiserror::Error)]
+pub enum PoolError {
+    /// The quorum leased no addresses. Core's message, plus the reason.
+    #[error("Error: Keypool ran out, please call keypoolrefill first ({0})")]
+    Lease(#[from] QuorumError),
+    #[error(transparent)]
+    Address(#[from] AddressError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Leases and hands out one wallet's addresses.
+pub(crate) struct AddressPool {
+    ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
+    gossip: Arc<Gossip>,
+    chain: Arc<dyn ChainView>,
+    options: Arc<WalletOptions>,
+    env: Environment,
+    /// Serializes address leases.
+    leasing: tokio::sync::Mutex<()>,
+    refilling: AtomicBool,
+}
+
+impl AddressPool {
+    pub(crate) fn new(
+        ledger: Arc<SharedLedger>,
+        quorum: Arc<QuorumAccess>,
+        gossip: Arc<Gossip>,
+        chain: Arc<dyn ChainView>,
+        options: Arc<WalletOptions>,
+        env: Environment,
+    ) -> Self {
+        Self {
+            ledger,
+            quorum,
+            gossip,
+            chain,
+            options,
+            env,
+            leasing: tokio::sync::Mutex::default(),
+            refilling: AtomicBool::default(),
+        }
+    }
+
+    /// Leases addresses until each derivation chain has `size` available.
+    pub(crate) async fn fill(&self, chains: impl IntoIterator<Item = ChainId>, size: u32) -> Result<(), PoolError> {
+        let Some(keys) = self.quorum.keys() else {
+            // A wallet without keys only tops up the usual look-ahead of its imported descriptors.
+            self.extend_lookahead();
+            return Ok(());
+        };
+        let _guard = self.leasing.lock().await;
+        let missing: Vec<(ChainId, u32)> = {
+            let wallet = self.ledger.lock();
+            chains
+                .into_iter()
+                .filter_map(|chain| {
+                    let missing = size.saturating_sub(wallet.pool_available(chain));
+                    (missing > 0).then_some((chain, missing))
+                })
+                .collect()
+        };
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let ranges = lease::lease(keys.quorum.core(), &keys.holding, &missing).await?;
+        let leased: Vec<_> = ranges
+            .into_iter()
+            .map(|range| (range.chain, range.first..range.first.saturating_add(range.count)))
+            .collect();
+        Ok(self.ledger.lock().pools_confirmed(&leased).map_err(DatabaseError::from)?)
+    }
+
+    /// Leases the initial addresses of every derivation chain.
+    pub(crate) async fn fill_initial(&self) -> Result<(), PoolError> {
+        self.fill(ChainId::all(), FIRST_LEASE.min(self.options.leased)).await
+    }
+
+    /// Derives and watches the remaining look-ahead scripts, releasing the wallet lock between batches.
+    pub(crate) fn extend_lookahead(&self) {
+        loop {
+            let done = self.ledger.lock().top_up(LOOKAHEAD_BATCH);
+            if done || self.ledger.is_closed() {
+                break;
+            }
+        }
+    }
+
+    /// Tops up the look-ahead in the background. The work stops when the wallet is closed at the latest.
+    pub(crate) fn extend_lookahead_in_background(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        self.env.spawn(async move || this.extend_lookahead());
+    }
+
+    /// Fills the pool in the background when it is half empty.
+    pub(crate) fn refill_in_background(self: &Arc<Self>) {
+        let target = self.options.leased;
+        if self.quorum.keys().is_none() {
+            return;
+        }
+        let low = {
+            let wallet = self.ledger.lock();
+            ChainId::all().any(|chain| wallet.pool_available(chain) < target.div_ceil(2))
+        };
+        if !low || self.ledger.is_closed() || self.refilling.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let this = Arc::clone(self);
+        // Detached task: leases have deadlines, so it always ends, and its result is not needed.
+        self.env.spawn(async move || {
+            if let Err(error) = this.fill(ChainId::all(), target).await {
+                tracing::warn!(
+                    wallet = this.ledger.name(),
+                    error = error.to_string(),
+                    "the address pool could not be filled"
+                );
+            }
+            this.refilling.store(false, Ordering::Release);
+        });
+    }
+
+    /// Waits, up to a timeout, for a closed wallet's running refill to finish.
+    pub(crate) async fn await_refill(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
+        while self.refilling.load(Ordering::Acquire) && Instant::now() < deadline {
+            sleep(REFILL_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn with_pool<T>(
+        self: &Arc<Self>,
+        chain: ChainId,
+        mut take: impl FnMut(&mut Wallet) -> Result<T, AddressError>,
+    ) -> Result<T, PoolError> {
+        for _ in 0..3 {
+            let taken = take(&mut self.ledger.lock());
+            match taken {
+                Ok(taken) => {
+                    self.refill_in_background();
+                    return Ok(taken);
+                }
+                Err(AddressError::PoolEmpty(_)) => self.fill([chain], self.options.leased.max(1)).await?,
+                Err(AddressError::Storage(error)) => return Err(PoolError::Database(error.into())),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(AddressError::PoolEmpty(chain).into())
+    }
+
+    /// Hands out a receiving address. Waits for a lease if the pool is empty.
+    pub(crate) async fn take_address(self: &Arc<Self>, label: &str, kind: AddressType) -> Result<Address, PoolError> {
+        if self.quorum.keys().is_none() {
+            return self.take_imported(kind, false, Some(label));
+        }
+        let chain = ChainId::new(kind, Branch::External);
+        let reserved = self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await?;
+        self.gossip.share_label(&reserved.key.script, label);
+        Ok(reserved.address)
+    }
+
+    /// Hands out a change address.
+    pub(crate) async fn take_change_address(self: &Arc<Self>, kind: AddressType) -> Result<Address, PoolError> {
+        if self.quorum.keys().is_none() {
+            return self.take_imported(kind, true, None);
+        }
+        let chain = ChainId::new(kind, Branch::Change);
+        self.with_pool(chain, |wallet| wallet.change_address(kind)).await.map(|reserved| reserved.address)
+    }
+
+    /// Hands out the next address of an active imported descriptor.
+    fn take_imported(&self, kind: AddressType, change: bool, label: Option<&str>) -> Result<Address, PoolError> {
+        let taken = self.ledger.lock().take_imported(kind, change, label).map_err(DatabaseError::from)?;
+        let address = taken.and_then(|script| Address::from_script(&script, self.chain.network()).ok());
+        address.ok_or(PoolError::Address(AddressError::NoAddresses(kind)))
+    }
+
+    /// Ensures that a change address of this type is available, leasing more if needed.
+    pub(crate) async fn ensure_change(&self, kind: AddressType) -> Result<(), PoolError> {
+        let chain = ChainId::new(kind, Branch::Change);
+        if self.quorum.keys().is_none() || self.ledger.lock().pool_available(chain) > 0 {
+            return Ok(());
+        }
+        self.fill([chain], self.options.leased.max(1)).await
+    }
+
+    /// Watches the addresses that another coordinator has leased.
+    pub(crate) fn record_foreign_leases(&self, ranges: &[LeaseRange]) {
+        for range in ranges {
+            let end = range.first.saturating_add(range.count);
+            if let Err(error) = self.ledger.lock().leased_elsewhere(range.chain, range.first..end) {
+                tracing::error!(wallet = self.ledger.name(), %error, "another coordinator's addresses could not be noted");
+            }
+        }
+        self.extend_lookahead();
+    }
+
+    /// Makes the ledger watch every address below the share's address high-water marks.
+    pub(crate) fn watch_leased_addresses(&self) -> Result<(), DatabaseError> {
+        let marks = self.quorum.keys().map(|keys| keys.holding.marks()).unwrap_or_default();
+        let mut wallet = self.ledger.lock();
+        for (chain, mark) in marks {
+            let known = wallet.pool().leased_end(chain);
+            if mark > known {
+                wallet.leased_elsewhere(chain, known..mark)?;
+            }
+        }
+        Ok(())
+    }
+}

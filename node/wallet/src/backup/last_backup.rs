@@ -1,0 +1,87 @@
+//! Tracks this member's last backup, and warns if the shares or the passphrase have changed since.
+
+use keyless_cosigner::Holding;
+use keyless_cosigner::holding::HoldingError;
+use keyless_rpc::wallet::backend::BackupStatus;
+use tss_wallet::seal::Protection;
+use tss_wallet::store::{Batch, StoreError, Sync};
+use tss_wallet::{Epoch, Family, WalletDb};
+
+/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt.
+const KEY: &[u8] = b"last-backup";
+
+/// The state that determines whether a backup is current.
+#[derive(Debug)]
+pub(crate) struct BackupStamp {
+    epoch: Epoch,
+    /// The salt of the share's passphrase, which is new for each passphrase. Empty without a passphrase.
+    salt: Vec<u8>,
+}
+
+impl BackupStamp {
+    /// The stamp for a backup made now.
+    pub(crate) fn of(holding: &Holding) -> Result<Self, HoldingError> {
+        let salt = match holding.store().protection()? {
+            Protection::KeyFile => Vec::new(),
+            Protection::Passphrase(params) => params.salt.to_vec(),
+        };
+        Ok(Self { epoch: holding.epoch(), salt })
+    }
+
+    /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
+    pub(crate) fn row(&self) -> (Family, Vec<u8>, Vec<u8>) {
+        (Family::Claims, KEY.to_vec(), [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat())
+    }
+
+    /// Records that the backup is on disk.
+    pub(crate) fn record(&self, db: &WalletDb) -> Result<(), StoreError> {
+        let (family, key, value) = self.row();
+        db.write(Batch::new().put(family, key, value), Sync::Yes)
+    }
+
+    fn last(holding: &Holding) -> Result<Option<Self>, HoldingError> {
+        let Some(value) = holding.db().get(Family::Claims, KEY)? else { return Ok(None) };
+        let damaged =
+            || HoldingError::Damaged(holding.dir().to_owned(), "the record of its last backup cannot be read");
+        let (epoch, salt) = value.split_first_chunk().ok_or_else(damaged)?;
+        Ok(Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec() }))
+    }
+}
+
+/// Compares the last backup with the share in use.
+pub(crate) fn status(holding: &Holding) -> BackupStatus {
+    const OUTDATED: &str = "The last backup of this member's share is outdated";
+    let (last, now) = (BackupStamp::last(holding), BackupStamp::of(holding));
+    let problem = match (&last, &now) {
+        (Err(error), _) | (_, Err(error)) => Some(format!("The state of the backup is unknown: {error}")),
+        (Ok(None), _) => Some("No backup of this member's share is recorded".to_owned()),
+        (Ok(Some(last)), Ok(now)) if last.epoch < now.epoch => {
+            Some(format!("{OUTDATED}: it is of epoch {}, and the shares are of epoch {}", last.epoch, now.epoch))
+        }
+        (Ok(Some(last)), Ok(now)) => {
+            (last.salt != now.salt).then(|| format!("{OUTDATED}: the passphrase was set or changed since"))
+        }
+    };
+    BackupStatus {
+        last_epoch: last.ok().flatten().map(|last| u64::from(last.epoch.0)),
+        warning: problem.map(|problem| format!("{problem}. Run backupwallet")),
+    }
+}
+
+/// Logs a warning if the backup is missing or outdated.
+pub(crate) fn warn_if_outdated(holding: &Holding) {
+    if let Some(warning) = status(holding).warning {
+        tracing::warn!(wallet = holding.name(), "{warning}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_row_is_pinned() {
+        let stamp = BackupStamp { epoch: Epoch(0x0102), salt: vec![7, 8] };
+        assert_eq!(stamp.row(), (Family::Claims, b"last-backup".to_vec(), vec![0, 0, 1, 2, 7, 8]));
+    }
+}

@@ -1,0 +1,238 @@
+//! Chain synchronization for a wallet: event by event in normal operation, and by reading the chain at startup, after
+//! missed events and during a rescan.
+//!
+//! The two sources may overlap. A block that does not extend the wallet's tip is either already known or triggers a
+//! catch-up from the chain, so the order of loading and notifications does not matter.
+//!
+//! Owns the cache of the wallet's mempool transactions.
+
+mod progress;
+pub(crate) mod rescan;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bdk_chain::BlockId;
+use bitcoin::{Block, BlockHash, Transaction, Txid};
+use parking_lot::Mutex;
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::feed::RemovalReason;
+use tss_wallet::wallet::storage::StorageError;
+
+use crate::chain_sync::progress::Progress;
+use crate::chain_view::ChainView;
+use crate::feed::{ChainFeed, FeedEvent, Queued};
+use crate::ledger::SharedLedger;
+
+/// Maximum number of blocks disconnected one by one in search of the fork point. Beyond that, the wallet resets its tip
+/// to the active chain by height.
+const MAX_WALK_BACK: u32 = 1_000_000;
+
+/// Why a wallet could not follow the chain.
+#[derive(Debug, thiserror::Error)]
+pub enum SyncError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("block {0} is not on the disk (was it pruned?)")]
+    MissingBlock(BlockHash),
+}
+
+/// Keeps one wallet's ledger in step with the chain and the mempool.
+pub(crate) struct ChainSync {
+    ledger: Arc<SharedLedger>,
+    chain: Arc<dyn ChainView>,
+    feed: ChainFeed,
+    /// Mempool transactions relevant to this wallet, cached because their contents are needed when they leave the
+    /// mempool.
+    in_mempool: Mutex<BTreeMap<Txid, Transaction>>,
+}
+
+impl ChainSync {
+    pub(crate) fn new(ledger: Arc<SharedLedger>, chain: Arc<dyn ChainView>, feed: ChainFeed) -> Self {
+        Self { ledger, chain, feed, in_mempool: Mutex::default() }
+    }
+
+    /// Applies one event. After an error the wallet catches up at the next block.
+    pub(crate) fn apply(&self, event: &Queued) -> Result<(), SyncError> {
+        match event {
+            Queued::Event(event) => self.apply_event(event),
+            Queued::Connected { height, hash } => match self.chain.read_block(hash) {
+                Some(block) => self.connected(*height, &block),
+                None => self.catch_up(),
+            },
+            Queued::Resync => self.catch_up().and_then(|()| self.scan_mempool()),
+            Queued::Idle | Queued::Stop => Ok(()),
+        }
+    }
+
+    fn apply_event(&self, event: &FeedEvent) -> Result<(), SyncError> {
+        match event {
+            FeedEvent::BlockConnected { height, block } => self.connected(*height, block),
+            FeedEvent::BlockDisconnected { height, hash } => self.disconnected(*height, hash),
+            FeedEvent::MempoolAdded { transaction } => self.mempool_added(transaction),
+            FeedEvent::MempoolRemoved { txid, reason } => self.mempool_removed(txid, reason),
+            FeedEvent::ChainStateFlushed { best } => self.flushed(best),
+            FeedEvent::TipChanged { .. } => Ok(()),
+        }
+    }
+
+    fn connected(&self, height: u32, block: &Block) -> Result<(), SyncError> {
+        let now = self.chain.now();
+        let mut wallet = self.ledger.lock();
+        match wallet.tip() {
+            Some(tip) if tip.hash == block.header.prev_blockhash => {
+                let touched = wallet.block_connected(block, height, now)?;
+                self.ledger.notify(&wallet, &touched);
+                drop(wallet);
+                self.forget_mined(block);
+                Ok(())
+            }
+            Some(tip) if tip.hash == block.block_hash() => Ok(()),
+            _ => {
+                drop(wallet);
+                self.catch_up()
+            }
+        }
+    }
+
+    /// Drops a block's transactions from the mempool cache. The mempool sends no removal event for mined transactions.
+    fn forget_mined(&self, block: &Block) {
+        let mut cached = self.in_mempool.lock();
+        if !cached.is_empty() {
+            for tx in &block.txdata {
+                cached.remove(&tx.compute_txid());
+            }
+        }
+    }
+
+    fn disconnected(&self, height: u32, hash: &BlockHash) -> Result<(), SyncError> {
+        if self.ledger.lock().tip().is_none_or(|tip| tip.hash != *hash) {
+            return Ok(());
+        }
+        let block = self.chain.read_block(hash).ok_or(SyncError::MissingBlock(*hash))?;
+        let mut wallet = self.ledger.lock();
+        let touched = wallet.block_disconnected(&block, height, self.chain.now())?;
+        self.ledger.notify(&wallet, &touched);
+        Ok(())
+    }
+
+    pub(crate) fn mempool_added(&self, transaction: &Transaction) -> Result<(), SyncError> {
+        self.record_in_mempool(&mut self.ledger.lock(), transaction)
+    }
+
+    pub(crate) fn record_in_mempool(&self, wallet: &mut Wallet, transaction: &Transaction) -> Result<(), SyncError> {
+        let touched = wallet.mempool_added(transaction, self.chain.now())?;
+        self.ledger.notify(wallet, &touched);
+        if wallet.ledger().concerns(transaction, wallet.keys()) {
+            let mut cached = self.in_mempool.lock();
+            cached.insert(transaction.compute_txid(), transaction.clone());
+        }
+        Ok(())
+    }
+
+    fn mempool_removed(&self, txid: &Txid, reason: &str) -> Result<(), SyncError> {
+        let cached = self.in_mempool.lock().remove(txid);
+        let mut wallet = self.ledger.lock();
+        let known = wallet.ledger().get(txid).map(|record| record.tx.as_ref().clone());
+        let Some(transaction) = cached.or(known) else { return Ok(()) };
+        let reason = if reason == "conflict" { RemovalReason::Conflict } else { RemovalReason::Other };
+        let touched = wallet.mempool_removed(&transaction, reason, self.chain.now())?;
+        self.ledger.notify(&wallet, &touched);
+        Ok(())
+    }
+
+    /// Stores the flushed block as the restart point, if the wallet has reached it.
+    fn flushed(&self, best: &BlockHash) -> Result<(), SyncError> {
+        let Some(facts) = self.chain.block_facts(best) else { return Ok(()) };
+        let mut wallet = self.ledger.lock();
+        if wallet.tip().is_some_and(|tip| tip.height >= facts.height) && facts.in_active_chain {
+            wallet.commit_best_block(BlockId { height: facts.height, hash: *best })?;
+        }
+        Ok(())
+    }
+
+    /// Moves the wallet to the node's tip: back to the fork point, then forward.
+    pub(crate) fn catch_up(&self) -> Result<(), SyncError> {
+        let mut progress = Progress::start();
+        let mut walked = 0;
+        loop {
+            // Not a `while let`, which would hold the wallet lock for the whole loop body.
+            let Some(tip) = self.ledger.lock().tip() else { break };
+            let facts = self.chain.block_facts(&tip.hash);
+            if facts.as_ref().is_some_and(|facts| facts.in_active_chain) {
+                break;
+            }
+            match self.chain.read_block(&tip.hash) {
+                Some(block) if walked < MAX_WALK_BACK => {
+                    self.ledger.lock().block_disconnected(&block, tip.height, self.chain.now())?;
+                }
+                // The node does not know the block, because it crashed before flushing it or has not synced that far.
+                // Step down by height.
+                _ => {
+                    let below = tip.height.checked_sub(1).map(|height| height.min(self.chain.tip().height));
+                    let parent =
+                        below.and_then(|height| self.chain.active_hash(height).map(|hash| BlockId { height, hash }));
+                    let mut wallet = self.ledger.lock();
+                    wallet.set_tip(parent);
+                    wallet.reconcile(|hash| self.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))?;
+                }
+            }
+            walked += 1;
+        }
+        let mut connected = 0_u32;
+        let first = self.ledger.lock().tip().map_or(0, |tip| tip.height);
+        let last = self.chain.tip().height;
+        loop {
+            let next = self.ledger.lock().tip().map_or(0, |tip| tip.height.saturating_add(1));
+            let Some(hash) = self.chain.active_hash(next) else { break };
+            let block = self.chain.read_block(&hash).ok_or(SyncError::MissingBlock(hash))?;
+            let mut wallet = self.ledger.lock();
+            let extends = wallet.tip().is_none_or(|tip| tip.hash == block.header.prev_blockhash);
+            if !extends {
+                // The chain was reorganized during the catch-up.
+                drop(wallet);
+                return self.catch_up();
+            }
+            let touched = wallet.block_connected(&block, next, self.chain.now())?;
+            self.ledger.notify(&wallet, &touched);
+            connected += 1;
+            drop(wallet);
+            progress.log(self.ledger.name(), next, first, last);
+        }
+        if connected > 0 || walked > 0 {
+            let ms = progress.elapsed_ms();
+            tracing::info!(
+                wallet = self.ledger.name(),
+                connected,
+                disconnected = walked,
+                ms,
+                "wallet caught up with the chain"
+            );
+        }
+        Ok(())
+    }
+
+    /// Applies every transaction currently in the mempool.
+    pub(crate) fn scan_mempool(&self) -> Result<(), SyncError> {
+        for entry in self.chain.mempool() {
+            self.mempool_added(&entry.transaction)?;
+        }
+        Ok(())
+    }
+
+    /// Returns once the wallet has processed every block that the node had at the time of the call.
+    pub(crate) async fn wait_until_synced(&self) {
+        let tip = self.chain.tip();
+        if self.ledger.lock().tip().is_none_or(|own| own.hash != tip.hash) {
+            self.chain.flush_notifications();
+        }
+        self.feed.wait_until_applied().await;
+    }
+
+    /// Whether the wallet is at the node's tip and no event is pending.
+    pub(crate) fn is_synced(&self) -> bool {
+        let tip = self.chain.tip();
+        let is_at_tip = self.ledger.lock().tip().is_some_and(|own| own.hash == tip.hash);
+        is_at_tip && self.feed.is_settled()
+    }
+}

@@ -1,0 +1,189 @@
+//! Rescans of the active chain. Owns the state of the rescan in progress.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use keyless_cosigner::env::Instant;
+use keyless_rpc::wallet::backend::{Rescanned, Scanning};
+use parking_lot::Mutex;
+
+use crate::chain_sync::progress::{Progress, fraction_done};
+use crate::chain_sync::{ChainSync, SyncError};
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+
+/// How long before its timestamp a descriptor may have received a payment: Core's timestamp window.
+const TIMESTAMP_WINDOW_S: u64 = 2 * 60 * 60;
+
+/// Why a rescan failed, with Core's messages.
+#[derive(Debug, thiserror::Error)]
+pub enum RescanError {
+    #[error("Can't rescan beyond pruned data. Use RPC call getblockchaininfo to determine your pruned height.")]
+    Pruned,
+    #[error("Wallet is currently rescanning. Abort existing rescan or wait.")]
+    AlreadyRunning,
+    #[error("Rescan aborted.")]
+    Aborted,
+    /// A rescan from a timestamp was aborted.
+    #[error("Rescan aborted by user.")]
+    AbortedByUser,
+    #[error("Rescan failed. Potentially corrupted data files.")]
+    MissingBlock,
+    #[error("Error: {0}")]
+    Mempool(#[from] SyncError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Runs the rescans of one wallet, one at a time.
+pub(crate) struct Rescanner {
+    ledger: Arc<SharedLedger>,
+    chain: Arc<dyn ChainView>,
+    sync: Arc<ChainSync>,
+    running: AtomicBool,
+    abort: AtomicBool,
+    progress_ppm: AtomicU32,
+    started: Mutex<Option<Instant>>,
+}
+
+impl Rescanner {
+    pub(crate) fn new(ledger: Arc<SharedLedger>, chain: Arc<dyn ChainView>, sync: Arc<ChainSync>) -> Self {
+        Self {
+            ledger,
+            chain,
+            sync,
+            running: AtomicBool::default(),
+            abort: AtomicBool::default(),
+            progress_ppm: AtomicU32::default(),
+            started: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn scanning(&self) -> Option<Scanning> {
+        if !self.running.load(Ordering::Relaxed) {
+            return None;
+        }
+        let started = *self.started.lock();
+        Some(Scanning {
+            duration_s: started.map_or(0, |started| started.elapsed().as_secs()),
+            progress_ppm: self.progress_ppm.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Asks the running rescan to stop. Returns false if none is running, or if it was asked before.
+    pub(crate) fn abort(&self) -> bool {
+        self.running.load(Ordering::Acquire) && !self.abort.swap(true, Ordering::AcqRel)
+    }
+
+    /// Rescans blocks of the active chain. Returns when the scan finishes or is aborted.
+    pub(crate) fn rescan_blocks(&self, start: u32, stop: Option<u32>) -> Result<Rescanned, RescanError> {
+        if self.chain.prune_height().is_some_and(|lowest| start < lowest) {
+            return Err(RescanError::Pruned);
+        }
+        let scan = self.scan(start, stop, Gaps::End)?;
+        match scan.end {
+            ScanEnd::Done => Ok(Rescanned { start, stop: Some(scan.last) }),
+            ScanEnd::Aborted => Err(RescanError::Aborted),
+            ScanEnd::Gap(_) => Err(RescanError::MissingBlock),
+        }
+    }
+
+    /// Rescans the blocks from two hours before `time` onward, then the mempool. Returns the earliest time from which
+    /// the scan was complete: `time` itself, unless blocks were missing.
+    pub(crate) fn rescan_time(&self, time: u64) -> Result<u64, RescanError> {
+        let since = time.saturating_sub(TIMESTAMP_WINDOW_S);
+        let tip = self.ledger.lock().tip().map_or(0, |tip| tip.height);
+        let is_later = |height: &u32| {
+            let facts = self.chain.active_hash(*height).and_then(|hash| self.chain.block_facts(&hash));
+            facts.is_none_or(|facts| u64::from(facts.time) >= since)
+        };
+        let start = (0..=tip).find(is_later);
+        let blocks = start.map_or(0, |start| tip - start + 1);
+        tracing::info!("[{}] RescanFromTime: Rescanning last {blocks} blocks", self.ledger.name());
+        let end = match start {
+            Some(start) => self.scan(start, None, Gaps::Skip)?.end,
+            None => ScanEnd::Done,
+        };
+        self.sync.scan_mempool()?;
+        match end {
+            ScanEnd::Done => Ok(time),
+            ScanEnd::Gap(last) => Ok(last.saturating_add(TIMESTAMP_WINDOW_S + 1)),
+            ScanEnd::Aborted => Err(RescanError::AbortedByUser),
+        }
+    }
+
+    /// Runs a scan unless one is already running. `getwalletinfo` shows its progress.
+    fn scan(&self, start: u32, stop: Option<u32>, gaps: Gaps) -> Result<Scan, RescanError> {
+        if self.running.swap(true, Ordering::AcqRel) {
+            return Err(RescanError::AlreadyRunning);
+        }
+        self.abort.store(false, Ordering::Relaxed);
+        self.progress_ppm.store(0, Ordering::Relaxed);
+        *self.started.lock() = Some(Instant::now());
+        let result = self.scan_range(start, stop, gaps);
+        self.running.store(false, Ordering::Release);
+        result
+    }
+
+    fn scan_range(&self, start: u32, stop: Option<u32>, gaps: Gaps) -> Result<Scan, RescanError> {
+        let tip = self.ledger.lock().tip().map_or(0, |tip| tip.height);
+        let last = stop.unwrap_or(tip).min(tip);
+        let mut highest_time = 0;
+        let mut end = ScanEnd::Done;
+        let mut progress = Progress::start();
+        let first = self.chain.active_hash(start).map_or_else(|| start.to_string(), |hash| hash.to_string());
+        tracing::info!(
+            "[{}] Rescan started from block {first}... (slow variant inspecting all blocks)",
+            self.ledger.name()
+        );
+        for height in start..=last {
+            if self.abort.load(Ordering::Relaxed) || self.ledger.is_closed() {
+                let done = fraction_done(height, start, last);
+                tracing::info!("[{}] Rescan aborted at block {height}. Progress={done:.6}", self.ledger.name());
+                return Ok(Scan { last: height, end: ScanEnd::Aborted });
+            }
+            let hash = self.chain.active_hash(height);
+            let Some(block) = hash.and_then(|hash| self.chain.read_block(&hash)) else {
+                let facts = hash.and_then(|hash| self.chain.block_facts(&hash));
+                end = ScanEnd::Gap(facts.map_or(highest_time, |facts| highest_time.max(u64::from(facts.time))));
+                match gaps {
+                    Gaps::End => return Ok(Scan { last: height, end }),
+                    Gaps::Skip => continue,
+                }
+            };
+            highest_time = highest_time.max(u64::from(block.header.time));
+            let mut wallet = self.ledger.lock();
+            let found = wallet.rescan_block(&block, height, highest_time, self.chain.now());
+            self.ledger.notify(&wallet, &found.map_err(DatabaseError::from)?);
+            drop(wallet);
+            let done = u64::from(height - start + 1) * 1_000_000 / u64::from(last - start + 1);
+            self.progress_ppm.store(u32::try_from(done).unwrap_or(1_000_000), Ordering::Relaxed);
+            progress.log(self.ledger.name(), height, start, last);
+        }
+        tracing::info!("[{}] Rescan completed in {:>15}ms", self.ledger.name(), progress.elapsed_ms());
+        Ok(Scan { last, end })
+    }
+}
+
+/// How a scan handles a block that is missing from disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gaps {
+    End,
+    Skip,
+}
+
+/// How a scan ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScanEnd {
+    Done,
+    Aborted,
+    /// Blocks were missing. Holds the time of the last missing block.
+    Gap(u64),
+}
+
+struct Scan {
+    /// Height of the last block scanned.
+    last: u32,
+    end: ScanEnd,
+}

@@ -1,0 +1,31 @@
+//! The error that every operation reports when a wallet's database fails.
+
+use std::path::PathBuf;
+
+use keyless_cosigner::approvals::AnswerError;
+use keyless_cosigner::holding::HoldingError;
+use tss_wallet::audit::AuditError;
+use tss_wallet::store::StoreError;
+use tss_wallet::wallet::WalletError;
+use tss_wallet::wallet::storage::StorageError;
+
+/// A failure to read or write a wallet's stored state.
+#[derive(Debug, thiserror::Error)]
+pub enum DatabaseError {
+    #[error("Error: {0}")]
+    Ledger(#[from] StorageError),
+    #[error("Error: {0}")]
+    NewLedger(#[from] WalletError),
+    #[error("Error: {0}")]
+    Store(#[from] StoreError),
+    #[error("Error: {0}")]
+    Share(#[from] HoldingError),
+    #[error("Error: {0}")]
+    Approval(#[from] AnswerError),
+    #[error("Error: {0}")]
+    AuditLog(#[from] AuditError),
+    #[error("Error: {0}")]
+    Encoding(#[from] postcard::Error),
+    #[error("Error: {path}: {error}")]
+    File { path: PathBuf, error: std::io::Error },
+}

@@ -1,0 +1,192 @@
+//! A closed wallet stored as a single file, `wallet.dat`.
+//!
+//! This applies to self-contained wallets: those with embedded co-signers and those without keys. A networked member's
+//! share stays a directory, because it is bound to its node. Opening unpacks the file next to itself and closing packs
+//! it again, in the `backupwallet` format. After a crash, the unpacked directories are the wallet.
+//!
+//! The `complete` marker in the directory decides which form is authoritative: the directory if the marker exists,
+//! otherwise the file. `wallet.dat.part` exists during a transition. Without the marker it is the wallet; with the
+//! marker it is a leftover.
+
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use keyless_cosigner::env::{Disk, Instant, open_when_free};
+use keyless_cosigner::holding::{self, HoldingError};
+use tss_wallet::WalletDb;
+use tss_wallet::store::StoreError;
+
+use crate::disk::archive::{self, ArchiveError, FILE, FORMAT};
+use crate::durable;
+
+/// The name of the file while the wallet is packed or unpacked.
+pub(crate) const PART: &str = "wallet.dat.part";
+/// Subdirectory of the wallets directory into which the unnamed wallet is unpacked.
+const UNNAMED: &str = ".unnamed";
+/// How long packing waits for the wallet's last user to release its database.
+const PACK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why a wallet was not unpacked or packed.
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerError {
+    /// Core's text, which names Core's database.
+    #[error(
+        "SQLiteDatabase: Unable to obtain an exclusive lock on the database, is it being used by another instance of \
+         Bitcoin Core?"
+    )]
+    InUse,
+    #[error(
+        "{0} lies beside a wallet that was not closed. The directories beside it are the newer one; move one of the two \
+         away."
+    )]
+    Both(PathBuf),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
+    Store(StoreError),
+    #[error(transparent)]
+    Holding(#[from] HoldingError),
+    #[error("{path}: {error}")]
+    Io { path: PathBuf, error: std::io::Error },
+}
+
+impl From<StoreError> for ContainerError {
+    fn from(error: StoreError) -> Self {
+        if let StoreError::InUse(_) = error { Self::InUse } else { Self::Store(error) }
+    }
+}
+
+fn io(path: &Path) -> impl FnOnce(std::io::Error) -> ContainerError + '_ {
+    |error| ContainerError::Io { path: path.to_owned(), error }
+}
+
+/// Whether a file is a closed wallet or a backup, of any format version.
+pub(crate) fn is_container(file: &Path) -> std::io::Result<bool> {
+    let mut start = vec![0; FORMAT.tag().len()];
+    let mut file = match fs::File::open(file) {
+        Ok(file) => file,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    match file.read_exact(&mut start) {
+        Ok(()) => Ok(FORMAT.parse(&start).is_some()),
+        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// A wallet's location on disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Location {
+    /// The wallet's directory, used while it is open or if it is never packed.
+    pub dir: PathBuf,
+    /// The wallet's file, used while it is closed.
+    pub file: PathBuf,
+}
+
+impl Location {
+    /// The location of a wallet under the wallets directory. `name` may also be an absolute path.
+    pub fn of(wallets: &Path, name: &str) -> Self {
+        let dir = wallets.join(name);
+        if name.is_empty() {
+            return Self { file: wallets.join(FILE), dir: wallets.join(UNNAMED) };
+        }
+        Self { file: dir.join(FILE), dir }
+    }
+
+    fn part(&self) -> PathBuf {
+        self.file.with_file_name(PART)
+    }
+
+    /// Whether wallet data exists here, complete or not.
+    pub fn is_taken(&self) -> bool {
+        self.file.symlink_metadata().is_ok() || self.part().exists() || holding::is_ours(&self.dir)
+    }
+
+    /// Whether this location holds a closed wallet packed into a file.
+    pub fn is_packed(&self) -> bool {
+        !holding::is_complete(&self.dir) && (self.part().exists() || is_container(&self.file).unwrap_or(false))
+    }
+
+    /// Recovers from a crash during packing or unpacking.
+    async fn recover(&self) -> Result<(), ContainerError> {
+        let part = self.part();
+        if !part.exists() {
+            return Ok(());
+        }
+        if holding::is_complete(&self.dir) {
+            return fs::remove_file(&part).map_err(io(&part));
+        }
+        self.clear().await?;
+        durable::rename(&part, &self.file).map_err(io(&part))
+    }
+
+    /// Removes the unpacked files, unless the database is in use.
+    async fn clear(&self) -> Result<(), ContainerError> {
+        // Any other error comes from a database that a crash left half removed or half written.
+        if holding::is_ours(&self.dir) && matches!(WalletDb::open(&self.dir.join("db")), Err(StoreError::InUse(_))) {
+            return Err(ContainerError::InUse);
+        }
+        remove_parts(&self.dir).await
+    }
+
+    /// Unpacks the wallet into its directory if it is packed.
+    pub async fn unpack(&self) -> Result<(), ContainerError> {
+        self.recover().await?;
+        if holding::is_complete(&self.dir) {
+            // No file should exist: a networked member's share has none, and a wallet that was not closed had its file
+            // removed when it was opened.
+            return if self.file.exists() { Err(ContainerError::Both(self.file.clone())) } else { Ok(()) };
+        }
+        if !is_container(&self.file).map_err(io(&self.file))? {
+            return Ok(());
+        }
+        self.clear().await?;
+        let unpacked = archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed);
+        if let Err(error) = unpacked {
+            self.clear().await?;
+            return Err(error.into());
+        }
+        let part = self.part();
+        durable::rename(&self.file, &part).map_err(io(&part))?;
+        holding::set_complete(&self.dir)?;
+        fs::remove_file(&part).map_err(io(&part))
+    }
+
+    /// Packs a closed wallet into its file. Waits briefly for the last user to release the database; on timeout the
+    /// wallet stays a directory.
+    pub async fn pack(&self) -> Result<(), ContainerError> {
+        if !holding::is_complete(&self.dir) || !archive::is_self_contained(&self.dir) {
+            return Ok(());
+        }
+        let dirs = archive::part_dirs(&self.dir).map_err(io(&self.dir))?;
+        let mut open = Vec::with_capacity(dirs.len());
+        let deadline = Instant::now() + PACK_TIMEOUT;
+        for (name, dir) in dirs {
+            let db = open_when_free(&Disk, &dir.join("db"), deadline.saturating_duration_since(Instant::now())).await?;
+            open.push((name, dir, db));
+        }
+        let parts =
+            open.iter().map(|(name, dir, db)| archive::read_part(dir, name, db)).collect::<Result<Vec<_>, _>>()?;
+        let part = self.part();
+        durable::write(&part, &[&archive::encode(parts)?]).map_err(io(&part))?;
+        // From here on the file is authoritative.
+        holding::unset_complete(&self.dir)?;
+        durable::rename(&part, &self.file).map_err(io(&part))?;
+        drop(open);
+        remove_parts(&self.dir).await
+    }
+}
+
+/// Removes the files that unpacking creates, and the directory itself if it is the unnamed wallet's.
+async fn remove_parts(dir: &Path) -> Result<(), ContainerError> {
+    for path in archive::parts_in(dir).map_err(io(dir))? {
+        archive::remove(&path).await.map_err(io(&path))?;
+    }
+    if dir.file_name().is_some_and(|name| name == UNNAMED) && dir.exists() {
+        fs::remove_dir(dir).map_err(io(dir))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! The directory of a wallet without keys: a database and a marker file. No co-signer is involved.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use keyless_cosigner::env::Store;
+use keyless_cosigner::holding;
+use tss_wallet::WalletDb;
+
+use crate::database::DatabaseError;
+use crate::disk::UNVERIFIED;
+
+/// Marker file that distinguishes a wallet without keys from a share.
+const MARKER: &str = "keyless";
+
+/// Why the directory of a wallet without keys could not be created.
+#[derive(Debug, thiserror::Error)]
+pub enum KeylessError {
+    #[error("{UNVERIFIED}{path}: {error}")]
+    Marker { path: PathBuf, error: std::io::Error },
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Whether a directory holds a wallet without keys.
+pub(crate) fn is_keyless(dir: &Path) -> bool {
+    dir.join(MARKER).is_file()
+}
+
+/// Creates the directory of a wallet without keys and marks it complete.
+pub(crate) fn create_keyless(store: &dyn Store, dir: &Path) -> Result<Arc<WalletDb>, KeylessError> {
+    let db = store.open(&dir.join("db")).map_err(DatabaseError::from)?;
+    let marker = dir.join(MARKER);
+    std::fs::File::create(&marker)
+        .and_then(|file| file.sync_all())
+        .map_err(|error| KeylessError::Marker { path: marker, error })?;
+    holding::set_complete(dir).map_err(DatabaseError::from)?;
+    Ok(db)
+}

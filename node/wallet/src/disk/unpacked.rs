@@ -1,0 +1,119 @@
+//! The share in an unpacked backup: which member owns it and whether it can be unsealed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use keyless_p2p::cosigners::{Identity, IdentityError};
+use tss_wallet::seal::{Protection, SealError, SealKey};
+use tss_wallet::store::{ShareStoreError, StoreError};
+use tss_wallet::{MemberId, PublicKeys, ShareStore, WalletDb};
+
+use crate::disk::archive::{self, ArchiveError, SEAL_KEY};
+use crate::node_files::NodeFiles;
+
+/// File name of an embedded co-signer's identity.
+const IDENTITY: &str = "identity";
+
+/// Why the share in a backup is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum UnpackedError {
+    #[error("the copy holds no key share")]
+    NoShare,
+    #[error("it is sealed with a passphrase, which is needed")]
+    Locked,
+    #[error("it does not open with this passphrase")]
+    WrongPassphrase,
+    #[error("a passphrase was given, but it is sealed with none: whoever has the file is this member")]
+    NotSealed,
+    #[error("it is the share of another member than the one it names")]
+    OtherMember,
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Share(#[from] ShareStoreError),
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+}
+
+/// An unpacked share with its database and public data.
+pub(crate) struct UnpackedShare {
+    dir: PathBuf,
+    pub db: Arc<WalletDb>,
+    pub store: ShareStore,
+    pub keys: PublicKeys,
+    pub member: MemberId,
+}
+
+impl UnpackedShare {
+    /// Reads the data that needs no seal key.
+    pub fn open(dir: &Path) -> Result<Self, UnpackedError> {
+        let db = Arc::new(WalletDb::open(&dir.join("db"))?);
+        let member = match ShareStore::owner(&db)? {
+            Some(member) => member,
+            None if dir.join(IDENTITY).is_file() => {
+                MemberId(Identity::load_or_create(&dir.join(IDENTITY))?.public_key())
+            }
+            None => return Err(UnpackedError::NoShare),
+        };
+        let store = ShareStore::new(Arc::clone(&db), member);
+        let keys = store.public()?.ok_or(UnpackedError::NoShare)?;
+        if keys.roster.index_of(&member).is_none() {
+            return Err(UnpackedError::OtherMember);
+        }
+        Ok(Self { dir: dir.to_owned(), db, store, keys, member })
+    }
+
+    /// Path of the seal key file that came with the share.
+    pub fn seal_key(&self) -> PathBuf {
+        self.dir.join(SEAL_KEY)
+    }
+
+    /// Unseals the share and its member's identity, which proves that the backup is usable. Slow if a passphrase seals
+    /// them.
+    pub fn prove(&self, passphrase: Option<&str>) -> Result<Identity, UnpackedError> {
+        let key = match self.store.protection()? {
+            Protection::Passphrase(params) => {
+                SealKey::from_passphrase(passphrase.ok_or(UnpackedError::Locked)?.as_bytes(), params)?
+            }
+            // A user who supplies a passphrase believes that it protects the backup, so report that it does not.
+            Protection::KeyFile if passphrase.is_some_and(|given| !given.is_empty()) => {
+                return Err(UnpackedError::NotSealed);
+            }
+            Protection::KeyFile => SealKey::load(&self.seal_key())?,
+        };
+        self.store.unlock(&key).map_err(|error| match (error, key.protection()) {
+            (ShareStoreError::Seal(SealError::Refused), Protection::Passphrase(_)) => UnpackedError::WrongPassphrase,
+            (other, _) => other.into(),
+        })?;
+        let identity = match ShareStore::owner(&self.db)? {
+            Some(_) => Identity::from_seed(*self.store.identity(&key)?),
+            None => Identity::load_or_create(&self.dir.join(IDENTITY))?,
+        };
+        if identity.public_key() != self.member.0 {
+            return Err(UnpackedError::OtherMember);
+        }
+        Ok(identity)
+    }
+}
+
+/// Unpacks a backup into a private directory and runs `inspect` on it. The directory is removed on return, or else at
+/// the next start.
+pub(crate) async fn with_unpacked<T>(
+    files: &NodeFiles,
+    file: &Path,
+    inspect: impl AsyncFnOnce(&Path) -> T,
+) -> Result<T, ArchiveError> {
+    let dir = files.new_scratch_dir();
+    let result = match archive::unpack(file, &dir, archive::Unpack::Restore) {
+        Ok(()) => Ok(inspect(&dir).await),
+        Err(error) => Err(error),
+    };
+    if dir.exists()
+        && let Err(error) = archive::remove(&dir).await
+    {
+        tracing::warn!(dir = %dir.display(), %error, "an unpacked backup could not be removed");
+    }
+    result
+}

@@ -1,0 +1,73 @@
+//! A loaded wallet's ledger and database, which all its components share.
+//!
+//! Owns the ledger's lock and the flag that marks the wallet as closed.
+
+mod notify;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bitcoin::{OutPoint, Transaction};
+use parking_lot::{Mutex, MutexGuard};
+use tss_wallet::WalletDb;
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::feed::Touched;
+
+/// The ledger of one loaded wallet, behind its lock.
+pub(crate) struct SharedLedger {
+    name: String,
+    db: Arc<WalletDb>,
+    wallet: Mutex<Wallet>,
+    /// `-walletnotify`.
+    notify_command: Option<String>,
+    closed: AtomicBool,
+}
+
+impl SharedLedger {
+    pub(crate) fn new(name: String, db: Arc<WalletDb>, wallet: Wallet, notify_command: Option<String>) -> Self {
+        Self { name, db, wallet: Mutex::new(wallet), notify_command, closed: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn db(&self) -> &WalletDb {
+        &self.db
+    }
+
+    /// Locks the ledger. Hold the lock only briefly, and never across an `await`.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Wallet> {
+        self.wallet.lock()
+    }
+
+    /// Tells payments, scans and background work to stop.
+    pub(crate) fn mark_closed(&self) {
+        self.closed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    /// Runs `-walletnotify`, if set, for each changed transaction. `wallet` is the locked ledger.
+    pub(crate) fn notify(&self, wallet: &Wallet, touched: &Touched) {
+        if let Some(template) = self.notify_command.as_ref().filter(|_| !touched.is_empty()) {
+            notify::run(template, &self.name, wallet, touched);
+        }
+    }
+
+    /// Syncs the database to disk if due. Labels of new addresses are written without a sync of their own.
+    pub(crate) fn sync_disk(&self) {
+        if let Err(error) = self.db.sync_if_due() {
+            tracing::error!(wallet = self.name, %error, "what was written may not be on the disk");
+        }
+    }
+
+    /// The transaction that spends a coin and may still confirm.
+    pub(crate) fn spender(&self, coin: &OutPoint) -> Option<Transaction> {
+        let wallet = self.lock();
+        let spender = wallet.ledger().spenders(*coin).find(|record| record.is_live())?;
+        Some(spender.tx.as_ref().clone())
+    }
+}

@@ -1,0 +1,162 @@
+//! One loaded wallet, as the composition of its components. Each component owns its own state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use keyless_cosigner::env::Environment;
+use parking_lot::MutexGuard;
+use tss_wallet::WalletDb;
+use tss_wallet::wallet::Wallet;
+
+use crate::address_pool::AddressPool;
+use crate::backup::Backup;
+use crate::broadcast::Broadcaster;
+use crate::chain_sync::ChainSync;
+use crate::chain_sync::rescan::Rescanner;
+use crate::chain_view::ChainView;
+use crate::disk::container::{ContainerError, Location};
+use crate::feed::{ChainFeed, FeedEvent, Queued};
+use crate::gossip::Gossip;
+use crate::ledger::SharedLedger;
+use crate::membership::Membership;
+use crate::options::WalletOptions;
+use crate::passphrase::Passphrase;
+use crate::payments::{PaymentDependencies, Payments};
+use crate::policy::PolicyControl;
+use crate::quorum::{Keys, Quorum, QuorumAccess};
+use crate::signer::Signer;
+
+/// How long an unload waits for an address pool refill to finish.
+pub(crate) const REFILL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The node's services that all its wallets use.
+#[derive(Clone)]
+pub(crate) struct NodeServices {
+    pub options: Arc<WalletOptions>,
+    pub chain: Arc<dyn ChainView>,
+    pub env: Environment,
+    pub feed: ChainFeed,
+}
+
+/// One loaded wallet.
+pub struct LoadedWallet {
+    pub(crate) ledger: Arc<SharedLedger>,
+    pub(crate) quorum: Arc<QuorumAccess>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) sync: Arc<ChainSync>,
+    pub(crate) pool: Arc<AddressPool>,
+    pub(crate) broadcaster: Arc<Broadcaster>,
+    pub(crate) signer: Arc<Signer>,
+
+    pub(crate) rescanner: Rescanner,
+    pub(crate) payments: Arc<Payments>,
+    pub(crate) passphrase: Arc<Passphrase>,
+    pub(crate) policy: PolicyControl,
+    pub(crate) membership: Membership,
+    pub(crate) backup: Backup,
+}
+
+impl LoadedWallet {
+    pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
+        let NodeServices { options, chain, env, feed } = node.clone();
+        let ledger = Arc::new(SharedLedger::new(name.to_owned(), db, wallet, options.notify.clone()));
+        let quorum = Arc::new(QuorumAccess::new(ledger.clone(), keys));
+        let gossip = Arc::new(Gossip::new(ledger.clone(), quorum.clone()));
+        let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));
+        let pool = Arc::new(AddressPool::new(
+            ledger.clone(),
+            quorum.clone(),
+            gossip.clone(),
+            chain.clone(),
+            options.clone(),
+            env.clone(),
+        ));
+        let broadcaster =
+            Arc::new(Broadcaster::new(ledger.clone(), sync.clone(), gossip.clone(), chain.clone(), options.clone()));
+        let signer = Arc::new(Signer::new(ledger.clone(), quorum.clone(), chain.clone()));
+        let payments = Payments::new(PaymentDependencies {
+            ledger: ledger.clone(),
+            quorum: quorum.clone(),
+            sync: sync.clone(),
+            pool: pool.clone(),
+            signer: signer.clone(),
+            broadcaster: broadcaster.clone(),
+            chain: chain.clone(),
+            options: options.clone(),
+            env: env.clone(),
+        });
+        Self {
+            rescanner: Rescanner::new(ledger.clone(), chain.clone(), sync.clone()),
+            payments: Arc::new(payments),
+            passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
+            policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone(), chain),
+            membership: Membership::new(ledger.clone(), quorum.clone()),
+            backup: Backup::new(ledger.clone(), quorum.clone(), options, env),
+            ledger,
+            quorum,
+            gossip,
+            sync,
+            pool,
+            broadcaster,
+            signer,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        self.ledger.name()
+    }
+
+    /// Returns the current share and its quorum, if the wallet has keys.
+    pub fn keys(&self) -> Option<Keys> {
+        self.quorum.keys()
+    }
+
+    /// Locks the ledger. Hold the lock only briefly.
+    pub fn wallet(&self) -> MutexGuard<'_, Wallet> {
+        self.ledger.lock()
+    }
+
+    /// Applies one chain event. Errors are logged: the wallet catches up at the next block.
+    pub(crate) fn apply(&self, event: &Queued) {
+        let result = match event {
+            Queued::Event(FeedEvent::TipChanged { .. }) => self.broadcaster.submit_deferred(true),
+            event => self.sync.apply(event),
+        };
+        if let Err(error) = result {
+            tracing::error!(wallet = self.name(), %error, "the wallet could not follow the chain");
+        }
+    }
+
+    /// Does the periodic work, while no chain event is pending.
+    pub(crate) fn maintain(&self) {
+        self.ledger.sync_disk();
+        self.broadcaster.rebroadcast_if_due();
+    }
+
+    /// Closes a wallet and, if it is self-contained, packs it into its file. Waits up to the given timeout for its payments
+    /// to finish.
+    pub(crate) async fn close(self: Arc<Self>, location: &Location, timeout: Duration) {
+        self.ledger.mark_closed();
+        self.passphrase.lock();
+        self.payments.drain(timeout).await;
+        self.pool.await_refill(REFILL_TIMEOUT).await;
+        if let Err(error) = self.wallet().settle() {
+            tracing::warn!(wallet = self.name(), %error, "addresses set aside will not be given out");
+        }
+        if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = self.keys() {
+            embedded.stop().await;
+        }
+        // Closing the database flushes it too, but a call that is still running may keep it open until the process ends.
+        if let Err(error) = self.ledger.db().flush() {
+            tracing::warn!(wallet = self.name(), %error, "the wallet could not be flushed; keep its *.log files");
+        }
+        let name = self.name().to_owned();
+        drop(self);
+        match location.pack().await {
+            Ok(()) => {}
+            // Calls that are still running keep the database open, so the wallet stays a directory.
+            Err(ContainerError::InUse) => tracing::info!(wallet = name, "the closed wallet stays a directory"),
+            Err(error) => tracing::warn!(wallet = name, %error, "the closed wallet stays a directory"),
+        }
+    }
+}

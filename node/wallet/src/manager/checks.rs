@@ -1,0 +1,105 @@
+//! Checks on the name, directory and files of a wallet that is about to be created, loaded or restored.
+//!
+//! A wallet name can be any path, and a wallet's components are packed, unpacked and removed by file name. A wallet
+//! must therefore not be placed where something else has, or is about to have, one of those file names.
+
+use std::path::{Path, PathBuf};
+
+use keyless_cosigner::devquorum::EmbeddedError;
+use keyless_cosigner::holding::{self, HoldingError};
+use tss_wallet::WalletDb;
+use tss_wallet::format::NewerFormat;
+
+use crate::chain_view::ChainView;
+use crate::disk::UNVERIFIED;
+use crate::disk::archive::{self, ArchiveError};
+use crate::disk::container::ContainerError;
+use crate::disk::names::{self, NameError};
+use crate::disk::unpacked::UnpackedError;
+use crate::options::WalletOptions;
+
+/// Why a wallet's path or files failed verification. Operations report it after [`crate::disk::UNVERIFIED`].
+#[derive(Debug, thiserror::Error)]
+pub enum VerificationError {
+    #[error(transparent)]
+    Name(#[from] NameError),
+    #[error("Invalid -wallet path '{0}'. The node uses that path for its own files.")]
+    NodeFile(String),
+    #[error("The wallet name '{0}' cannot be used as the name of a directory.")]
+    UnsafeName(String),
+    #[error("Failed to create database path '{0}'. Database already exists.")]
+    AlreadyExists(PathBuf),
+    #[error("Failed to create database path '{dir}'. '{part}' is there, and would be taken for a part of the wallet.")]
+    Occupied { dir: PathBuf, part: PathBuf },
+    #[error("{file}: {newer}")]
+    NewerFormat { file: PathBuf, newer: NewerFormat },
+    #[error(transparent)]
+    Container(#[from] ContainerError),
+    #[error(transparent)]
+    Embedded(EmbeddedError),
+}
+
+/// Core's error for a path that holds no usable wallet.
+#[derive(Debug, thiserror::Error)]
+#[error("{UNVERIFIED}Failed to load database path '{path}'. {cause}")]
+pub struct UnusableWallet {
+    path: PathBuf,
+    cause: Box<UnusableCause>,
+}
+
+/// Why a path or a backup holds no usable wallet.
+#[derive(Debug, thiserror::Error)]
+pub enum UnusableCause {
+    #[error("Path does not exist.")]
+    Missing,
+    #[error("Data is not in recognized format.")]
+    UnknownFormat,
+    #[error("It is a wallet of another chain.")]
+    OtherChain,
+    #[error("It is the copy of a share of wallet \"{0}\": restore it under that name.")]
+    OtherName(String),
+    #[error("This node holds the share of this wallet already.")]
+    AlreadyHeld,
+    /// The other members' objection to a restored share.
+    #[error("{0}")]
+    NotAdmitted(String),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
+    UnpackedShare(#[from] UnpackedError),
+    #[error(transparent)]
+    Share(#[from] HoldingError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+pub(crate) fn unusable(path: &Path, cause: impl Into<UnusableCause>) -> UnusableWallet {
+    UnusableWallet { path: path.to_owned(), cause: Box::new(cause.into()) }
+}
+
+/// Rejects the wallet names that Core rejects, and paths of the node's own files.
+pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), VerificationError> {
+    names::check(options.wallets_dir(), name)?;
+    let dir = options.wallet_dir(name);
+    if options.files.owns(&dir) {
+        return Err(VerificationError::NodeFile(name.to_owned()));
+    }
+    Ok(())
+}
+
+/// Rejects a directory that holds no wallet but has entries that the cleanup after a failed creation would remove.
+pub(crate) fn ensure_vacant(dir: &Path) -> Result<(), VerificationError> {
+    match archive::parts_in(dir).unwrap_or_default().first().filter(|_| !holding::is_vacant(dir)) {
+        Some(part) => Err(VerificationError::Occupied { dir: dir.to_owned(), part: part.clone() }),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the database belongs to a wallet of this chain.
+pub(crate) fn ensure_same_chain(chain: &dyn ChainView, db: &WalletDb) -> Result<(), UnusableCause> {
+    match holding::stored_facts(db) {
+        Ok(Some((_, facts))) if facts.genesis != chain.genesis() => Err(UnusableCause::OtherChain),
+        // An unreadable share is reported when it is opened.
+        _ => Ok(()),
+    }
+}

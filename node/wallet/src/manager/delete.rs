@@ -1,0 +1,170 @@
+//! `deleteshare`: this member leaves a wallet's quorum and erases its share.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use keyless_cosigner::redeal::{self, Request};
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::RedealKind;
+use keyless_cosigner::{QuorumError, keygen};
+use tss_wallet::{MemberId, Roster, RosterError, Split};
+
+use crate::database::DatabaseError;
+use crate::disk::archive;
+use crate::manager::load::{Loader, UnloadError};
+use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::registry::Registry;
+use crate::manager::startup_list::StartupList;
+use crate::membership::{ceremony_warnings, departed_warning};
+use crate::options::WalletOptions;
+use crate::policy::save_audit_log;
+use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
+
+/// Advice from `deleteshare` when the other members cannot reshare without this one.
+const TRY_AGAIN: &str = "Try again when all are there. Only force erases the share without them, which is safe only if they \
+                         still have theirs";
+
+const NO_FORCE: &str =
+    "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good";
+
+fn advice(others_can_sign: bool) -> &'static str {
+    if others_can_sign { TRY_AGAIN } else { NO_FORCE }
+}
+
+/// Why a share was not erased.
+#[derive(Debug, thiserror::Error)]
+pub enum DeleteError {
+    #[error(transparent)]
+    RestartPending(#[from] RestartPending),
+    #[error("All shares of a development quorum lie here. Only force erases them")]
+    Embedded,
+    #[error("The others cannot go on without this member: {error}. {}", advice(*.others_can_sign))]
+    TooFewRemain { error: RosterError, others_can_sign: bool },
+    #[error("Error: {error}. {}", advice(*.others_can_sign))]
+    MembersMissing { error: QuorumError, others_can_sign: bool },
+    #[error("Error: {0}. Ask again once it has (listpendingapprovals there)")]
+    NeedsApproval(QuorumError),
+    /// The others have reshared without this member, but too few are online to prove that they can sign.
+    #[error(
+        "The others go on without this member in epoch {epoch}, but too few of them are there to show that they \
+                     can sign. Try again when they are back"
+    )]
+    SuccessorsOffline { epoch: u32 },
+    /// The share is erased later, when there is no caller to receive the warnings, so they are reported now.
+    #[error("Error: The others have not all said that they go on without this member. Its share is kept \
+         until they have, and erased then{}", .warnings.iter().flat_map(|warning| [". ", warning.as_str()]).collect::<String>())]
+    Deferred { warnings: Vec<String> },
+    #[error("Error: {0}")]
+    Quorum(QuorumError),
+    #[error(transparent)]
+    Unload(#[from] UnloadError),
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Erases this node's shares.
+pub(crate) struct ShareDeletion<'a> {
+    pub options: &'a WalletOptions,
+    pub registry: &'a Registry,
+    pub member: &'a LocalMember,
+    pub startup: &'a StartupList,
+    pub loader: Loader<'a>,
+}
+
+impl ShareDeletion<'_> {
+    /// `deleteshare`. Returns the path of the saved audit log, and warnings that concern the remaining members.
+    pub(crate) async fn delete(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
+        let Some(loaded) = self.registry.get(name) else {
+            self.member.ensure_no_restart_pending()?;
+            if force && self.member.core().is_some_and(|core| keygen::give_up(core, name)) {
+                tracing::warn!(wallet = name, "a share is erased whose wallet was never finished");
+                return Ok((None, Vec::new()));
+            }
+            return Err(UnloadError::NotLoaded.into());
+        };
+        let keys = loaded.quorum.signing_keys()?;
+        let mut warnings = Vec::new();
+        let is_out = !force && Self::leave(&keys, &mut warnings).await?;
+        let wallet = keys.holding.wallet();
+        if !force && !is_out && keys.quorum.core().holding(&wallet).is_some() {
+            return Err(DeleteError::Deferred { warnings });
+        }
+        let core = Arc::clone(keys.quorum.core());
+        if force && !keys.holding.is_out() && !redeal::others_can_sign(&core, &keys.holding).await {
+            warnings
+                .push("The others have too few shares to sign without this one: only a backup brings it back".into());
+        }
+        if force || is_out {
+            let why = if force { "without the others" } else { "the quorum had gone on without this member" };
+            redeal::note(&core, &keys.holding, "erased", format!("by this operator's word, {why}"));
+        }
+        // Keep the audit log: the record of what this member signed may be needed long after it has left.
+        let log = self.options.files.audit_log(name, core.chain().now());
+        save_audit_log(&keys.holding, &log)?;
+        keys.holding.erase().map_err(DatabaseError::from)?;
+        drop((loaded, keys));
+        core.release(wallet).await;
+        // Leaving the quorum may have unloaded the wallet already.
+        if self.registry.get(name).is_some() {
+            self.loader.unload(name).await?;
+        }
+        self.startup.set(name, Some(false), &mut warnings);
+        // Remove only this wallet's files: other wallets may be nested in its directory.
+        let (dir, file) = (self.options.wallet_dir(name), self.options.location(name).file);
+        let failed = |error| DatabaseError::File { path: dir.clone(), error };
+        let mut parts = archive::parts_in(&dir).map_err(failed)?;
+        // A closed development quorum is a single file.
+        parts.extend(Some(file).filter(|file| file.exists()));
+        for part in &parts {
+            archive::remove(part).await.map_err(failed)?;
+        }
+        let _ = std::fs::remove_dir(&dir);
+        tracing::warn!(wallet = name, force, log = %log.display(), "this member's share is erased, its audit log is kept");
+        Ok((Some(log), warnings))
+    }
+
+    /// Asks the other members to reshare without this one. Returns true if they had already done so.
+    async fn leave(keys: &Keys, warnings: &mut Vec<String>) -> Result<bool, DeleteError> {
+        if matches!(keys.quorum, Quorum::Embedded(_)) {
+            return Err(DeleteError::Embedded);
+        }
+        let core = keys.quorum.core();
+        let holding = core.holding(&keys.holding.wallet()).unwrap_or_else(|| Arc::clone(&keys.holding));
+        let public = holding.public();
+        let others_can_sign = async || redeal::others_can_sign(core, &holding).await;
+        let others: Vec<MemberId> = holding.others().collect();
+        let roster = match Roster::new(public.roster.threshold(), others, Split::Accepted) {
+            Ok(roster) => roster,
+            Err(error) => return Err(DeleteError::TooFewRemain { error, others_can_sign: others_can_sign().await }),
+        };
+        let request = Request { kind: RedealKind::Reshare, roster, unasked: false };
+        let error = match redeal::run(core, &holding, &request).await {
+            Ok(done) => {
+                warnings.extend(ceremony_warnings(&done));
+                warnings.extend(departed_warning(&holding, &done.keys.roster));
+                return Ok(false);
+            }
+            // Another member may have left concurrently. Retry with the current roster.
+            Err(QuorumError::Overtaken { epoch }) if holding.epoch().0 < epoch => {
+                return Box::pin(Self::leave(keys, warnings)).await;
+            }
+            Err(QuorumError::Out { .. }) if redeal::is_left_behind(core, &holding).await => return Ok(true),
+            Err(QuorumError::Out { epoch }) => {
+                return Err(DeleteError::SuccessorsOffline { epoch });
+            }
+            Err(error) => error,
+        };
+        if reports_refusal(&error, &Refusal::NeedsApproval) {
+            return Err(DeleteError::NeedsApproval(error));
+        }
+        match &error {
+            QuorumError::CannotRedeal { missing, .. } if !missing.0.is_empty() => {
+                Err(DeleteError::MembersMissing { error, others_can_sign: others_can_sign().await })
+            }
+            // The failure is transient. Do not suggest force, which would cost the quorum a share.
+            _ => Err(DeleteError::Quorum(error)),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! `repairshare`: the other members rebuild a share that this node has lost, or that is stale.
+
+use std::time::Duration;
+
+use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::{Core, QuorumError, redeal};
+use keyless_rpc::wallet::backend::Redealt;
+
+use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::registry::Registry;
+use crate::membership::ceremony_report;
+use crate::quorum::parse_member;
+
+/// How long `repairshare` waits for a recovered wallet to catch up with the chain. A longer scan continues in the
+/// background.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+const LOAD_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Why a share was not repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error(transparent)]
+    RestartPending(#[from] RestartPending),
+    #[error("Invalid lost: {0} is not a PeerId")]
+    InvalidPeerId(String),
+    #[error("Error: this node has no co-signers (-cosigner)")]
+    NoCosigners,
+    #[error("Error: {0}")]
+    Quorum(#[from] QuorumError),
+}
+
+/// Repairs this node's shares.
+pub(crate) struct ShareRepair<'a> {
+    pub registry: &'a Registry,
+    pub member: &'a LocalMember,
+}
+
+impl ShareRepair<'_> {
+    /// `repairshare`.
+    pub(crate) async fn repair(&self, name: &str, lost: Option<&str>) -> Result<Redealt, RepairError> {
+        self.member.ensure_no_restart_pending()?;
+        let lost = lost
+            .filter(|lost| !lost.is_empty())
+            .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));
+        let started = Instant::now();
+        let core = self.member.core().ok_or(RepairError::NoCosigners)?;
+        let was_lost = core.holding_named(name).is_none();
+        let done = redeal::repair_here(core, name, lost.transpose()?).await?;
+        let mut repaired = ceremony_report(&done, started);
+        if was_lost && !self.is_loaded_soon(core, name).await {
+            let text =
+                "The share is here, but its wallet is not loaded yet: it reads the chain, or the log says why not";
+            repaired.warnings.push(text.to_owned());
+        }
+        Ok(repaired)
+    }
+
+    /// Waits for the wallet of a newly repaired share to load, because the operator's next steps are to set a policy
+    /// and a passphrase.
+    async fn is_loaded_soon(&self, core: &Core, name: &str) -> bool {
+        let deadline = Instant::now() + LOAD_TIMEOUT;
+        while self.registry.get(name).is_none() {
+            if core.is_stopping() || Instant::now() >= deadline {
+                return false;
+            }
+            sleep(LOAD_POLL_INTERVAL).await;
+        }
+        true
+    }
+}

@@ -1,0 +1,37 @@
+//! The list of wallets that the node loads at startup, which is kept in settings.json.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::chain_view::ChainView;
+
+/// Writes the load-on-startup list.
+pub(crate) struct StartupList {
+    chain: Arc<dyn ChainView>,
+    /// The unnamed wallet is loaded by default, and no load-on-startup list has been written yet.
+    unnamed_by_default: AtomicBool,
+}
+
+impl StartupList {
+    pub(crate) fn new(chain: Arc<dyn ChainView>, unnamed_by_default: bool) -> Self {
+        Self { chain, unnamed_by_default: AtomicBool::new(unnamed_by_default) }
+    }
+
+    /// Adds a wallet to the list or removes it; `None` changes nothing. A failure adds a warning.
+    pub(crate) fn set(&self, name: &str, load: Option<bool>, warnings: &mut Vec<String>) {
+        let Some(load) = load else { return };
+        // The unnamed wallet loads by default only while there is no startup list, so add it when the list is first
+        // written.
+        let first = self.unnamed_by_default.swap(false, Ordering::Relaxed);
+        let kept = !first || self.chain.set_load_on_startup("", true);
+        if !kept || !self.chain.set_load_on_startup(name, load) {
+            warnings.push(if load {
+                "Wallet load on startup setting could not be updated, so wallet may not be loaded next node startup."
+                    .to_owned()
+            } else {
+                "Wallet load on startup setting could not be updated, so wallet may still be loaded next node startup."
+                    .to_owned()
+            });
+        }
+    }
+}

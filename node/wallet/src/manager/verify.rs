@@ -1,0 +1,71 @@
+//! `verifysharebackup`: checks that a backup holds a usable share of the current epoch, without restoring it.
+
+use std::path::Path;
+
+use keyless_cosigner::{holding, peer_name, redeal};
+use keyless_rpc::wallet::backend::BackupCheck;
+
+use crate::chain_view::ChainView;
+use crate::disk::unpacked::{UnpackedShare, with_unpacked};
+use crate::manager::checks::ensure_same_chain;
+use crate::manager::member::LocalMember;
+use crate::options::WalletOptions;
+
+/// The file to verify does not exist.
+#[derive(Debug, thiserror::Error)]
+#[error("Backup file does not exist")]
+pub struct NoBackupFile;
+
+/// Verifies backups.
+pub(crate) struct BackupVerifier<'a> {
+    pub options: &'a WalletOptions,
+    pub chain: &'a dyn ChainView,
+    pub member: &'a LocalMember,
+}
+
+impl BackupVerifier<'_> {
+    /// `verifysharebackup`.
+    pub(crate) async fn verify(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck, NoBackupFile> {
+        if !file.is_file() {
+            return Err(NoBackupFile);
+        }
+        let check =
+            with_unpacked(&self.options.files, file, async |dir| self.check_unpacked(dir, passphrase).await).await;
+        Ok(check.unwrap_or_else(|error| invalid(&error)))
+    }
+
+    async fn check_unpacked(&self, dir: &Path, passphrase: Option<&str>) -> BackupCheck {
+        let share = match UnpackedShare::open(dir) {
+            Ok(share) => share,
+            Err(error) => return invalid(&error),
+        };
+        let epoch = share.keys.epoch;
+        let name = match holding::stored_facts(&share.db) {
+            Ok(stored) => stored.map(|(_, facts)| facts.name),
+            Err(holding::HoldingError::Row(row)) => return invalid(&row),
+            Err(error) => return invalid(&error),
+        };
+        let staleness = async || {
+            let core = self.member.core()?;
+            // A stale local share is no evidence of the quorum's current epoch.
+            let here = core.holding(&share.keys.wallet).filter(|holding| holding.later_epoch().is_none());
+            let now = here.map(|holding| holding.epoch());
+            match now.filter(|now| *now >= epoch) {
+                Some(now) if now == epoch => None,
+                Some(now) => Some(format!("it is of epoch {epoch}, and the quorum is in epoch {now}")),
+                // This node may have lost its own share, so ask the other members.
+                None => {
+                    redeal::restore::admit(core, &share.keys, name.as_deref().unwrap_or_default(), false).await.err()
+                }
+            }
+        };
+        let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());
+        let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string()));
+        let reason = if reason.is_none() { staleness().await } else { reason };
+        BackupCheck { wallet: name, peerid: Some(peer_name(&share.member)), epoch: Some(u64::from(epoch.0)), reason }
+    }
+}
+
+fn invalid(error: &dyn std::fmt::Display) -> BackupCheck {
+    BackupCheck { reason: Some(error.to_string()), ..BackupCheck::default() }
+}

@@ -1,0 +1,159 @@
+//! Changes to the shares and members of a loaded wallet's quorum: refresh, reshare and suspension.
+
+use std::sync::Arc;
+
+use keyless_cosigner::env::Instant;
+use keyless_cosigner::redeal::{self, Done, Request};
+use keyless_cosigner::wire::RedealKind;
+use keyless_cosigner::{Core, Holding, QuorumError, peer_name, sharing};
+use keyless_rpc::wallet::backend::Redealt;
+use tss_wallet::{MemberId, Roster, RosterError, Split};
+
+use crate::backup::last_backup;
+use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess, parse_member};
+
+/// Why the members and threshold that a caller requested form no quorum.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidQuorum {
+    #[error("Invalid quorum: {0} is not a configured co-signer (-cosigner)")]
+    UnknownMember(String),
+    #[error("Invalid quorum: threshold {threshold} is above the number of members {members}")]
+    ThresholdTooHigh { threshold: u16, members: usize },
+    #[error("Invalid quorum: {} is named twice", peer_name(.0))]
+    DuplicateMember(MemberId),
+    #[error("Invalid quorum: the node's own co-signer cannot leave a development quorum")]
+    OwnCosignerMissing,
+    #[error("Invalid quorum: {0}")]
+    Roster(RosterError),
+}
+
+/// Why a refresh, reshare or suspension failed.
+#[derive(Debug, thiserror::Error)]
+pub enum MembershipError {
+    #[error(transparent)]
+    InvalidQuorum(#[from] InvalidQuorum),
+    #[error("{0} is not a member of this wallet's quorum")]
+    NotAMember(String),
+    #[error("Error: {0}")]
+    Quorum(#[from] QuorumError),
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Changes the shares and members of one wallet's quorum.
+pub(crate) struct Membership {
+    ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
+}
+
+impl Membership {
+    pub(crate) fn new(ledger: Arc<SharedLedger>, quorum: Arc<QuorumAccess>) -> Self {
+        Self { ledger, quorum }
+    }
+
+    async fn run(&self, keys: &Keys, request: &Request) -> Result<Redealt, MembershipError> {
+        let started = Instant::now();
+        let done = redeal::run(keys.quorum.core(), &keys.holding, request).await?;
+        // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
+        if let Some(Keys { quorum: Quorum::Embedded(_), holding }) = self.quorum.keys() {
+            last_backup::warn_if_outdated(&holding);
+        }
+        Ok(ceremony_report(&done, started))
+    }
+
+    /// `refreshshares`.
+    pub(crate) async fn refresh(&self) -> Result<Redealt, MembershipError> {
+        let keys = self.quorum.signing_keys()?;
+        let roster = keys.holding.public().roster.clone();
+        let request = Request { kind: RedealKind::Refresh, roster, unasked: false };
+        self.run(&keys, &request).await
+    }
+
+    /// `resharequorum`.
+    pub(crate) async fn reshare(&self, threshold: u16, members: &[String]) -> Result<Redealt, MembershipError> {
+        let keys = self.quorum.signing_keys()?;
+        let core = keys.quorum.core();
+        let members = members
+            .iter()
+            .map(|text| {
+                parse_member(text)
+                    .filter(|member| is_known(core, &keys, member))
+                    .ok_or_else(|| InvalidQuorum::UnknownMember(text.clone()))
+            })
+            .collect::<Result<Vec<_>, _>>()?;
+        if matches!(keys.quorum, Quorum::Embedded(_)) && !members.contains(&core.me()) {
+            return Err(InvalidQuorum::OwnCosignerMissing.into());
+        }
+        let roster = requested_roster(threshold, members, Split::Refused)?;
+        let request = Request { kind: RedealKind::Reshare, roster: roster.clone(), unasked: false };
+        let mut done = self.run(&keys, &request).await?;
+        done.warnings.extend(departed_warning(&keys.holding, &roster));
+        Ok(done)
+    }
+
+    /// `suspendcosigner`, `resumecosigner`.
+    pub(crate) fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
+        let keys = self.quorum.signing_keys()?;
+        // A member that has left can still be resumed: it may rejoin, and its suspension stays in force meanwhile.
+        let is_suspended = |member: &MemberId| reason.is_none() && keys.holding.suspended().contains(member);
+        let is_known = |member: &MemberId| keys.holding.index_of(member).is_some() || is_suspended(member);
+        let member = parse_member(peerid).filter(is_known);
+        let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
+        sharing::suspend(keys.quorum.core(), &keys.holding, member, reason).map_err(DatabaseError::from)?;
+        let suspended = reason.is_some();
+        tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
+        Ok(())
+    }
+}
+
+/// Validates the threshold and members that a caller requested and builds the roster.
+pub(crate) fn requested_roster(threshold: u16, members: Vec<MemberId>, split: Split) -> Result<Roster, InvalidQuorum> {
+    let too_high = |_| InvalidQuorum::ThresholdTooHigh { threshold, members: members.len() };
+    Roster::new(u8::try_from(threshold).map_err(too_high)?, members, split).map_err(|error| match error {
+        RosterError::DuplicateMember(member) => InvalidQuorum::DuplicateMember(member),
+        other => InvalidQuorum::Roster(other),
+    })
+}
+
+/// Warnings about the members that were left out and those that refused to take part.
+pub(crate) fn ceremony_warnings(done: &Done) -> Vec<String> {
+    let refused = done.refused.iter().map(|missing| format!("Took no part: {missing}"));
+    redeal::absent::warning(&done.keys).into_iter().chain(refused).collect()
+}
+
+/// The result of a refresh, reshare or repair, as reported to the caller.
+pub(crate) fn ceremony_report(done: &Done, started: Instant) -> Redealt {
+    let keys = &done.keys;
+    let members = keys.roster.members();
+    Redealt {
+        epoch: u64::from(keys.epoch.0),
+        threshold: u16::from(keys.roster.threshold()),
+        members: members.iter().map(peer_name).collect(),
+        absent: keys.absent.iter().filter_map(|party| keys.roster.member(*party)).map(peer_name).collect(),
+        helpers: done.dealers.iter().map(peer_name).collect(),
+        milliseconds: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        warnings: ceremony_warnings(done),
+    }
+}
+
+/// Warns if members outside the new roster can still sign with their old shares.
+pub(crate) fn departed_warning(holding: &Holding, now: &Roster) -> Option<String> {
+    match holding.departed(now) {
+        Ok(departed) => departed.map(|departed| departed.to_string()),
+        // The reshare has succeeded, so this error is only a warning.
+        Err(error) => Some(format!("It is not known whether old shares can still sign: {error}")),
+    }
+}
+
+/// Whether this node may include `member` in a quorum.
+fn is_known(core: &Core, keys: &Keys, member: &MemberId) -> bool {
+    let embedded = match &keys.quorum {
+        Quorum::Embedded(embedded) => embedded.members().contains(member),
+        Quorum::Network(_) => core.policy().cosigners.contains(member),
+    };
+    embedded || *member == core.me() || keys.holding.index_of(member).is_some()
+}

@@ -1,0 +1,147 @@
+//! Passphrase protection of this member's share: encryption, timed unlocking and relocking.
+//!
+//! A locked member neither coordinates nor takes part in sessions. Public data (addresses, balances, history) stays
+//! available.
+//!
+//! Owns the timer that locks the share again.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use keyless_cosigner::env::{Environment, sleep};
+use keyless_cosigner::holding::HoldingError;
+use keyless_cosigner::{Holding, redeal};
+use keyless_rpc::wallet::backend::Encryption;
+use parking_lot::Mutex;
+
+use crate::backup::last_backup;
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+use crate::quorum::{NoKeysError, QuorumAccess};
+
+/// Why a passphrase operation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PassphraseError {
+    #[error("Error: The wallet passphrase entered was incorrect.")]
+    Incorrect,
+    #[error("Error: Failed to encrypt the wallet.")]
+    EncryptionFailed(#[source] HoldingError),
+    #[error("Error: A change of the wallet's shares is under way. Try again after it")]
+    ReshareInProgress,
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// When an unlocked share is locked again.
+#[derive(Debug, Default, Clone, Copy)]
+struct Relock {
+    /// Unix time in seconds.
+    until: i64,
+    /// Incremented on every unlock and lock, so that a stale timer has no effect.
+    generation: u64,
+}
+
+/// The passphrase of one wallet's share.
+pub(crate) struct Passphrase {
+    ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
+    chain: Arc<dyn ChainView>,
+    env: Environment,
+    relock: Mutex<Relock>,
+}
+
+impl Passphrase {
+    pub(crate) fn new(
+        ledger: Arc<SharedLedger>,
+        quorum: Arc<QuorumAccess>,
+        chain: Arc<dyn ChainView>,
+        env: Environment,
+    ) -> Self {
+        Self { ledger, quorum, chain, env, relock: Mutex::default() }
+    }
+
+    pub(crate) fn encryption(&self) -> Encryption {
+        let Some(keys) = self.quorum.keys().filter(|keys| keys.holding.is_encrypted()) else { return Encryption::None };
+        if keys.holding.share().is_none() {
+            return Encryption::Locked;
+        }
+        Encryption::Unlocked { until: self.relock.lock().until }
+    }
+
+    /// Seals the share with a passphrase, and locks it.
+    pub(crate) async fn encrypt(&self, passphrase: &str) -> Result<(), PassphraseError> {
+        let failed = |error| {
+            tracing::error!(wallet = self.ledger.name(), %error, "the share could not be sealed with the passphrase");
+            PassphraseError::EncryptionFailed(error)
+        };
+        self.without_reshare(|holding| holding.encrypt(passphrase.as_bytes())).await?.map_err(failed)?;
+        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.holding);
+        Ok(())
+    }
+
+    /// Runs `act` while no ceremony can replace the share. Resealing must not race with a reshare.
+    async fn without_reshare<T>(&self, act: impl FnOnce(&Holding) -> T) -> Result<T, PassphraseError> {
+        let keys = self.quorum.signing_keys()?;
+        let done = redeal::undisturbed(keys.quorum.core(), &keys.holding.wallet(), || {
+            Ok(act(&self.quorum.signing_keys()?.holding))
+        })
+        .await;
+        done.ok_or(PassphraseError::ReshareInProgress)?
+    }
+
+    /// Unlocks the share for `seconds`.
+    pub(crate) fn unlock(self: &Arc<Self>, passphrase: &str, seconds: i64) -> Result<(), PassphraseError> {
+        let holding = &self.quorum.signing_keys()?.holding;
+        if !holding.unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
+            return Err(PassphraseError::Incorrect);
+        }
+        let generation = {
+            let mut relock = self.relock.lock();
+            let now = i64::try_from(self.chain.now()).unwrap_or(i64::MAX);
+            *relock = Relock { until: now.saturating_add(seconds), generation: relock.generation + 1 };
+            relock.generation
+        };
+        let this: Weak<Self> = Arc::downgrade(self);
+        let delay = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        // Detached task: it ends after the delay or at shutdown, and has no result.
+        self.env.spawner.spawn_nonblocking(Box::pin(async move {
+            sleep(delay).await;
+            if let Some(this) = this.upgrade() {
+                this.lock_if_current(Some(generation));
+            }
+        }));
+        Ok(())
+    }
+
+    /// Locks the share now.
+    pub(crate) fn lock(&self) {
+        self.lock_if_current(None);
+    }
+
+    /// Locks the share. If `generation` is given, does so only if there has been no unlock or lock since.
+    fn lock_if_current(&self, generation: Option<u64>) {
+        let mut relock = self.relock.lock();
+        if generation.is_some_and(|generation| generation != relock.generation) {
+            return;
+        }
+        *relock = Relock { until: 0, generation: relock.generation + 1 };
+        // Loop, because a reshare may have replaced the share meanwhile.
+        let is_open = |holding: &Holding| holding.is_encrypted() && holding.share().is_some();
+        while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.holding)) {
+            keys.holding.lock();
+        }
+    }
+
+    /// Reseals the share with a new passphrase. The share stays locked or unlocked as it was.
+    pub(crate) async fn change_passphrase(&self, old: &str, new: &str) -> Result<(), PassphraseError> {
+        let changed = self.without_reshare(|holding| holding.change_passphrase(old.as_bytes(), new.as_bytes())).await?;
+        if !changed.map_err(DatabaseError::from)? {
+            return Err(PassphraseError::Incorrect);
+        }
+        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.holding);
+        Ok(())
+    }
+}

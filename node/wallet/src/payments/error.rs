@@ -1,0 +1,92 @@
+//! Why a payment attempt failed, and what each failure means for a retry.
+
+use bitcoin::OutPoint;
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::refusal::Refusal;
+use tss_wallet::wallet::ClaimError;
+use tss_wallet::wallet::signing::SignatureError;
+
+use crate::database::DatabaseError;
+use crate::payments::funding::FundingError;
+use crate::payments::replaceable::NotReplaceable;
+use crate::quorum::reports_refusal;
+use crate::signer::SigningError;
+
+/// The kind of request that is being funded. Core reports the same funding error differently for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// An unsigned transaction for the caller.
+    Draft,
+    Send,
+    /// A fee bump.
+    Replacement,
+}
+
+impl Purpose {
+    fn message_prefix(self) -> &'static str {
+        if self == Self::Replacement { "Unable to create transaction. " } else { "" }
+    }
+}
+
+/// Why a payment was not made.
+#[derive(Debug, thiserror::Error)]
+pub enum PaymentError {
+    #[error("Error: the wallet was unloaded before the payment was signed")]
+    Unloaded,
+    #[error("Error: the payment was ended before it was signed")]
+    Aborted,
+    #[error("{}{error}", .purpose.message_prefix())]
+    Funding { purpose: Purpose, error: FundingError },
+    /// The payments in progress did not release enough coins in time.
+    #[error("{0}; coins of payments under way are set aside (listsigningsessions)")]
+    CoinsStillReserved(Box<PaymentError>),
+    #[error("Error: coin {0} was spent by another request")]
+    CoinSpent(OutPoint),
+    #[error("Error: {0}")]
+    Reservation(#[from] ClaimError),
+    #[error("Signing transaction failed")]
+    Unsignable,
+    #[error(transparent)]
+    Signing(#[from] SigningError),
+    #[error(transparent)]
+    Signatures(#[from] SignatureError),
+    #[error(transparent)]
+    NotReplaceable(#[from] NotReplaceable),
+    /// The transaction is signed, but writing it to the ledger failed.
+    #[error("{0}. It was not sent, and may still be: look in listtransactions before paying again")]
+    NotRecorded(DatabaseError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+impl PaymentError {
+    pub(crate) fn funding(purpose: Purpose, error: FundingError) -> Self {
+        match error {
+            FundingError::Database(error) => Self::Database(error),
+            error => Self::Funding { purpose, error },
+        }
+    }
+
+    /// Whether the payment lacks coins that payments in progress have reserved.
+    pub(crate) fn lacks_free_coins(&self) -> bool {
+        matches!(self, Self::Funding { error, .. } if error.is_transient())
+    }
+
+    /// Whether other members may still complete the transaction, so that any retry must conflict with it.
+    pub(crate) fn may_still_complete(&self) -> bool {
+        matches!(self, Self::NotRecorded(_) | Self::Signing(SigningError::Quorum(QuorumError::HalfSigned(_))))
+    }
+
+    /// The coin that another co-signer is spending, if that is the cause.
+    pub(crate) fn contested_coin(&self) -> Option<OutPoint> {
+        match self {
+            Self::Signing(SigningError::Quorum(QuorumError::CoinTaken(coin))) => Some(*coin),
+            _ => None,
+        }
+    }
+
+    /// Whether a required member has leased the idempotency key to another coordinator.
+    pub(crate) fn is_key_leased_elsewhere(&self) -> bool {
+        matches!(self, Self::Signing(SigningError::Quorum(error)) if reports_refusal(error, &Refusal::NameHeld))
+    }
+}

@@ -1,0 +1,268 @@
+//! Coin selection and change for unsigned payments.
+
+use std::sync::Arc;
+
+use bitcoin::absolute::LockTime;
+use bitcoin::{Amount, OutPoint, Weight};
+use keyless_cosigner::env::entropy;
+use keyless_rpc::wallet::backend::SpendRequest;
+use rand::seq::SliceRandom;
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::addresses::AddressError;
+use tss_wallet::wallet::locks::AlreadyClaimed;
+use tss_wallet::wallet::spend::{ChangeSpec, Draft, PresetInput, Recipient, SpendError, SpendParams};
+use tss_wallet::wallet::storage::StorageError;
+
+use crate::address_pool::{AddressPool, PoolError};
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::fees::{self, ChosenFee, FeeError};
+use crate::ledger::SharedLedger;
+use crate::options::WalletOptions;
+use crate::payments::mempool::NodeMempool;
+
+/// Maximum number of retries to obtain a change address for one coin selection.
+const MAX_CHANGE_RETRIES: u32 = 10;
+
+/// No anti-fee-sniping lock time is set if the tip is older than this.
+const MAX_TIP_AGE_S: u64 = 8 * 60 * 60;
+
+/// Why a payment could not be funded.
+#[derive(Debug, thiserror::Error)]
+pub enum FundingError {
+    #[error(transparent)]
+    Fee(#[from] FeeError),
+    #[error(transparent)]
+    Draft(SpendError),
+    /// Too few coins are free. Payments in progress may release some or produce change.
+    #[error(transparent)]
+    Shortage(SpendError),
+    /// A payment in progress has reserved a coin that this one needs.
+    #[error("Error: {0}")]
+    CoinReserved(#[from] AlreadyClaimed),
+    #[error("Error: {0}")]
+    ReservationNotStored(StorageError),
+    #[error(transparent)]
+    ChangeAddress(AddressError),
+    /// The pool has no change address, and `cause` says why it could not be refilled.
+    #[error("{error}. {cause}")]
+    ChangeNotLeased { error: Box<FundingError>, cause: Box<PoolError> },
+    #[error("Signing transaction failed")]
+    Unsignable,
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+impl FundingError {
+    /// Whether the same request may succeed once the payments in progress have ended.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Shortage(_) | Self::CoinReserved(_))
+    }
+
+    fn is_pool_empty(&self) -> bool {
+        matches!(
+            self,
+            Self::Draft(SpendError::NoChangeAddress(AddressError::PoolEmpty(_)))
+                | Self::ChangeAddress(AddressError::PoolEmpty(_))
+        )
+    }
+}
+
+/// Turns spend requests into the parameters of coin selection, and supplies change addresses.
+pub(crate) struct Funder {
+    ledger: Arc<SharedLedger>,
+    pool: Arc<AddressPool>,
+    chain: Arc<dyn ChainView>,
+    options: Arc<WalletOptions>,
+}
+
+impl Funder {
+    pub(crate) fn new(
+        ledger: Arc<SharedLedger>,
+        pool: Arc<AddressPool>,
+        chain: Arc<dyn ChainView>,
+        options: Arc<WalletOptions>,
+    ) -> Self {
+        Self { ledger, pool, chain, options }
+    }
+
+    pub(crate) fn spend_params(
+        &self,
+        request: &SpendRequest,
+        required: &[OutPoint],
+    ) -> Result<(SpendParams, ChosenFee), FundingError> {
+        let options = &self.options;
+        let chosen = fees::choose(options, self.chain.as_ref(), request.fee)?;
+        let mut recipients: Vec<Recipient> = request
+            .recipients
+            .iter()
+            .map(|recipient| Recipient {
+                script: recipient.script.clone(),
+                amount: recipient.amount,
+                subtract_fee: recipient.subtract_fee,
+            })
+            .collect();
+        if request.shuffle {
+            recipients.shuffle(&mut entropy::rng());
+        }
+        let mut inputs: Vec<PresetInput> = request
+            .inputs
+            .iter()
+            .map(|input| PresetInput {
+                outpoint: input.outpoint,
+                sequence: input.sequence,
+                weight: input.weight.map(Weight::from_wu),
+                prevout: self.chain.output(&input.outpoint),
+            })
+            .collect();
+        for outpoint in required {
+            if !inputs.iter().any(|input| input.outpoint == *outpoint) {
+                inputs.push(PresetInput { outpoint: *outpoint, sequence: None, weight: None, prevout: None });
+            }
+        }
+        let wallet_flag = self.ledger.lock().avoid_reuse();
+        let params = SpendParams {
+            recipients,
+            inputs,
+            add_inputs: request.add_inputs,
+            include_unsafe: request.include_unsafe,
+            min_conf: request.min_conf,
+            max_conf: request.max_conf,
+            fee_rate: chosen.rate,
+            discard_rate: fees::discard_rate(options, self.chain.as_ref()),
+            long_term_rate: options.consolidate_fee,
+            dust_relay_rate: options.dust_relay_fee,
+            max_tx_fee: options.max_tx_fee,
+            max_tx_weight: request.max_tx_weight,
+            change: ChangeSpec {
+                script: request.change.script.clone(),
+                address_type: request.change.address_type.or(options.change_type),
+                position: request.change.position.and_then(|position| usize::try_from(position).ok()),
+            },
+            default_address_type: options.address_type,
+            rbf: request.rbf.unwrap_or(options.signal_rbf),
+            lock_time: request.lock_time.map(LockTime::from_consensus),
+            anti_fee_sniping: self.current_height(),
+            version: request.version,
+            avoid_reuse: request.avoid_reuse.unwrap_or(wallet_flag),
+            avoid_partial_spends: options.avoid_partial_spends,
+            solving: request.solving.clone(),
+            chain_limits: options.chain_limits,
+            mempool: Arc::new(NodeMempool(Arc::clone(&self.chain))),
+        };
+        Ok((params, chosen))
+    }
+
+    /// The tip's height, if the chain is current.
+    fn current_height(&self) -> Option<u32> {
+        if self.chain.is_initial_block_download() {
+            return None;
+        }
+        let tip = self.ledger.lock().tip()?;
+        let facts = self.chain.block_facts(&tip.hash)?;
+        (u64::from(facts.time).saturating_add(MAX_TIP_AGE_S) >= self.chain.now()).then_some(tip.height)
+    }
+
+    /// Runs `fund` after preparing a change address for it.
+    pub(crate) async fn with_change<T>(
+        &self,
+        params: &SpendParams,
+        mut fund: impl FnMut() -> Result<T, FundingError>,
+    ) -> Result<T, FundingError> {
+        let mut attempts = 0;
+        loop {
+            let lease_error = self.prepare_change(params).await;
+            match fund() {
+                Err(error) if error.is_pool_empty() => match lease_error {
+                    // A concurrent payment took the prepared address.
+                    None if attempts < MAX_CHANGE_RETRIES => attempts += 1,
+                    None => return Err(error),
+                    Some(cause) => {
+                        return Err(FundingError::ChangeNotLeased { error: Box::new(error), cause: Box::new(cause) });
+                    }
+                },
+                other => return other,
+            }
+        }
+    }
+
+    /// Prepares a change address, or returns why none is available. That error matters only if the payment needs
+    /// change.
+    async fn prepare_change(&self, params: &SpendParams) -> Option<PoolError> {
+        if params.change.script.is_some() {
+            return None;
+        }
+        let kind = self.ledger.lock().change_type(params);
+        let error = self.pool.ensure_change(kind).await.err()?;
+        tracing::warn!(wallet = self.ledger.name(), error = error.to_string(), "no change address could be confirmed");
+        Some(error)
+    }
+}
+
+/// Drafts a payment. As in Core, prefers a draft that spends all coins of an address together if its fee is at most
+/// `max_extra` higher.
+pub(crate) fn draft(
+    wallet: &mut Wallet,
+    params: &SpendParams,
+    max_extra: Option<Amount>,
+) -> Result<Draft, FundingError> {
+    let make = |wallet: &mut Wallet, params: &SpendParams| {
+        let made = wallet.create_transaction(params, &mut entropy::rng());
+        made.map_err(|error| classify(wallet, error))
+    };
+    let first = make(wallet, params)?;
+    let Some(max_extra) = max_extra.filter(|_| !params.avoid_partial_spends && first.fee > Amount::ZERO) else {
+        return Ok(first);
+    };
+    // Both drafts use the same change address.
+    if let Some(change) = &first.change {
+        wallet.return_change_address(change).map_err(DatabaseError::from)?;
+    }
+    let grouped = SpendParams { avoid_partial_spends: true, ..params.clone() };
+    let second = make(wallet, &grouped);
+    let chosen = second.as_ref().is_ok_and(|second| second.fee <= first.fee + max_extra);
+    if let Ok(second) = &second {
+        tracing::info!(
+            "[{}] Fee non-grouped = {}, grouped = {}, using {}",
+            wallet.name(),
+            first.fee.to_sat(),
+            second.fee.to_sat(),
+            if chosen { "grouped" } else { "non-grouped" }
+        );
+    }
+    match second {
+        Ok(second) if chosen => Ok(second),
+        other => {
+            let taken = other.ok().and_then(|second| second.change);
+            match (&first.change, taken) {
+                (None, Some(unused)) => wallet.return_change_address(&unused).map_err(DatabaseError::from)?,
+                (Some(wanted), None) => {
+                    let kind = wanted.key.address_type();
+                    wallet.change_address(kind).map_err(FundingError::ChangeAddress)?;
+                }
+                _ => {}
+            }
+            Ok(first)
+        }
+    }
+}
+
+/// Classifies a funding error. A shortage of coins is retryable only while coins are reserved: a payment in progress
+/// returns its coins or its change before its reservation ends, so without reservations there is nothing to wait for.
+fn classify(wallet: &Wallet, error: SpendError) -> FundingError {
+    let lacks_coins = matches!(
+        error,
+        SpendError::InsufficientFunds
+            | SpendError::FeeExceedsBalance(_)
+            | SpendError::ChainTooLong
+            // The free coins are so small that too many inputs are needed.
+            | SpendError::InputsTooHeavy
+            | SpendError::CombinationTooHeavy
+            | SpendError::TooLarge
+    );
+    if lacks_coins && !wallet.locks().claims().is_empty() {
+        FundingError::Shortage(error)
+    } else {
+        FundingError::Draft(error)
+    }
+}

@@ -1,0 +1,294 @@
+//! Idempotent payments: a payment with an `idempotency_key` is made at most once, whichever member is asked.
+//!
+//! If a payment was made under the key, it or its replacement is the result. An attempt that is nowhere to be seen may
+//! still appear, so the next attempt spends one of its coins and at most one of them confirms. Another member's claim
+//! is accepted if it pays what is requested and t members may have signed it; a member that responded without knowing
+//! it has not signed it.
+//!
+//! In these cases nothing is paid and the user decides:
+//! - Too few members can know of a claimed payment. The claimant may be Byzantine, or the last honest witness.
+//! - A block has spent the payment's coins. The spender may have paid in its place.
+//! - Only gossiped records ([`keyless_cosigner::hearsay`]) of absent members, or of members that lost their disks, know
+//!   the payment.
+//!
+//! A key that was used for a different payment is refused with that payment's txid.
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+
+use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::names::{self, Claim, NameLease};
+use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::ledger::Ledger;
+use tss_wallet::wallet::record::TxRecord;
+
+use crate::chain_sync::ChainSync;
+use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+use crate::payments::error::PaymentError;
+use crate::payments::payer::Payer;
+use crate::quorum::Keys;
+
+/// Maximum number of attempts while members report other payments under the same idempotency key.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// Why a send request, with or without an idempotency key, was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    #[error("Error: idempotency_key \"{key}\" belongs to another payment, {txid}")]
+    KeyReused { key: String, txid: Txid },
+    #[error(
+        "Error: {witnesses} of the co-signers take {txid} for the payment of idempotency_key \"{key}\", and the others know nothing \
+         of it. Nothing was paid now: if that is not the payment, use another key"
+    )]
+    TooFewWitnesses { key: String, txid: Txid, witnesses: usize },
+    #[error(
+        "Error: a co-signer took {txid} for the payment of idempotency_key \"{key}\", and none that is there remembers \
+         signing it. Nothing was paid now: if that is not the payment, use another key"
+    )]
+    OnlyGossiped { key: String, txid: Txid },
+    /// A block has spent the payment's coins. `substitute` is the spender, if it pays the same.
+    #[error("Error: the payment of idempotency_key \"{key}\" can no longer confirm: {}, use another key", conflict_reason(*.substitute))]
+    Conflicted { key: String, substitute: Option<Txid> },
+    #[error(
+        "Error: the payment of idempotency_key \"{key}\" was tried before, and {by} spends its coin now. Once that is \
+         confirmed, it can no longer be made: use another key then"
+    )]
+    CoinSpentInMempool { key: String, by: Txid },
+    #[error("Error: {0}")]
+    KeyLease(#[from] QuorumError),
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+fn conflict_reason(substitute: Option<Txid>) -> String {
+    match substitute {
+        Some(txid) => format!("{txid} has spent its coins, and pays the same. If that is not the payment"),
+        None => "a block has spent its coins. If listtransactions shows no other payment in its place".to_owned(),
+    }
+}
+
+/// One send request with an idempotency key.
+pub(crate) struct IdempotentPayment<'a> {
+    pub ledger: &'a SharedLedger,
+    pub sync: &'a ChainSync,
+    pub payer: &'a Payer,
+    pub keys: &'a Keys,
+    pub request: &'a SpendRequest,
+    /// The idempotency key.
+    pub key: &'a str,
+    pub max_fee: Amount,
+}
+
+impl IdempotentPayment<'_> {
+    /// Makes the payment for an idempotency key, or returns the one already made.
+    pub(crate) async fn send(&self, note: &SendNote) -> Result<Sent, SendError> {
+        let already_paid = |txid| Ok(Sent { txid, fee_reason: FeeReason::None });
+        if let Some(txid) = self.own_payment()? {
+            return already_paid(txid);
+        }
+        let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
+        let core = self.keys.quorum.core();
+        let must_stop = || self.payer.background.must_stop(note.session);
+        let mut lease = names::lease(core, &self.keys.holding, self.key, approval, &must_stop).await?;
+        let mut attempts = 0;
+        loop {
+            if let Some(txid) = self.find_payment(&lease).await? {
+                return already_paid(txid);
+            }
+            let gossiped = self.gossiped_coins(&lease).await?;
+            let before = lease.claims().clone();
+            match self.payer.send_with(self.request, note, &self.conflicting_coins(&lease, &gossiped)?).await {
+                Ok(sent) => return Ok(sent),
+                Err(error) => {
+                    attempts += 1;
+                    // A required member has leased the key to another coordinator, which holds too few leases to pay.
+                    // Wait for that lease to end.
+                    if attempts < MAX_ATTEMPTS && error.is_key_leased_elsewhere() {
+                        lease.outlast(&must_stop).await?;
+                        continue;
+                    }
+                    let has_new_claims =
+                        attempts < MAX_ATTEMPTS && lease.ask().await.is_ok() && *lease.claims() != before;
+                    // Another member's payment may have arrived meanwhile.
+                    if !has_new_claims && self.find_payment(&lease).await?.is_none() {
+                        return Err(error.into());
+                    }
+                }
+            }
+        }
+    }
+
+    /// The payment for which this member released a partial signature under the idempotency key.
+    fn own_payment(&self) -> Result<Option<Txid>, SendError> {
+        let payment = self
+            .keys
+            .holding
+            .payment(self.key)
+            .map_err(DatabaseError::from)?
+            .and_then(|claim| find_claimed(self.ledger, &claim));
+        let Some((tx, current)) = payment else { return Ok(None) };
+        if pays(&tx, self.request, self.max_fee) {
+            Ok(Some(current.compute_txid()))
+        } else {
+            Err(SendError::KeyReused { key: self.key.to_owned(), txid: current.compute_txid() })
+        }
+    }
+
+    /// Returns the coins that gossiped idempotency records list for a key that currently has no first-hand witness.
+    /// Fails if one of them has already funded the requested payment.
+    async fn gossiped_coins(&self, lease: &NameLease<'_>) -> Result<BTreeSet<OutPoint>, SendError> {
+        let coins = lease.heard_of();
+        if !coins.is_empty() {
+            self.sync.wait_until_synced().await;
+        }
+        let payment = self.paid_with(&self.ledger.lock(), coins.iter().copied());
+        payment.map_or(Ok(coins), |txid| Err(SendError::OnlyGossiped { key: self.key.to_owned(), txid }))
+    }
+
+    /// Finds a payment of this wallet that spends one of these coins, pays what is requested, and has confirmed or
+    /// still can.
+    fn paid_with(&self, wallet: &Wallet, coins: impl Iterator<Item = OutPoint>) -> Option<Txid> {
+        let ledger = wallet.ledger();
+        coins
+            .flat_map(|coin| ledger.spenders(coin))
+            .filter(|record| ledger.is_from_me(&record.tx, wallet.keys()))
+            .filter(|record| pays(&record.tx, self.request, self.max_fee))
+            .find_map(|record| current_version(ledger, record))
+            .map(|record| record.txid)
+    }
+
+    /// Finds the payment made under an idempotency key, by this member or another.
+    async fn find_payment(&self, lease: &NameLease<'_>) -> Result<Option<Txid>, SendError> {
+        if !lease.claims().is_empty() {
+            self.sync.wait_until_synced().await;
+        }
+        if let Some(txid) = self.own_payment()? {
+            return Ok(Some(txid));
+        }
+        let needed = usize::from(self.keys.holding.threshold());
+        for claim in lease.claims().values() {
+            let ours = |tx: &Transaction| {
+                let wallet = self.ledger.lock();
+                wallet.ledger().is_from_me(tx, wallet.keys())
+            };
+            let Some((tx, current)) = find_claimed(self.ledger, claim).filter(|(tx, _)| ours(tx)) else { continue };
+            let (witnesses, silent) = lease.witnesses(&claim.txid);
+            match pays(&tx, self.request, self.max_fee) {
+                // This member signed the transaction. Had that been under this key, it would have recorded the key when
+                // it released its partial signature.
+                true if self.keys.holding.guard().has_signed(&claim.txid).map_err(DatabaseError::from)? => {
+                    return Err(SendError::TooFewWitnesses {
+                        key: self.key.to_owned(),
+                        txid: current.compute_txid(),
+                        witnesses,
+                    });
+                }
+                true if witnesses + silent >= needed => {
+                    let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
+                    self.keys.holding.remember_payment(self.key, claim.txid, &inputs).map_err(DatabaseError::from)?;
+                    return Ok(Some(current.compute_txid()));
+                }
+                true => {
+                    return Err(SendError::TooFewWitnesses {
+                        key: self.key.to_owned(),
+                        txid: current.compute_txid(),
+                        witnesses,
+                    });
+                }
+                false if witnesses >= needed => {
+                    return Err(SendError::KeyReused { key: self.key.to_owned(), txid: current.compute_txid() });
+                }
+                false => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Picks one coin from each earlier unfinished attempt under the key, so that the new payment conflicts with it. A
+    /// coin of this member's own attempt is always included. Other members' reports may be false, so from those only a
+    /// coin that coin selection could choose anyway is taken.
+    fn conflicting_coins(
+        &self,
+        lease: &NameLease<'_>,
+        gossiped: &BTreeSet<OutPoint>,
+    ) -> Result<Vec<OutPoint>, SendError> {
+        if lease.claims().is_empty() && gossiped.is_empty() {
+            return Ok(Vec::new());
+        }
+        // An invalid request is reported when the payment is attempted.
+        let Ok((params, _)) = self.payer.funder.spend_params(self.request, &[]) else { return Ok(Vec::new()) };
+        let wallet = self.ledger.lock();
+        let ledger = wallet.ledger();
+        let is_gone = |coin: OutPoint| {
+            ledger.spenders(coin).any(TxRecord::is_confirmed)
+                || ledger.get(&coin.txid).is_some_and(TxRecord::is_block_conflicted)
+        };
+        let is_lost = |claim: &Claim| {
+            let spenders = claim.inputs.iter().flat_map(|coin| ledger.spenders(*coin));
+            let mut impossible = spenders.filter(|record| record.is_block_conflicted());
+            claim.inputs.iter().copied().all(is_gone)
+                || impossible.any(|record| names::unsigned_txid(&record.tx) == claim.txid)
+        };
+        if lease.is_used_up(is_lost) {
+            let coins = lease.claims().values().flat_map(|claim| claim.inputs.iter().copied());
+            return Err(SendError::Conflicted { key: self.key.to_owned(), substitute: self.paid_with(&wallet, coins) });
+        }
+        let offered: HashSet<OutPoint> =
+            wallet.unspent(&params.coin_filter()).into_iter().map(|coin| coin.outpoint).collect();
+        let mut coins: Vec<OutPoint> = Vec::new();
+        if let Some(Claim { inputs, .. }) = self.keys.holding.payment(self.key).map_err(DatabaseError::from)? {
+            let coin = inputs.into_iter().min_by_key(|coin| (is_gone(*coin), !offered.contains(coin)));
+            if let Some(other) = coin.and_then(|coin| ledger.spenders(coin).find(|record| record.in_mempool())) {
+                return Err(SendError::CoinSpentInMempool { key: self.key.to_owned(), by: other.txid });
+            }
+            coins.extend(coin);
+        }
+        let claimed = lease.claims().values().map(|claim| claim.inputs.as_slice());
+        for inputs in claimed.chain(gossiped.iter().map(std::slice::from_ref)) {
+            if !inputs.iter().any(|input| coins.contains(input)) {
+                coins.extend(inputs.iter().find(|input| offered.contains(*input)));
+            }
+        }
+        Ok(coins)
+    }
+}
+
+/// Finds the wallet transaction that a claim refers to. Returns it with its current version, which may be a
+/// replacement.
+pub(crate) fn find_claimed(ledger: &SharedLedger, claim: &Claim) -> Option<(Transaction, Transaction)> {
+    let wallet = ledger.lock();
+    let spenders = claim.inputs.iter().flat_map(|input| wallet.ledger().spenders(*input));
+    let mut matching = spenders.filter(|record| names::unsigned_txid(&record.tx) == claim.txid);
+    matching.find_map(|record| {
+        let current = current_version(wallet.ledger(), record)?;
+        Some((record.tx.as_ref().clone(), current.tx.as_ref().clone()))
+    })
+}
+
+/// Whether a transaction pays every requested recipient. If the fee is subtracted from an amount, the output may differ
+/// by up to `max_fee`. It may exceed the requested amount if there was no change.
+fn pays(tx: &Transaction, request: &SpendRequest, max_fee: Amount) -> bool {
+    request.recipients.iter().all(|recipient| {
+        let tolerance = if recipient.subtract_fee { max_fee } else { Amount::ZERO };
+        let is_paid = |output: &TxOut| {
+            let difference = recipient.amount.to_sat().abs_diff(output.value.to_sat());
+            output.script_pubkey == recipient.script && difference <= tolerance.to_sat()
+        };
+        tx.output.iter().any(is_paid)
+    })
+}
+
+/// Follows a transaction's replacements and returns the version that currently spends its coins. Returns `None` if
+/// every version is abandoned or can no longer confirm.
+fn current_version<'a>(ledger: &'a Ledger, record: &'a TxRecord) -> Option<&'a TxRecord> {
+    // The chain of replacements is finite, because each pays a higher fee than the one before.
+    let replacements = std::iter::successors(Some(record), |record| ledger.get(&record.replaced_by?));
+    let possible = replacements.filter(|record| !record.is_abandoned() && !record.is_block_conflicted());
+    possible.min_by_key(|record| record.is_mempool_conflicted())
+}

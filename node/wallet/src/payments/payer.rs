@@ -1,0 +1,342 @@
+//! The payment flow: select coins, reserve them, have the quorum sign, record the transaction, and only then broadcast
+//! it.
+//!
+//! A failure before the transaction is recorded releases its coins. Once recorded, the payment stands even if the
+//! mempool rejects it.
+//!
+//! Owns the count of payments in progress.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
+use keyless_cosigner::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::env::{Instant, entropy, sleep};
+use keyless_cosigner::sessions::SessionInfo;
+use keyless_cosigner::signing::{FOR_APPROVAL, Terms};
+use keyless_cosigner::wire::CoinChoice;
+use keyless_rpc::wallet::backend::{Funded, SendNote, Sent, SpendRequest};
+use rand::Rng;
+use tss_wallet::wallet::ClaimError;
+use tss_wallet::wallet::feed::SendNote as LedgerNote;
+use tss_wallet::wallet::locks::ClaimId;
+use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
+use tss_wallet::wallet::spend::{Draft, PresetInput, SpendParams};
+
+use crate::broadcast::Broadcaster;
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+use crate::options::WalletOptions;
+use crate::payments::background::BackgroundPayments;
+use crate::payments::error::{PaymentError, Purpose};
+use crate::payments::funding::{Funder, FundingError, draft};
+use crate::payments::partially_signed::PartiallySignedPayments;
+use crate::payments::replaceable::ensure_replaceable;
+use crate::payments::reservation::CoinReservation;
+use crate::quorum::QuorumAccess;
+use crate::signer::Signer;
+
+/// Maximum number of times a payment repeats coin selection because other co-signers are spending the selected coins.
+const MAX_SELECTIONS: u32 = 8;
+
+/// Approximate duration of another co-signer's payment.
+const RETRY_DELAY: Duration = Duration::from_millis(60);
+
+/// Poll interval while waiting for payments to finish.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A payment that was made.
+pub(crate) struct Paid {
+    pub tx: Transaction,
+    pub fee: Amount,
+}
+
+/// Carries out one wallet's payments.
+pub(crate) struct Payer {
+    pub ledger: Arc<SharedLedger>,
+    pub quorum: Arc<QuorumAccess>,
+    pub chain: Arc<dyn ChainView>,
+    pub options: Arc<WalletOptions>,
+    pub signer: Arc<Signer>,
+    pub broadcaster: Arc<Broadcaster>,
+    pub funder: Funder,
+    pub background: BackgroundPayments,
+    pub partially_signed: PartiallySignedPayments,
+    /// Each payment in progress holds a clone, so the reference count tracks them.
+    pub in_progress: Arc<()>,
+}
+
+impl Payer {
+    /// Counts a payment as in progress until the returned value is dropped. Fails once the wallet is closed.
+    pub(crate) fn begin_payment(&self) -> Result<Arc<()>, PaymentError> {
+        let in_progress = Arc::clone(&self.in_progress);
+        if self.ledger.is_closed() {
+            return Err(PaymentError::Unloaded);
+        }
+        Ok(in_progress)
+    }
+
+    /// Aborts the payments that await operator approval and waits for the rest. A payment that continued after its
+    /// wallet was closed could be paid twice.
+    pub(crate) async fn drain(&self, timeout: Duration) {
+        let started = Instant::now();
+        while Arc::strong_count(&self.in_progress) > 1 && started.elapsed() < timeout {
+            // Abort on every pass: a payment may have been between two sessions during the previous one.
+            self.abort_approval_waits();
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn abort_approval_waits(&self) {
+        let Some(keys) = self.quorum.keys() else { return };
+        let core = keys.quorum.core();
+        let awaits_approval = |session: &SessionInfo| {
+            session.wallet == Some(keys.holding.wallet())
+                && session.coordinator == core.me()
+                && session.state == FOR_APPROVAL
+        };
+        core.sessions().iter().filter(|session| awaits_approval(session)).for_each(|session| {
+            core.abort_session(&session.id);
+        });
+    }
+
+    /// Selects coins and change for a payment without signing it.
+    pub(crate) async fn fund(&self, request: &SpendRequest) -> Result<Funded, PaymentError> {
+        let unfunded = |error| PaymentError::funding(Purpose::Draft, error);
+        let (params, _) = self.funder.spend_params(request, &[]).map_err(unfunded)?;
+        let draft_and_lock = || {
+            let mut wallet = self.ledger.lock();
+            let draft = draft(&mut wallet, &params, self.options.max_aps_fee)?;
+            if request.lock_unspents {
+                for outpoint in draft.outpoints() {
+                    wallet.lock_coin(outpoint, false).map_err(DatabaseError::from)?;
+                }
+            }
+            Ok(draft)
+        };
+        let draft = self
+            .with_free_coins(async || {
+                let _in_progress = self.begin_payment()?;
+                self.funder.with_change(&params, draft_and_lock).await.map_err(unfunded)
+            })
+            .await?;
+        let change_position = draft.change_position.and_then(|position| u32::try_from(position).ok());
+        Ok(Funded { tx: draft.tx, fee: draft.fee, change_position })
+    }
+
+    /// Makes a payment whose inputs include the `required` coins.
+    pub(crate) async fn send_with(
+        &self,
+        request: &SpendRequest,
+        note: &SendNote,
+        required: &[OutPoint],
+    ) -> Result<Sent, PaymentError> {
+        let (params, chosen) =
+            self.funder.spend_params(request, required).map_err(|error| PaymentError::funding(Purpose::Send, error))?;
+        let ledger_note =
+            LedgerNote { comment: note.comment.clone(), comment_to: note.comment_to.clone(), ..LedgerNote::default() };
+        let paid = self.pay_with_free_coins(&params, &ledger_note, note).await?;
+        Ok(Sent { txid: paid.tx.compute_txid(), fee_reason: chosen.reason })
+    }
+
+    /// Retries `fund` while it lacks coins that payments in progress have reserved. Those payments end soon and may
+    /// produce change.
+    async fn with_free_coins<T>(
+        &self,
+        mut fund: impl AsyncFnMut() -> Result<T, PaymentError>,
+    ) -> Result<T, PaymentError> {
+        let deadline = Instant::now() + self.options.signing_timeout;
+        loop {
+            match fund().await {
+                Err(error) if error.lacks_free_coins() && Instant::now() < deadline => {
+                    let _ = tokio::time::timeout(jitter(RETRY_DELAY), self.broadcaster.next_submission()).await;
+                }
+                Err(error) if error.lacks_free_coins() => {
+                    return Err(PaymentError::CoinsStillReserved(Box::new(error)));
+                }
+                other => return other,
+            }
+        }
+    }
+
+    /// Makes a payment, selecting other coins if another co-signer is spending the chosen ones. If the remaining coins
+    /// are insufficient, waits for local and remote payments in progress.
+    async fn pay_with_free_coins(
+        &self,
+        params: &SpendParams,
+        ledger_note: &LedgerNote,
+        note: &SendNote,
+    ) -> Result<Paid, PaymentError> {
+        let idempotency_key = note.idempotency_key.as_deref();
+        let approval_seconds = if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS };
+        let deadline = Instant::now() + self.options.signing_timeout;
+        let mut selections = 0;
+        self.with_free_coins(async || {
+            let contested = CoinReservation::new(&self.ledger);
+            loop {
+                let last_draw = selections >= MAX_SELECTIONS;
+                let (coins, payment) = (CoinChoice::Wallet, note.session);
+                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment };
+                let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
+match result.as_ref().err().and_then(PaymentError::contested_coin) {
+                    // The coin is a required input and has been spent meanwhile.
+                    Some(coin) if is_preset(params, &coin) && self.ledger.spender(&coin).is_some() => return result,
+                    Some(coin) if selections < MAX_SELECTIONS => {
+                        selections += 1;
+                        if is_preset(params, &coin) || self.partially_signed.has_input(params, &coin) {
+                            sleep(jitter(RETRY_DELAY)).await;
+                        } else if let Err(error) = self.ledger.lock().claim(&[coin], contested.id) {
+                            tracing::debug!(wallet = self.ledger.name(), %error, "a coin that another co-signer spends");
+                        }
+                    }
+                    // Every selection conflicted with a payment in progress. Those payments end soon, so wait and start
+                    // over.
+                    Some(_) if Instant::now() < deadline => {
+                        contested.release();
+                        sleep(jitter(RETRY_DELAY)).await;
+                        selections = 0; }
+_ => return result,
+                }
+            }
+        })
+        .await
+    }
+
+    /// One payment attempt: selects coins, signs, records and broadcasts. `purpose` decides how a funding
+    /// error is reported.
+    pub(crate) async fn pay(
+        &self,
+        params: &SpendParams,
+        note: &LedgerNote,
+        terms: Terms<'_>,
+        purpose: Purpose,
+    ) -> Result<Paid, PaymentError> {
+        let _in_progress = self.begin_payment()?;
+        if self.background.must_stop(terms.payment) {
+            return Err(PaymentError::Aborted);
+        }
+        let reservation = CoinReservation::new(&self.ledger);
+        let drafted =
+            self.funder.with_change(params, || self.draft_and_reserve(params, reservation.id, terms.coins)).await;
+        let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
+        let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
+        let sign = async || self.sign_and_commit(&draft.tx, coins, &items, note, terms).await;
+        // A payment with an idempotency key or with caller-chosen coins already conflicts with its earlier attempts.
+        let result = if terms.coins == CoinChoice::Caller || terms.idempotency_key.is_some() {
+            sign().await
+        } else {
+            self.partially_signed.track(params, draft.outpoints(), sign).await
+        };
+        // Broadcast before releasing the coins, so that a payment waiting for them finds the change.
+        if let Ok(tx) = &result {
+            self.broadcaster.broadcast(tx);
+        }
+        if let (Err(failure), Some(change)) = (&result, &draft.change)
+            && !failure.may_still_complete()
+            && let Err(error) = self.ledger.lock().return_change_address(change)
+        {
+            tracing::warn!(wallet = self.ledger.name(), %error, "a change address was not put back");
+        }
+        Ok(Paid { tx: result?, fee: draft.fee })
+    }
+
+    fn draft_and_reserve(
+        &self,
+        params: &SpendParams,
+        reservation: ClaimId,
+        coins: CoinChoice,
+    ) -> Result<(Draft, Vec<SigningItem>), FundingError> {
+        let mut wallet = self.ledger.lock();
+        let mut params = Cow::Borrowed(params);
+        // A fee bump is not a new payment and need not conflict with partially signed ones.
+        if params.add_inputs && coins == CoinChoice::Wallet {
+            let preset = |outpoint| PresetInput { outpoint, sequence: None, weight: None, prevout: None };
+            let conflicting = self.partially_signed.conflicting_coins(&wallet, &params)?;
+            if !conflicting.is_empty() {
+                params.to_mut().inputs.extend(conflicting.into_iter().map(preset));
+            }
+        }
+        let draft = draft(&mut wallet, &params, self.options.max_aps_fee)?;
+        let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT).ok_or(FundingError::Unsignable)?;
+        if let Err(error) = wallet.claim(&draft.outpoints(), reservation) {
+            if let Some(change) = &draft.change {
+                wallet.return_change_address(change).map_err(DatabaseError::from)?;
+            }
+            return Err(match error {
+                ClaimError::Claimed(error) => FundingError::CoinReserved(error),
+                ClaimError::Storage(error) => FundingError::ReservationNotStored(error),
+            });
+        }
+        Ok((draft, items))
+    }
+
+    /// Signs and sends, unchanged, a transaction that spends this wallet's coins. None of the coins may be in use by
+    /// another payment.
+    pub(crate) async fn send_built(&self, tx: &Transaction) -> Result<Txid, PaymentError> {
+        let _in_progress = self.begin_payment()?;
+        let reservation = CoinReservation::new(&self.ledger);
+        let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
+        let (coins, items) = {
+            let mut wallet = self.ledger.lock();
+            if let Some(coin) = inputs.iter().find(|coin| wallet.ledger().is_spent(**coin)) {
+                return Err(PaymentError::CoinSpent(*coin));
+            }
+            let coins = inputs.iter().map(|coin| wallet.ledger().coin(*coin, wallet.keys()).cloned());
+            let coins = coins.collect::<Option<Vec<TxOut>>>();
+            let items = wallet.signing_items(tx, SighashChoice::DEFAULT);
+            let both = coins.zip(items).ok_or(PaymentError::Unsignable)?;
+            wallet.claim(&inputs, reservation.id)?;
+            both
+        };
+        let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
+        let deadline = Instant::now() + self.options.signing_timeout;
+        let signed = loop {
+            let result = self.sign_and_commit(tx, coins.clone(), &items, &LedgerNote::default(), terms).await;
+            match result.as_ref().err().and_then(PaymentError::contested_coin) {
+                // The other payment that uses the coin will soon finish or have to release it.
+                Some(coin) if Instant::now() < deadline && self.ledger.spender(&coin).is_none() => {
+                    sleep(jitter(RETRY_DELAY)).await;
+                }
+                _ => break result?,
+            }
+        };
+        self.broadcaster.broadcast(&signed);
+        Ok(signed.compute_txid())
+    }
+
+    async fn sign_and_commit(
+        &self,
+        tx: &Transaction,
+        coins: Vec<TxOut>,
+        items: &[SigningItem],
+        note: &LedgerNote,
+        terms: Terms<'_>,
+    ) -> Result<Transaction, PaymentError> {
+        let coins: Vec<_> = coins.into_iter().map(Some).collect();
+        let signatures = self.signer.quorum_sign(tx, &coins, items, &[], terms).await?;
+        let mut tx = tx.clone();
+        apply_signatures(&mut tx, items, &signatures)?;
+        if let Some(original) = note.replaces {
+            // Check the original again: its state may have changed during a wait for operator approval.
+            let wallet = self.ledger.lock();
+            wallet
+                .ledger()
+                .get(&original)
+                .map_or(Ok(()), |record| ensure_replaceable(self.chain.as_ref(), &wallet, record))?;
+        }
+        // A write that failed may still have reached the disk, and other members know the transaction.
+        self.broadcaster.record(&tx, note.clone()).map_err(PaymentError::NotRecorded)?;
+        Ok(tx)
+    }
+}
+
+fn is_preset(params: &SpendParams, coin: &OutPoint) -> bool {
+    params.inputs.iter().any(|input| input.outpoint == *coin)
+}
+
+/// A random delay between half of `time` and all of it, so that two coordinators do not collide again.
+fn jitter(time: Duration) -> Duration {
+    time.mul_f64(entropy::rng().gen_range(0.5..=1.0))
+}

@@ -1,0 +1,228 @@
+//! The operator's access to the protections of a wallet's share: signing policy, approvals and audit log.
+//!
+//! Embedded co-signers share one operator: a policy is set on each of them, and an approval applies to all that wait
+//! for it. The audit log shown is that of this node's own co-signer.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bitcoin::hex::{DisplayHex, FromHex};
+use bitcoin::{Amount, Psbt, ScriptBuf};
+use keyless_cosigner::approvals::{Answer, AnswerError};
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::{Message, Topic};
+use keyless_cosigner::{Core, Holding, check, fence, judge, peer_name};
+use keyless_rpc::json::Value;
+use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
+use keyless_rpc::wallet::{audit, policy_text};
+use tss_wallet::audit::{Exported, Head};
+use tss_wallet::policy::{Policy, Verdict};
+use tss_wallet::wallet::psbt::PsbtError;
+use tss_wallet::{MemberId, SessionId};
+
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::durable;
+use crate::ledger::SharedLedger;
+use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess};
+use crate::signer::{Signer, SigningError, spent_outputs};
+
+/// Warning for an operator who rejects a request after this member has released its partial signature.
+const TOO_LATE: &str =
+    "This member has given its part of the signature before. The others may complete it all the same.";
+
+/// Why an operation on the signing policy or the audit log failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PolicyError {
+    #[error(transparent)]
+    Psbt(#[from] PsbtError),
+    #[error(transparent)]
+    Request(#[from] SigningError),
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Why an operator's answer to an approval request was not applied.
+#[derive(Debug, thiserror::Error)]
+pub enum ApprovalError {
+    #[error("{}", AnswerError::Unknown)]
+    UnknownRequest,
+    #[error("Error: the request has expired")]
+    Expired,
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// The wallet's co-signers that run on this node, each with its share state.
+pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Core>, Arc<Holding>)> {
+    let wallet = keys.holding.wallet();
+    let own = |core: &Arc<Core>| core.holding(&wallet).map(|holding| (Arc::clone(core), holding));
+    match &keys.quorum {
+        Quorum::Network(core) => vec![(Arc::clone(core), Arc::clone(&keys.holding))],
+        Quorum::Embedded(embedded) => embedded.cores().iter().filter_map(own).collect(),
+    }
+}
+
+/// The signing policy, approvals and audit log of one wallet.
+pub(crate) struct PolicyControl {
+    ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
+    signer: Arc<Signer>,
+    chain: Arc<dyn ChainView>,
+}
+
+impl PolicyControl {
+    pub(crate) fn new(
+        ledger: Arc<SharedLedger>,
+        quorum: Arc<QuorumAccess>,
+        signer: Arc<Signer>,
+        chain: Arc<dyn ChainView>,
+    ) -> Self {
+        Self { ledger, quorum, signer, chain }
+    }
+
+    /// Sets the policy and returns its version.
+    pub(crate) fn set_policy(&self, policy: &Policy) -> Result<u64, PolicyError> {
+        let keys = self.quorum.signing_keys()?;
+        let now = self.chain.now();
+        let description = policy_text(policy, &peer_name);
+        let mut version = 0;
+        for (core, holding) in local_cosigners(&keys) {
+            version = holding.guard().set_policy(policy.clone(), &description, now).map_err(DatabaseError::from)?;
+            fence::announce(&core, &holding);
+        }
+        tracing::warn!(wallet = self.ledger.name(), version, "signing policy set by the operator");
+        Ok(version)
+    }
+
+    /// `testsigningpolicy`.
+    pub(crate) async fn test_policy(
+        &self,
+        mut psbt: Psbt,
+        coordinator: Option<MemberId>,
+    ) -> Result<PolicyAnswer, PolicyError> {
+        let keys = self.quorum.signing_keys()?;
+        let core = keys.quorum.core();
+        let items = {
+            let wallet = self.ledger.lock();
+            wallet.fill_psbt(&mut psbt, false)?;
+            wallet.psbt_items(&mut psbt, None)?
+        };
+        let coins = spent_outputs(&psbt)?;
+        let subject = self.signer.signing_request(&psbt.unsigned_tx, &coins, &items, &psbt.inputs)?;
+        let marks = keys.holding.marks();
+        let checked = check::check(judge::own(core, &keys.holding, &marks), &subject, None);
+        let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
+        let verdict = async {
+            let checked = checked?;
+            if let Some(spend) = &checked.spend {
+                let shown =
+                    |(script, amount): &(ScriptBuf, Amount)| Payment { script: script.clone(), amount: *amount };
+                answer.payments = spend.recipients.iter().map(shown).collect();
+                answer.fee = spend.fee;
+            }
+            answer.change = checked.change;
+            judge::would(core, &keys.holding, coordinator.unwrap_or_else(|| core.me()), &checked).await
+        }
+        .await;
+        let (decision, rule, reason) = match verdict {
+            Ok(Verdict::Sign { rule }) => ("sign", Some(rule), None),
+            Ok(Verdict::Ask { rule, why }) => ("ask", Some(rule), why.map(Refusal::Policy)),
+            Ok(Verdict::Refuse(denial)) => ("refuse", None, Some(Refusal::Policy(denial))),
+            Err(refusal) => ("refuse", None, Some(refusal)),
+        };
+        decision.clone_into(&mut answer.decision);
+        (answer.rule, answer.reason) = (rule, reason.map(|reason| reason.to_string()));
+        Ok(answer)
+    }
+
+    /// Applies the operator's answer to an approval request and returns warnings for the operator.
+    pub(crate) fn answer(&self, id: &str, answer: &Answer) -> Result<Vec<String>, ApprovalError> {
+        let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
+        let keys = self.quorum.signing_keys()?;
+        let now = self.chain.now();
+        let (mut applied, mut others) = (Vec::new(), Vec::new());
+        for (core, holding) in local_cosigners(&keys) {
+            match holding.guard().answer(&request, answer.clone(), now) {
+                Ok(approval) => {
+                    tracing::warn!(
+                        wallet = self.ledger.name(),
+                        request = id,
+                        ?answer,
+                        "a request answered by the operator"
+                    );
+                    prompt_coordinator(&core, &holding, request, approval.coordinator);
+                    applied.push((holding, approval));
+                }
+                Err(AnswerError::Unknown) => others.push(holding),
+                Err(AnswerError::Expired) => return Err(ApprovalError::Expired),
+                Err(AnswerError::Holding(error)) => return Err(ApprovalError::Database(error.into())),
+            }
+        }
+        // Embedded co-signers share one operator and may receive the request at different times, so pass the answer on
+        // to those that have not seen it.
+        let (_, answered) = applied.first().ok_or(ApprovalError::UnknownRequest)?;
+        others
+            .iter()
+            .try_for_each(|holding| holding.guard().adopt(&request, answered, now))
+            .map_err(DatabaseError::from)?;
+        let mut too_late = false;
+        for (holding, approval) in applied.iter().filter(|_| *answer != Answer::Approved) {
+            too_late |= holding.guard().has_given(&request, approval).map_err(DatabaseError::from)?;
+        }
+        Ok(Vec::from_iter(too_late.then(|| TOO_LATE.to_owned())))
+    }
+
+    pub(crate) fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>, PolicyError> {
+        Ok(export_entries(&self.quorum.signing_keys()?.holding, count, skip)?)
+    }
+
+    pub(crate) fn verify_audit_log(&self) -> Result<AuditCheck, PolicyError> {
+        let keys = self.quorum.signing_keys()?;
+        let (head, checked) = keys.holding.guard().verify().map_err(DatabaseError::from)?;
+        let signature = head.sign(&keys.holding.wallet(), keys.quorum.core().identity());
+        Ok(AuditCheck {
+            entries: head.entries,
+            head: head.hash.to_lower_hex_string(),
+            signature: signature.to_lower_hex_string(),
+            error: checked.err().map(|error| error.to_string()),
+        })
+    }
+}
+
+/// Returns a member's audit log entries in a form that can be verified externally.
+fn export_entries(holding: &Holding, count: u64, skip: u64) -> Result<Vec<AuditEntry>, DatabaseError> {
+    // Read one extra entry: the first exported entry chains to its hash.
+    let entries = holding.guard().entries(count.saturating_add(1), skip).map_err(DatabaseError::from)?;
+    let mut previous = Head::EMPTY.hash;
+    let mut shown = Vec::with_capacity(entries.len());
+    for (number, hash, entry) in entries {
+        let exported = Exported::new(number, previous, hash, &entry).map_err(DatabaseError::from)?;
+        shown.push(AuditEntry::of(&exported, entry));
+        previous = hash;
+    }
+    let beyond = shown.len().saturating_sub(usize::try_from(count).unwrap_or(usize::MAX));
+    Ok(shown.split_off(beyond))
+}
+
+/// Writes a member's whole audit log to a file, in the `getauditlog` format, before its wallet is removed. Durable on
+/// return.
+pub(crate) fn save_audit_log(holding: &Holding, file: &Path) -> Result<(), DatabaseError> {
+    let entries = export_entries(holding, u64::MAX - 1, 0)?;
+    let text = Value::arr(entries.into_iter().map(audit::value)).pretty(2);
+    let written =
+        file.parent().map_or(Ok(()), durable::directory).and_then(|()| durable::write(file, &[text.as_bytes()]));
+    written.map_err(|error| DatabaseError::File { path: file.to_owned(), error })
+}
+
+/// Prompts the coordinator to repeat its request at once. Otherwise it retries every few seconds.
+fn prompt_coordinator(core: &Core, holding: &Holding, request: [u8; 32], coordinator: MemberId) {
+    let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(request) };
+    if coordinator != core.me() {
+        core.tell(&topic, coordinator, &Message::Answered);
+    }
+}

@@ -1,0 +1,124 @@
+//! A loaded wallet's access to its share and its quorum.
+//!
+//! Owns the reference to the current epoch's share.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use keyless_cosigner::devquorum::Embedded;
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::{Core, Holding, QuorumError};
+use keyless_p2p::cosigners::{PeerId, public_key_of};
+use parking_lot::{Mutex, MutexGuard};
+use tss_wallet::{Epoch, MemberId, WalletId};
+
+use crate::ledger::SharedLedger;
+
+/// Where a wallet's signatures come from.
+#[derive(Clone)]
+pub enum Quorum {
+    /// Co-signers embedded in this process.
+    Embedded(Arc<Embedded>),
+    /// Other nodes, over the network of co-signers.
+    Network(Arc<Core>),
+}
+
+impl Quorum {
+    /// Returns this node's own co-signer.
+    pub fn core(&self) -> &Arc<Core> {
+        match self {
+            Self::Embedded(embedded) => embedded.own(),
+            Self::Network(core) => core,
+        }
+    }
+}
+
+/// This member's share of a wallet, and the quorum it belongs to.
+#[derive(Clone)]
+pub struct Keys {
+    pub holding: Arc<Holding>,
+    pub quorum: Quorum,
+}
+
+/// Why a wallet cannot sign at all, with Core's messages.
+#[derive(Debug, thiserror::Error)]
+pub enum NoKeysError {
+    #[error("Error: Private keys are disabled for this wallet")]
+    WatchOnly,
+    #[error("Error: This wallet has no available keys")]
+    Blank,
+}
+
+/// An error, with a note if this member's share is stale.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}{}", .stale.as_ref().map(|stale| format!(" ({stale})")).unwrap_or_default())]
+pub struct WithStaleNote<E: std::error::Error> {
+    pub error: E,
+    stale: Option<Box<QuorumError>>,
+}
+
+/// The share and quorum of one loaded wallet, if it has keys.
+pub(crate) struct QuorumAccess {
+    ledger: Arc<SharedLedger>,
+    /// `None` for a wallet without keys. Refers to the latest epoch's share, because shares of earlier epochs must not
+    /// stay in memory.
+    keys: Option<Mutex<Keys>>,
+}
+
+impl QuorumAccess {
+    pub(crate) fn new(ledger: Arc<SharedLedger>, keys: Option<Keys>) -> Self {
+        Self { ledger, keys: keys.map(Mutex::new) }
+    }
+
+    /// Returns the current share and its quorum, if the wallet has keys. A reshare may have replaced the share since
+    /// the last call.
+    pub fn keys(&self) -> Option<Keys> {
+        let mut keys = self.lock_keys()?;
+        if let Some(current) = keys.quorum.core().holding(&keys.holding.wallet()) {
+            keys.holding = current;
+        }
+        Some(keys.clone())
+    }
+
+    fn lock_keys(&self) -> Option<MutexGuard<'_, Keys>> {
+        self.keys.as_ref().map(|keys| keys.lock())
+    }
+
+    /// Whether this is the quorum wallet with the given id.
+    pub(crate) fn has_id(&self, wallet: WalletId) -> bool {
+        self.lock_keys().is_some_and(|keys| keys.holding.wallet() == wallet)
+    }
+
+    /// Returns the share and its quorum, or why the wallet has none.
+    pub(crate) fn signing_keys(&self) -> Result<Keys, NoKeysError> {
+        let kind = self.ledger.lock().kind();
+        self.keys().ok_or(if kind.watch_only { NoKeysError::WatchOnly } else { NoKeysError::Blank })
+    }
+
+    /// Extends an error with a note that this member's share is stale, if another member claims a later epoch.
+    pub(crate) fn note_if_stale<E: std::error::Error>(&self, error: E) -> WithStaleNote<E> {
+        let stale = self.keys().and_then(|Keys { holding, .. }| {
+            // Add no note for a force-restored share: the later epoch is either lost or handled by operator approval.
+            let is_forced = holding.guard().is_forced(holding.epoch());
+            let later = holding.later_epoch().filter(|_| !is_forced)?;
+            Some(Box::new(stale_share_error(&holding, later)))
+        });
+        WithStaleNote { error, stale }
+    }
+}
+
+/// The error for a member whose quorum has advanced to a later epoch.
+pub(crate) fn stale_share_error(holding: &Holding, later: Epoch) -> QuorumError {
+    let (wallet, mine, theirs) = (holding.name().to_owned(), holding.epoch().0, later.0);
+    if holding.is_out() { QuorumError::Out { epoch: theirs } } else { QuorumError::Stale { wallet, mine, theirs } }
+}
+
+/// Whether a member gave this refusal. The co-signer reports other members' refusals only as text.
+pub(crate) fn reports_refusal(error: &QuorumError, refusal: &Refusal) -> bool {
+    error.to_string().contains(&refusal.to_string())
+}
+
+/// The member with this PeerId, if the text is one.
+pub(crate) fn parse_member(text: &str) -> Option<MemberId> {
+    PeerId::from_str(text).ok().and_then(|peer| public_key_of(&peer)).map(MemberId)
+}

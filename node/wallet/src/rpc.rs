@@ -1,0 +1,30 @@
+//! The adapter between the wallets and `keyless_rpc`.
+//!
+//! Implements that crate's wallet traits, builds its result types, and holds every conversion of a typed error to an
+//! [`RpcError`]. No other module knows an RPC error code.
+
+mod errors;
+mod guarded;
+mod handle;
+pub(crate) mod views;
+mod wallets;
+
+use std::pin::Pin;
+
+use keyless_cosigner::env::Environment;
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::Result;
+
+/// Runs work that may block, and waits for its result.
+fn blocking<T, F>(env: &Environment, work: F) -> BoxFuture<T>
+where
+    T: Send + 'static,
+    F: AsyncFnOnce() -> Result<T> + Send + 'static,
+{
+    let task = env.spawn(work);
+    Box::pin(async {
+        task.await.unwrap_or_else(|error| Err(RpcError::internal(format!("the wallet's work ended early: {error}"))))
+    })
+}
+
+type BoxFuture<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;

@@ -1,0 +1,455 @@
+//! The conversion of typed errors to RPC errors. The message is the error's `Display` text; the codes are Core's.
+
+use keyless_cosigner::QuorumError;
+use keyless_rpc::error::{RpcError, code};
+use tss_wallet::wallet::feed::AbandonError;
+use tss_wallet::wallet::message::MessageError;
+use tss_wallet::wallet::psbt::PsbtError;
+
+use crate::address_pool::PoolError;
+use crate::backup::{BackupError, ExportError};
+use crate::chain_sync::rescan::RescanError;
+use crate::database::DatabaseError;
+use crate::disk::keyless::KeylessError;
+use crate::fees::FeeError;
+use crate::imports::ImportError;
+use crate::manager::allowlist::AllowlistError;
+use crate::manager::create::CreateError;
+use crate::manager::delete::DeleteError;
+use crate::manager::load::{LoadError, UnloadError};
+use crate::manager::repair::RepairError;
+use crate::manager::restore::RestoreError;
+use crate::manager::verify::NoBackupFile;
+use crate::membership::MembershipError;
+use crate::passphrase::PassphraseError;
+use crate::payments::background::BackgroundError;
+use crate::payments::bump::BumpError;
+use crate::payments::error::{PaymentError, Purpose};
+use crate::payments::idempotent::SendError;
+use crate::payments::replaceable::NotReplaceable;
+use crate::policy::{ApprovalError, PolicyError};
+use crate::quorum::{NoKeysError, WithStaleNote};
+use crate::signer::{SignError, SigningError};
+
+/// An error that has an RPC error code.
+trait Code {
+    fn code(&self) -> i32;
+}
+
+/// Implements `From` for the errors that operations return.
+macro_rules! into_rpc_error {
+    ($($error:ty),* $(,)?) => {$(
+        impl From<$error> for RpcError {
+            fn from(error: $error) -> Self {
+                Self::new(error.code(), error.to_string())
+            }
+        }
+    )*};
+}
+
+into_rpc_error!(
+    AllowlistError,
+    ApprovalError,
+    BackgroundError,
+    CreateError,
+    DatabaseError,
+    DeleteError,
+    ExportError,
+    FeeError,
+    ImportError,
+    LoadError,
+    MembershipError,
+    NoBackupFile,
+    NoKeysError,
+    PassphraseError,
+    PaymentError,
+    PolicyError,
+    PoolError,
+    RepairError,
+    RescanError,
+    RestoreError,
+    SignError,
+    UnloadError,
+    WithStaleNote<BumpError>,
+    WithStaleNote<PaymentError>,
+    WithStaleNote<SendError>
+);
+
+impl From<BackupError> for RpcError {
+    fn from(error: BackupError) -> Self {
+        // Core gives only this generic message for the failures that can also occur there.
+        let failed = "Error: Wallet backup failed!";
+        match error {
+            BackupError::NodeFile(_) | BackupError::WrongSealKey(_) => Self::wallet(format!("{failed} {error}")),
+            _ => Self::wallet(failed),
+        }
+    }
+}
+
+/// Converts the error of `abandontransaction`, which is the ledger's own type.
+pub(crate) fn abandon_error(error: AbandonError) -> RpcError {
+    match error {
+        AbandonError::Storage(error) => DatabaseError::from(error).into(),
+        other => RpcError::invalid_address_or_key(other.to_string()),
+    }
+}
+
+impl<E: Code + std::error::Error> Code for WithStaleNote<E> {
+    fn code(&self) -> i32 {
+        self.error.code()
+    }
+}
+
+impl Code for DatabaseError {
+    fn code(&self) -> i32 {
+        code::RPC_DATABASE_ERROR
+    }
+}
+
+impl Code for NoKeysError {
+    fn code(&self) -> i32 {
+        code::RPC_WALLET_ERROR
+    }
+}
+
+impl Code for FeeError {
+    fn code(&self) -> i32 {
+        code::RPC_WALLET_ERROR
+    }
+}
+
+impl Code for NoBackupFile {
+    fn code(&self) -> i32 {
+        code::RPC_INVALID_PARAMETER
+    }
+}
+
+impl Code for QuorumError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Locked => code::RPC_WALLET_UNLOCK_NEEDED,
+            _ => code::RPC_WALLET_ERROR,
+        }
+    }
+}
+
+impl Code for PsbtError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::SighashMismatch => code::RPC_DESERIALIZATION_ERROR,
+            Self::MissingInputs => code::RPC_TRANSACTION_ERROR,
+            _ => code::RPC_WALLET_ERROR,
+        }
+    }
+}
+
+impl Code for MessageError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::NotAKey => code::RPC_TYPE_ERROR,
+            Self::NotOurs => code::RPC_WALLET_ERROR,
+            Self::Invalid => code::RPC_INVALID_ADDRESS_OR_KEY,
+        }
+    }
+}
+
+impl Code for KeylessError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Marker { .. } => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for RescanError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Pruned | Self::Aborted | Self::AbortedByUser | Self::MissingBlock => code::RPC_MISC_ERROR,
+            Self::AlreadyRunning => code::RPC_WALLET_ERROR,
+            Self::Mempool(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for ImportError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Refused(_) => code::RPC_WALLET_ERROR,
+            Self::UnknownBlock | Self::NotInProof | Self::Unrelated => code::RPC_INVALID_ADDRESS_OR_KEY,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for PoolError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Lease(_) | Self::Address(_) => code::RPC_WALLET_KEYPOOL_RAN_OUT,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for SigningError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Request(_) => code::RPC_INTERNAL_ERROR,
+            Self::Quorum(error) => error.code(),
+        }
+    }
+}
+
+impl Code for SignError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Sighash(_) => code::RPC_INVALID_PARAMETER,
+            Self::ScriptMismatch { .. } => code::RPC_DESERIALIZATION_ERROR,
+            Self::Signatures(_) => code::RPC_INTERNAL_ERROR,
+            Self::Psbt(error) => error.code(),
+            Self::Message(error) => error.code(),
+            Self::Signing(error) => error.code(),
+        }
+    }
+}
+
+impl Code for NotReplaceable {
+    fn code(&self) -> i32 {
+        match self {
+            Self::WalletDescendants | Self::MempoolDescendants => code::RPC_INVALID_PARAMETER,
+            Self::Mined | Self::AlreadyReplaced { .. } => code::RPC_WALLET_ERROR,
+        }
+    }
+}
+
+impl Code for PaymentError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Funding { purpose: Purpose::Send, .. } => code::RPC_WALLET_INSUFFICIENT_FUNDS,
+            Self::Funding { .. }
+            | Self::Unloaded
+            | Self::Aborted
+            | Self::CoinSpent(_)
+            | Self::Reservation(_)
+            | Self::Unsignable => code::RPC_WALLET_ERROR,
+            Self::Signatures(_) => code::RPC_INTERNAL_ERROR,
+            Self::NotRecorded(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::CoinsStillReserved(error) => error.code(),
+            Self::Signing(error) => error.code(),
+            Self::NotReplaceable(error) => error.code(),
+        }
+    }
+}
+
+impl Code for SendError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::KeyReused { .. }
+            | Self::TooFewWitnesses { .. }
+            | Self::OnlyGossiped { .. }
+            | Self::Conflicted { .. }
+            | Self::CoinSpentInMempool { .. } => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::KeyLease(error) => error.code(),
+            Self::Payment(error) => error.code(),
+        }
+    }
+}
+
+impl Code for BackgroundError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::TooMany | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::Payment(error) => error.code(),
+        }
+    }
+}
+
+impl Code for BumpError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::OutputsWithChangeIndex
+            | Self::ChangeIndexOutOfRange
+            | Self::NoRecipient
+            | Self::BelowIncrement { .. }
+            | Self::BelowRequired(_) => code::RPC_INVALID_PARAMETER,
+            Self::UnknownTransaction => code::RPC_INVALID_ADDRESS_OR_KEY,
+            Self::InputSpent { .. } => code::RPC_MISC_ERROR,
+            Self::AmountOverflow => code::RPC_INTERNAL_ERROR,
+            Self::ForeignInputs
+            | Self::BelowMempoolMinimum { .. }
+            | Self::ClusterTooLarge
+            | Self::AboveMaximum { .. }
+            | Self::Unsolvable => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::NotReplaceable(error) => error.code(),
+            Self::Payment(error) => error.code(),
+        }
+    }
+}
+
+impl Code for ExportError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::CreateFile(_) | Self::Ledger(_) | Self::Archive(_) | Self::Io(_) => code::RPC_WALLET_ERROR,
+            Self::Scratch(error) => error.code(),
+        }
+    }
+}
+
+impl Code for PassphraseError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Incorrect => code::RPC_WALLET_PASSPHRASE_INCORRECT,
+            Self::EncryptionFailed(_) => code::RPC_WALLET_ENCRYPTION_FAILED,
+            Self::ReshareInProgress | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for PolicyError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::Psbt(error) => error.code(),
+            Self::Request(error) => error.code(),
+        }
+    }
+}
+
+impl Code for ApprovalError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::UnknownRequest => code::RPC_INVALID_ADDRESS_OR_KEY,
+            Self::Expired | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for MembershipError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::InvalidQuorum(_) => code::RPC_INVALID_PARAMETER,
+            Self::NotAMember(_) => code::RPC_INVALID_ADDRESS_OR_KEY,
+            Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::Quorum(error) => error.code(),
+        }
+    }
+}
+
+impl Code for LoadError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::AlreadyLoaded(_) => code::RPC_WALLET_ALREADY_LOADED,
+            Self::Unusable(_) => code::RPC_WALLET_NOT_FOUND,
+            Self::NameReserved(_)
+            | Self::Unverified(_)
+            | Self::NoShare
+            | Self::OtherIdentity
+            | Self::NoNetwork
+            | Self::RestartPending(_)
+            | Self::EmbeddedOnMainnet
+            | Self::Embedded(_)
+            | Self::Share(_)
+            | Self::Pruned => code::RPC_WALLET_ERROR,
+            Self::Accounts(_) => code::RPC_INTERNAL_ERROR,
+            Self::DamagedLedger(_) | Self::Sync(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::PaymentState(error) => error.code(),
+        }
+    }
+}
+
+impl Code for UnloadError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::NameReserved(_) => code::RPC_WALLET_ERROR,
+            Self::NotLoaded => code::RPC_WALLET_NOT_FOUND,
+        }
+    }
+}
+
+impl Code for CreateError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::EmptyName | Self::InvalidQuorum(_) => code::RPC_INVALID_PARAMETER,
+            Self::PassphraseForBlank => code::RPC_WALLET_ENCRYPTION_FAILED,
+            Self::Unverified(_)
+            | Self::NameReserved(_)
+            | Self::DirectoryReserved(_)
+            | Self::RestartPending(_)
+            | Self::PassphraseForWatchOnly
+            | Self::Experimental
+            | Self::NoCosigners
+            | Self::UnfinishedWithoutPassphrase(_) => code::RPC_WALLET_ERROR,
+            Self::KeyGeneration(error) => error.code(),
+            Self::Keyless(error) => error.code(),
+            Self::Load(error) => error.code(),
+            Self::Passphrase(error) => error.code(),
+        }
+    }
+}
+
+impl Code for RestoreError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::EmptyName | Self::NoFile => code::RPC_INVALID_PARAMETER,
+            Self::PathIsFile(_) | Self::AlreadyExists(_) | Self::OtherShareUnconfirmed { .. } => {
+                code::RPC_WALLET_ALREADY_EXISTS
+            }
+            Self::Unusable(_) => code::RPC_WALLET_NOT_FOUND,
+            Self::PassphraseNeeded(_) => code::RPC_WALLET_UNLOCK_NEEDED,
+            Self::WrongPassphrase => code::RPC_WALLET_PASSPHRASE_INCORRECT,
+            Self::Unverified(_)
+            | Self::NameReserved(_)
+            | Self::DirectoryReserved(_)
+            | Self::RestartPending(_)
+            | Self::MemberIsOtherNode { .. }
+            | Self::NodeHasShares { .. } => code::RPC_WALLET_ERROR,
+            Self::Load(error) => error.code(),
+            Self::Unload(error) => error.code(),
+        }
+    }
+}
+
+impl Code for RepairError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::InvalidPeerId(_) => code::RPC_INVALID_PARAMETER,
+            Self::RestartPending(_) | Self::NoCosigners => code::RPC_WALLET_ERROR,
+            Self::Quorum(error) => error.code(),
+        }
+    }
+}
+
+impl Code for DeleteError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Embedded
+            | Self::TooFewRemain { .. }
+            | Self::MembersMissing { .. }
+            | Self::NeedsApproval(_)
+            | Self::SuccessorsOffline { .. } => code::RPC_INVALID_PARAMETER,
+            Self::RestartPending(_) | Self::Deferred { .. } | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::Quorum(error) => error.code(),
+            Self::Unload(error) => error.code(),
+        }
+    }
+}
+
+impl Code for AllowlistError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::NoNetwork | Self::NetworkStopped => code::RPC_WALLET_ERROR,
+            Self::Syntax(_) | Self::NotListed(_) | Self::BelowThreshold { .. } | Self::Refused(_) => {
+                code::RPC_INVALID_PARAMETER
+            }
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The RPC interface to a wallet's signing policy, approvals, audit log and blame records.
+
+use async_trait::async_trait;
+use bitcoin::Psbt;
+use bitcoin::hex::DisplayHex;
+use keyless_cosigner::approvals::Answer;
+use keyless_cosigner::{blame, peer_name};
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{
+    AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, Result,
+};
+use tss_wallet::MemberId;
+use tss_wallet::policy::Policy;
+
+use crate::database::DatabaseError;
+use crate::policy::local_cosigners;
+use crate::quorum::parse_member;
+use crate::rpc::handle::Handle;
+use crate::rpc::views::pending_approval;
+
+#[async_trait]
+impl Guarded for Handle {
+    fn signing_policy(&self) -> Result<PolicyInfo> {
+        let keys = self.wallet.quorum.signing_keys()?;
+        let set = keys.holding.guard().policy();
+        let members = u8::try_from(keys.holding.members().len()).unwrap_or(u8::MAX);
+        Ok(PolicyInfo { version: set.version, policy: set.policy, members, threshold: keys.holding.threshold() })
+    }
+
+    async fn set_signing_policy(&self, policy: Policy) -> Result<u64> {
+        self.run(async move |loaded| loaded.policy.set_policy(&policy)).await
+    }
+
+    async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer> {
+        self.run(async move |loaded| loaded.policy.test_policy(psbt, coordinator).await).await
+    }
+
+    fn pending_approvals(&self) -> Result<Vec<PendingApproval>> {
+        let keys = self.wallet.quorum.signing_keys()?;
+        let now = self.node.chain.now();
+        let mut rows = Vec::new();
+        for (core, holding) in local_cosigners(&keys) {
+            let open = holding.guard().open_questions(now);
+            rows.extend(open.iter().map(|(id, approval)| pending_approval(&core.me(), id, approval)));
+        }
+        rows.sort_by(|one, other| (one.asked, &one.id).cmp(&(other.asked, &other.id)));
+        Ok(rows)
+    }
+
+    async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>> {
+        let id = id.to_owned();
+        let answer = rejection.map_or(Answer::Approved, |reason| Answer::Rejected(reason.to_owned()));
+        self.run(async move |loaded| loaded.policy.answer(&id, &answer)).await
+    }
+
+    async fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>> {
+        self.run(async move |loaded| loaded.policy.audit_log(count, skip)).await
+    }
+
+    async fn verify_audit_log(&self) -> Result<AuditCheck> {
+        self.run(async |loaded| loaded.policy.verify_audit_log()).await
+    }
+
+    fn blames(&self, count: u64, skip: u64) -> Result<Vec<Blame>> {
+        let keys = self.wallet.quorum.signing_keys()?;
+        let holding = &keys.holding;
+        let bans = holding.bans();
+        let banned = |member: &MemberId| holding.index_of(member).is_some_and(|party| bans.contains(&party));
+        let mut all = blame::accusations(holding).map_err(DatabaseError::from)?;
+        let before = |end: usize, number: u64| end.saturating_sub(usize::try_from(number).unwrap_or(usize::MAX));
+        let end = before(all.len(), skip);
+        let shown = all.drain(before(end, count)..end).map(|row| Blame {
+            peerid: peer_name(&row.member),
+            kind: row.kind,
+            session: row.session.to_string(),
+            time: row.time,
+            reason: row.reason,
+            evidence: row.evidence.iter().map(|envelope| envelope.to_lower_hex_string()).collect(),
+            banned: banned(&row.member),
+        });
+        Ok(shown.collect())
+    }
+
+    fn member_of(&self, peerid: &str) -> Result<MemberId> {
+        parse_member(peerid).ok_or_else(|| RpcError::invalid_parameter(format!("Invalid peerid \"{peerid}\"")))
+    }
+
+    fn peerid_of(&self, member: &MemberId) -> String {
+        peer_name(member)
+    }
+}

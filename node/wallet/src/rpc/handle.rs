@@ -1,0 +1,324 @@
+//! The RPC interface of one loaded wallet.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, Txid};
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{
+    Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
+    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, Redealt, Rescanned, Result, Scanning, SendNote, Sent,
+    SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings,
+};
+use tss_wallet::wallet::keychain::{AddressType, ChainId};
+use tss_wallet::wallet::spend::fees::FeeRate as Rate;
+
+use crate::database::DatabaseError;
+use crate::loaded_wallet::{LoadedWallet, NodeServices};
+use crate::quorum::{Keys, Quorum};
+use crate::rpc::errors::abandon_error;
+use crate::rpc::{BoxFuture, blocking, views};
+use crate::{fees, imports, status};
+
+/// The RPC layer's handle to a loaded wallet.
+pub(crate) struct Handle {
+    pub wallet: Arc<LoadedWallet>,
+    pub node: NodeServices,
+}
+
+impl Handle {
+    /// Runs work on the wallet that may block, and converts its error.
+    pub(crate) fn run<T: Send + 'static, E: Into<RpcError>>(
+        &self,
+        work: impl AsyncFnOnce(&LoadedWallet) -> std::result::Result<T, E> + Send + 'static,
+    ) -> BoxFuture<T> {
+        let loaded = Arc::clone(&self.wallet);
+        blocking(&self.node.env, async move || work(&loaded).await.map_err(Into::into))
+    }
+
+    /// Runs work on the wallet that may block and cannot fail.
+    fn query<T: Send + 'static>(&self, work: impl AsyncFnOnce(&LoadedWallet) -> T + Send + 'static) -> BoxFuture<T> {
+        self.run(async move |loaded| Ok::<T, RpcError>(work(loaded).await))
+    }
+}
+
+#[async_trait]
+impl WalletHandle for Handle {
+    fn name(&self) -> &str {
+        self.wallet.name()
+    }
+
+    fn settings(&self) -> WalletSettings {
+        let devquorum = match self.wallet.keys() {
+            Some(Keys { quorum: Quorum::Embedded(embedded), .. }) => {
+                let quorum = embedded.devquorum();
+                Some((u16::from(quorum.threshold), u16::from(quorum.members)))
+            }
+            _ => None,
+        };
+        let (kind, avoid_reuse) = {
+            let wallet = self.wallet.wallet();
+            (wallet.kind(), wallet.avoid_reuse())
+        };
+        WalletSettings {
+            private_keys_enabled: !kind.watch_only,
+            avoid_reuse,
+            blank: kind.blank,
+            keypool_size: self.node.options.keypool,
+            address_type: self.node.options.address_type,
+            change_type: self.node.options.change_type,
+            signal_rbf: self.node.options.signal_rbf,
+            max_tx_fee: self.node.options.max_tx_fee,
+            dust_relay_rate: FeeRate { sat_per_kvb: self.node.options.dust_relay_fee.0 },
+            psbt_version: self.node.options.psbt_version,
+            devquorum,
+        }
+    }
+
+    fn encryption(&self) -> Encryption {
+        self.wallet.passphrase.encryption()
+    }
+
+    fn scanning(&self) -> Option<Scanning> {
+        self.wallet.rescanner.scanning()
+    }
+
+    async fn synced(&self) -> Result<()> {
+        if self.wallet.sync.is_synced() {
+            return Ok(());
+        }
+        self.query(async |loaded| loaded.sync.wait_until_synced().await).await
+    }
+
+    fn read(&self, f: &mut dyn FnMut(&dyn Ledger)) {
+        f(&*self.wallet.wallet());
+    }
+
+    async fn new_address(&self, label: &str, address_type: AddressType) -> Result<Address> {
+        let label = label.to_owned();
+        self.run(async move |loaded| loaded.pool.take_address(&label, address_type).await).await
+    }
+
+    async fn change_address(&self, address_type: AddressType) -> Result<Address> {
+        self.run(async move |loaded| loaded.pool.take_change_address(address_type).await).await
+    }
+
+    async fn set_avoid_reuse(&self, value: bool) -> Result<()> {
+        self.run(async move |loaded| loaded.wallet().set_avoid_reuse(value).map(|_| ()).map_err(DatabaseError::from))
+            .await
+    }
+
+    async fn set_label(&self, script: &Script, label: &str) -> Result<()> {
+        let (script, label) = (script.to_owned(), label.to_owned());
+        self.run(async move |loaded| {
+            loaded.wallet().set_address_label(&script, &label).map_err(DatabaseError::from)?;
+            loaded.gossip.share_label(&script, &label);
+            Ok::<(), DatabaseError>(())
+        })
+        .await
+    }
+
+    async fn keypool_refill(&self, size: Option<u32>) -> Result<()> {
+        let size = size.unwrap_or(self.node.options.leased);
+        self.run(async move |loaded| loaded.pool.fill(ChainId::all(), size).await).await
+    }
+
+    async fn lock_coins(&self, coins: &[OutPoint], persistent: bool) -> Result<()> {
+        let coins = coins.to_vec();
+        self.run(async move |loaded| {
+            let mut wallet = loaded.wallet();
+            coins.iter().try_for_each(|coin| wallet.lock_coin(*coin, persistent)).map_err(DatabaseError::from)
+        })
+        .await
+    }
+
+    async fn unlock_coins(&self, coins: Option<&[OutPoint]>) -> Result<()> {
+        let coins = coins.map(<[OutPoint]>::to_vec);
+        self.run(async move |loaded| {
+            let mut wallet = loaded.wallet();
+            match coins {
+                None => wallet.unlock_all_coins(),
+                Some(coins) => coins.iter().try_for_each(|coin| wallet.unlock_coin(*coin)),
+            }
+            .map_err(DatabaseError::from)
+        })
+        .await
+    }
+
+    async fn abandon(&self, txid: Txid) -> Result<()> {
+        self.run(async move |loaded| loaded.wallet().abandon_transaction(txid).map_err(abandon_error)).await
+    }
+
+    async fn fee_rate(&self, fee: FeeChoice) -> Result<(FeeRate, FeeReason)> {
+        let node = self.node.clone();
+        let chosen = self.run(async move |_| fees::choose(&node.options, node.chain.as_ref(), fee)).await?;
+        Ok((FeeRate { sat_per_kvb: chosen.rate.0 }, chosen.reason))
+    }
+
+    async fn bump_fee(&self, coins: &[OutPoint], rate: FeeRate) -> Result<Amount> {
+        let (coins, rate) = (coins.to_vec(), Rate(rate.sat_per_kvb));
+        let chain = Arc::clone(&self.node.chain);
+        self.query(async move |_| chain.combined_bump_fee(&coins, rate).unwrap_or_default()).await
+    }
+
+    async fn fund(&self, request: &SpendRequest) -> Result<Funded> {
+        let request = request.clone();
+        self.run(async move |loaded| loaded.payments.fund(&request).await).await
+    }
+
+    async fn send(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent> {
+        let (request, note) = (request.clone(), note.clone());
+        self.run(async move |loaded| loaded.payments.send(&request, &note).await).await
+    }
+
+    async fn send_built(&self, tx: Transaction) -> Result<Txid> {
+        self.run(async move |loaded| loaded.payments.send_built(&tx).await).await
+    }
+
+    async fn send_later(&self, request: &SpendRequest, note: &SendNote) -> Result<String> {
+        let (request, note) = (request.clone(), SendNote { detached: true, ..note.clone() });
+        self.run(async move |loaded| loaded.payments.send_in_background(request, note)).await
+    }
+
+    async fn bump(&self, request: &BumpRequest, draft: bool) -> Result<Bumped> {
+        let request = request.clone();
+        self.run(async move |loaded| loaded.payments.bump(&request, draft).await).await
+    }
+
+    async fn commit(&self, tx: Transaction, note: &SendNote) -> Result<Txid> {
+        let note = note.clone();
+        self.run(async move |loaded| loaded.broadcaster.commit_signed(&tx, &note)).await
+    }
+
+    async fn sign_transaction(
+        &self,
+        tx: Transaction,
+        prevouts: &[PrevOut],
+        sighash: SighashType,
+    ) -> Result<SignedTransaction> {
+        let prevouts = prevouts.to_vec();
+        self.run(async move |loaded| loaded.signer.sign_raw(tx, &prevouts, sighash).await).await
+    }
+
+    async fn process_psbt(&self, psbt: Psbt, options: PsbtOptions) -> Result<ProcessedPsbt> {
+        self.run(async move |loaded| loaded.signer.process_psbt(psbt, options).await).await
+    }
+
+    async fn sign_message(&self, script: &Script, message: &str) -> Result<String> {
+        let (script, message) = (script.to_owned(), message.to_owned());
+        self.run(async move |loaded| loaded.signer.sign_message(&script, &message).await).await
+    }
+
+    async fn import(&self, request: Import) -> Result<Imports> {
+        self.run(async move |loaded| imports::import_descriptor(&loaded.ledger, request)).await
+    }
+
+    async fn rescan_from(&self, time: u64) -> Result<u64> {
+        self.run(async move |loaded| loaded.rescanner.rescan_time(time)).await
+    }
+
+    async fn encrypt(&self, passphrase: &str) -> Result<()> {
+        let passphrase = passphrase.to_owned();
+        self.run(async move |loaded| loaded.passphrase.encrypt(&passphrase).await).await
+    }
+
+    async fn unlock(&self, passphrase: &str, seconds: i64) -> Result<()> {
+        let passphrase = passphrase.to_owned();
+        self.run(async move |loaded| loaded.passphrase.unlock(&passphrase, seconds)).await
+    }
+
+    async fn lock(&self) -> Result<()> {
+        self.wallet.passphrase.lock();
+        Ok(())
+    }
+
+    async fn change_passphrase(&self, old: &str, new: &str) -> Result<()> {
+        let (old, new) = (old.to_owned(), new.to_owned());
+        self.run(async move |loaded| loaded.passphrase.change_passphrase(&old, &new).await).await
+    }
+
+    async fn import_proven(&self, tx: Transaction, block: BlockHash, index: Option<u32>) -> Result<()> {
+        let chain = Arc::clone(&self.node.chain);
+        self.run(async move |loaded| imports::import_proven(&loaded.ledger, chain.as_ref(), &tx, block, index)).await
+    }
+
+    async fn forget(&self, txid: Txid) -> Result<()> {
+        let removed = self
+            .run(async move |loaded| loaded.wallet().remove_transaction(&txid).map_err(DatabaseError::from))
+            .await?;
+        if removed {
+            Ok(())
+        } else {
+            Err(RpcError::wallet(format!("Transaction {txid} does not belong to this wallet")))
+        }
+    }
+
+    async fn export_watch_only(&self, destination: &Path) -> Result<()> {
+        let destination = destination.to_owned();
+        self.run(async move |loaded| loaded.backup.export(&destination).await).await
+    }
+
+    async fn backup(&self, destination: &Path) -> Result<()> {
+        let destination = destination.to_owned();
+        self.run(async move |loaded| loaded.backup.write(&destination)).await
+    }
+
+    async fn rescan(&self, start: u32, stop: Option<u32>) -> Result<Rescanned> {
+        self.run(async move |loaded| loaded.rescanner.rescan_blocks(start, stop)).await
+    }
+
+    fn abort_rescan(&self) -> bool {
+        self.wallet.rescanner.abort()
+    }
+
+    fn ancestry(&self, txid: &Txid) -> Option<Ancestry> {
+        let ancestry = self.node.chain.mempool_ancestry(txid)?;
+        Some(Ancestry { count: ancestry.count, size_vbytes: ancestry.size_vbytes, fees: ancestry.fees })
+    }
+
+    async fn quorum(&self) -> Result<Option<QuorumInfo>> {
+        Ok(self.wallet.keys().map(|keys| views::quorum(self.node.chain.as_ref(), &keys)))
+    }
+
+    async fn backup_status(&self) -> Result<Option<BackupStatus>> {
+        self.query(async |loaded| loaded.backup.status()).await
+    }
+
+    async fn refuses(&self) -> Result<Option<String>> {
+        self.query(async |loaded| loaded.keys().and_then(|keys| status::own_refusal(&keys))).await
+    }
+
+    async fn unready(&self) -> Result<BTreeMap<String, String>> {
+        self.query(async |loaded| match loaded.keys() {
+            Some(keys) => status::member_refusals(&keys).await,
+            None => BTreeMap::new(),
+        })
+        .await
+    }
+
+    async fn refresh_shares(&self) -> Result<Redealt> {
+        self.run(async |loaded| loaded.membership.refresh().await).await
+    }
+
+    async fn reshare(&self, threshold: u16, members: &[String]) -> Result<Redealt> {
+        let members = members.to_vec();
+        self.run(async move |loaded| loaded.membership.reshare(threshold, &members).await).await
+    }
+
+    async fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<()> {
+        let (peerid, reason) = (peerid.to_owned(), reason.map(str::to_owned));
+        self.run(async move |loaded| loaded.membership.suspend(&peerid, reason.as_deref())).await
+    }
+
+    async fn abort_session(&self, id: &str) -> Result<bool> {
+        Ok(self.wallet.payments.background().abort_session(id))
+    }
+
+    fn signing_sessions(&self) -> Vec<SigningSession> {
+        let mut rows = self.wallet.keys().map(|keys| views::sessions(&keys)).unwrap_or_default();
+        rows.extend(views::background_payments(self.wallet.keys(), self.wallet.payments.background()));
+        rows
+    }
+}

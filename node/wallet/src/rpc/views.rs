@@ -1,0 +1,185 @@
+//! Builds the RPC views of quorums, sessions, co-signers and approval requests.
+
+use std::collections::BTreeMap;
+use std::time::UNIX_EPOCH;
+
+use bitcoin::hex::DisplayHex;
+use bitcoin::{Amount, ScriptBuf};
+use keyless_cosigner::approvals::{self, Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::sessions::SessionInfo;
+use keyless_cosigner::{Core, peer_name, wire};
+use keyless_p2p::cosigners::{PeerId, PeerStatus, peer_id_of};
+use keyless_rpc::wallet::backend::{Cosigner, Payment, PendingApproval, QuorumInfo, QuorumMember, SigningSession};
+use tss_wallet::MemberId;
+
+use crate::chain_view::ChainView;
+use crate::payments::background::{BackgroundPayment, BackgroundPayments};
+use crate::quorum::{Keys, Quorum};
+use crate::status::has_share;
+
+fn last_seen(status: &PeerStatus) -> Option<u64> {
+    status.last_seen.and_then(|seen| seen.duration_since(UNIX_EPOCH).ok()).map(|since| since.as_secs())
+}
+
+/// `getquoruminfo`.
+pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
+    let core = keys.quorum.core();
+    let public = keys.holding.public();
+    let peers: BTreeMap<PeerId, PeerStatus> =
+        core.carrier().peers().into_iter().map(|status| (status.peer, status)).collect();
+    let tip = chain.tip().height;
+    let suspended = keys.holding.suspended();
+    let members = public
+        .roster
+        .members()
+        .iter()
+        .zip(1_u16..)
+        .map(|(member, index)| {
+            let is_self = *member == core.me();
+            let status = peers.get(&peer_id_of(member.0));
+            QuorumMember {
+                peerid: peer_name(member),
+                index,
+                is_self,
+                has_share: has_share(&keys.holding, member),
+                online: is_self || status.is_some_and(|status| status.online),
+                blocks: if is_self || matches!(keys.quorum, Quorum::Embedded(_)) {
+                    Some(tip)
+                } else {
+                    status.and_then(|status| status.blocks)
+                },
+                suspended: suspended.contains(member),
+                suspended_by: keys.holding.suspended_by(member).iter().map(peer_name).collect(),
+                last_seen: if is_self { Some(chain.now()) } else { status.and_then(last_seen) },
+            }
+        })
+        .collect();
+    QuorumInfo {
+        epoch: u64::from(public.epoch.0),
+        threshold: u16::from(public.roster.threshold()),
+        fingerprint: public.fingerprint(),
+        members,
+        ecdsa_xpub: public.ecdsa.xpub(public.network).to_string(),
+        schnorr_xpub: public.schnorr.xpub(public.network).to_string(),
+        devquorum: matches!(keys.quorum, Quorum::Embedded(_)),
+    }
+}
+
+/// `listsigningsessions` for this wallet.
+pub(crate) fn sessions(keys: &Keys) -> Vec<SigningSession> {
+    let wallet = keys.holding.wallet();
+    keys.quorum.core().sessions().into_iter().filter(|row| row.wallet == Some(wallet)).map(session_view).collect()
+}
+
+/// Lists the ceremonies for wallets of which this node holds no share.
+pub(crate) fn ceremonies(core: &Core) -> Vec<SigningSession> {
+    let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| core.holding(&wallet).is_none());
+    core.sessions().into_iter().filter(|row| row.kind.is_ceremony() && is_new(row)).map(session_view).collect()
+}
+
+fn session_view(row: SessionInfo) -> SigningSession {
+    let names = |members: &[MemberId]| members.iter().map(peer_name).collect();
+    SigningSession {
+        id: row.id.to_string(),
+        kind: row.kind.as_str().to_owned(),
+        state: row.state.to_owned(),
+        coordinator: peer_name(&row.coordinator),
+        signers: names(&row.signers),
+        txid: row.txid,
+        started: row.started,
+        expires: row.expires,
+        waiting_for: names(&row.waiting_for),
+        error: None,
+    }
+}
+
+/// `enumeratecosigners`.
+pub(crate) fn cosigners(core: &Core) -> Vec<Cosigner> {
+    let holdings = core.holdings();
+    core.carrier()
+        .peers()
+        .into_iter()
+        .map(|status| {
+            let member = keyless_p2p::cosigners::public_key_of(&status.peer).map(MemberId);
+            let shared =
+                holdings.iter().filter(|holding| member.is_some_and(|member| holding.index_of(&member).is_some()));
+            let banned = holdings.iter().any(|holding| {
+                member.and_then(|member| holding.index_of(&member)).is_some_and(|party| holding.bans().contains(&party))
+            });
+            let suspended =
+                member.is_some_and(|member| holdings.iter().any(|holding| holding.suspended().contains(&member)));
+            Cosigner {
+                peerid: status.peer.to_string(),
+                fingerprint: status.fingerprint,
+                addresses: status.addresses.iter().map(ToString::to_string).collect(),
+                online: status.online,
+                latency_us: status.latency.and_then(|latency| u64::try_from(latency.as_micros()).ok()),
+                // The handshake rejects any other protocol version.
+                version: status.online.then_some(wire::PROTOCOL_VERSION),
+                blocks: status.blocks,
+                suspended,
+                banned,
+                wallets: shared.map(|holding| holding.name().to_owned()).collect(),
+            }
+        })
+        .collect()
+}
+
+/// Lists background payments as sessions. Signers and awaited members come from each payment's current signing
+/// session.
+pub(crate) fn background_payments(keys: Option<Keys>, payments: &BackgroundPayments) -> Vec<SigningSession> {
+    let me = keys.as_ref().map(|keys| peer_name(&keys.quorum.core().me())).unwrap_or_default();
+    let open = keys.map(|keys| keys.quorum.core().sessions()).unwrap_or_default();
+    let names = |members: &[MemberId]| members.iter().map(peer_name).collect();
+    let view = |row: &BackgroundPayment| {
+        let mut current = open.iter().filter(|session| session.payment.is_some_and(|id| id.to_string() == row.id));
+        let Some(current) = current.next_back() else { return payment_view(row, &me) };
+        let (signers, waiting_for) = (names(&current.signers), names(&current.waiting_for));
+        SigningSession { signers, waiting_for, txid: current.txid, ..payment_view(row, &me) }
+    };
+    payments.list().iter().map(view).collect()
+}
+
+fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
+    SigningSession {
+        id: row.id.clone(),
+        kind: "payment".to_owned(),
+        state: match &row.outcome {
+            None => "under way",
+            Some(Ok(_)) => "done",
+            Some(Err(_)) => "failed",
+        }
+        .to_owned(),
+        coordinator: coordinator.to_owned(),
+        signers: Vec::new(),
+        txid: row.outcome.as_ref().and_then(|end| end.as_ref().ok()).copied(),
+        started: row.started,
+        expires: row.started.saturating_add(OPEN_SECONDS_UNATTENDED),
+        waiting_for: Vec::new(),
+        error: row.outcome.as_ref().and_then(|end| end.as_ref().err()).cloned(),
+    }
+}
+
+/// An approval request as view over RPC and the operator's other channels.
+pub fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Approval) -> PendingApproval {
+    let view = |payment: &approvals::Payment| Payment {
+        script: ScriptBuf::from_bytes(payment.script.clone()),
+        amount: Amount::from_sat(payment.sat),
+    };
+    PendingApproval {
+        id: id.to_lower_hex_string(),
+        member: peer_name(member),
+        coordinator: peer_name(&approval.coordinator),
+        txid: approval.txid,
+        transaction: approval.transaction.clone(),
+        text: approval.txid.is_none().then(|| approval.text.clone()),
+        signer: approval.signer.clone().map(ScriptBuf::from_bytes),
+        payments: approval.payments.iter().map(view).collect(),
+        change: Amount::from_sat(approval.change_sat),
+        fee: approval.fee_sat.map(Amount::from_sat),
+        agreed: approval.agreed.iter().map(peer_name).collect(),
+        rule: approval.rule.clone(),
+        asked: approval.asked,
+        expires: approval.expires,
+    }
+}

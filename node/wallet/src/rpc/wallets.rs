@@ -1,0 +1,147 @@
+//! The RPC interface of the wallet manager.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bitcoin::Network;
+use bitcoin::hex::FromHex;
+use keyless_cosigner::approvals::{Answer, AnswerError};
+use keyless_cosigner::wire::PROTOCOL_VERSION;
+use keyless_p2p::cosigners::{Carrier, fingerprint};
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{
+    BackupCheck, Cosigner, CosignerInfo, CreateWallet, Loaded as LoadOutcome, PendingApproval, Redealt, RestoreWallet,
+    Result, SigningSession, WalletHandle, WalletOnDisk, Wallets,
+};
+
+use crate::disk::names;
+use crate::manager::WalletManager;
+use crate::rpc::handle::Handle;
+use crate::rpc::{blocking, views};
+
+/// Runs work on the manager that may block, and converts its error.
+async fn run<T: Send + 'static, E: Into<RpcError>>(
+    manager: &WalletManager,
+    work: impl AsyncFnOnce(&WalletManager) -> std::result::Result<T, E> + Send + 'static,
+) -> Result<T> {
+    let owned = manager.upgrade().ok_or_else(|| RpcError::internal("the node is stopping"))?;
+    blocking(&manager.node.env, async move || work(&owned).await.map_err(Into::into)).await
+}
+
+#[async_trait]
+impl Wallets for WalletManager {
+    fn network(&self) -> Network {
+        self.node.chain.network()
+    }
+
+    async fn create(&self, request: CreateWallet) -> Result<LoadOutcome> {
+        run(self, async move |this| this.creator().create(&request).await).await
+    }
+
+    async fn load(&self, name: &str, load_on_startup: Option<bool>) -> Result<LoadOutcome> {
+        let name = name.to_owned();
+        run(self, async move |this| {
+            let mut loaded = this.loader().load(&name).await?;
+            this.startup.set(&name, load_on_startup, &mut loaded.warnings);
+            Ok::<_, RpcError>(loaded)
+        })
+        .await
+    }
+
+    async fn unload(&self, name: &str, load_on_startup: Option<bool>) -> Result<LoadOutcome> {
+        let name = name.to_owned();
+        run(self, async move |this| {
+            this.loader().unload(&name).await?;
+            let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::new() };
+            this.startup.set(&name, load_on_startup, &mut unloaded.warnings);
+            Ok::<_, RpcError>(unloaded)
+        })
+        .await
+    }
+
+    async fn restore(&self, request: RestoreWallet) -> Result<LoadOutcome> {
+        run(self, async move |this| this.restorer().restore(&request).await).await
+    }
+
+    fn list(&self) -> Vec<String> {
+        self.registry.names()
+    }
+
+    async fn list_dir(&self) -> Result<Vec<WalletOnDisk>> {
+        run(self, async move |this| {
+            let names = names::list(this.node.options.wallets_dir());
+            Ok::<_, RpcError>(names.into_iter().map(|name| WalletOnDisk { name, warnings: Vec::new() }).collect())
+        })
+        .await
+    }
+
+    fn get(&self, name: &str) -> Option<Arc<dyn WalletHandle>> {
+        self.loaded(name).map(|wallet| Arc::new(Handle { wallet, node: self.node.clone() }) as Arc<dyn WalletHandle>)
+    }
+
+    async fn repair_share(&self, name: &str, lost: Option<&str>) -> Result<Redealt> {
+        let (name, lost) = (name.to_owned(), lost.map(str::to_owned));
+        run(self, async move |this| this.share_repair().repair(&name, lost.as_deref()).await).await
+    }
+
+    fn ceremonies(&self) -> Vec<SigningSession> {
+        self.core().map(|core| views::ceremonies(core)).unwrap_or_default()
+    }
+
+    fn abort_ceremony(&self, id: &str) -> bool {
+        let Some(core) = self.core() else { return false };
+        let is_listed = views::ceremonies(core).iter().any(|row| row.id == id);
+        is_listed && core.sessions().iter().any(|row| row.id.to_string() == id && core.abort_session(&row.id))
+    }
+
+    fn pending_joins(&self) -> Vec<PendingApproval> {
+        let Some(core) = self.core() else { return Vec::new() };
+        core.open_joins().iter().map(|(id, question)| views::pending_approval(&core.me(), id, question)).collect()
+    }
+
+    fn answer_join(&self, id: &str, rejection: Option<&str>) -> Result<bool> {
+        let Some((core, request)) = self.core().zip(<[u8; 32]>::from_hex(id).ok()) else { return Ok(false) };
+        let answer = rejection.map_or(Answer::Approved, |reason| Answer::Rejected(reason.to_owned()));
+        match core.answer_join(&request, answer) {
+            Ok(()) => Ok(true),
+            Err(AnswerError::Unknown) => Ok(false),
+            Err(error) => Err(RpcError::wallet(format!("Error: {error}"))),
+        }
+    }
+
+    async fn verify_backup(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck> {
+        let (file, passphrase) = (file.to_owned(), passphrase.map(str::to_owned));
+        run(self, async move |this| this.backup_verifier().verify(&file, passphrase.as_deref()).await).await
+    }
+
+    async fn delete_share(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>)> {
+        let name = name.to_owned();
+        run(self, async move |this| this.share_deletion().delete(&name, force).await).await
+    }
+
+    fn cosigner_info(&self) -> Result<CosignerInfo> {
+        let identity = &self.node.options.identity;
+        let peer = identity.peer_id();
+        let addresses = self.member.network().map(|network| network.listen_addresses()).unwrap_or_default();
+        Ok(CosignerInfo {
+            peerid: peer.to_string(),
+            fingerprint: fingerprint(identity.public_key()),
+            addresses: addresses.iter().map(|address| format!("{address}/p2p/{peer}")).collect(),
+            protocol_version: PROTOCOL_VERSION,
+            network: self.node.chain.network().to_core_arg().to_owned(),
+        })
+    }
+
+    async fn add_cosigner(&self, cosigner: &str) -> Result<(String, Vec<String>)> {
+        Ok(self.allowlist().add(cosigner).await?)
+    }
+
+    async fn remove_cosigner(&self, peerid: &str) -> Result<(String, Vec<String>)> {
+        Ok(self.allowlist().remove(peerid).await?)
+    }
+
+    async fn cosigners(&self) -> Result<Vec<Cosigner>> {
+        Ok(self.core().map(|core| views::cosigners(core)).unwrap_or_default())
+    }
+}

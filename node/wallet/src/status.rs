@@ -1,0 +1,122 @@
+//! Whether a wallet's quorum is ready to sign, and the wallet's metrics.
+
+use std::collections::BTreeMap;
+
+use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::{Holding, peer_name, readiness};
+use tss_wallet::MemberId;
+use tss_wallet::policy::Denial;
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::keychain::ChainId;
+
+use crate::backup::last_backup;
+use crate::chain_view::ChainView;
+use crate::ledger::SharedLedger;
+use crate::quorum::{Keys, stale_share_error};
+
+/// Whether a member has a share of the current epoch. A member that was absent from that epoch's ceremony has none
+/// until it is repaired.
+pub(crate) fn has_share(holding: &Holding, member: &MemberId) -> bool {
+    holding.index_of(member).is_some_and(|party| !holding.public().absent.contains(&party))
+}
+
+/// The reasons why other online members would refuse to sign, by PeerId.
+pub(crate) async fn member_refusals(keys: &Keys) -> BTreeMap<String, String> {
+    // Members send no wallet status to a member that has left, which would look as if they had no share.
+    if keys.holding.is_out() {
+        let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
+        return keys.holding.others().map(why).collect();
+    }
+    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    let suspending = holding
+        .suspended_by(&core.me())
+        .into_iter()
+        .filter(|member| *member != core.me() && core.is_member_online(member));
+    let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
+    suspending.chain(readiness::unready(core, holding).await).map(|(member, why)| (peer_name(&member), why)).collect()
+}
+
+/// Why this member would refuse to sign, if it would. Uses only local state: anyone may probe a node's readiness, so
+/// the probe must not query other members.
+pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
+    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    match holding.own_refusal(&core.me()) {
+        None => {}
+        Some(refusal @ Refusal::Restored) if !holding.is_forced() => {
+            return Some(format!("{refusal}. If they are lost too, restorewallet takes it by force"));
+        }
+        Some(refusal) => return Some(refusal.to_string()),
+    }
+    // A force-restored share stays usable despite later epochs, by its operator's decision.
+    match holding.shown_later().filter(|_| !holding.guard().is_forced(holding.epoch())) {
+        Some(later) => Some(stale_share_error(holding, later).to_string()),
+        None => holding.guard().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
+    }
+}
+
+/// Why the wallet's quorum cannot sign now, if it cannot.
+pub(crate) fn not_ready(keys: &Keys) -> Option<String> {
+    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    let is_ready = |member: &MemberId| has_share(holding, member) && core.is_member_online(member);
+    let ready = 1 + holding.others().filter(is_ready).count();
+    let (needed, name) = (usize::from(holding.threshold()), holding.name());
+    if ready < needed {
+        return Some(format!("wallet \"{name}\": {ready} of {needed} needed members are online and have a share"));
+    }
+    if let Some(why) = own_refusal(keys) {
+        return Some(format!("wallet \"{name}\": {why}"));
+    }
+    let suspended = holding.suspended();
+    let left: Vec<MemberId> =
+        holding.others().filter(|member| is_ready(member) && !suspended.contains(member)).collect();
+    let suspending = holding.suspended_by(&core.me());
+    let willing = left.iter().filter(|member| !suspending.contains(member)).count();
+    for (count, what) in [(1 + left.len(), "not suspended"), (1 + willing, "have not suspended this one")] {
+        if count < needed {
+            return Some(format!("wallet \"{name}\": {count} of {needed} needed members are there and {what}"));
+        }
+    }
+    holding.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))
+}
+
+/// Collects one wallet's metrics.
+pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys) -> WalletSnapshot {
+    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    let pool = |wallet: &Wallet| ChainId::all().map(|chain| u64::from(wallet.pool().available(chain))).sum();
+    let backup = last_backup::status(holding);
+    WalletSnapshot {
+        last_backup_epoch: backup.last_epoch,
+        backup_outdated: backup.warning.is_some(),
+        name: ledger.name().to_owned(),
+        members: holding.members().len(),
+        online: 1 + holding.others().filter(|member| core.is_member_online(member)).count(),
+        epoch: holding.epoch().0,
+        approvals_pending: holding.guard().open_questions(chain.now()).len(),
+        addresses_ready: pool(&ledger.lock()),
+        nonces_ready: holding.others().map(|member| u64::from(holding.nonces().stock(&member))).sum(),
+        audit_entries: holding.guard().head().entries,
+    }
+}
+
+/// The wallets' figures for metrics.
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    pub sessions: usize,
+    pub wallets: Vec<WalletSnapshot>,
+}
+
+/// The figures of one wallet.
+#[derive(Debug, Clone, Default)]
+pub struct WalletSnapshot {
+    pub name: String,
+    pub members: usize,
+    pub online: usize,
+    pub epoch: u32,
+    pub last_backup_epoch: Option<u64>,
+    pub backup_outdated: bool,
+    pub approvals_pending: usize,
+    pub addresses_ready: u64,
+    /// Commitments of all other members.
+    pub nonces_ready: u64,
+    pub audit_entries: u64,
+}
