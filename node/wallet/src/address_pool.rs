@@ -222,7 +222,8 @@ impl AddressPool {
         for range in ranges {
             let end = range.first.saturating_add(range.count);
             if let Err(error) = self.ledger.lock().leased_elsewhere(range.chain, range.first..end) {
-                tracing::error!(wallet = self.ledger.name(), %error, "another coordinator's addresses could not be noted");
+                let wallet = self.ledger.name();
+                tracing::error!(wallet, %error, "another coordinator's addresses could not be noted");
             }
         }
         self.extend_lookahead();

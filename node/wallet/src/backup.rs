@@ -17,7 +17,7 @@ use tss_wallet::wallet::storage::StorageError;
 use crate::backup::last_backup::BackupStamp;
 use crate::disk::archive::{self, ArchiveError, FILE, Part, SEAL_KEY};
 use crate::disk::container::{self, Location, PART};
-use crate::disk::keyless::{KeylessError, create_keyless};
+use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::durable;
 use crate::ledger::SharedLedger;
 use crate::node_files::NodeFiles;
@@ -47,7 +47,7 @@ pub enum ExportError {
     #[error("Error: Could not create file '{0}'")]
     CreateFile(PathBuf),
     #[error(transparent)]
-    Scratch(#[from] KeylessError),
+    Scratch(#[from] CreateDirError),
     #[error(transparent)]
     Ledger(#[from] tss_wallet::wallet::export::ExportError),
     #[error("Error: Failed to create new watchonly wallet. {0}")]
@@ -89,7 +89,7 @@ impl Backup {
         if is_same(destination, &location.file) {
             return Err(BackupError::WalletFile);
         }
-        ensure_replaceable(destination, &self.options.files, [self.options.wallets_dir(), &location.dir])?;
+        ensure_overwritable(destination, &self.options.files, [self.options.wallets_dir(), &location.dir])?;
         let keys = self.quorum.keys();
         let own_seal = match &keys {
             Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.is_encrypted() => {
@@ -166,7 +166,7 @@ impl Backup {
     async fn write_watch_only(&self, destination: &Path) -> Result<(), ExportError> {
         // Build the wallet in a scratch directory, which the next start clears after a crash.
         let dir = self.options.files.new_scratch_dir();
-        let db = create_keyless(self.env.store.as_ref(), &dir)?;
+        let db = create_dir_without_keys(self.env.store.as_ref(), &dir)?;
         self.ledger.lock().export_watch_only(Box::new(Arc::clone(&db)))?;
         let parts = vec![archive::read_part(&dir, "", &db)?];
         let bytes = archive::encode(parts)?;
@@ -178,14 +178,14 @@ impl Backup {
 
 /// Whether two paths resolve to the same location. The last component need not exist.
 fn is_same(one: &Path, other: &Path) -> bool {
-    let whole = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
-    whole(one).is_some_and(|one| whole(other) == Some(one))
+    let resolve = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    resolve(one).is_some_and(|one| resolve(other) == Some(one))
 }
 
 /// Refuses to overwrite a file whose loss could cost a share: one of the node's own files, or a file in these
 /// directories or beside the database of any open wallet. An earlier backup may be overwritten. A closed wallet has the
 /// format of a backup, so it is recognized by its file name.
-fn ensure_replaceable(file: &Path, files: &NodeFiles, own: [&Path; 2]) -> Result<(), BackupError> {
+fn ensure_overwritable(file: &Path, files: &NodeFiles, own: [&Path; 2]) -> Result<(), BackupError> {
     let Some(file) = file.canonicalize().ok().filter(|file| file.is_file()) else { return Ok(()) };
     let is_own =
         files.owns(&file) || own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));

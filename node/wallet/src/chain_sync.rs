@@ -28,7 +28,7 @@ use crate::ledger::SharedLedger;
 /// to the active chain by height.
 const MAX_WALK_BACK: u32 = 1_000_000;
 
-/// Why a wallet could not follow the chain.
+/// Why a wallet could not be synchronized with the chain.
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
     #[error(transparent)]

@@ -2,9 +2,9 @@
 
 pub(crate) mod archive;
 pub(crate) mod container;
-pub(crate) mod keyless;
 pub(crate) mod names;
 pub(crate) mod unpacked;
+pub(crate) mod without_keys;
 
 /// Prefix of Core's error messages about a wallet's path.
 pub(crate) const UNVERIFIED: &str = "Wallet file verification failed. ";

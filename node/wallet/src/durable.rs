@@ -1,4 +1,4 @@
-//! Files that a crash leaves whole: what was there before, or what was written.
+//! Durable file writes. A replaced file holds either its old or its new contents after a crash.
 
 use std::fs;
 use std::io::{self, Write};
@@ -7,14 +7,14 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
-/// What the name of a file ends with until it is whole. Not `.part`, which means more beside a wallet.
+/// Suffix of a file that is still being written. Not `.part`, which has its own meaning beside a wallet.
 const UNFINISHED: &str = ".unfinished";
 
-/// Two that replace one file at a time would write into each other's.
+/// Serializes replacements: concurrent ones of the same file would share a temporary file.
 static REPLACING: Mutex<()> = Mutex::new(());
 
-/// Makes the names in the directory of a file durable.
-pub fn sync_names(path: &Path) -> io::Result<()> {
+/// Syncs the directory that contains a file.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     match fs::File::open(parent)?.sync_all() {
         // Some network filesystems do not sync directories.
@@ -23,40 +23,40 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The same for a file that others have put in its place, and for what is in it.
+/// Syncs the contents and the directory of a file that other code has written.
 pub fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()?;
-    sync_names(path)
+    sync_parent(path)
 }
 
-/// Writes a file that its owner alone may read; on the disk when this returns. A crash meanwhile leaves a part of it.
+/// Writes a file that only its owner can read. Durable on return; a crash before that leaves a partial file.
 pub(crate) fn write(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // Nobody else may have put a file or a link there that they can read.
+    // `create_new` refuses a file or link that another user has put there to read the contents.
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     parts.iter().try_for_each(|part| file.write_all(part))?;
     file.sync_all()?;
-    sync_names(path)
+    sync_parent(path)
 }
 
-/// Makes a directory if there is none; durable when this returns.
+/// Creates a directory if it does not exist. Durable on return.
 pub(crate) fn directory(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
-    sync_names(path)
+    sync_parent(path)
 }
 
-/// Gives a file another name on the same filesystem, in place of what has it; durable when this returns.
+/// Renames a file within its filesystem, replacing the destination. Durable on return.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
-    sync_names(to)
+    sync_parent(to)
 }
 
-/// Writes a file in place of what was there, which stays until the new one is on the disk.
+/// Replaces a file atomically: the old contents stay until the new ones are on disk.
 pub(crate) fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    // A link stays, and what it leads to is replaced.
+    // Keep a symbolic link and replace its target.
     let path = match fs::canonicalize(path) {
         Ok(found) if !found.is_file() => return Err(io::Error::other("it is there, and not a file")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => path.to_owned(),
@@ -68,7 +68,7 @@ pub(crate) fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let _guard = REPLACING.lock();
     let replaced = write(&unfinished, parts).and_then(|()| rename(&unfinished, &path));
     if replaced.is_err() {
-        // What is left is of no use, and may hold secrets; the error that counts is the first.
+        // The temporary file may hold secrets. Report the first error, not a failure to remove it.
         let _ = fs::remove_file(&unfinished);
     }
     replaced
@@ -82,11 +82,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_replaced_whole_through_a_link_too_and_nothing_is_left_beside_it() {
+    fn replace_is_atomic_follows_links_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let (file, link, kept) = (dir.path().join("copy"), dir.path().join("link"), dir.path().join("kept"));
         replace(&file, &[b"the first"]).unwrap();
-        // Whoever reads the old one, reads it to its end.
+        // A reader of the old file still sees its complete contents.
         fs::hard_link(&file, &kept).unwrap();
         symlink("copy", &link).unwrap();
         fs::write(dir.path().join("copy.unfinished"), "what a crash left").unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_not_replaced() {
+    fn only_regular_files_are_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let (folder, gone) = (dir.path().join("folder"), dir.path().join("gone/copy"));
         fs::create_dir(&folder).unwrap();

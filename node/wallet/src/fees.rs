@@ -12,8 +12,11 @@ const HIGHEST_TARGET: u32 = 1008;
 /// Why no fee rate could be chosen, with Core's messages.
 #[derive(Debug, thiserror::Error)]
 pub enum FeeError {
-    #[error("Fee rate ({rate}) is lower than the minimum fee rate setting ({required}).\n\
-                     Consider modifying -mintxfee ({}) or -minrelaytxfee ({relay}).", .min_fee)]
+    #[error(
+        "Fee rate ({rate}) is lower than the minimum fee rate setting ({required}).\nConsider modifying -mintxfee \
+         ({}) or -minrelaytxfee ({relay}).",
+        .min_fee
+    )]
     BelowMinimum { rate: FeeRate, required: FeeRate, min_fee: FeeRate, relay: FeeRate },
     #[error("Fee estimation failed. Fallbackfee is disabled. Wait a few blocks or enable -fallbackfee.")]
     NoEstimate,

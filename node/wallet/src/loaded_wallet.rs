@@ -133,8 +133,7 @@ impl LoadedWallet {
         self.broadcaster.rebroadcast_if_due();
     }
 
-    /// Closes a wallet and, if it is self-contained, packs it into its file. Waits up to the given timeout for its payments
-    /// to finish.
+    /// Closes the wallet and, if it is self-contained, packs it into its file. Waits up to `timeout` for its payments.
     pub(crate) async fn close(self: Arc<Self>, location: &Location, timeout: Duration) {
         self.ledger.mark_closed();
         self.passphrase.lock();
@@ -146,7 +145,8 @@ impl LoadedWallet {
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = self.keys() {
             embedded.stop().await;
         }
-        // Closing the database flushes it too, but a call that is still running may keep it open until the process ends.
+        // Closing the database flushes it too, but a call that is still running may keep it open until the process
+        // ends.
         if let Err(error) = self.ledger.db().flush() {
             tracing::warn!(wallet = self.name(), %error, "the wallet could not be flushed; keep its *.log files");
         }

@@ -83,7 +83,7 @@ impl Signer {
         Ok(signed?.iter().map(group_signature).collect())
     }
 
-    /// Builds the signing request for a transaction. `supplied` supplies per-input data that the mempool acceptance test
+    /// Builds the signing request for a transaction. `supplied` holds per-input data that the mempool acceptance test
     /// needs: scripts that combine this wallet's keys with external ones, and the final signatures of other parties.
     pub(crate) fn signing_request(
         &self,

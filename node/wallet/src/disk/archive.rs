@@ -22,7 +22,7 @@ use tss_wallet::store::{Batch, Sync, check_row_format};
 use tss_wallet::wallet::storage::StorageError;
 use tss_wallet::{Family, ShareStore, WalletDb};
 
-use crate::disk::keyless::is_keyless;
+use crate::disk::without_keys::has_no_keys;
 use crate::durable;
 
 /// The file name of a closed wallet, as in Core.
@@ -163,7 +163,7 @@ fn is_part(name: &str) -> bool {
 /// "w/db"` creates a wallet inside `w`.
 fn holds_wallet(part: &Path) -> bool {
     let mut entries = fs::read_dir(part).into_iter().flatten().flatten();
-    is_keyless(part)
+    has_no_keys(part)
         || entries.any(|entry| {
             let (name, path) = (entry.file_name(), entry.path());
             if path.is_dir() {

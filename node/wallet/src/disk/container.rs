@@ -38,8 +38,8 @@ pub enum ContainerError {
     )]
     InUse,
     #[error(
-        "{0} lies beside a wallet that was not closed. The directories beside it are the newer one; move one of the two \
-         away."
+        "{0} lies beside a wallet that was not closed. The directories beside it are the newer one; move one of the \
+         two away."
     )]
     Both(PathBuf),
     #[error(transparent)]

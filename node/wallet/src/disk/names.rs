@@ -19,17 +19,20 @@ pub enum NameError {
     #[error("Wallet name given as a path must be normalized")]
     NotNormalized,
     #[error(
-        "Wallet name given as a relative path cannot begin with ./ or ../, for wallets not in the walletdir, \
-                    please use an absolute path."
+        "Wallet name given as a relative path cannot begin with ./ or ../, for wallets not in the walletdir, please \
+         use an absolute path."
     )]
     OutsideWalletsDir,
     #[error("Wallet name cannot be the root path")]
     Root,
     #[error("Failed to access database path '{path}': {error}")]
     Inaccessible { path: PathBuf, error: std::io::Error },
-    #[error("Invalid -wallet path '{name}'. -wallet path should point to a directory where wallet.dat and \
+    #[error(
+        "Invalid -wallet path '{name}'. -wallet path should point to a directory where wallet.dat and \
          database/log.?????????? files can be stored, a location where such a directory could be created, or (for \
-         backwards compatibility) the name of an existing data file in -walletdir (\"{}\")", wallets.display())]
+         backwards compatibility) the name of an existing data file in -walletdir (\"{}\")",
+        wallets.display()
+    )]
     NotADirectory { name: String, wallets: PathBuf },
 }
 

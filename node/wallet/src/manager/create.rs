@@ -12,7 +12,7 @@ use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome, QuorumSp
 use tss_wallet::{MemberId, Roster, Split};
 
 use crate::chain_view::ChainView;
-use crate::disk::keyless::{KeylessError, create_keyless};
+use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::disk::{UNVERIFIED, archive};
 use crate::manager::checks::{VerificationError, check_name, ensure_vacant};
 use crate::manager::load::{LoadError, Loader};
@@ -38,8 +38,8 @@ pub enum CreateError {
     #[error(transparent)]
     RestartPending(#[from] RestartPending),
     #[error(
-        "Passphrase provided but private keys are disabled. A passphrase is only used to encrypt private \
-                     keys, so cannot be used for wallets with private keys disabled."
+        "Passphrase provided but private keys are disabled. A passphrase is only used to encrypt private keys, so \
+         cannot be used for wallets with private keys disabled."
     )]
     PassphraseForWatchOnly,
     #[error("Error: wallet does not contain private keys, nothing to encrypt.")]
@@ -48,7 +48,7 @@ pub enum CreateError {
     Experimental,
     #[error(
         "Error: no co-signers are configured: start with -cosigner=<PeerId>@<multiaddr> for each other member \
-                 (-printcosignerid prints a node's PeerId), or on a test network with -devquorum=2/3"
+         (-printcosignerid prints a node's PeerId), or on a test network with -devquorum=2/3"
     )]
     NoCosigners,
     #[error(transparent)]
@@ -59,7 +59,7 @@ pub enum CreateError {
     #[error("Error: {0}. It has no passphrase then: encryptwallet sets one")]
     UnfinishedWithoutPassphrase(QuorumError),
     #[error(transparent)]
-    Keyless(#[from] KeylessError),
+    CreateDir(#[from] CreateDirError),
     #[error(transparent)]
     Load(#[from] LoadError),
     #[error(transparent)]
@@ -78,12 +78,13 @@ pub(crate) struct Creator<'a> {
 }
 
 impl Creator<'_> {
+    /// `createwallet`.
     pub(crate) async fn create(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
         let name = request.name.as_str();
         self.check_request(request)?;
         let _reservation = self.registry.reserve(name)?;
-        let is_keyless = request.disable_private_keys || request.blank;
-        let networked = self.member.core().filter(|_| !is_keyless && self.member.is_networked());
+        let has_no_keys = request.disable_private_keys || request.blank;
+        let networked = self.member.core().filter(|_| !has_no_keys && self.member.is_networked());
         // A networked key generation reserves the directory itself.
         let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(None) };
         let location = self.options.location(name);
@@ -93,7 +94,7 @@ impl Creator<'_> {
         }
         let _directory = directory?;
         ensure_vacant(&dir)?;
-        if is_keyless {
+        if has_no_keys {
             return self.create_without_keys(request, &dir).await;
         }
         let tip = self.chain.tip();
@@ -155,7 +156,7 @@ impl Creator<'_> {
     /// Creates a wallet without keys.
     async fn create_without_keys(&self, request: &CreateWallet, dir: &Path) -> Result<LoadOutcome, CreateError> {
         let name = request.name.as_str();
-        let created = create_keyless(self.env.store.as_ref(), dir)
+        let created = create_dir_without_keys(self.env.store.as_ref(), dir)
             .map_err(CreateError::from)
             .and_then(|db| Ok(self.loader.open_ledger(name, db, None, Some(request))?));
         if let Err(error) = created {

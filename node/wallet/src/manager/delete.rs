@@ -21,14 +21,19 @@ use crate::policy::save_audit_log;
 use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
 
 /// Advice from `deleteshare` when the other members cannot reshare without this one.
-const TRY_AGAIN: &str = "Try again when all are there. Only force erases the share without them, which is safe only if they \
-                         still have theirs";
+const TRY_AGAIN: &str = "\
+    Try again when all are there. Only force erases the share without them, which is safe only if they still have \
+    theirs";
 
 const NO_FORCE: &str =
     "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good";
 
 fn advice(others_can_sign: bool) -> &'static str {
     if others_can_sign { TRY_AGAIN } else { NO_FORCE }
+}
+
+fn as_sentences(warnings: &[String]) -> String {
+    warnings.iter().flat_map(|warning| [". ", warning.as_str()]).collect()
 }
 
 /// Why a share was not erased.
@@ -46,13 +51,16 @@ pub enum DeleteError {
     NeedsApproval(QuorumError),
     /// The others have reshared without this member, but too few are online to prove that they can sign.
     #[error(
-        "The others go on without this member in epoch {epoch}, but too few of them are there to show that they \
-                     can sign. Try again when they are back"
+        "The others go on without this member in epoch {epoch}, but too few of them are there to show that they can \
+         sign. Try again when they are back"
     )]
     SuccessorsOffline { epoch: u32 },
     /// The share is erased later, when there is no caller to receive the warnings, so they are reported now.
-    #[error("Error: The others have not all said that they go on without this member. Its share is kept \
-         until they have, and erased then{}", .warnings.iter().flat_map(|warning| [". ", warning.as_str()]).collect::<String>())]
+    #[error(
+        "Error: The others have not all said that they go on without this member. Its share is kept until they have, \
+         and erased then{}",
+        as_sentences(.warnings)
+    )]
     Deferred { warnings: Vec<String> },
     #[error("Error: {0}")]
     Quorum(QuorumError),

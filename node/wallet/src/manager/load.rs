@@ -24,7 +24,7 @@ use crate::database::DatabaseError;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
 use crate::disk::container::ContainerError;
-use crate::disk::keyless::is_keyless;
+use crate::disk::without_keys::has_no_keys;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, unusable,
@@ -49,9 +49,9 @@ pub enum LoadError {
     #[error("Error: this node holds no share of this wallet: it has left the quorum, or has lost its share")]
     NoShare,
     #[error(
-        "Error: the share of this wallet is that of another identity than this node has now. If cosigner_identity and \
-     cosigner_seal_key were removed from the data directory or left behind, put them back. Otherwise restore a backup \
-     of the share on a new node"
+        "Error: the share of this wallet is that of another identity than this node has now. If cosigner_identity \
+         and cosigner_seal_key were removed from the data directory or left behind, put them back. Otherwise restore \
+         a backup of the share on a new node"
     )]
     OtherIdentity,
     #[error(
@@ -72,8 +72,8 @@ pub enum LoadError {
     #[error("Error: {0}")]
     DamagedLedger(String),
     #[error(
-        "Wallet loading failed. Prune: last wallet synchronisation goes beyond pruned data. You need to \
-                      -reindex (download the whole blockchain again in case of a pruned node)"
+        "Wallet loading failed. Prune: last wallet synchronisation goes beyond pruned data. You need to -reindex \
+         (download the whole blockchain again in case of a pruned node)"
     )]
     Pruned,
     #[error("Error: {0}")]
@@ -102,6 +102,7 @@ pub(crate) struct Loader<'a> {
 }
 
 impl Loader<'_> {
+    /// `loadwallet`.
     pub(crate) async fn load(&self, name: &str) -> Result<LoadOutcome, LoadError> {
         let reservation = self.registry.reserve(name)?;
         self.load_reserved(&reservation).await?.ok_or(LoadError::NoShare)
@@ -158,14 +159,14 @@ impl Loader<'_> {
         if !holding::is_ours(&dir) || !holding::is_complete(&dir) {
             return Err(missing(UnusableCause::UnknownFormat));
         }
-        if !is_keyless(&dir) && archive::is_self_contained(&dir) {
+        if !has_no_keys(&dir) && archive::is_self_contained(&dir) {
             let db = open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO)
                 .await
                 .map_err(|error| VerificationError::Container(error.into()))?;
             ensure_same_chain(self.node.chain.as_ref(), &db).map_err(missing)?;
         }
-        if is_keyless(&dir) {
-            let db = self.open_keyless(&dir).await?;
+        if has_no_keys(&dir) {
+            let db = self.open_without_keys(&dir).await?;
             let network = Wallet::stored_network(&db).map_err(DatabaseError::from)?;
             if network.is_some_and(|network| network != self.node.chain.network()) {
                 return Err(missing(UnusableCause::OtherChain));
@@ -184,7 +185,7 @@ impl Loader<'_> {
     }
 
     /// Opens the database of a wallet without keys.
-    async fn open_keyless(&self, dir: &Path) -> Result<Arc<WalletDb>, LoadError> {
+    async fn open_without_keys(&self, dir: &Path) -> Result<Arc<WalletDb>, LoadError> {
         match open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO).await {
             Ok(db) => Ok(db),
             Err(StoreError::InUse(_)) => Err(LoadError::Unverified(ContainerError::InUse.into())),
@@ -345,6 +346,7 @@ impl Loader<'_> {
         is_kept_after(birth_height) || known().is_some_and(|block| is_kept_after(block.height))
     }
 
+    /// Removes a wallet from the loaded set and closes it.
     pub(crate) async fn unload(&self, name: &str) -> Result<(), UnloadError> {
         let _reservation = self.registry.reserve(name)?;
         let wallet = self.registry.remove(name).ok_or(UnloadError::NotLoaded)?;

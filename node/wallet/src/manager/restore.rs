@@ -40,12 +40,14 @@ use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
 use crate::options::WalletOptions;
 
-const OUTDATED_SETTINGS_WARNING: &str = "The signing policy and the suspensions of this member are those of the backup: set again what was changed since \
-                         (getsigningpolicy, getquoruminfo). It knows no idempotency_key of since then: while a member is away, \
-                         look into listtransactions before you ask for such a payment again";
+const OUTDATED_SETTINGS_WARNING: &str = "\
+    The signing policy and the suspensions of this member are those of the backup: set again what was changed since \
+    (getsigningpolicy, getquoruminfo). It knows no idempotency_key of since then: while a member is away, look into \
+    listtransactions before you ask for such a payment again";
 
-const UNCONFIRMED_WARNING: &str = "Until enough others have confirmed this share it signs nothing. If they are lost too, restore the \
-                     same backup once more with force";
+const UNCONFIRMED_WARNING: &str = "\
+    Until enough others have confirmed this share it signs nothing. If they are lost too, restore the same backup \
+    once more with force";
 
 /// Why a wallet was not restored.
 #[derive(Debug, thiserror::Error)]
@@ -67,25 +69,28 @@ pub enum RestoreError {
     #[error("Failed to restore wallet. Database file exists in '{0}'.")]
     AlreadyExists(PathBuf),
     #[error(
-        "Failed to restore wallet. Another share is here, which was restored before and waits for others. \
-                 If it is not needed, deleteshare \"{name}\" \"{name}\" true makes room"
+        "Failed to restore wallet. Another share is here, which was restored before and waits for others. If it is \
+         not needed, deleteshare \"{name}\" \"{name}\" true makes room"
     )]
     OtherShareUnconfirmed { name: String },
     #[error(transparent)]
     Unusable(#[from] UnusableWallet),
-    #[error("Error: this is the copy of member {}, whose identity is sealed with the wallet's passphrase. Give that as \
-                 the argument passphrase", peer_name(.0))]
+    #[error(
+        "Error: this is the copy of member {}, whose identity is sealed with the wallet's passphrase. Give that as \
+         the argument passphrase",
+        peer_name(.0)
+    )]
     PassphraseNeeded(MemberId),
     #[error("Error: The wallet passphrase entered was incorrect.")]
     WrongPassphrase,
     #[error(
-        "Error: this is the copy of member {theirs}, which is another node by this one's configuration. If this \
-                 node is to take its place, remove that -cosigner first; both must never run"
+        "Error: this is the copy of member {theirs}, which is another node by this one's configuration. If this node \
+         is to take its place, remove that -cosigner first; both must never run"
     )]
     MemberIsOtherNode { theirs: String },
     #[error(
-        "Error: this is the copy of member {theirs}, and this node is member {mine} with shares of its own. \
-                 Restore it on a node that takes part in no quorum wallet yet, such as one with a new -datadir"
+        "Error: this is the copy of member {theirs}, and this node is member {mine} with shares of its own. Restore \
+         it on a node that takes part in no quorum wallet yet, such as one with a new -datadir"
     )]
     NodeHasShares { theirs: String, mine: PeerId },
     #[error(transparent)]

@@ -86,11 +86,11 @@ impl NodeFiles {
         // An operator who linked a key to another disk does not want a copy on this one.
         if !target.starts_with(resolved(&self.dir.join("indexes"))) && !new.exists() {
             std::os::unix::fs::symlink(target, new)?;
-            return durable::sync_names(new);
+            return durable::sync_parent(new);
         }
         durable::replace(new, &[&fs::read(old)?])?;
         fs::remove_file(old)?;
-        durable::sync_names(old)
+        durable::sync_parent(old)
     }
 }
 

@@ -32,8 +32,8 @@ const MAX_SIGNATURE: usize = 72;
 #[derive(Debug, thiserror::Error)]
 pub enum BumpError {
     #[error(
-        "The options 'outputs' and 'original_change_index' are incompatible. You can only either specify a new \
-                 set of outputs, or designate a change output to be recycled."
+        "The options 'outputs' and 'original_change_index' are incompatible. You can only either specify a new set \
+         of outputs, or designate a change output to be recycled."
     )]
     OutputsWithChangeIndex,
     #[error("Invalid or non-wallet transaction id")]
@@ -48,18 +48,27 @@ pub enum BumpError {
     AmountOverflow,
     #[error("Unable to create transaction. Transaction must have at least one recipient")]
     NoRecipient,
-    #[error("New fee rate ({}) is lower than the minimum fee rate ({}) to get into the mempool -- ", money(Amount::from_sat(rate.0)), money(Amount::from_sat(floor.0)))]
+    #[error(
+        "New fee rate ({}) is lower than the minimum fee rate ({}) to get into the mempool -- ",
+        money(Amount::from_sat(rate.0)), money(Amount::from_sat(floor.0))
+    )]
     BelowMempoolMinimum { rate: FeeRate, floor: FeeRate },
     #[error(
         "Failed to calculate bump fees, because unconfirmed UTXOs depend on an enormous cluster of unconfirmed \
-                 transactions."
+         transactions."
     )]
     ClusterTooLarge,
-    #[error("Insufficient total fee {}, must be at least {} (oldFee {} + incrementalFee {})", money(*.total), money(*.old_fee + *.increment), money(*.old_fee), money(*.increment))]
+    #[error(
+        "Insufficient total fee {}, must be at least {} (oldFee {} + incrementalFee {})",
+        money(*.total), money(*.old_fee + *.increment), money(*.old_fee), money(*.increment)
+    )]
     BelowIncrement { total: Amount, old_fee: Amount, increment: Amount },
     #[error("Insufficient total fee (cannot be less than required fee {})", money(*.0))]
     BelowRequired(Amount),
-    #[error("Specified or calculated fee {} is too high (cannot be higher than -maxtxfee {})", money(*.total), money(*.max_fee))]
+    #[error(
+        "Specified or calculated fee {} is too high (cannot be higher than -maxtxfee {})",
+        money(*.total), money(*.max_fee)
+    )]
     AboveMaximum { total: Amount, max_fee: Amount },
     #[error("Missing solving data for estimating transaction size")]
     Unsolvable,

@@ -180,7 +180,7 @@ impl Payer {
                 let (coins, payment) = (CoinChoice::Wallet, note.session);
                 let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment };
                 let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
-match result.as_ref().err().and_then(PaymentError::contested_coin) {
+                match result.as_ref().err().and_then(PaymentError::contested_coin) {
                     // The coin is a required input and has been spent meanwhile.
                     Some(coin) if is_preset(params, &coin) && self.ledger.spender(&coin).is_some() => return result,
                     Some(coin) if selections < MAX_SELECTIONS => {
@@ -188,7 +188,8 @@ match result.as_ref().err().and_then(PaymentError::contested_coin) {
                         if is_preset(params, &coin) || self.partially_signed.has_input(params, &coin) {
                             sleep(jitter(RETRY_DELAY)).await;
                         } else if let Err(error) = self.ledger.lock().claim(&[coin], contested.id) {
-                            tracing::debug!(wallet = self.ledger.name(), %error, "a coin that another co-signer spends");
+                            let wallet = self.ledger.name();
+                            tracing::debug!(wallet, %error, "a coin that another co-signer spends");
                         }
                     }
                     // Every selection conflicted with a payment in progress. Those payments end soon, so wait and start
@@ -196,16 +197,17 @@ match result.as_ref().err().and_then(PaymentError::contested_coin) {
                     Some(_) if Instant::now() < deadline => {
                         contested.release();
                         sleep(jitter(RETRY_DELAY)).await;
-                        selections = 0; }
-_ => return result,
+                        selections = 0;
+                    }
+                    _ => return result,
                 }
             }
         })
         .await
     }
 
-    /// One payment attempt: selects coins, signs, records and broadcasts. `purpose` decides how a funding
-    /// error is reported.
+    /// One payment attempt: selects coins, signs, records and broadcasts. `purpose` decides how a funding error
+    /// is reported.
     pub(crate) async fn pay(
         &self,
         params: &SpendParams,

@@ -10,7 +10,7 @@ use crate::address_pool::PoolError;
 use crate::backup::{BackupError, ExportError};
 use crate::chain_sync::rescan::RescanError;
 use crate::database::DatabaseError;
-use crate::disk::keyless::KeylessError;
+use crate::disk::without_keys::CreateDirError;
 use crate::fees::FeeError;
 use crate::imports::ImportError;
 use crate::manager::allowlist::AllowlistError;
@@ -153,7 +153,7 @@ impl Code for MessageError {
     }
 }
 
-impl Code for KeylessError {
+impl Code for CreateDirError {
     fn code(&self) -> i32 {
         match self {
             Self::Marker { .. } => code::RPC_WALLET_ERROR,
@@ -388,7 +388,7 @@ impl Code for CreateError {
             | Self::NoCosigners
             | Self::UnfinishedWithoutPassphrase(_) => code::RPC_WALLET_ERROR,
             Self::KeyGeneration(error) => error.code(),
-            Self::Keyless(error) => error.code(),
+            Self::CreateDir(error) => error.code(),
             Self::Load(error) => error.code(),
             Self::Passphrase(error) => error.code(),
         }

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use keyless_cosigner::env::Store;
 use keyless_cosigner::holding;
 use tss_wallet::WalletDb;
 
@@ -15,7 +14,7 @@ const MARKER: &str = "keyless";
 
 /// Why the directory of a wallet without keys could not be created.
 #[derive(Debug, thiserror::Error)]
-pub enum KeylessError {
+pub enum CreateDirError {
     #[error("{UNVERIFIED}{path}: {error}")]
     Marker { path: PathBuf, error: std::io::Error },
     #[error(transparent)]
@@ -23,17 +22,17 @@ pub enum KeylessError {
 }
 
 /// Whether a directory holds a wallet without keys.
-pub(crate) fn is_keyless(dir: &Path) -> bool {
+pub(crate) fn has_no_keys(dir: &Path) -> bool {
     dir.join(MARKER).is_file()
 }
 
 /// Creates the directory of a wallet without keys and marks it complete.
-pub(crate) fn create_keyless(store: &dyn Store, dir: &Path) -> Result<Arc<WalletDb>, KeylessError> {
+pub(crate) fn create_dir_without_keys(store: &dyn Store, dir: &Path) -> Result<Arc<WalletDb>, CreateDirError> {
     let db = store.open(&dir.join("db")).map_err(DatabaseError::from)?;
     let marker = dir.join(MARKER);
     std::fs::File::create(&marker)
         .and_then(|file| file.sync_all())
-        .map_err(|error| KeylessError::Marker { path: marker, error })?;
+        .map_err(|error| CreateDirError::Marker { path: marker, error })?;
     holding::set_complete(dir).map_err(DatabaseError::from)?;
     Ok(db)
 }
