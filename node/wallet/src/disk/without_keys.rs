@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use keyless_cosigner::env::Store;
 use keyless_cosigner::holding;
 use tss_wallet::WalletDb;
 
