@@ -13,11 +13,11 @@ mod core_dumps;
 mod ready;
 mod running;
 
+use keyless_cosigner::session::table::MAX_SESSIONS;
 use keyless_kernel::daemon::{ChildStatus, Forked, ParentPipe, daemonize};
 use keyless_kernel::{Args, InitError, Kernel};
 
 use crate::cosigner_options::{self, CosignerOptions};
-use keyless_cosigner::sessions::MAX_SESSIONS;
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;

@@ -4,20 +4,20 @@
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened.
 
-use keyless_cosigner::DEFAULT_SIGNING_TIMEOUT;
 use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{BlockHash, Network};
+use keyless_cosigner::embedded::MAX_MEMBERS;
+use keyless_cosigner::timeouts::DEFAULT_SIGNING_TIMEOUT;
+use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::{self, Discovery, Hello, Identity, Member, Multiaddr, parse_members};
+use keyless_wallet::node_files::NodeFiles;
 
 use crate::alerts::webhook::Target;
 use crate::kernel_view::{COSIGNER_SETTING, is_of_peer, settings_list};
 use crate::p2p_options::OptionError;
-use keyless_cosigner::devquorum::MAX_MEMBERS;
-use keyless_cosigner::wire::PROTOCOL_VERSION;
-use keyless_wallet::node_files::NodeFiles;
 
 /// The co-signer port lies this far above the port of the Bitcoin network.
 const PORT_OFFSET: u16 = 3;

@@ -3,7 +3,6 @@
 //! Owns no state. Calls that fail because the node is stopping answer as if nothing were known; what depends on them
 //! fails then, and loses nothing.
 
-use keyless_cosigner::env::chain::Chain;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -13,16 +12,16 @@ use bitcoin::hashes::Hash;
 use bitcoin::{
     Amount, Block, BlockHash, Denomination, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid,
 };
+use keyless_cosigner::env::chain::Chain;
 use keyless_kernel::mempool::{Acceptance, RejectKind};
 use keyless_kernel::{Args, Kernel, KernelError, MempoolAncestry, RpcCall};
-use serde_json::Value;
-use tss_wallet::wallet::signing::PrevCoin;
-use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
-
 use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
 };
 use keyless_wallet::durable;
+use serde_json::Value;
+use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 /// Core's reason when signatures or scripts alone fail; everything else is checked before them.
 const SCRIPTS_FAIL: &str = "mempool-script-verify-flag-failed";

@@ -3,11 +3,12 @@
 //! Owns the one registry of the process, like the log. Names begin with `keyless_`; times are in seconds. Refuses labels
 //! that a peer could choose: cardinality is bounded by the kinds in the code and the wallets and members of this node.
 
-use keyless_wallet::WalletSnapshot;
 use std::sync::atomic::AtomicU64;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
+use keyless_cosigner::schema::accusation::KINDS;
+use keyless_wallet::WalletSnapshot;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -15,8 +16,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-
-use keyless_cosigner::blame::KINDS;
 
 /// Bounds of the buckets of signing times, in seconds.
 const SIGNING_SECONDS: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 60.0];

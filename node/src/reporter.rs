@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use keyless_cosigner::approvals::Approval;
 use keyless_cosigner::env::Observer;
+use keyless_cosigner::schema::approval::Approval;
 use keyless_wallet::pending_approval;
 use tss_wallet::MemberId;
 

@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bitcoin::{Amount, Denomination, Network};
+use keyless_cosigner::embedded::Devquorum;
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::public_key_of;
 use keyless_rpc::wallet::backend::PsbtVersion;
+use keyless_wallet::WalletOptions;
+use keyless_wallet::node_files::NodeFiles;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
 use crate::cosigner_options::CosignerOptions;
-use keyless_cosigner::devquorum::Devquorum;
-use keyless_wallet::WalletOptions;
-use keyless_wallet::node_files::NodeFiles;
 
 /// Core's defaults, in sat/kvB.
 const DEFAULT_MIN_FEE: FeeRate = FeeRate(1_000);

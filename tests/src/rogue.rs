@@ -22,7 +22,7 @@ use bitcoin::Psbt;
 use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
 use keyless_cosigner::Holding;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, OutputKey, SignRequest, Subject, Topic,
 };

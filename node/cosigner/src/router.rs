@@ -214,11 +214,13 @@ pub(crate) async fn run(router: Weak<Router>, mut events: Events) {
     tend.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let event = tokio::select! {
+            // A fixed order lets a simulation replay exactly.
+            biased;
+            _ = tend.tick() => None,
             event = events.recv() => match event {
                 Some(event) => Some(event),
                 None => return,
             },
-            _ = tend.tick() => None,
         };
         let Some(router) = router.upgrade() else { return };
         match event {

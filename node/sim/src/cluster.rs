@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
-use keyless_cosigner::devquorum::Devquorum;
+use keyless_cosigner::embedded::Devquorum;
 use keyless_cosigner::env::Environment;
 use keyless_p2p::cosigners::memory::Hub;
 use keyless_p2p::cosigners::{Carrier, Events, Identity};

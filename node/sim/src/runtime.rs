@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use keyless_cosigner::env::{Disk, Environment, SendFuture, Spawner, Task, Unobserved, Work};
-use keyless_cosigner::sessions::MAX_SESSIONS;
+use keyless_cosigner::session::table::MAX_SESSIONS;
 use tokio::runtime::{Builder, Handle, LocalOptions};
 use tokio::task::{AbortHandle, spawn_local};
 

@@ -1,11 +1,9 @@
 //! The running node: what was started, in order, and how it ends, in reverse.
 
-use crate::reporter::Reporter;
-use crate::wallet_options;
-use keyless_cosigner::env::Environment;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_cosigner::env::Environment;
 use keyless_kernel::log::CoreLog;
 use keyless_kernel::{Args, InitError, Kernel, memory};
 use keyless_p2p::bitcoin::Nets;
@@ -13,22 +11,23 @@ use keyless_p2p::{bitcoin as net, cosigners};
 use keyless_rpc::backend::Services;
 use keyless_rpc::server::{Server, StartReason};
 use keyless_rpc::wallet::backend::Wallets as _;
+use keyless_wallet::WalletManager;
+use keyless_wallet::node_files::NodeFiles;
 use tokio::runtime::Runtime;
 
 use crate::alerts::Alerts;
 use crate::alerts::webhook::{Target, Webhook};
 use crate::bitcoin_chain::KernelChain;
-use crate::cosigner_options::CosignerOptions;
+use crate::cosigner_options::{self, CosignerOptions};
 use crate::events::Events;
 use crate::kernel_view::KernelView;
-use crate::p2p_options::OptionError;
+use crate::p2p_options::{self, OptionError};
 use crate::publisher::topics::Topic;
 use crate::publisher::{self, Publisher};
+use crate::reporter::Reporter;
 use crate::rpc_backend::network::{NetworkBackend, NetworkFacts};
 use crate::rpc_backend::{KernelBackend, Process};
-use crate::{cosigner_options, p2p_options, proxy_options, rpc_options};
-use keyless_wallet::WalletManager;
-use keyless_wallet::node_files::NodeFiles;
+use crate::{proxy_options, rpc_options, wallet_options};
 
 /// How long tasks that ignore the end may run on.
 pub const LAST_TASKS: Duration = Duration::from_secs(5);

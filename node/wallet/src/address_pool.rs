@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::Address;
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Environment, Instant, sleep};
+use keyless_cosigner::protocol::address_lease;
 use keyless_cosigner::wire::LeaseRange;
-use keyless_cosigner::{QuorumError, lease};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
@@ -97,7 +98,7 @@ impl AddressPool {
         if missing.is_empty() {
             return Ok(());
         }
-        let ranges = lease::lease(keys.quorum.core(), &keys.holding, &missing).await?;
+        let ranges = address_lease::lease(keys.quorum.core(), &keys.holding, &missing).await?;
         let leased: Vec<_> = ranges
             .into_iter()
             .map(|range| (range.chain, range.first..range.first.saturating_add(range.count)))
@@ -231,7 +232,7 @@ impl AddressPool {
 
     /// Makes the ledger watch every address below the share's address high-water marks.
     pub(crate) fn watch_leased_addresses(&self) -> Result<(), DatabaseError> {
-        let marks = self.quorum.keys().map(|keys| keys.holding.marks()).unwrap_or_default();
+        let marks = self.quorum.keys().map(|keys| keys.holding.leases().marks()).unwrap_or_default();
         let mut wallet = self.ledger.lock();
         for (chain, mark) in marks {
             let known = wallet.pool().leased_end(chain);

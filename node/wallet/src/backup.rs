@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_cosigner::env::Environment;
-use keyless_cosigner::holding::{self, HoldingError};
-use keyless_cosigner::redeal;
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::protocol::reshare;
+use keyless_cosigner::share::directory;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::wallet::storage::StorageError;
 
@@ -92,8 +93,8 @@ impl Backup {
         ensure_overwritable(destination, &self.options.files, [self.options.wallets_dir(), &location.dir])?;
         let keys = self.quorum.keys();
         let own_seal = match &keys {
-            Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.is_encrypted() => {
-                holding.check_key_file().map_err(BackupError::WrongSealKey)?;
+            Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.secret().is_encrypted() => {
+                holding.secret().check_key_file().map_err(BackupError::WrongSealKey)?;
                 let path = self.options.files.seal_key();
                 Some((SEAL_KEY.to_owned(), fs::read(&path).map_err(archive::io(&path))?))
             }
@@ -101,7 +102,7 @@ impl Backup {
         };
         // Record the backup in the audit log: anyone with the file can act as this member.
         if let Some(Keys { quorum, holding }) = &keys {
-            redeal::note(quorum.core(), holding, "copied", format!("to {}", destination.display()));
+            reshare::note(quorum.core(), holding, "copied", format!("to {}", destination.display()));
             holding.guard().settle()?;
         }
         // Taken first: if the share changes during the backup, the backup counts as outdated.
@@ -190,7 +191,7 @@ fn ensure_overwritable(file: &Path, files: &NodeFiles, own: [&Path; 2]) -> Resul
     let is_own =
         files.owns(&file) || own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));
     // The file is beside a wallet's database directory or inside it.
-    let is_of_wallet = file.ancestors().skip(1).take(2).any(holding::is_ours);
+    let is_of_wallet = file.ancestors().skip(1).take(2).any(directory::is_ours);
     let is_closed_wallet = file.file_name().is_some_and(|name| name == FILE || name == PART);
     let is_backup = || !is_closed_wallet && container::is_container(&file).unwrap_or(false);
     if (is_own || is_of_wallet) && !is_backup() { Err(BackupError::NodeFile(file)) } else { Ok(()) }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use keyless_cosigner::approvals::AnswerError;
-use keyless_cosigner::holding::HoldingError;
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::share::approvals::AnswerError;
 use tss_wallet::audit::AuditError;
 use tss_wallet::store::StoreError;
 use tss_wallet::wallet::WalletError;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bitcoin::{Script, Transaction};
-use keyless_cosigner::sharing::{self, AddressLabel};
+use keyless_cosigner::protocol::gossip;
+use keyless_cosigner::wire::AddressLabel;
 use tss_wallet::wallet::keychain::{Branch, KeyId};
 
 use crate::ledger::SharedLedger;
@@ -23,14 +24,14 @@ impl Gossip {
     /// Requests from the other members the gossip that this wallet missed while it was closed.
     pub(crate) fn request_missed(&self) {
         if let Some(Keys { holding, quorum: Quorum::Network(core) }) = self.quorum.keys() {
-            sharing::ask(&core, &holding);
+            gossip::ask(&core, &holding);
         }
     }
 
     /// Announces a mempool transaction to the other members.
     pub(crate) fn announce(&self, tx: &Transaction) {
         if let Some(Keys { holding, quorum: Quorum::Network(core) }) = self.quorum.keys() {
-            sharing::announce(&core, &holding, tx);
+            gossip::announce(&core, &holding, tx);
         }
     }
 
@@ -71,7 +72,7 @@ impl Gossip {
         let Some(Keys { holding, quorum: Quorum::Network(core) }) = self.quorum.keys() else { return };
         let Some(key) = self.ledger.lock().key_info(script).map(|info| info.id) else { return };
         if is_receiving(key) {
-            sharing::label(&core, &holding, AddressLabel { key, label: label.to_owned() });
+            gossip::label(&core, &holding, AddressLabel { key, label: label.to_owned() });
         }
     }
 }

@@ -20,9 +20,11 @@ pub(crate) mod verify;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use keyless_cosigner::Cosigner;
 use keyless_cosigner::env::{Environment, Task};
-use keyless_cosigner::redeal::join;
-use keyless_cosigner::{Core, holding, sharing};
+use keyless_cosigner::protocol::gossip;
+use keyless_cosigner::protocol::reshare::join;
+use keyless_cosigner::share::{directory, joins};
 use keyless_p2p::cosigners::{self, Carrier};
 use parking_lot::Mutex;
 use tss_wallet::wallet::Wallet;
@@ -132,7 +134,7 @@ impl WalletManager {
         self.remove_unfinished(&directories).await;
         let is_share = |name: &String| {
             let dir = self.node.options.wallet_dir(name);
-            !archive::is_self_contained(&dir) && holding::is_ours(&dir)
+            !archive::is_self_contained(&dir) && directory::is_ours(&dir)
         };
         let shares: Vec<String> = directories.into_iter().filter(is_share).collect();
         if let Some((carrier, events)) = carrier {
@@ -168,7 +170,7 @@ impl WalletManager {
         let Some(core) = self.member.core() else { return };
         for holding in core.holdings() {
             let is_new = || {
-                matches!(Wallet::exists(holding.db()), Ok(false)) || join::is_unfinished(holding.db()).unwrap_or(false)
+                matches!(Wallet::exists(holding.db()), Ok(false)) || joins::is_unfinished(holding.db()).unwrap_or(false)
             };
             if self.registry.get(holding.name()).is_none() && is_new() {
                 core.note_unloaded(holding.wallet());
@@ -181,7 +183,7 @@ impl WalletManager {
     async fn remove_unfinished(&self, directories: &[String]) {
         for name in directories {
             let dir = self.node.options.wallet_dir(name);
-            if holding::is_complete(&dir) {
+            if directory::is_complete(&dir) {
                 continue;
             }
             // A closed wallet that is half unpacked beside its file would be mistaken for a networked member's share.
@@ -203,7 +205,7 @@ impl WalletManager {
         let _applying = self.registry.lock_events();
         if let (Queued::Event(FeedEvent::TipChanged { height }), Some(core)) = (event, self.member.core()) {
             core.carrier().set_height(*height);
-            sharing::place_again(core);
+            gossip::place_again(core);
         }
         let wallets = self.registry.all();
         for wallet in wallets {
@@ -217,7 +219,7 @@ impl WalletManager {
     }
 
     /// This node's co-signer, if it has one.
-    pub fn core(&self) -> Option<&Arc<Core>> {
+    pub fn core(&self) -> Option<&Arc<Cosigner>> {
         self.member.core()
     }
 
@@ -230,7 +232,7 @@ impl WalletManager {
     /// Collects the metrics of all loaded wallets.
     pub fn snapshot(&self) -> Snapshot {
         let loaded = self.registry.all();
-        let mut cores: Vec<Arc<Core>> = self.member.core().cloned().into_iter().collect();
+        let mut cores: Vec<Arc<Cosigner>> = self.member.core().cloned().into_iter().collect();
         let mut wallets = Vec::new();
         for wallet in &loaded {
             let Some(keys) = wallet.keys() else { continue };

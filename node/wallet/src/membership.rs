@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use keyless_cosigner::env::Instant;
-use keyless_cosigner::redeal::{self, Done, Request};
+use keyless_cosigner::protocol::gossip;
+use keyless_cosigner::protocol::reshare::{self, Done, Request, absent};
 use keyless_cosigner::wire::RedealKind;
-use keyless_cosigner::{Core, Holding, QuorumError, peer_name, sharing};
+use keyless_cosigner::wire::refusal::peer_name;
+use keyless_cosigner::{Cosigner, Holding, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
@@ -57,7 +59,7 @@ impl Membership {
 
     async fn run(&self, keys: &Keys, request: &Request) -> Result<Redealt, MembershipError> {
         let started = Instant::now();
-        let done = redeal::run(keys.quorum.core(), &keys.holding, request).await?;
+        let done = reshare::run(keys.quorum.core(), &keys.holding, request).await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
         if let Some(Keys { quorum: Quorum::Embedded(_), holding }) = self.quorum.keys() {
             last_backup::warn_if_outdated(&holding);
@@ -103,7 +105,7 @@ impl Membership {
         let is_known = |member: &MemberId| keys.holding.index_of(member).is_some() || is_suspended(member);
         let member = parse_member(peerid).filter(is_known);
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        sharing::suspend(keys.quorum.core(), &keys.holding, member, reason).map_err(DatabaseError::from)?;
+        gossip::suspend(keys.quorum.core(), &keys.holding, member, reason).map_err(DatabaseError::from)?;
         let suspended = reason.is_some();
         tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
         Ok(())
@@ -122,7 +124,7 @@ pub(crate) fn requested_roster(threshold: u16, members: Vec<MemberId>, split: Sp
 /// Warnings about the members that were left out and those that refused to take part.
 pub(crate) fn ceremony_warnings(done: &Done) -> Vec<String> {
     let refused = done.refused.iter().map(|missing| format!("Took no part: {missing}"));
-    redeal::absent::warning(&done.keys).into_iter().chain(refused).collect()
+    absent::warning(&done.keys).into_iter().chain(refused).collect()
 }
 
 /// The result of a refresh, reshare or repair, as reported to the caller.
@@ -150,7 +152,7 @@ pub(crate) fn departed_warning(holding: &Holding, now: &Roster) -> Option<String
 }
 
 /// Whether this node may include `member` in a quorum.
-fn is_known(core: &Core, keys: &Keys, member: &MemberId) -> bool {
+fn is_known(core: &Cosigner, keys: &Keys, member: &MemberId) -> bool {
     let embedded = match &keys.quorum {
         Quorum::Embedded(embedded) => embedded.members().contains(member),
         Quorum::Network(_) => core.policy().cosigners.contains(member),

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bitcoin::Amount;
-use keyless_cosigner::devquorum::Devquorum;
-use keyless_cosigner::holding;
+use keyless_cosigner::embedded::Devquorum;
+use keyless_cosigner::share::directory;
 use keyless_p2p::cosigners::Identity;
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
@@ -76,7 +76,7 @@ impl WalletOptions {
     /// Whether the wallets directory holds the wallet without a name.
     pub fn has_unnamed_wallet(wallets: &Path) -> bool {
         let unnamed = Location::of(wallets, "");
-        unnamed.is_packed() || holding::is_complete(&unnamed.dir)
+        unnamed.is_packed() || directory::is_complete(&unnamed.dir)
     }
 
     /// The wallets directory currently in effect.

@@ -8,9 +8,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::{Environment, sleep};
-use keyless_cosigner::holding::HoldingError;
-use keyless_cosigner::{Holding, redeal};
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::protocol::reshare;
 use keyless_rpc::wallet::backend::Encryption;
 use parking_lot::Mutex;
 
@@ -64,7 +65,9 @@ impl Passphrase {
     }
 
     pub(crate) fn encryption(&self) -> Encryption {
-        let Some(keys) = self.quorum.keys().filter(|keys| keys.holding.is_encrypted()) else { return Encryption::None };
+        let Some(keys) = self.quorum.keys().filter(|keys| keys.holding.secret().is_encrypted()) else {
+            return Encryption::None;
+        };
         if keys.holding.share().is_none() {
             return Encryption::Locked;
         }
@@ -77,7 +80,7 @@ impl Passphrase {
             tracing::error!(wallet = self.ledger.name(), %error, "the share could not be sealed with the passphrase");
             PassphraseError::EncryptionFailed(error)
         };
-        self.without_reshare(|holding| holding.encrypt(passphrase.as_bytes())).await?.map_err(failed)?;
+        self.without_reshare(|holding| holding.secret().encrypt(passphrase.as_bytes())).await?.map_err(failed)?;
         last_backup::warn_if_outdated(&self.quorum.signing_keys()?.holding);
         Ok(())
     }
@@ -85,7 +88,7 @@ impl Passphrase {
     /// Runs `act` while no ceremony can replace the share. Resealing must not race with a reshare.
     async fn without_reshare<T>(&self, act: impl FnOnce(&Holding) -> T) -> Result<T, PassphraseError> {
         let keys = self.quorum.signing_keys()?;
-        let done = redeal::undisturbed(keys.quorum.core(), &keys.holding.wallet(), || {
+        let done = reshare::undisturbed(keys.quorum.core(), &keys.holding.wallet(), || {
             Ok(act(&self.quorum.signing_keys()?.holding))
         })
         .await;
@@ -95,7 +98,7 @@ impl Passphrase {
     /// Unlocks the share for `seconds`.
     pub(crate) fn unlock(self: &Arc<Self>, passphrase: &str, seconds: i64) -> Result<(), PassphraseError> {
         let holding = &self.quorum.signing_keys()?.holding;
-        if !holding.unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
+        if !holding.secret().unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
         }
         let generation = {
@@ -129,15 +132,16 @@ impl Passphrase {
         }
         *relock = Relock { until: 0, generation: relock.generation + 1 };
         // Loop, because a reshare may have replaced the share meanwhile.
-        let is_open = |holding: &Holding| holding.is_encrypted() && holding.share().is_some();
+        let is_open = |holding: &Holding| holding.secret().is_encrypted() && holding.share().is_some();
         while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.holding)) {
-            keys.holding.lock();
+            keys.holding.secret().lock();
         }
     }
 
     /// Reseals the share with a new passphrase. The share stays locked or unlocked as it was.
     pub(crate) async fn change_passphrase(&self, old: &str, new: &str) -> Result<(), PassphraseError> {
-        let changed = self.without_reshare(|holding| holding.change_passphrase(old.as_bytes(), new.as_bytes())).await?;
+        let changed =
+            self.without_reshare(|holding| holding.secret().change_passphrase(old.as_bytes(), new.as_bytes())).await?;
         if !changed.map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
         }

@@ -8,10 +8,14 @@ use std::sync::Arc;
 
 use bitcoin::hex::{DisplayHex, FromHex};
 use bitcoin::{Amount, Psbt, ScriptBuf};
-use keyless_cosigner::approvals::{Answer, AnswerError};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::protocol::signing::authorize;
+use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::share::approvals::AnswerError;
+use keyless_cosigner::validate::{facts, request};
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Topic};
-use keyless_cosigner::{Core, Holding, check, fence, judge, peer_name};
+use keyless_cosigner::{Cosigner, Holding};
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
 use keyless_rpc::wallet::{audit, policy_text};
@@ -58,9 +62,9 @@ pub enum ApprovalError {
 }
 
 /// The wallet's co-signers that run on this node, each with its share state.
-pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Core>, Arc<Holding>)> {
+pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Cosigner>, Arc<Holding>)> {
     let wallet = keys.holding.wallet();
-    let own = |core: &Arc<Core>| core.holding(&wallet).map(|holding| (Arc::clone(core), holding));
+    let own = |core: &Arc<Cosigner>| core.holding(&wallet).map(|holding| (Arc::clone(core), holding));
     match &keys.quorum {
         Quorum::Network(core) => vec![(Arc::clone(core), Arc::clone(&keys.holding))],
         Quorum::Embedded(embedded) => embedded.cores().iter().filter_map(own).collect(),
@@ -93,7 +97,7 @@ impl PolicyControl {
         let mut version = 0;
         for (core, holding) in local_cosigners(&keys) {
             version = holding.guard().set_policy(policy.clone(), &description, now).map_err(DatabaseError::from)?;
-            fence::announce(&core, &holding);
+            rollback::announce(&core, &holding);
         }
         tracing::warn!(wallet = self.ledger.name(), version, "signing policy set by the operator");
         Ok(version)
@@ -114,8 +118,8 @@ impl PolicyControl {
         };
         let coins = spent_outputs(&psbt)?;
         let subject = self.signer.signing_request(&psbt.unsigned_tx, &coins, &items, &psbt.inputs)?;
-        let marks = keys.holding.marks();
-        let checked = check::check(judge::own(core, &keys.holding, &marks), &subject, None);
+        let marks = keys.holding.leases().marks();
+        let checked = request::check(facts::own(core, &keys.holding, &marks), &subject, None);
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
         let verdict = async {
             let checked = checked?;
@@ -126,7 +130,7 @@ impl PolicyControl {
                 answer.fee = spend.fee;
             }
             answer.change = checked.change;
-            judge::would(core, &keys.holding, coordinator.unwrap_or_else(|| core.me()), &checked).await
+            authorize::would(core, &keys.holding, coordinator.unwrap_or_else(|| core.me()), &checked).await
         }
         .await;
         let (decision, rule, reason) = match verdict {
@@ -220,7 +224,7 @@ pub(crate) fn save_audit_log(holding: &Holding, file: &Path) -> Result<(), Datab
 }
 
 /// Prompts the coordinator to repeat its request at once. Otherwise it retries every few seconds.
-fn prompt_coordinator(core: &Core, holding: &Holding, request: [u8; 32], coordinator: MemberId) {
+fn prompt_coordinator(core: &Cosigner, holding: &Holding, request: [u8; 32], coordinator: MemberId) {
     let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(request) };
     if coordinator != core.me() {
         core.tell(&topic, coordinator, &Message::Answered);

@@ -5,9 +5,9 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use keyless_cosigner::devquorum::Embedded;
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::{Core, Holding, QuorumError};
+use keyless_cosigner::embedded::Embedded;
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::{Cosigner, Holding, QuorumError};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::{Epoch, MemberId, WalletId};
@@ -20,12 +20,12 @@ pub enum Quorum {
     /// Co-signers embedded in this process.
     Embedded(Arc<Embedded>),
     /// Other nodes, over the network of co-signers.
-    Network(Arc<Core>),
+    Network(Arc<Cosigner>),
 }
 
 impl Quorum {
     /// Returns this node's own co-signer.
-    pub fn core(&self) -> &Arc<Core> {
+    pub fn core(&self) -> &Arc<Cosigner> {
         match self {
             Self::Embedded(embedded) => embedded.own(),
             Self::Network(core) => core,
@@ -100,7 +100,7 @@ impl QuorumAccess {
         let stale = self.keys().and_then(|Keys { holding, .. }| {
             // Add no note for a force-restored share: the later epoch is either lost or handled by operator approval.
             let is_forced = holding.guard().is_forced(holding.epoch());
-            let later = holding.later_epoch().filter(|_| !is_forced)?;
+            let later = holding.later().later_epoch().filter(|_| !is_forced)?;
             Some(Box::new(stale_share_error(&holding, later)))
         });
         WithStaleNote { error, stale }
@@ -110,7 +110,11 @@ impl QuorumAccess {
 /// The error for a member whose quorum has advanced to a later epoch.
 pub(crate) fn stale_share_error(holding: &Holding, later: Epoch) -> QuorumError {
     let (wallet, mine, theirs) = (holding.name().to_owned(), holding.epoch().0, later.0);
-    if holding.is_out() { QuorumError::Out { epoch: theirs } } else { QuorumError::Stale { wallet, mine, theirs } }
+    if holding.later().is_out() {
+        QuorumError::Out { epoch: theirs }
+    } else {
+        QuorumError::Stale { wallet, mine, theirs }
+    }
 }
 
 /// Whether a member gave this refusal. The co-signer reports other members' refusals only as text.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::{Holding, peer_name, readiness};
+use keyless_cosigner::Holding;
+use keyless_cosigner::protocol::status;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
 use tss_wallet::wallet::Wallet;
@@ -23,7 +24,7 @@ pub(crate) fn has_share(holding: &Holding, member: &MemberId) -> bool {
 /// The reasons why other online members would refuse to sign, by PeerId.
 pub(crate) async fn member_refusals(keys: &Keys) -> BTreeMap<String, String> {
     // Members send no wallet status to a member that has left, which would look as if they had no share.
-    if keys.holding.is_out() {
+    if keys.holding.later().is_out() {
         let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
         return keys.holding.others().map(why).collect();
     }
@@ -33,7 +34,7 @@ pub(crate) async fn member_refusals(keys: &Keys) -> BTreeMap<String, String> {
         .into_iter()
         .filter(|member| *member != core.me() && core.is_member_online(member));
     let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
-    suspending.chain(readiness::unready(core, holding).await).map(|(member, why)| (peer_name(&member), why)).collect()
+    suspending.chain(status::unready(core, holding).await).map(|(member, why)| (peer_name(&member), why)).collect()
 }
 
 /// Why this member would refuse to sign, if it would. Uses only local state: anyone may probe a node's readiness, so
@@ -48,7 +49,7 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
         Some(refusal) => return Some(refusal.to_string()),
     }
     // A force-restored share stays usable despite later epochs, by its operator's decision.
-    match holding.shown_later().filter(|_| !holding.guard().is_forced(holding.epoch())) {
+    match holding.later().shown_later().filter(|_| !holding.guard().is_forced(holding.epoch())) {
         Some(later) => Some(stale_share_error(holding, later).to_string()),
         None => holding.guard().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
     }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::secp256k1::rand;
-use keyless_cosigner::parts::{self, Parts};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::contributions::{self, Parts};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, Status, Topic, WalletStatus,
 };
@@ -241,5 +241,5 @@ fn roster_of(facts: &Invitation) -> Roster {
 
 /// What all members agree on, in this ceremony alone.
 fn context_of(encoded: &[u8], names: &Parts) -> [u8; 32] {
-    parts::bind(sha256::Hash::hash(encoded).to_byte_array(), names)
+    contributions::bind(sha256::Hash::hash(encoded).to_byte_array(), names)
 }

@@ -10,7 +10,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{EcdsaSighashType, Psbt, TapSighashType, Transaction, TxOut};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, InputKey, Message, SignRequest, SignerNonces, Subject, Topic};
 use tss_wallet::sign::{Commitment, Commitments, Roast, Verdict, answer, nonce_use};
 use tss_wallet::wallet::keychain::AddressType;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bitcoin::absolute::LockTime;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, Psbt, Txid};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{InputKey, Message, OutputKey, SignRequest, Subject, Topic};
 use keyless_tests::Quorum;
 use keyless_tests::rogue::{Outcome, Rogue, other_epoch};

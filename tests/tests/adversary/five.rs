@@ -4,8 +4,8 @@ use std::array;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::SignRequest;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_tests::Quorum;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::rogue::{Behaviour, Outcome, Rogue};

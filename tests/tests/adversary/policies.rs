@@ -4,7 +4,7 @@ use std::slice;
 use std::time::Duration;
 
 use bitcoin::{Address, Network};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_tests::rogue::{Behaviour, Outcome, Rogue};
 use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Quorum, RpcClient};

@@ -8,7 +8,7 @@ pub mod keys;
 use crate::env::Instant;
 
 /// A member that wants what another has reserved.
-struct Wait {
+pub(crate) struct Wait {
     /// When it was first refused.
     since: Instant,
     /// When it last asked.

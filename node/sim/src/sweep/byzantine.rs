@@ -1,7 +1,7 @@
 //! A Byzantine member: a real member whose outgoing messages are changed, and signed again with its identity.
 
 use bitcoin::{Amount, Psbt};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, CoinChoice, Message, SignRequest, Subject, Topic};
 use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
@@ -9,8 +9,8 @@ use rand_chacha::ChaCha8Rng;
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::{MemberId, SessionId};
 
-use super::frames::Packet;
-use super::trace::Event;
+use crate::sweep::frames::Packet;
+use crate::sweep::trace::Event;
 
 /// What is sent in the place of one message.
 pub struct Lie {

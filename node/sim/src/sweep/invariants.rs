@@ -11,9 +11,9 @@ use tss_wallet::SessionId;
 use tss_wallet::sign::nonces::COMMITMENT_BYTES;
 use tss_wallet::wallet::keychain::AddressType;
 
-use super::frames::{Packet, SigningBody, transaction_of};
-use super::plan::{Allowance, Plan};
-use super::stored::{Promises, Shares};
+use crate::sweep::frames::{Packet, SigningBody, transaction_of};
+use crate::sweep::plan::{Allowance, Plan};
+use crate::sweep::stored::{Promises, Shares};
 
 /// An ECDSA partial signature is two scalars for each input. The other messages have kilobytes for each input.
 const ECDSA_PARTIAL_BYTES: usize = 256;

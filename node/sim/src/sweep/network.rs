@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::Observer;
-use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Multiaddr, PeerId, PeerStatus, SendError, public_key_of};
 use parking_lot::Mutex;
@@ -16,14 +16,14 @@ use rand_chacha::ChaCha8Rng;
 use tss_wallet::wallet::storage::Rows;
 use tss_wallet::{Family, MemberId, SigningIdentity};
 
-use super::byzantine::Liar;
-use super::frames::Packet;
-use super::invariants::{Checked, Invariants};
-use super::plan::{CrashPoint, Plan};
-use super::stored::Shares;
-use super::trace::{Event, Trace};
 use crate::links::Shaped;
 use crate::process::Process;
+use crate::sweep::byzantine::Liar;
+use crate::sweep::frames::Packet;
+use crate::sweep::invariants::{Checked, Invariants};
+use crate::sweep::plan::{CrashPoint, Plan};
+use crate::sweep::stored::Shares;
+use crate::sweep::trace::{Event, Trace};
 
 /// The state of a run that outlives crashes.
 pub struct Monitor {

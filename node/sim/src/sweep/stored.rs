@@ -50,11 +50,11 @@ pub struct Promises<'a>(pub &'a Holding);
 
 impl Promises<'_> {
     pub fn high_water_mark(&self, chain: ChainId) -> u32 {
-        self.0.marks().into_iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| mark)
+        self.0.leases().marks().into_iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| mark)
     }
 
     pub fn has_key(&self, key: &str) -> bool {
-        self.0.payment(key).unwrap().is_some()
+        self.0.payments().payment(key).unwrap().is_some()
     }
 
     pub fn has_reserved(&self, inputs: &BTreeSet<OutPoint>, amount: Amount) -> bool {

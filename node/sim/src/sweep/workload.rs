@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tss_wallet::policy::{Action, Conditions, Limit, Policy, Rule};
 
-use super::network::Monitor;
-use super::plan::{Allowance, COIN, Payment, Plan, Step, UNIT};
-use super::trace::{Event, Trace};
-use super::world::{WALLET, World};
 use crate::cluster::{self, until};
 use crate::links::{self, Link};
+use crate::sweep::network::Monitor;
+use crate::sweep::plan::{Allowance, COIN, Payment, Plan, Step, UNIT};
+use crate::sweep::trace::{Event, Trace};
+use crate::sweep::world::{WALLET, World};
 
 /// Longer than any call may take, its retries included.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);

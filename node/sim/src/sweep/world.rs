@@ -18,16 +18,16 @@ use tokio::time::sleep;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{MemberId, SigningIdentity};
 
-use super::network::{Monitor, Tap};
-use super::plan::Plan;
-use super::stored::Promises;
-use super::trace::{Event, Trace};
 use crate::chain::FakeChain;
 use crate::cluster::{self, Cluster, Node};
 use crate::disk::CrashImage;
 use crate::links::Shaped;
 use crate::process::Process;
 use crate::runtime::Tasks;
+use crate::sweep::network::{Monitor, Tap};
+use crate::sweep::plan::Plan;
+use crate::sweep::stored::Promises;
+use crate::sweep::trace::{Event, Trace};
 
 pub const WALLET: &str = "w";
 

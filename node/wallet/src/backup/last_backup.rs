@@ -1,7 +1,7 @@
 //! Tracks this member's last backup, and warns if the shares or the passphrase have changed since.
 
 use keyless_cosigner::Holding;
-use keyless_cosigner::holding::HoldingError;
+use keyless_cosigner::error::state::HoldingError;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};

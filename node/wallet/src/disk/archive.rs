@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::holding::{self, HoldingError};
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::share::directory;
 use serde::{Deserialize, Serialize};
 use tss_wallet::format::{Format, NewerFormat};
 use tss_wallet::store::{Batch, Sync, check_row_format};
@@ -254,14 +255,14 @@ pub(crate) fn begin_restore(dir: &Path) -> Result<(), ArchiveError> {
 
 /// Marks the restored directory as a complete wallet. Durable on return.
 pub(crate) fn end_restore(dir: &Path) -> Result<(), ArchiveError> {
-    holding::set_complete(dir)?;
+    directory::set_complete(dir)?;
     let marker = dir.join(RESTORE_MARKER);
     fs::remove_file(&marker).map_err(io(&marker))
 }
 
 /// Whether a crash interrupted a restore into this directory.
 pub(crate) fn is_interrupted_restore(dir: &Path) -> bool {
-    dir.join(RESTORE_MARKER).is_file() && !holding::is_complete(dir)
+    dir.join(RESTORE_MARKER).is_file() && !directory::is_complete(dir)
 }
 
 /// Lists the entries of a directory that unpacking a backup creates. Nested wallets are excluded, whatever their names.

@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use keyless_cosigner::env::{Disk, Instant, open_when_free};
-use keyless_cosigner::holding::{self, HoldingError};
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::store::StoreError;
 
@@ -102,12 +103,12 @@ impl Location {
 
     /// Whether wallet data exists here, complete or not.
     pub fn is_taken(&self) -> bool {
-        self.file.symlink_metadata().is_ok() || self.part().exists() || holding::is_ours(&self.dir)
+        self.file.symlink_metadata().is_ok() || self.part().exists() || directory::is_ours(&self.dir)
     }
 
     /// Whether this location holds a closed wallet packed into a file.
     pub fn is_packed(&self) -> bool {
-        !holding::is_complete(&self.dir) && (self.part().exists() || is_container(&self.file).unwrap_or(false))
+        !directory::is_complete(&self.dir) && (self.part().exists() || is_container(&self.file).unwrap_or(false))
     }
 
     /// Recovers from a crash during packing or unpacking.
@@ -116,7 +117,7 @@ impl Location {
         if !part.exists() {
             return Ok(());
         }
-        if holding::is_complete(&self.dir) {
+        if directory::is_complete(&self.dir) {
             return fs::remove_file(&part).map_err(io(&part));
         }
         self.clear().await?;
@@ -126,7 +127,7 @@ impl Location {
     /// Removes the unpacked files, unless the database is in use.
     async fn clear(&self) -> Result<(), ContainerError> {
         // Any other error comes from a database that a crash left half removed or half written.
-        if holding::is_ours(&self.dir) && matches!(WalletDb::open(&self.dir.join("db")), Err(StoreError::InUse(_))) {
+        if directory::is_ours(&self.dir) && matches!(WalletDb::open(&self.dir.join("db")), Err(StoreError::InUse(_))) {
             return Err(ContainerError::InUse);
         }
         remove_parts(&self.dir).await
@@ -135,7 +136,7 @@ impl Location {
     /// Unpacks the wallet into its directory if it is packed.
     pub async fn unpack(&self) -> Result<(), ContainerError> {
         self.recover().await?;
-        if holding::is_complete(&self.dir) {
+        if directory::is_complete(&self.dir) {
             // No file should exist: a networked member's share has none, and a wallet that was not closed had its file
             // removed when it was opened.
             return if self.file.exists() { Err(ContainerError::Both(self.file.clone())) } else { Ok(()) };
@@ -151,14 +152,14 @@ impl Location {
         }
         let part = self.part();
         durable::rename(&self.file, &part).map_err(io(&part))?;
-        holding::set_complete(&self.dir)?;
+        directory::set_complete(&self.dir)?;
         fs::remove_file(&part).map_err(io(&part))
     }
 
     /// Packs a closed wallet into its file. Waits briefly for the last user to release the database; on timeout the
     /// wallet stays a directory.
     pub async fn pack(&self) -> Result<(), ContainerError> {
-        if !holding::is_complete(&self.dir) || !archive::is_self_contained(&self.dir) {
+        if !directory::is_complete(&self.dir) || !archive::is_self_contained(&self.dir) {
             return Ok(());
         }
         let dirs = archive::part_dirs(&self.dir).map_err(io(&self.dir))?;
@@ -173,7 +174,7 @@ impl Location {
         let part = self.part();
         durable::write(&part, &[&archive::encode(parts)?]).map_err(io(&part))?;
         // From here on the file is authoritative.
-        holding::unset_complete(&self.dir)?;
+        directory::unset_complete(&self.dir)?;
         durable::rename(&part, &self.file).map_err(io(&part))?;
         drop(open);
         remove_parts(&self.dir).await

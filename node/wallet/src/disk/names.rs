@@ -5,7 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use keyless_cosigner::{holding, keygen};
+use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::share::directory;
 
 use crate::disk::archive::FILE;
 use crate::disk::container::{self, Location};
@@ -103,7 +104,7 @@ pub(crate) fn directories(wallets: &Path) -> Vec<String> {
 /// Names of all wallets under a directory, at any depth.
 pub(crate) fn list(wallets: &Path) -> Vec<String> {
     let mut found = Vec::new();
-    if Location::of(wallets, "").is_packed() || holding::is_complete(&Location::of(wallets, "").dir) {
+    if Location::of(wallets, "").is_packed() || directory::is_complete(&Location::of(wallets, "").dir) {
         found.push(String::new());
     }
     if let Err(error) = scan(wallets, wallets, 0, &mut found) {
@@ -129,7 +130,7 @@ fn scan_entry(wallets: &Path, path: &Path, depth: usize, found: &mut Vec<String>
     }
     let name = path.strip_prefix(wallets).ok().and_then(Path::to_str);
     let Some(name) = name.filter(|name| !name.starts_with('.')) else { return Ok(()) };
-    let is_complete = holding::is_complete(path);
+    let is_complete = directory::is_complete(path);
     if is_complete || container::is_container(&path.join(FILE))? || Location::of(wallets, name).is_packed() {
         found.push(name.to_owned());
     }

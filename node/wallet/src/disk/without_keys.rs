@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_cosigner::env::Store;
-use keyless_cosigner::holding;
+use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 
 use crate::database::DatabaseError;
@@ -34,6 +34,6 @@ pub(crate) fn create_dir_without_keys(store: &dyn Store, dir: &Path) -> Result<A
     std::fs::File::create(&marker)
         .and_then(|file| file.sync_all())
         .map_err(|error| CreateDirError::Marker { path: marker, error })?;
-    holding::set_complete(dir).map_err(DatabaseError::from)?;
+    directory::set_complete(dir).map_err(DatabaseError::from)?;
     Ok(db)
 }

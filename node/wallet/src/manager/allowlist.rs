@@ -6,7 +6,8 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use keyless_cosigner::{Core, peer_name};
+use keyless_cosigner::Cosigner;
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::{self, Member, MemberChangeError, PeerId, public_key_of};
 use tss_wallet::MemberId;
 
@@ -45,7 +46,7 @@ pub(crate) struct Allowlist<'a> {
 }
 
 impl Allowlist<'_> {
-    fn networked(&self) -> Result<(&Arc<Core>, &cosigners::Network), AllowlistError> {
+    fn networked(&self) -> Result<(&Arc<Cosigner>, &cosigners::Network), AllowlistError> {
         self.member.core().zip(self.member.network()).ok_or(AllowlistError::NoNetwork)
     }
 

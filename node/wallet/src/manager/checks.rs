@@ -5,8 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
-use keyless_cosigner::devquorum::EmbeddedError;
-use keyless_cosigner::holding::{self, HoldingError};
+use keyless_cosigner::embedded::EmbeddedError;
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::format::NewerFormat;
 
@@ -89,7 +90,7 @@ pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), Veri
 
 /// Rejects a directory that holds no wallet but has entries that the cleanup after a failed creation would remove.
 pub(crate) fn ensure_vacant(dir: &Path) -> Result<(), VerificationError> {
-    match archive::parts_in(dir).unwrap_or_default().first().filter(|_| !holding::is_vacant(dir)) {
+    match archive::parts_in(dir).unwrap_or_default().first().filter(|_| !directory::is_vacant(dir)) {
         Some(part) => Err(VerificationError::Occupied { dir: dir.to_owned(), part: part.clone() }),
         None => Ok(()),
     }
@@ -97,7 +98,7 @@ pub(crate) fn ensure_vacant(dir: &Path) -> Result<(), VerificationError> {
 
 /// Checks that the database belongs to a wallet of this chain.
 pub(crate) fn ensure_same_chain(chain: &dyn ChainView, db: &WalletDb) -> Result<(), UnusableCause> {
-    match holding::stored_facts(db) {
+    match directory::stored_facts(db) {
         Ok(Some((_, facts))) if facts.genesis != chain.genesis() => Err(UnusableCause::OtherChain),
         // An unreadable share is reported when it is opened.
         _ => Ok(()),

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::Network;
-use keyless_cosigner::devquorum::{Devquorum, Embedded, EmbeddedError};
+use keyless_cosigner::embedded::{Devquorum, Embedded, EmbeddedError};
 use keyless_cosigner::env::Environment;
+use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::wire::{Invitation, PROTOCOL_VERSION};
-use keyless_cosigner::{Core, QuorumError, keygen};
+use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome, QuorumSpec};
 use tss_wallet::{MemberId, Roster, Split};
 
@@ -209,7 +210,7 @@ impl Creator<'_> {
 
     fn network_invitation(
         &self,
-        core: &Core,
+        core: &Cosigner,
         mut invitation: Invitation,
         spec: Option<&QuorumSpec>,
     ) -> Result<Invitation, CreateError> {

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use keyless_cosigner::redeal::{self, Request};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::reshare::{self, Request};
 use keyless_cosigner::wire::RedealKind;
-use keyless_cosigner::{QuorumError, keygen};
+use keyless_cosigner::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
 use crate::database::DatabaseError;
@@ -100,18 +101,18 @@ impl ShareDeletion<'_> {
             return Err(DeleteError::Deferred { warnings });
         }
         let core = Arc::clone(keys.quorum.core());
-        if force && !keys.holding.is_out() && !redeal::others_can_sign(&core, &keys.holding).await {
+        if force && !keys.holding.later().is_out() && !reshare::others_can_sign(&core, &keys.holding).await {
             warnings
                 .push("The others have too few shares to sign without this one: only a backup brings it back".into());
         }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };
-            redeal::note(&core, &keys.holding, "erased", format!("by this operator's word, {why}"));
+            reshare::note(&core, &keys.holding, "erased", format!("by this operator's word, {why}"));
         }
         // Keep the audit log: the record of what this member signed may be needed long after it has left.
         let log = self.options.files.audit_log(name, core.chain().now());
         save_audit_log(&keys.holding, &log)?;
-        keys.holding.erase().map_err(DatabaseError::from)?;
+        keys.holding.secret().erase().map_err(DatabaseError::from)?;
         drop((loaded, keys));
         core.release(wallet).await;
         // Leaving the quorum may have unloaded the wallet already.
@@ -141,14 +142,14 @@ impl ShareDeletion<'_> {
         let core = keys.quorum.core();
         let holding = core.holding(&keys.holding.wallet()).unwrap_or_else(|| Arc::clone(&keys.holding));
         let public = holding.public();
-        let others_can_sign = async || redeal::others_can_sign(core, &holding).await;
+        let others_can_sign = async || reshare::others_can_sign(core, &holding).await;
         let others: Vec<MemberId> = holding.others().collect();
         let roster = match Roster::new(public.roster.threshold(), others, Split::Accepted) {
             Ok(roster) => roster,
             Err(error) => return Err(DeleteError::TooFewRemain { error, others_can_sign: others_can_sign().await }),
         };
         let request = Request { kind: RedealKind::Reshare, roster, unasked: false };
-        let error = match redeal::run(core, &holding, &request).await {
+        let error = match reshare::run(core, &holding, &request).await {
             Ok(done) => {
                 warnings.extend(ceremony_warnings(&done));
                 warnings.extend(departed_warning(&holding, &done.keys.roster));
@@ -158,7 +159,7 @@ impl ShareDeletion<'_> {
             Err(QuorumError::Overtaken { epoch }) if holding.epoch().0 < epoch => {
                 return Box::pin(Self::leave(keys, warnings)).await;
             }
-            Err(QuorumError::Out { .. }) if redeal::is_left_behind(core, &holding).await => return Ok(true),
+            Err(QuorumError::Out { .. }) if reshare::is_left_behind(core, &holding).await => return Ok(true),
             Err(QuorumError::Out { epoch }) => {
                 return Err(DeleteError::SuccessorsOffline { epoch });
             }

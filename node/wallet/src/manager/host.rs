@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{OutPoint, Transaction};
-use keyless_cosigner::names::Claim;
-use keyless_cosigner::redeal::join;
-use keyless_cosigner::sharing::AddressLabel;
-use keyless_cosigner::wire::LeaseRange;
-use keyless_cosigner::{Holding, Host, holding};
+use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::wire::idempotency::Claim;
+use keyless_cosigner::wire::{AddressLabel, LeaseRange};
+use keyless_cosigner::{Holding, Host};
 use tss_wallet::{WalletDb, WalletId};
 
 use crate::backup::last_backup;
@@ -44,7 +43,7 @@ impl Host for WalletManager {
     }
 
     fn name_is_free(&self, name: &str) -> bool {
-        holding::is_vacant(&self.node.options.wallet_dir(name)) && !self.registry.is_reserved(name)
+        directory::is_vacant(&self.node.options.wallet_dir(name)) && !self.registry.is_reserved(name)
     }
 
     fn has_blocks(&self, earlier: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {
@@ -56,7 +55,7 @@ impl Host for WalletManager {
         let Some(core) = self.member.core() else { return };
         let Ok(reservation) = self.registry.reserve(&name) else {
             // The operation that reserved the wallet name may have looked for the share just before it arrived.
-            if join::is_unfinished(holding.db()).unwrap_or(false) {
+            if joins::is_unfinished(holding.db()).unwrap_or(false) {
                 core.note_unloaded(holding.wallet());
             }
             return;

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use bdk_chain::BlockId;
 use bitcoin::Network;
-use keyless_cosigner::devquorum::{Embedded, EmbeddedError, Surroundings};
+use keyless_cosigner::embedded::{Embedded, EmbeddedError, Surroundings};
 use keyless_cosigner::env::open_when_free;
-use keyless_cosigner::holding::{self, HoldingError};
-use keyless_cosigner::redeal::join;
-use keyless_cosigner::{Core, Holding, keygen, rows};
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::reshare::join;
+use keyless_cosigner::schema::rows;
+use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::{Cosigner, Holding};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome};
 use tss_wallet::WalletDb;
 use tss_wallet::keys::DeriveError;
@@ -156,7 +159,7 @@ impl Loader<'_> {
             ContainerError::Archive(error) => missing(error.into()),
             other => LoadError::Unverified(other.into()),
         })?;
-        if !holding::is_ours(&dir) || !holding::is_complete(&dir) {
+        if !directory::is_ours(&dir) || !directory::is_complete(&dir) {
             return Err(missing(UnusableCause::UnknownFormat));
         }
         if !has_no_keys(&dir) && archive::is_self_contained(&dir) {
@@ -216,7 +219,12 @@ impl Loader<'_> {
     }
 
     /// Returns the share that this node's co-signer opened at startup, or tries to open it now.
-    async fn open_share(&self, core: &Arc<Core>, name: &str, dir: &Path) -> Result<Option<Arc<Holding>>, LoadError> {
+    async fn open_share(
+        &self,
+        core: &Arc<Cosigner>,
+        name: &str,
+        dir: &Path,
+    ) -> Result<Option<Arc<Holding>>, LoadError> {
         if let Some(holding) = core.holding_named(name) {
             return Ok(Some(holding));
         }
@@ -270,8 +278,8 @@ impl Loader<'_> {
         request: Option<&CreateWallet>,
     ) -> Result<Arc<LoadedWallet>, LoadError> {
         if let Some(Keys { quorum: Quorum::Network(_), holding }) = &keys {
-            holding.keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
-            join::finish(&db).map_err(DatabaseError::from)?;
+            holding.secret().keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
+            joins::finish(&db).map_err(DatabaseError::from)?;
         }
         let storage = Box::new(Arc::clone(&db));
         let options = LedgerOptions {

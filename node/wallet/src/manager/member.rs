@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 
 use keyless_cosigner::env::Environment;
-use keyless_cosigner::{Core, CoreConfig, Host, Layout, Policy, ReservedName, keygen};
+use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::{CoreConfig, Cosigner, Host, Layout, Lock, Policy};
 use keyless_p2p::cosigners::{self, Carrier, Identity, PeerId};
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, ShareStore, SigningIdentity, WalletDb};
@@ -32,7 +33,7 @@ pub(crate) struct LocalMember {
     options: Arc<WalletOptions>,
     chain: Arc<dyn ChainView>,
     env: Environment,
-    core: OnceLock<Arc<Core>>,
+    core: OnceLock<Arc<Cosigner>>,
     network: OnceLock<cosigners::Network>,
     /// The identity from a restored backup that this node assumes at its next start.
     next_identity: Mutex<Option<Identity>>,
@@ -51,7 +52,7 @@ impl LocalMember {
     }
 
     /// This node's co-signer, if it has one.
-    pub(crate) fn core(&self) -> Option<&Arc<Core>> {
+    pub(crate) fn core(&self) -> Option<&Arc<Cosigner>> {
         self.core.get()
     }
 
@@ -88,7 +89,7 @@ impl LocalMember {
             signing_timeout: self.options.signing_timeout,
             env: self.env.clone(),
         };
-        let core = Core::new(config, Arc::clone(&carrier), self.chain.clone());
+        let core = Cosigner::new(config, Arc::clone(&carrier), self.chain.clone());
         core.set_host(host);
         keygen::open_all(&core, directories).await;
         carrier.set_height(self.chain.tip().height);
@@ -110,7 +111,7 @@ impl LocalMember {
 
     /// Reserves a directory against ceremonies, whichever path names it. A ceremony creates its directory late, so
     /// checking that none exists is not enough.
-    pub(crate) fn reserve_directory(&self, name: &str) -> Result<Option<ReservedName>, DirectoryReserved> {
+    pub(crate) fn reserve_directory(&self, name: &str) -> Result<Option<Lock>, DirectoryReserved> {
         let dir = resolved(&self.options.wallet_dir(name));
         let below = dir.strip_prefix(resolved(self.options.wallets_dir())).ok().and_then(Path::to_str);
         let name = below.unwrap_or(name);

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::{Core, QuorumError, redeal};
+use keyless_cosigner::protocol::reshare;
+use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 
 use crate::manager::member::{LocalMember, RestartPending};
@@ -46,7 +47,7 @@ impl ShareRepair<'_> {
         let started = Instant::now();
         let core = self.member.core().ok_or(RepairError::NoCosigners)?;
         let was_lost = core.holding_named(name).is_none();
-        let done = redeal::repair_here(core, name, lost.transpose()?).await?;
+        let done = reshare::repair_here(core, name, lost.transpose()?).await?;
         let mut repaired = ceremony_report(&done, started);
         if was_lost && !self.is_loaded_soon(core, name).await {
             let text =
@@ -58,7 +59,7 @@ impl ShareRepair<'_> {
 
     /// Waits for the wallet of a newly repaired share to load, because the operator's next steps are to set a policy
     /// and a passphrase.
-    async fn is_loaded_soon(&self, core: &Core, name: &str) -> bool {
+    async fn is_loaded_soon(&self, core: &Cosigner, name: &str) -> bool {
         let deadline = Instant::now() + LOAD_TIMEOUT;
         while self.registry.get(name).is_none() {
             if core.is_stopping() || Instant::now() >= deadline {

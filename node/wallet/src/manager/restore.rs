@@ -16,11 +16,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::{Environment, open_when_free};
-use keyless_cosigner::guard::Guard;
-use keyless_cosigner::holding::{self, HoldingError};
-use keyless_cosigner::redeal::restore;
-use keyless_cosigner::{Holding, keygen, peer_name};
+use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::reshare::restore;
+use keyless_cosigner::share::enforcer::Guard;
+use keyless_cosigner::share::{directory, epoch};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::{Identity, PeerId};
 use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
 use tss_wallet::store::LET_GO;
@@ -171,7 +174,7 @@ impl Restorer<'_> {
         }
         let share = UnpackedShare::open(dir).map_err(|error| unusable(dir, error))?;
         ensure_same_chain(self.chain, &share.db).map_err(|error| unusable(dir, error))?;
-        let facts = holding::stored_facts(&share.db).map_err(|error| unusable(dir, error))?;
+        let facts = directory::stored_facts(&share.db).map_err(|error| unusable(dir, error))?;
         // Check before changing anything: a node that lacks the blocks would fail to start with this wallet.
         if !self.loader.has_blocks(Some(&share.db), facts.as_ref().map_or(0, |(_, facts)| facts.birth_height)) {
             return Err(LoadError::Pruned.into());
@@ -228,7 +231,7 @@ impl Restorer<'_> {
         let unconfirmed = restore::admit(core, &share.keys, &request.name, request.force)
             .await
             .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
-        holding::set_unconfirmed(&share.db, unconfirmed).map_err(|error| unusable(dir, error))?;
+        directory::set_unconfirmed(&share.db, unconfirmed).map_err(|error| unusable(dir, error))?;
         if request.force {
             Guard::note_force(&share.db, share.keys.epoch).map_err(|error| unusable(dir, error))?;
         }
@@ -273,7 +276,7 @@ impl Restorer<'_> {
         // Clear the unconfirmed flag last: while it is set, the whole operation can be repeated.
         let forced = db.and_then(|db| {
             Guard::note_force(&db, keys.epoch)?;
-            holding::set_unconfirmed(&db, false)
+            directory::set_unconfirmed(&db, false)
         });
         let mut loaded = self.loader.load(name).await?;
         forced.map_err(|error| unusable(dir, error))?;
@@ -284,7 +287,7 @@ impl Restorer<'_> {
     /// Reseals a restored share with this node's own seal key.
     fn reseal(&self, share: &UnpackedShare) -> Result<(), HoldingError> {
         let backup_key = share.seal_key();
-        holding::adopt_share(&share.store, &backup_key, &self.options.files.seal_key())?;
+        directory::adopt_share(&share.store, &backup_key, &self.options.files.seal_key())?;
         match std::fs::remove_file(&backup_key) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(HoldingError::Io { path: backup_key, error })
@@ -311,9 +314,9 @@ impl Restorer<'_> {
         };
         // The other members cannot be asked to confirm the share before the next start.
         let marked = if request.force {
-            Guard::note_force(&share.db, share.keys.epoch).and_then(|()| holding::set_forced(&share.db))
+            Guard::note_force(&share.db, share.keys.epoch).and_then(|()| directory::set_forced(&share.db))
         } else {
-            holding::set_unconfirmed(&share.db, true)
+            directory::set_unconfirmed(&share.db, true)
         };
         marked.and_then(|()| self.reseal(&share)).map_err(|error| unusable(dir, error))?;
         let (member, others) = (share.member, share.keys.roster.members().to_vec());
@@ -350,7 +353,7 @@ impl Restorer<'_> {
         let mut dirs = names.map(|name| self.options.wallet_dir(&name));
         let is_bound = |dir: &PathBuf| {
             dir != restored
-                && holding::is_ours(dir)
+                && directory::is_ours(dir)
                 && !archive::is_self_contained(dir)
                 && self.member.may_hold_share(dir)
         };

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use keyless_cosigner::{holding, peer_name, redeal};
+use keyless_cosigner::error::state;
+use keyless_cosigner::protocol::reshare::restore;
+use keyless_cosigner::share::{directory, epoch};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::BackupCheck;
 
 use crate::chain_view::ChainView;
@@ -40,23 +43,21 @@ impl BackupVerifier<'_> {
             Err(error) => return invalid(&error),
         };
         let epoch = share.keys.epoch;
-        let name = match holding::stored_facts(&share.db) {
+        let name = match directory::stored_facts(&share.db) {
             Ok(stored) => stored.map(|(_, facts)| facts.name),
-            Err(holding::HoldingError::Row(row)) => return invalid(&row),
+            Err(state::HoldingError::Row(row)) => return invalid(&row),
             Err(error) => return invalid(&error),
         };
         let staleness = async || {
             let core = self.member.core()?;
             // A stale local share is no evidence of the quorum's current epoch.
-            let here = core.holding(&share.keys.wallet).filter(|holding| holding.later_epoch().is_none());
+            let here = core.holding(&share.keys.wallet).filter(|holding| holding.later().later_epoch().is_none());
             let now = here.map(|holding| holding.epoch());
             match now.filter(|now| *now >= epoch) {
                 Some(now) if now == epoch => None,
                 Some(now) => Some(format!("it is of epoch {epoch}, and the quorum is in epoch {now}")),
                 // This node may have lost its own share, so ask the other members.
-                None => {
-                    redeal::restore::admit(core, &share.keys, name.as_deref().unwrap_or_default(), false).await.err()
-                }
+                None => restore::admit(core, &share.keys, name.as_deref().unwrap_or_default(), false).await.err(),
             }
         };
         let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());

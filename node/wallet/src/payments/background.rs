@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bitcoin::Txid;
-use keyless_cosigner::rows;
-use keyless_cosigner::sessions::{CONCURRENT_SIGNATURES, SessionInfo};
+use keyless_cosigner::schema::rows;
+use keyless_cosigner::session::table::{CONCURRENT_SIGNATURES, SessionInfo};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tss_wallet::store::{Batch, Sync};

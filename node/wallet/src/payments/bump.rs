@@ -4,7 +4,7 @@
 //! input of the original, so that at most one of them confirms. Any additional inputs must be confirmed.
 
 use bitcoin::{Amount, OutPoint, Script, Transaction, TxIn, TxOut};
-use keyless_cosigner::signing::Terms;
+use keyless_cosigner::protocol::signing::coordinator::Terms;
 use keyless_rpc::wallet::backend::{
     BumpRequest, Bumped, ChosenInput, FeeChoice, FeeRate as RequestedRate, Recipient, Replacement, SpendRequest,
 };

@@ -2,7 +2,7 @@
 
 use bitcoin::OutPoint;
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::signing::SignatureError;
 

@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::names::{self, Claim, NameLease};
+use keyless_cosigner::protocol::idempotency::{self, NameLease};
+use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::wire::idempotency::{Claim, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::ledger::Ledger;
@@ -98,7 +99,7 @@ impl IdempotentPayment<'_> {
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let core = self.keys.quorum.core();
         let must_stop = || self.payer.background.must_stop(note.session);
-        let mut lease = names::lease(core, &self.keys.holding, self.key, approval, &must_stop).await?;
+        let mut lease = idempotency::lease(core, &self.keys.holding, self.key, approval, &must_stop).await?;
         let mut attempts = 0;
         loop {
             if let Some(txid) = self.find_payment(&lease).await? {
@@ -132,6 +133,7 @@ impl IdempotentPayment<'_> {
         let payment = self
             .keys
             .holding
+            .payments()
             .payment(self.key)
             .map_err(DatabaseError::from)?
             .and_then(|claim| find_claimed(self.ledger, &claim));
@@ -194,7 +196,11 @@ impl IdempotentPayment<'_> {
                 }
                 true if witnesses + silent >= needed => {
                     let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
-                    self.keys.holding.remember_payment(self.key, claim.txid, &inputs).map_err(DatabaseError::from)?;
+                    self.keys
+                        .holding
+                        .payments()
+                        .remember_payment(self.key, claim.txid, &inputs)
+                        .map_err(DatabaseError::from)?;
                     return Ok(Some(current.compute_txid()));
                 }
                 true => {
@@ -236,7 +242,7 @@ impl IdempotentPayment<'_> {
             let spenders = claim.inputs.iter().flat_map(|coin| ledger.spenders(*coin));
             let mut impossible = spenders.filter(|record| record.is_block_conflicted());
             claim.inputs.iter().copied().all(is_gone)
-                || impossible.any(|record| names::unsigned_txid(&record.tx) == claim.txid)
+                || impossible.any(|record| unsigned_txid(&record.tx) == claim.txid)
         };
         if lease.is_used_up(is_lost) {
             let coins = lease.claims().values().flat_map(|claim| claim.inputs.iter().copied());
@@ -245,7 +251,9 @@ impl IdempotentPayment<'_> {
         let offered: HashSet<OutPoint> =
             wallet.unspent(&params.coin_filter()).into_iter().map(|coin| coin.outpoint).collect();
         let mut coins: Vec<OutPoint> = Vec::new();
-        if let Some(Claim { inputs, .. }) = self.keys.holding.payment(self.key).map_err(DatabaseError::from)? {
+        if let Some(Claim { inputs, .. }) =
+            self.keys.holding.payments().payment(self.key).map_err(DatabaseError::from)?
+        {
             let coin = inputs.into_iter().min_by_key(|coin| (is_gone(*coin), !offered.contains(coin)));
             if let Some(other) = coin.and_then(|coin| ledger.spenders(coin).find(|record| record.in_mempool())) {
                 return Err(SendError::CoinSpentInMempool { key: self.key.to_owned(), by: other.txid });
@@ -267,7 +275,7 @@ impl IdempotentPayment<'_> {
 pub(crate) fn find_claimed(ledger: &SharedLedger, claim: &Claim) -> Option<(Transaction, Transaction)> {
     let wallet = ledger.lock();
     let spenders = claim.inputs.iter().flat_map(|input| wallet.ledger().spenders(*input));
-    let mut matching = spenders.filter(|record| names::unsigned_txid(&record.tx) == claim.txid);
+    let mut matching = spenders.filter(|record| unsigned_txid(&record.tx) == claim.txid);
     matching.find_map(|record| {
         let current = current_version(wallet.ledger(), record)?;
         Some((record.tx.as_ref().clone(), current.tx.as_ref().clone()))

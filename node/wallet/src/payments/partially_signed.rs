@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_cosigner::env::entropy;
-use keyless_cosigner::rows;
+use keyless_cosigner::schema::rows;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tss_wallet::Family;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
-use keyless_cosigner::approvals::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::env::{Instant, entropy, sleep};
-use keyless_cosigner::sessions::SessionInfo;
-use keyless_cosigner::signing::{FOR_APPROVAL, Terms};
+use keyless_cosigner::protocol::signing::coordinator::{FOR_APPROVAL, Terms};
+use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::session::table::SessionInfo;
 use keyless_cosigner::wire::CoinChoice;
 use keyless_rpc::wallet::backend::{Funded, SendNote, Sent, SpendRequest};
 use rand::Rng;

@@ -3,8 +3,9 @@
 use async_trait::async_trait;
 use bitcoin::Psbt;
 use bitcoin::hex::DisplayHex;
-use keyless_cosigner::approvals::Answer;
-use keyless_cosigner::{blame, peer_name};
+use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::share::blame;
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, Result,

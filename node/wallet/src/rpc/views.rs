@@ -5,11 +5,14 @@ use std::time::UNIX_EPOCH;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, ScriptBuf};
-use keyless_cosigner::approvals::{self, Approval, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::sessions::SessionInfo;
-use keyless_cosigner::{Core, peer_name, wire};
+use keyless_cosigner::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::wire::refusal::peer_name;
+use keyless_cosigner::{Cosigner, wire};
 use keyless_p2p::cosigners::{PeerId, PeerStatus, peer_id_of};
-use keyless_rpc::wallet::backend::{Cosigner, Payment, PendingApproval, QuorumInfo, QuorumMember, SigningSession};
+use keyless_rpc::wallet::backend::{
+    Cosigner as CosignerRow, Payment, PendingApproval, QuorumInfo, QuorumMember, SigningSession,
+};
 use tss_wallet::MemberId;
 
 use crate::chain_view::ChainView;
@@ -72,7 +75,7 @@ pub(crate) fn sessions(keys: &Keys) -> Vec<SigningSession> {
 }
 
 /// Lists the ceremonies for wallets of which this node holds no share.
-pub(crate) fn ceremonies(core: &Core) -> Vec<SigningSession> {
+pub(crate) fn ceremonies(core: &Cosigner) -> Vec<SigningSession> {
     let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| core.holding(&wallet).is_none());
     core.sessions().into_iter().filter(|row| row.kind.is_ceremony() && is_new(row)).map(session_view).collect()
 }
@@ -94,7 +97,7 @@ fn session_view(row: SessionInfo) -> SigningSession {
 }
 
 /// `enumeratecosigners`.
-pub(crate) fn cosigners(core: &Core) -> Vec<Cosigner> {
+pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
     let holdings = core.holdings();
     core.carrier()
         .peers()
@@ -108,7 +111,7 @@ pub(crate) fn cosigners(core: &Core) -> Vec<Cosigner> {
             });
             let suspended =
                 member.is_some_and(|member| holdings.iter().any(|holding| holding.suspended().contains(&member)));
-            Cosigner {
+            CosignerRow {
                 peerid: status.peer.to_string(),
                 fingerprint: status.fingerprint,
                 addresses: status.addresses.iter().map(ToString::to_string).collect(),
@@ -162,7 +165,7 @@ fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
 
 /// An approval request as view over RPC and the operator's other channels.
 pub fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Approval) -> PendingApproval {
-    let view = |payment: &approvals::Payment| Payment {
+    let view = |payment: &approval::Payment| Payment {
         script: ScriptBuf::from_bytes(payment.script.clone()),
         amount: Amount::from_sat(payment.sat),
     };

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
-use keyless_cosigner::holding::marks::{Grant, MAX_HEARD, MAX_UNUSED};
-use keyless_cosigner::lease;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::address_lease;
+use keyless_cosigner::share::leases::{Grant, MAX_HEARD, MAX_UNUSED};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::{Cluster, fund, payment, until};
@@ -38,7 +38,7 @@ async fn leases_over_the_quota_are_refused_until_an_address_is_used() {
     let (chain, unused) = (asker.key.chain, ChainId::new(AddressType::Legacy, Branch::Change));
     // Use up most of the member's quota without the cost of deriving each address.
     let most = range(unused, 1_000, MAX_UNUSED - 1_000);
-    assert_eq!(holding.grant(asker.raw.me, &most, Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(holding.leases().grant(asker.raw.me, &most, Instant::now()).unwrap(), Grant::Yes);
     let full = Message::Refuse(Refusal::UnusedAddresses(MAX_UNUSED));
     let (last, refused) = lease_all(&mut asker, chain).await;
     assert_eq!(refused, full);
@@ -48,7 +48,7 @@ async fn leases_over_the_quota_are_refused_until_an_address_is_used() {
     assert!(matches!(answer, Message::Refuse(Refusal::UnusedAddresses(_))), "{answer:?}");
     // Each member has its own quota.
     let third = holding.others().find(|member| *member != asker.raw.me).unwrap();
-    assert_eq!(holding.grant(third, &range(chain, last + 1, 10), Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(holding.leases().grant(third, &range(chain, last + 1, 10), Instant::now()).unwrap(), Grant::Yes);
     assert_eq!(lease_all(&mut asker, chain).await, (0, full.clone()));
 
     let paid = holding.keys().derive(KeyId { chain, index: last }).unwrap();
@@ -139,15 +139,19 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(50)).await.unwrap_err();
     assert!(error.message.contains("Keypool ran out"), "{error}");
-    lease::lease(cluster.nodes[0].manager.core().unwrap(), &first, &[(chain, 50)]).await.unwrap_err();
-    cluster.nodes[1].wallet("w").suspend(&keyless_cosigner::peer_name(&liar), Some("it lies")).await.unwrap();
+    address_lease::lease(cluster.nodes[0].manager.core().unwrap(), &first, &[(chain, 50)]).await.unwrap_err();
+    cluster.nodes[1]
+        .wallet("w")
+        .suspend(&keyless_cosigner::wire::refusal::peer_name(&liar), Some("it lies"))
+        .await
+        .unwrap();
     // Lease without the wallets, which would spend seconds deriving every address up to the new mark.
     drop(wallet);
     for node in &cluster.nodes[..2] {
         node.manager.unload("w", None).await.unwrap();
     }
     let (core, raised) = (cluster.nodes[0].manager.core().unwrap(), mark(&first));
-    assert_eq!(lease::lease(core, &first, &[(chain, 50)]).await.unwrap(), range(chain, raised, 50));
+    assert_eq!(address_lease::lease(core, &first, &[(chain, 50)]).await.unwrap(), range(chain, raised, 50));
     drop((first, second));
     cluster.shutdown().await;
 }

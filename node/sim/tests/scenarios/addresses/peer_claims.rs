@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use bitcoin::ScriptBuf;
-use keyless_cosigner::sharing::AddressLabel;
-use keyless_cosigner::wire::{Blob, Message, Status};
-use keyless_cosigner::{lease, peer_name};
+use keyless_cosigner::protocol::address_lease;
+use keyless_cosigner::wire::refusal::peer_name;
+use keyless_cosigner::wire::{AddressLabel, Blob, Message, Status};
 use keyless_sim::cluster::{Cluster, until};
 use tss_wallet::Epoch;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
@@ -99,10 +99,10 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);
     spawn_responder(raw, move |message| matches!(message, Message::Probe).then(|| Message::Status(status.clone())));
     until("the liar is there", || core.is_member_online(&liar)).await;
-    lease::compare_marks(&core, liar).await;
+    address_lease::compare_marks(&core, liar).await;
     assert!(mark() < told);
     wallet.suspend(&suspended, None).await.unwrap();
-    lease::compare_marks(&core, liar).await;
+    address_lease::compare_marks(&core, liar).await;
     assert_eq!(mark(), told);
     drop((wallet, core));
     cluster.shutdown().await;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::OutPoint;
-use keyless_cosigner::core::Core;
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sessions::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER, SessionKind};
+use keyless_cosigner::Cosigner;
+use keyless_cosigner::session::table::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER, SessionKind};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event};
@@ -19,7 +19,7 @@ use tss_wallet::{MemberId, SessionId, SigningIdentity};
 
 use crate::support::scripted_member::{message, spend};
 
-fn transactions(core: &Core) -> usize {
+fn transactions(core: &Cosigner) -> usize {
     core.sessions().iter().filter(|row| row.kind == SessionKind::Transaction).count()
 }
 
@@ -45,7 +45,7 @@ async fn all_sign_at_once() {
             tokio::spawn(async move { wallet.process_psbt(spend(coin), options).await })
         })
         .collect();
-    let cores: Vec<Arc<Core>> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
+    let cores: Vec<Arc<Cosigner>> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
     let deadline = Instant::now() + Duration::from_secs(9);
     let (mut own, mut theirs) = (0, 0);
     while own < CONCURRENT_SIGNATURES || theirs < CONCURRENT_SIGNATURES {

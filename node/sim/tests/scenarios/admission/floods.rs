@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bitcoin::psbt::raw::Key;
 use bitcoin::{Amount, Network};
-use keyless_cosigner::fence::{self, Mark, Reached};
-use keyless_cosigner::rate::{BURST, PER_SECOND};
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sessions::FRAMES_PER_MEMBER;
-use keyless_cosigner::signing::{self, Terms};
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
+use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND};
+use keyless_cosigner::session::table::FRAMES_PER_MEMBER;
+use keyless_cosigner::wire::counter::{Mark, Reached};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, Message, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, peer_id_of};
@@ -164,7 +165,7 @@ const REPAIRS: usize = 100;
 async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let mut asker = Requester::over(FakeChain::on(Network::Signet), AddressType::Bech32).await;
     let (core, holding) = (asker.core(), asker.holding());
-    fence::compare(&core, &holding, asker.raw.me, Some(&counter_proving_rollback(&holding, core.identity())));
+    rollback::compare(&core, &holding, asker.raw.me, Some(&counter_proving_rollback(&holding, core.identity())));
     let topics: Vec<Topic> = (0..REPAIRS).map(|_| asker.raw.topic()).collect();
     let question = Message::AskRepair { name: "w".to_owned(), lost: None };
     topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &question));
@@ -197,7 +198,8 @@ async fn idle_byzantine_sessions_do_not_extend_timeouts() {
     let other = asker.cluster.nodes[1].options.identity.peer_id();
     asker.cluster.hub.detach(&other);
     let (core, holding, subject) = (asker.core(), asker.holding(), text(&asker, "a text"));
-    let signature = keyless_sim::spawn(async move || signing::sign(&core, &holding, &subject, Terms::default()).await);
+    let signature =
+        keyless_sim::spawn(async move || coordinator::sign(&core, &holding, &subject, Terms::default()).await);
     asked(&mut asker).await;
     let started = Instant::now();
     asker.cluster.hub.attach(&other);

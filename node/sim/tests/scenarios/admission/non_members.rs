@@ -1,7 +1,7 @@
 //! A co-signer that is on a node's list but is not a member of its wallet learns nothing about that wallet and is
 //! granted nothing from it.
 
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Making, Message, Topic};
 use keyless_sim::chain::FakeChain;
 use tss_wallet::MemberId;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use keyless_cosigner::rate::{BURST, PER_SECOND, SPARE_BYTES};
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sessions::MAX_SESSIONS_PER_PEER;
+use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND, SPARE_BYTES};
+use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event, peer_id_of};

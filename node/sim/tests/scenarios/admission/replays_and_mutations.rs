@@ -13,13 +13,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
-use keyless_cosigner::blame::accusations;
-use keyless_cosigner::fence::{Mark, Reached};
-use keyless_cosigner::hearsay::NamedPayment;
-use keyless_cosigner::names::{NameAnswer, NameRequest};
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sharing::AddressLabel;
-use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Making, Message, Outcome, SignRequest, Subject, Topic};
+use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::wire::counter::{Mark, Reached};
+use keyless_cosigner::wire::idempotency::{NameAnswer, NameRequest, NamedPayment};
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::{
+    self, AddressLabel, Blob, CoinChoice, Frame, Making, Message, Outcome, SignRequest, Subject, Topic,
+};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, PeerId, peer_id_of, public_key_of};
 use keyless_sim::cluster::{Cluster, Node, fund, send};

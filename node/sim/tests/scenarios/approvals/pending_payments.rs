@@ -7,11 +7,11 @@ use bitcoin::consensus::deserialize;
 use bitcoin::hashes::Hash;
 use bitcoin::hex::FromHex;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
-use keyless_cosigner::approvals::MAX_OPEN_PER_ASKER;
-use keyless_cosigner::coins::TakenCoins;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
+use keyless_cosigner::share::reservations::coins::TakenCoins;
 use keyless_cosigner::wire::Message;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
 };

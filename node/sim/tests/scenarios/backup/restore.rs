@@ -9,10 +9,11 @@ use std::time::Duration;
 use bitcoin::secp256k1::Secp256k1;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, CompressedPublicKey, OutPoint, ScriptBuf, Transaction, TxOut, XOnlyPublicKey, ecdsa, taproot};
+use keyless_cosigner::Policy;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Policy, fence};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Loaded, PsbtOptions, RestoreWallet, Wallets};
@@ -68,7 +69,7 @@ async fn lose_all(cluster: &mut Cluster) {
 /// Waits until node `index` holds the signing counter of node `of` for epoch 1, the first epoch after a refresh.
 async fn wait_for_signing_counter(cluster: &Cluster, index: usize, of: usize) {
     let member = MemberId(cluster.nodes[of].options.identity.public_key());
-    let reached = || fence::of(&holding(cluster, index), &member).unwrap().map(|mark| mark.reached.epoch);
+    let reached = || rollback::of(&holding(cluster, index), &member).unwrap().map(|mark| mark.reached.epoch);
     until("it has heard how much the other one has signed", || reached() == Some(Epoch(1))).await;
 }
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use bitcoin::hashes::Hash;
-use keyless_cosigner::blame::accusations;
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::signing::{self, Terms};
+use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
+use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SignRequest, Subject, Topic};
 use keyless_p2p::cosigners::Event;
 use keyless_sim::chain::FakeChain;
@@ -152,7 +152,7 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     let signatures: Vec<_> = (0..count)
         .map(|number| {
             let (core, holding, subject) = (asker.core(), asker.holding(), text(&asker, &number.to_string()));
-            keyless_sim::spawn(async move || signing::sign(&core, &holding, &subject, Terms::default()).await)
+            keyless_sim::spawn(async move || coordinator::sign(&core, &holding, &subject, Terms::default()).await)
         })
         .collect();
     let mut answers = Vec::new();

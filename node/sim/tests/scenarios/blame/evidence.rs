@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::hex::FromHex;
-use keyless_cosigner::blame::{Accusation, EVIDENCE_BYTES, accusations};
-use keyless_cosigner::parts::{self, Parts};
-use keyless_cosigner::peer_name;
+use keyless_cosigner::schema::accusation::Accusation;
+use keyless_cosigner::session::evidence::EVIDENCE_BYTES;
+use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::wire::contributions::{self, Parts};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{self, Blob, Message, Proposal, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
@@ -97,7 +99,7 @@ fn part(one: &Proposer, topic: &Topic, told: &Proposal, parts: &Parts) -> (Redea
         dealers: told.dealers.iter().copied().collect(),
         absent: BTreeSet::new(),
         session: topic.session,
-        context: parts::bind(sha256::Hash::hash(&postcard::to_allocvec(told).unwrap()).to_byte_array(), parts),
+        context: contributions::bind(sha256::Hash::hash(&postcard::to_allocvec(told).unwrap()).to_byte_array(), parts),
         old: Arc::new(keys),
     };
     let share = raw.holding.share();

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Txid};
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::hearsay::{self, NamedPayment};
+use keyless_cosigner::protocol::gossip::payments;
+use keyless_cosigner::protocol::idempotency;
+use keyless_cosigner::wire::idempotency::{self, NamedPayment};
 use keyless_cosigner::wire::{Message, Topic};
-use keyless_cosigner::{Holding, names};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
@@ -45,7 +47,7 @@ async fn wait_for_gossip(cluster: &Cluster, node: usize, name: &str) {
 }
 
 fn coins_of(holding: &Holding, name: &str) -> BTreeSet<OutPoint> {
-    hearsay::coins_of(holding, &names::digest(name))
+    payments::coins_of(holding, &idempotency::digest(name))
 }
 
 fn coin(vout: u32) -> OutPoint {
@@ -110,7 +112,7 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
         .read(&mut |wallet| coins = wallet.unspent(&Default::default()).iter().map(|coin| coin.outpoint).collect());
     drop(wallets);
     let raw = ScriptedMember::replace(&mut cluster, 2).await;
-    let told = |name: &str, input| NamedPayment { name: names::digest(name), input };
+    let told = |name: &str, input| NamedPayment { name: idempotency::digest(name), input };
     let to = cluster.nodes[0].manager.core().unwrap().me();
     // Later gossip from the same member does not retract earlier records.
     for (name, coins) in [(IDEMPOTENCY_KEY, &coins[..2]), ("another", &coins[2..])] {
@@ -128,8 +130,8 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
 fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
     let (holding, name) = (holding(cluster, 0), number.to_string());
     let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId([0; 32]) };
-    let payments = vec![NamedPayment { name: names::digest(&name), input: coin(number) }];
-    hearsay::told_by(cluster.nodes[0].manager.core().unwrap(), teller, &topic, payments);
+    let payments = vec![NamedPayment { name: idempotency::digest(&name), input: coin(number) }];
+    payments::told_by(cluster.nodes[0].manager.core().unwrap(), teller, &topic, payments);
     !coins_of(&holding, &name).is_empty()
 }
 
@@ -163,7 +165,7 @@ async fn response_with_more_gossiped_coins_than_max_members_is_ignored() {
         grant_all_idempotency_keys(raw, (0..said).map(coin).collect());
         until("the liar is there", || core.is_member_online(&liar)).await;
         let lease = async || {
-            names::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+            idempotency::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
                 .await
                 .unwrap()
                 .heard_of()
@@ -179,7 +181,7 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let mut cluster = Cluster::with_wallet(2).await;
     let mut batch = Batch::new();
     for teller in 0..20_u8 {
-        let told = vec![NamedPayment { name: names::digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
+        let told = vec![NamedPayment { name: idempotency::digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
         batch.put(Family::Claims, [b"hearsay/", &[teller; 32][..]].concat(), postcard::to_allocvec(&told).unwrap());
     }
     let first = cluster.nodes[0].options.identity.peer_id();
@@ -192,7 +194,10 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let [core, other] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("it is back", || core.is_member_online(&other.me())).await;
     let lease = async || {
-        names::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false).await.unwrap().heard_of()
+        idempotency::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+            .await
+            .unwrap()
+            .heard_of()
     };
     assert_eq!(lease().await.len(), MAX_MEMBERS);
     cluster.shutdown().await;

@@ -7,8 +7,9 @@ use std::time::Duration;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::names::{self, NameAnswer, NameRequest};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::idempotency;
+use keyless_cosigner::wire::idempotency::{self, NameAnswer, NameRequest};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, SignRequest};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
@@ -166,7 +167,7 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
     // While the honest coordinator holds the key, requests from other coordinators are refused.
     let core = Arc::clone(asker.cluster.nodes[1].manager.core().unwrap());
     let share = core.holding_named("w").unwrap();
-    let lease = names::lease(&core, &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let lease = idempotency::lease(&core, &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
     assert_eq!(asker.refused(under).await, Refusal::NameHeld);
     drop(lease);
     // Afterwards, a foreign coin that the Byzantine member includes in every request does not bind the key to anything.
@@ -187,9 +188,9 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
         }
     };
     tokio::time::timeout(Duration::from_secs(10), freed).await.unwrap();
-    assert_eq!(holding.payment("invoice 7").unwrap(), None, "no share has left");
+    assert_eq!(holding.payments().payment("invoice 7").unwrap(), None, "no share has left");
     let known = Txid::from_byte_array([1; 32]);
-    assert!(holding.remember_payment("invoice 7", known, &[unknown_outpoint()]).unwrap());
+    assert!(holding.payments().remember_payment("invoice 7", known, &[unknown_outpoint()]).unwrap());
     assert_eq!(asker.refused(with_nobodys).await, Refusal::OtherTransaction);
     drop(holding);
     asker.cluster.shutdown().await;
@@ -200,7 +201,7 @@ async fn key_held_by_a_member_delays_but_does_not_block_payment() {
     let (cluster, wallets) = funded().await;
     let core = cluster.nodes[1].manager.core().unwrap().clone();
     let holding = core.holding_named("w").unwrap();
-    let lease = names::lease(&core, &holding, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let lease = idempotency::lease(&core, &holding, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
     let started = Instant::now();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     assert!(started.elapsed() >= cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
@@ -230,7 +231,7 @@ async fn uncorroborated_record_is_neither_trusted_nor_paid_again() {
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
     let holding = cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap();
-    holding.remember_payment("invoice 7", names::unsigned_txid(&made), &inputs).unwrap();
+    holding.payments().remember_payment("invoice 7", idempotency::unsigned_txid(&made), &inputs).unwrap();
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     assert!(error.message.contains(&format!("1 of the co-signers take {other} for the payment")), "{error}");
     assert_eq!(cluster.chain.mempool_len(), 1);
@@ -252,7 +253,7 @@ async fn single_record_is_trusted_when_the_other_signer_is_offline() {
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
     let holding = |node: usize| cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
-    let unsigned = names::unsigned_txid(&made);
+    let unsigned = idempotency::unsigned_txid(&made);
     let (signer, third) = if holding(1).guard().has_signed(&unsigned).unwrap() { (1, 2) } else { (2, 1) };
     assert!(holding(signer).guard().has_signed(&unsigned).unwrap());
     holding(signer).remember_payment("invoice 7", unsigned, &inputs).unwrap();
@@ -283,7 +284,7 @@ pub fn grant_all_idempotency_keys(mut raw: ScriptedMember, heard_of: Vec<OutPoin
 #[keyless_sim::test]
 async fn key_held_by_a_byzantine_member_at_a_required_signer_expires() {
     let Requester { cluster, mut raw, victim, .. } = Requester::new(AddressType::Bech32).await;
-    let request = NameRequest { name: names::digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
+    let request = NameRequest { name: idempotency::digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
     let taken = raw.ask(victim, &Message::Name(request)).await;
     assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
     grant_all_idempotency_keys(raw, Vec::new());
@@ -343,7 +344,7 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     // lying.
     let says = |node: usize, name: &str| {
         let holding = cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
-        holding.remember_payment(name, Txid::from_byte_array([1; 32]), &[gone]).unwrap();
+        holding.payments().remember_payment(name, Txid::from_byte_array([1; 32]), &[gone]).unwrap();
     };
     says(1, "invoice 9");
     pay_with_key("invoice 9", &wallets[0], ONE).await.unwrap();
@@ -354,7 +355,7 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     let other = pay_with_key("invoice 11", &wallets[0], ONE).await.unwrap();
     let coin = cluster.chain.mempool_transaction(&other).unwrap().input[0].previous_output;
     let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
-    holding.remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
+    holding.payments().remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
     let error = pay_with_key("invoice 12", &wallets[0], ONE).await.unwrap_err();
     assert!(error.message.contains(&format!("{other} spends its coin now")), "{error}");
     drop(holding);

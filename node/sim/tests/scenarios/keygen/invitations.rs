@@ -3,8 +3,7 @@
 
 use bitcoin::Network;
 use bitcoin::hashes::Hash;
-use keyless_cosigner::peer_name;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Invitation, Message, PROTOCOL_VERSION, Topic};
 use keyless_sim::chain::FakeChain;
 use tss_wallet::wallet::keychain::AddressType;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, ScriptBuf, Txid, WPubkeyHash};
-use keyless_cosigner::peer_name;
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;

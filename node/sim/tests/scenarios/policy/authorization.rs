@@ -10,14 +10,17 @@ use bitcoin::script::{Builder, PushBytesBuf};
 use bitcoin::{
     Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, WPubkeyHash, Witness,
 };
-use keyless_cosigner::approvals::{Approval, Payment};
-use keyless_cosigner::check::{Checked, check};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::holding::marks::MAX_HEARD;
-use keyless_cosigner::judge::{self, Allowed, Asking};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
+use keyless_cosigner::schema::approval::{Approval, Payment};
+use keyless_cosigner::share::leases::MAX_HEARD;
+use keyless_cosigner::validate::facts;
+use keyless_cosigner::validate::request::{Checked, check};
+use keyless_cosigner::validate::summary::Asking;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
-use keyless_cosigner::{Core, Holding, QuorumError, fence, peer_name};
+use keyless_cosigner::{Cosigner, Holding, QuorumError};
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
 use keyless_sim::cluster::{Cluster, wait_for};
 use tss_wallet::audit::Kind;
@@ -35,7 +38,7 @@ const CHANGE: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::C
 /// One member of a three-member quorum, called directly without a coordinator.
 struct Member {
     cluster: Cluster,
-    core: Arc<Core>,
+    core: Arc<Cosigner>,
     holding: Arc<Holding>,
     wallet: Arc<dyn WalletHandle>,
 }
@@ -59,8 +62,8 @@ impl Member {
     }
 
     fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
-        let marks = self.holding.marks();
-        check(judge::own(&self.core, &self.holding, &marks), subject, name).unwrap()
+        let marks = self.holding.leases().marks();
+        check(facts::own(&self.core, &self.holding, &marks), subject, name).unwrap()
     }
 
     /// Validates a request to sign the first input.
@@ -73,7 +76,7 @@ impl Member {
     async fn decide(&self, checked: &Checked) -> Result<Allowed, Refusal> {
         let (coordinator, agreed) = (self.core.me(), vec![self.holding.me()]);
         let asking = Asking { coordinator, session: None, agreed, approval_seconds: 60 };
-        judge::decide(&self.core, &self.holding, &asking, checked).await
+        authorize::decide(&self.core, &self.holding, &asking, checked).await
     }
 
     /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
@@ -112,15 +115,15 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     let settled = holding.guard().settled_count();
     let allowed = member.decide(&checked).await.unwrap();
     assert_eq!(holding.guard().settled_count(), settled);
-    judge::settle(holding).unwrap();
+    authorize::settle(holding).unwrap();
     assert_eq!(holding.guard().settled_count(), settled + 1);
 
-    let release = async |checked: &Checked| judge::release(core, holding, &allowed, checked).await;
+    let release = async |checked: &Checked| authorize::release(core, holding, &allowed, checked).await;
     assert_eq!(release(&checked).await, Ok(()));
     // One block advances the clock by ten minutes.
     member.coin();
     assert_eq!(release(&checked).await, Ok(()));
-    judge::failed(core, holding, &allowed, &QuorumError::Stopped);
+    authorize::failed(core, holding, &allowed, &QuorumError::Stopped);
     let times: Vec<u64> = holding.guard().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
     assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
     let other = member.checked(&spend(member.coin()), &[], Some("rent"));
@@ -143,7 +146,7 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     assert_eq!(release(&checked).await, Err(Refusal::Suspended(me.clone())));
     wallet.suspend(&me, None).await.unwrap();
     // The member detects that it was rolled back.
-    fence::compare(core, holding, core.me(), Some(&counter_proving_rollback(holding, core.identity())));
+    rollback::compare(core, holding, core.me(), Some(&counter_proving_rollback(holding, core.identity())));
     assert_eq!(release(&checked).await, Err(Refusal::Fenced));
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::Fenced);
     member.cluster.shutdown().await;
@@ -213,13 +216,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
     assert_eq!(member.decide(&two).await.unwrap_err(), refused);
     assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
-    judge::try_finished(core, holding, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    authorize::try_finished(core, holding, core.me(), &paying(&[ONE]).unsigned_tx).await;
     let (_, detail) = member.logged();
     assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
 
     // Nothing is logged for a transaction that has already been mined.
     let (mined, head) = (cluster.chain.mine(&script).remove(0), holding.guard().head());
-    judge::try_finished(core, holding, core.me(), &mined).await;
+    authorize::try_finished(core, holding, core.me(), &mined).await;
     assert_eq!(holding.guard().head(), head);
 
     // The approval request shows the operator all the details.
@@ -256,12 +259,12 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     assert!(detail.len() < 2_000 && detail.ends_with("\"; rule \"all\"") && !detail.contains('\n'), "{detail}");
 
     let before = core.chain().now();
-    let facts = judge::facts(core, core.me(), &text);
+    let facts = facts::facts(core, core.me(), &text);
     let mut times = before..=core.chain().now();
     assert!(times.any(|now| facts.time_of_day == u32::try_from(now % 86_400).ok()), "{facts:?}");
     assert!(facts.tip_age_seconds.is_some());
     cluster.chain.set_downloading(true);
-    assert_eq!(judge::facts(core, core.me(), &text).tip_age_seconds, None);
+    assert_eq!(facts::facts(core, core.me(), &text).tip_age_seconds, None);
     cluster.chain.set_downloading(false);
 
     // A signature in a scriptSig changes the txid.
@@ -297,7 +300,7 @@ async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
         guard.settle().unwrap();
         // Any later sync to disk also makes this decision durable.
         member.decide(&checked).await.unwrap();
-        judge::release(&member.core, &member.holding, &allowed, &checked).await.unwrap();
+        authorize::release(&member.core, &member.holding, &allowed, &checked).await.unwrap();
         guard.settled_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
@@ -310,13 +313,13 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     let member = Member::new().await;
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
-    judge::release(&member.core, &member.holding, &member.decide(&signed).await.unwrap(), &signed).await.unwrap();
+    authorize::release(&member.core, &member.holding, &member.decide(&signed).await.unwrap(), &signed).await.unwrap();
     let guard = member.holding.guard();
     let asking = Asking { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
     let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
         let before = guard.head().entries;
-        judge::release(&member.core, &member.holding, &allowed, checked).await.unwrap();
-        judge::signed(&member.core, &member.holding, &asking, &allowed, checked, &[]);
+        authorize::release(&member.core, &member.holding, &allowed, checked).await.unwrap();
+        authorize::signed(&member.core, &member.holding, &asking, &allowed, checked, &[]);
         guard.head().entries - before
     };
     assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
@@ -372,7 +375,7 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let member = Member::new().await;
     let Member { core, holding, .. } = &member;
     member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
-    let end = |chain: ChainId| holding.marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end);
+    let end = |chain: ChainId| holding.leases().marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end);
     let ask = |index: u32| {
         let key = KeyId { index, ..CHANGE };
         let mut psbt = spend(member.coin());
@@ -381,8 +384,8 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
     };
     let release = async |checked: &Checked| {
         let allowed = member.decide(checked).await.unwrap();
-        judge::settle(holding).unwrap();
-        judge::release(core, holding, &allowed, checked).await
+        authorize::settle(holding).unwrap();
+        authorize::release(core, holding, &allowed, checked).await
     };
     let beyond = end(CHANGE.chain) + 5;
     let checked = ask(beyond);
@@ -392,7 +395,7 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
 
     // Use up the coordinator's quota for raising address high-water marks.
     let unused = ChainId::new(AddressType::Legacy, Branch::Change);
-    holding.raise_marks(core.me(), &[(unused, end(unused) + MAX_HEARD)]).unwrap();
+    holding.leases().raise_marks(core.me(), &[(unused, end(unused) + MAX_HEARD)]).unwrap();
     let refusal = Err(Refusal::UnusedAddresses(MAX_HEARD));
     assert_eq!(release(&ask(beyond + 3)).await, refusal);
     assert_eq!(end(CHANGE.chain), beyond + 1);

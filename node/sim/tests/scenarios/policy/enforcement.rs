@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
-use keyless_cosigner::approvals::{Answer, Approval, Asked, OPEN_SECONDS};
-use keyless_cosigner::guard::{Decision, Guard, GuardError};
-use keyless_cosigner::holding::HoldingError;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::error::state::{GuardError, HoldingError};
+use keyless_cosigner::schema::approval::{Answer, Approval, OPEN_SECONDS};
+use keyless_cosigner::share::approvals::Asked;
+use keyless_cosigner::share::enforcer::{Decision, Guard};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
 use keyless_sim::cluster::{Cluster, fund, send};

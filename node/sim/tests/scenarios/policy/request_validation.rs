@@ -8,11 +8,13 @@ use bitcoin::script::Builder;
 use bitcoin::sighash::{EcdsaSighashType, Prevouts, SighashCache, TapSighashType};
 use bitcoin::transaction::{self, InputWeightPrediction, predict_weight};
 use bitcoin::{Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness};
-use keyless_cosigner::check::{Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::judge;
-use keyless_cosigner::names::MAX_NAME_BYTES;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::validate::facts;
+use keyless_cosigner::validate::request::{
+    Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
+};
+use keyless_cosigner::wire::idempotency::MAX_NAME_BYTES;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_sim::chain::FakeChain;
 use tss_wallet::policy::{self, Action, Denial, Facts, Policy, SpendBook, Verdict};
@@ -503,7 +505,7 @@ fn redirecting_a_coin_spent_in_the_mempool_is_detected() {
     let redirected = |outputs: &[&TxOut], sighash| {
         let psbt = spending(&coins, outputs.iter().copied().cloned().collect());
         let inputs = [0, 1, 2].map(|input| InputKey { input, key, sighash });
-        judge::redirected(&member.chain, &member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap())
+        facts::redirected(&member.chain, &member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap())
     };
     assert_eq!(redirected(&[&paid], 1), None, "a higher fee");
     for outputs in [&[&other][..], &[&paid, &other], &[&paid, &paid], &[&burn_output(ONE * 2)]] {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::Policy;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Proposal, RedealKind};
-use keyless_cosigner::{Policy, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, wait_for};

@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bitcoin::Amount;
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sessions::SessionInfo;
+use keyless_cosigner::Policy;
+use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Proposal};
-use keyless_cosigner::{Policy, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::Wallets;

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf};
+use keyless_cosigner::Cosigner;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Core, peer_name};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::WalletHandle;
 use keyless_sim::chain::FakeChain;
@@ -70,7 +71,7 @@ fn slow_down_ceremonies(cluster: &Cluster) {
 }
 
 /// Returns the times at which the first and the last member entered the next epoch.
-async fn watch(cores: &[Arc<Core>]) -> (Instant, Instant) {
+async fn watch(cores: &[Arc<Cosigner>]) -> (Instant, Instant) {
     let epochs = || cores.iter().map(|core| core.holding_named("w").unwrap().epoch()).collect::<Vec<Epoch>>();
     let before = epochs();
     let mut first = None;
@@ -97,7 +98,7 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
     payer.synced().await.unwrap();
     pay(&payer, &cluster.chain, |count| count == 5).await;
     let usual = longest(&pay(&payer, &cluster.chain, |count| count == 30).await);
-    let cores: Vec<Arc<Core>> = cluster.nodes.iter().map(|node| Arc::clone(node.manager.core().unwrap())).collect();
+    let cores: Vec<Arc<Cosigner>> = cluster.nodes.iter().map(|node| Arc::clone(node.manager.core().unwrap())).collect();
     let members: Vec<String> =
         cluster.nodes.iter().map(|node| peer_name(&MemberId(node.options.identity.public_key()))).collect();
     slow_down_ceremonies(&cluster);

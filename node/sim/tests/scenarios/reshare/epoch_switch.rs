@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
-use keyless_cosigner::blame::accusations;
+use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::{self, Frame, Message, Topic};
 use keyless_cosigner::{Holding, Policy};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
@@ -109,7 +109,7 @@ fn members(cluster: &Cluster) -> Result<Vec<usize>, Duration> {
                 members.push(index);
             }
             Some(_) => took_no_part = true,
-            None => took_no_part |= holding.is_some_and(|holding| !holding.is_out()),
+            None => took_no_part |= holding.is_some_and(|holding| !holding.later().is_out()),
         }
     }
     if took_no_part { Err(TIMEOUT + EPOCH_COMPARISON_INTERVAL) } else { Ok(members) }

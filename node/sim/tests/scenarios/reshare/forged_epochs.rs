@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bitcoin::secp256k1::{PublicKey, SECP256K1, SecretKey};
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::protocol::address_lease;
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{self, Blob, Frame, Message, PROTOCOL_VERSION, Status, WalletStatus};
-use keyless_cosigner::{Holding, lease, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
@@ -174,7 +176,7 @@ async fn member_that_omits_a_wallet_from_its_status_delays_nothing() {
         _ => None,
     });
     let started = Instant::now();
-    lease::compare_marks(cluster.nodes[0].manager.core().unwrap(), me).await;
+    address_lease::compare_marks(cluster.nodes[0].manager.core().unwrap(), me).await;
     let took = started.elapsed();
     until("it is asked", || asked.load(Ordering::Relaxed) > 0).await;
     assert!(took < Duration::from_millis(900), "{took:?}");

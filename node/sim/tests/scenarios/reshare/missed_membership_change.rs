@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use keyless_cosigner::Policy;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::guard::Guard;
+use keyless_cosigner::share::enforcer::Guard;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Policy, peer_name};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::{Amount, Network};
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::Policy;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Message, PROTOCOL_VERSION, Proposal, RedealKind};
-use keyless_cosigner::{Policy, peer_name};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};

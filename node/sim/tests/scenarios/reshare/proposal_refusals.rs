@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network};
-use keyless_cosigner::approvals::MAX_OPEN_PER_ASKER;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::Policy;
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, RedealKind, Topic};
-use keyless_cosigner::{Policy, fence, peer_name};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send};
@@ -325,9 +326,9 @@ async fn suspension_locked_share_and_rollback_block_proposals() {
     // remembers.
     let (holding, core) = (one.asker.holding(), one.asker.core());
     let mark = |by: usize| counter_proving_rollback(&holding, &one.identities[by]);
-    fence::compare(&core, &holding, one.asker.raw.me, Some(&mark(1)));
+    rollback::compare(&core, &holding, one.asker.raw.me, Some(&mark(1)));
     assert!(!holding.is_fenced(), "only its own signature shuts a member");
-    fence::compare(&core, &holding, one.asker.raw.me, Some(&mark(0)));
+    rollback::compare(&core, &holding, one.asker.raw.me, Some(&mark(0)));
     assert_eq!(one.refused(base.clone()).await, Refusal::Fenced);
     assert_eq!(one.asker.refused(|_| {}).await, Refusal::Fenced);
     let (chain, victim) = (one.asker.key.chain, one.asker.victim);

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::Amount;
+use keyless_cosigner::Policy;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Policy, peer_name};
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, WalletHandle, Wallets};
 use keyless_sim::chain::FakeChain;

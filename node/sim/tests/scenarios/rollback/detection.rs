@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::wire::{Blob, Message};
-use keyless_cosigner::{Holding, fence};
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::{Blob, Message, counter};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, send, until, wait_for};
@@ -41,8 +42,8 @@ pub fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
 
 /// Builds a signing counter, signed by the member, that is higher than the member remembers. It proves to any holder
 /// that the member was rolled back.
-pub fn counter_proving_rollback(holding: &Holding, by: &SigningIdentity) -> fence::Mark {
-    let reached = fence::Reached { epoch: holding.epoch(), count: 99, run: 0 };
+pub fn counter_proving_rollback(holding: &Holding, by: &SigningIdentity) -> counter::Mark {
+    let reached = counter::Reached { epoch: holding.epoch(), count: 99, run: 0 };
     let statement = [
         b"keyless/mark/v3".as_slice(),
         holding.wallet().as_bytes(),
@@ -51,7 +52,7 @@ pub fn counter_proving_rollback(holding: &Holding, by: &SigningIdentity) -> fenc
         &reached.run.to_be_bytes(),
     ]
     .concat();
-    fence::Mark { reached, signature: Blob(by.sign(&statement).to_vec()) }
+    counter::Mark { reached, signature: Blob(by.sign(&statement).to_vec()) }
 }
 
 /// Stops a node, modifies its wallet directory, restarts it and waits for the wallet to load.
@@ -159,7 +160,7 @@ async fn rollback_of_a_policy_or_suspension_is_detected() {
         }
         drop(wallet);
         let (count, member) = (holding(&cluster, index).guard().count(), cluster.nodes[index].options.identity.clone());
-        let known = || fence::of(&holding(&cluster, 0), &MemberId(member.public_key())).unwrap();
+        let known = || rollback::of(&holding(&cluster, 0), &MemberId(member.public_key())).unwrap();
         wait_for("another one knows", async || known().is_some_and(|mark| mark.reached.count == count)).await;
         stopped(&mut cluster, index, false, |dir| replace(dir, old.path())).await;
         wait_for("it is fenced", async || holding(&cluster, index).is_fenced()).await;
@@ -405,7 +406,7 @@ impl RollbackScenario {
         let second = MemberId(self.cluster.nodes[1].options.identity.public_key());
         // The signing counter advances for both the decision to sign and the partial signature.
         wait_for("the first knows how much the second has signed", async || {
-            let mark = fence::of(&holding(&self.cluster, 0), &second).unwrap();
+            let mark = rollback::of(&holding(&self.cluster, 0), &second).unwrap();
             mark.is_some_and(|mark| mark.reached.count > before + 1)
         })
         .await;

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::{Amount, Network};
-use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Holding, fence};
+use keyless_cosigner::Holding;
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::wire::{Message, counter};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
@@ -29,7 +30,7 @@ async fn snapshot_then_set_policy(cluster: &mut Cluster, old: &Path) {
     stopped(cluster, 1, false, |dir| copy(dir, old)).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
     let second = cluster.nodes[1].manager.core().unwrap().me();
-    let known = || fence::of(&holding(cluster, 0), &second).unwrap();
+    let known = || rollback::of(&holding(cluster, 0), &second).unwrap();
     until("the first knows", || known().is_some_and(|mark| mark.reached.count > 0)).await;
 }
 
@@ -70,7 +71,7 @@ async fn rollback_is_detected_if_witness_receives_later_counter_first() {
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("the witness is there", || second.is_member_online(&first.me())).await;
     assert!(!holding(&cluster, 1).is_fenced());
-    fence::announce(second, &holding(&cluster, 1));
+    rollback::announce(second, &holding(&cluster, 1));
     until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
     cluster.shutdown().await;
 }
@@ -80,7 +81,7 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
     let cluster = rolled_back_while_witness_offline().await;
     let witness = cluster.nodes[0].options.identity.peer_id();
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
-    let run = || fence::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap().reached.run;
+    let run = || rollback::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(), Arc::new(AtomicBool::new(false)));
     let (is_lost, maker) = (Arc::clone(&lost), second.me());
     let wallet = holding(&cluster, 1).wallet();
@@ -94,7 +95,7 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
     });
     cluster.hub.attach(&witness);
     until("the witness is there", || second.is_member_online(&first.me())).await;
-    fence::announce(second, &holding(&cluster, 1));
+    rollback::announce(second, &holding(&cluster, 1));
     until("the mark was replaced, and is lost", || run() != forgotten && lost.load(Ordering::Relaxed)).await;
     cluster.hub.detach(&witness);
     assert!(!holding(&cluster, 1).is_fenced());
@@ -109,7 +110,7 @@ async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     let mut cluster = rolled_back_while_witness_offline().await;
     let [witness, second] = [0, 1].map(|node| cluster.nodes[node].options.identity.peer_id());
     let (wallet, maker) = (holding(&cluster, 1).wallet(), cluster.nodes[1].manager.core().unwrap().me());
-    let run = |cluster: &Cluster| fence::of(&holding(cluster, 0), &maker).unwrap().unwrap().reached.run;
+    let run = |cluster: &Cluster| rollback::of(&holding(cluster, 0), &maker).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(&cluster), Arc::new(AtomicBool::new(false)));
     let rule = |lost: Option<Arc<AtomicBool>>| {
         move |from: &PeerId, to: &PeerId, bytes: &[u8]| match (message(from, to, bytes), &lost) {
@@ -125,7 +126,7 @@ async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     cluster.hub.set_rule(rule(Some(Arc::clone(&lost))));
     cluster.hub.attach(&witness);
     until("the mark was replaced, and is lost", || {
-        fence::announce(cluster.nodes[1].manager.core().unwrap(), &holding(&cluster, 1));
+        rollback::announce(cluster.nodes[1].manager.core().unwrap(), &holding(&cluster, 1));
         run(&cluster) != forgotten && lost.load(Ordering::Relaxed)
     })
     .await;
@@ -146,8 +147,8 @@ async fn old_counter_is_not_returned_to_member_in_later_epoch() {
     wait_for("it is refreshed", async || cluster.nodes[1].wallet("w").refresh_shares().await.is_ok()).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
     let (witness, maker) = (cluster.nodes[0].options.identity.peer_id(), cluster.nodes[1].manager.core().unwrap().me());
-    let is_later = |mark: fence::Mark| mark.reached.epoch.0 > 0;
-    until("the first knows", || fence::of(&holding(&cluster, 0), &maker).unwrap().is_some_and(is_later)).await;
+    let is_later = |mark: counter::Mark| mark.reached.epoch.0 > 0;
+    until("the first knows", || rollback::of(&holding(&cluster, 0), &maker).unwrap().is_some_and(is_later)).await;
     cluster.hub.detach(&witness);
     let (wallet, receiver) = (holding(&cluster, 0).wallet(), cluster.nodes[1].options.identity.peer_id());
     let (said, mut heard) = tokio::sync::mpsc::unbounded_channel();
@@ -220,11 +221,11 @@ async fn unsolicited_counter_does_not_pass_startup_rollback_check() {
     [0, 2].iter().for_each(|node| cluster.hub.detach(&cluster.nodes[*node].options.identity.peer_id()));
     stopped(&mut cluster, 1, false, |_| {}).await;
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
-    let (mark, held) = (fence::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap(), holding(&cluster, 1));
-    let is_confirmed = async || fence::confirmed(second, &held).await.is_ok();
-    fence::heard(second, &held, first.me(), &mark);
+    let (mark, held) = (rollback::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap(), holding(&cluster, 1));
+    let is_confirmed = async || rollback::confirmed(second, &held).await.is_ok();
+    rollback::heard(second, &held, first.me(), &mark);
     assert!(!is_confirmed().await && !held.is_fenced());
-    fence::compare(second, &held, first.me(), Some(&mark));
+    rollback::compare(second, &held, first.me(), Some(&mark));
     assert!(is_confirmed().await, "as the answer to its question it does");
     drop(held);
     cluster.shutdown().await;

@@ -8,12 +8,12 @@ use bitcoin::hashes::Hash;
 use bitcoin::psbt::raw;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, TxOut, Txid, Witness};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::names::Claim;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::wire::idempotency::Claim;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     Blob, CoinChoice, InputKey, LeaseRange, Message, OutputKey, SignRequest, SignerNonces, Subject, Topic,
 };
-use keyless_cosigner::{Core, Holding};
+use keyless_cosigner::{Cosigner, Holding};
 use keyless_rpc::wallet::backend::{WalletHandle, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
@@ -62,7 +62,7 @@ impl Requester {
         Self { cluster, raw, victim, coin, output, key: KeyId { chain, index } }
     }
 
-    pub fn core(&self) -> Arc<Core> {
+    pub fn core(&self) -> Arc<Cosigner> {
         self.cluster.nodes[0].manager.core().unwrap().clone()
     }
 
@@ -254,7 +254,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     let (holding, me) = (asker.holding(), asker.raw.me);
     // An idempotency key already used for another transaction that has no input in common.
     let name = Some("rent".to_owned());
-    holding.remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap();
+    holding.payments().remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap();
     let used = asker.refused(|request| request.idempotency_key.clone_from(&name)).await;
     assert_eq!(used, Refusal::OtherTransaction);
     // Corrupt the stored idempotency records.
@@ -264,7 +264,8 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
         batch.put(Family::Claims, key.to_vec(), b"?".as_slice());
     }
     holding.db().write(&batch, Sync::Yes).unwrap();
-    let damaged = holding.remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap_err();
+    let damaged =
+        holding.payments().remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap_err();
     assert!(damaged.to_string().contains("a payment cannot be read"), "{damaged}");
     // A coin that another member is spending.
     let third = holding.others().find(|member| *member != me).unwrap();
@@ -273,23 +274,25 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     // A request refused because of its coin does not replace the payment recorded under its idempotency key.
     let coin = asker.coin;
     let known = Some(Claim { txid: Txid::from_byte_array([3; 32]), inputs: vec![coin] });
-    holding.remember_payment("bread", Txid::from_byte_array([3; 32]), &[coin]).unwrap();
+    holding.payments().remember_payment("bread", Txid::from_byte_array([3; 32]), &[coin]).unwrap();
     let change = |request: &mut SignRequest| {
         request.idempotency_key = Some("bread".to_owned());
         request.coins = CoinChoice::Wallet;
     };
     assert_eq!(asker.refused(change).await, Refusal::CoinTaken(0));
-    assert_eq!(holding.payment("bread").unwrap(), known);
+    assert_eq!(holding.payments().payment("bread").unwrap(), known);
     // A payment that could confirm alongside the recorded one never replaces it.
     let txid = Txid::from_byte_array([4; 32]);
-    assert!(holding.remember_payment("salt", txid, &[coin]).unwrap());
-    assert_eq!(holding.payment("salt").unwrap(), Some(Claim { txid, inputs: vec![coin] }));
-    assert!(!holding.remember_payment("salt", Txid::from_byte_array([5; 32]), &[unknown_outpoint()]).unwrap());
+    assert!(holding.payments().remember_payment("salt", txid, &[coin]).unwrap());
+    assert_eq!(holding.payments().payment("salt").unwrap(), Some(Claim { txid, inputs: vec![coin] }));
+    assert!(
+        !holding.payments().remember_payment("salt", Txid::from_byte_array([5; 32]), &[unknown_outpoint()]).unwrap()
+    );
     asker.accepted(|_| {}).await;
     drop(taken);
     asker.accepted(|request| request.coins = CoinChoice::Wallet).await;
     // The node refuses every request while either the requester or the node itself is suspended.
-    let peer = keyless_cosigner::peer_name(&me);
+    let peer = keyless_cosigner::wire::refusal::peer_name(&me);
     let own = asker.cluster.nodes[0].options.identity.peer_id().to_string();
     for suspended in [&peer, &own] {
         asker.wallet().suspend(suspended, Some("a test")).await.unwrap();
@@ -328,7 +331,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     asker.wallet().unlock("words", 600).await.unwrap();
     asker.accepted(|_| {}).await;
     // A share restored from a backup that other members have not confirmed yet.
-    keyless_cosigner::holding::set_unconfirmed(asker.holding().db(), true).unwrap();
+    keyless_cosigner::share::directory::set_unconfirmed(asker.holding().db(), true).unwrap();
     drop(holding);
     let hub = asker.cluster.hub.clone();
     hub.detach(&asker.cluster.nodes[1].options.identity.peer_id());

@@ -7,10 +7,11 @@ use std::time::Duration;
 use bitcoin::consensus::serialize;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Psbt, TxIn};
+use keyless_cosigner::Holding;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::protocol::rollback;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, CoinChoice, Message, SignRequest, Subject, Topic};
-use keyless_cosigner::{Holding, fence, peer_name};
 use keyless_rpc::wallet::backend::UnspentFilter;
 use keyless_sim::cluster::{send, until, wait_for};
 use tokio::time::Instant;
@@ -279,7 +280,7 @@ async fn partial_signature_is_audited_and_counted_even_if_coordinator_withholds_
     let third = asker.cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap();
     let count = asker.holding().guard().settled_count();
     until("a third member knows how much it has signed", || {
-        fence::of(&third, &victim).unwrap().is_some_and(|mark| mark.reached.count == count)
+        rollback::of(&third, &victim).unwrap().is_some_and(|mark| mark.reached.count == count)
     })
     .await;
     drop(third);

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use keyless_cosigner::refusal::Refusal;
-use keyless_cosigner::sessions::MAX_SESSIONS_PER_PEER;
+use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, Message};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{PeerId, peer_id_of};

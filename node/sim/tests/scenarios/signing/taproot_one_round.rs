@@ -9,9 +9,9 @@ use bitcoin::hashes::Hash;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, OutPoint, Psbt, TapSighashType, TxOut};
 use keyless_cosigner::Holding;
-use keyless_cosigner::blame::accusations;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::refusal::Refusal;
+use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, SignRequest, SignerNonces, Subject, Topic,
 };

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{
     BumpRequest, CreateWallet, FeeChoice, FeeRate, Replacement, RestoreWallet, SendNote, WalletHandle, Wallets,

@@ -1,6 +1,7 @@
 //! Conflicts when a share or wallet arrives at a node: existing files, another wallet with the same name, queries about
 //! another share, and release of the share or shutdown of the node.
 
+use keyless_cosigner::Host;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -9,10 +10,10 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use futures::FutureExt;
+use keyless_cosigner::Cosigner;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::refusal::Refusal;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::{Core, Host};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
 use keyless_sim::chain::FakeChain;
@@ -31,7 +32,7 @@ use crate::reshare::new_members::configure_cosigners;
 use crate::reshare::share_lifecycle::{lose_a_disk, with_a_lost_disk};
 use crate::rollback::detection::holding;
 
-fn is_in_ceremony(core: &Core) -> bool {
+fn is_in_ceremony(core: &Cosigner) -> bool {
     core.sessions().iter().any(|row| row.kind.is_ceremony())
 }
 

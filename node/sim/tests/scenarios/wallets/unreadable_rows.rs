@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use bitcoin::Amount;
-use keyless_cosigner::keygen::Kept;
-use keyless_cosigner::wire::Topic;
-use keyless_cosigner::{Holding, blame, fence, names, readiness, redeal};
+use keyless_cosigner::Holding;
+use keyless_cosigner::protocol::{reshare, rollback, status};
+use keyless_cosigner::share::blame;
+use keyless_cosigner::wire::acknowledgement::Kept;
+use keyless_cosigner::wire::{Topic, idempotency};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::Cluster;
 use tss_wallet::store::{Batch, Sync};
@@ -83,7 +85,7 @@ async fn a_share_does_not_open_with_an_unreadable_promise() {
 #[keyless_sim::test]
 async fn an_unreadable_idempotency_record_stops_a_second_payment() {
     let (cluster, wallets) = funded().await;
-    let key = [b"payment/".as_slice(), &names::digest("invoice 7")].concat();
+    let key = [b"payment/".as_slice(), &idempotency::digest("invoice 7")].concat();
     damage(&holding(&cluster, 0), Family::Claims, &key);
     let error = pay(&wallets[0], Amount::ONE_BTC).await.unwrap_err();
     assert_explains(&error.message, &holding(&cluster, 0), "a payment cannot be read (row payment/");
@@ -101,14 +103,14 @@ async fn a_member_does_not_vouch_for_a_wallet_with_an_unreadable_counter_or_pend
     let log = Log::listen();
     let cluster = Cluster::with_wallet(2).await;
     let (held, asker) = (holding(&cluster, 0), cluster.nodes[1].manager.core().unwrap());
-    let unready = async || readiness::unready(asker, &holding(&cluster, 1)).await;
+    let unready = async || status::unready(asker, &holding(&cluster, 1)).await;
     let counter = [b"fence/3/of/".as_slice(), asker.me().as_bytes()].concat();
     for (family, key, what) in
         [(Family::Claims, counter.as_slice(), "signing counter"), (Family::Share, b"pending/public", "pending epoch")]
     {
         assert!(unready().await.is_empty());
         damage(&held, family, key);
-        assert!(fence::of(&held, &asker.me()).is_err() || redeal::taken(&held).is_err());
+        assert!(rollback::of(&held, &asker.me()).is_err() || reshare::taken(&held).is_err());
         assert_eq!(unready().await.len(), 1);
         assert!(log.count(what) > 0, "{what}");
         remove(&held, family, key);
@@ -133,7 +135,7 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     let core = manager.core().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();
     let topic = Topic { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
-    redeal::asked_for_keys(core, stranger, topic);
+    reshare::asked_for_keys(core, stranger, topic);
 
     for key in keys {
         assert!(log.count(&format!("cannot be read (row {key})")) > 0, "{key}");

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use crate::share::bans::PairLocks;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
