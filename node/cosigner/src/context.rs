@@ -6,18 +6,14 @@ pub mod config;
 pub mod host;
 pub mod locks;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use bitcoin::{BlockHash, Network, OutPoint, Transaction};
-use keyless_p2p::cosigners::{Carrier, Events, PeerId, peer_id_of};
-use parking_lot::{Mutex, MutexGuard};
-use tokio::task::AbortHandle;
-use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletDb, WalletId};
+use bitcoin::{BlockHash, Network};
+use keyless_p2p::cosigners::Carrier;
+use parking_lot::Mutex;
+use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::context::config::{CoreConfig, Layout, Policy};
 use crate::context::host::Host;
@@ -25,7 +21,7 @@ use crate::context::locks::Locks;
 use crate::env::chain::Chain;
 use crate::env::{Environment, Instant, sleep};
 use crate::schema::approval::Approval;
-use crate::session::admission::limits::{self, Limits};
+use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::approvals::joins::JoinApprovals;

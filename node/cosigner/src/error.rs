@@ -4,13 +4,8 @@ mod ceremony;
 mod missing;
 pub mod state;
 
-use std::fmt;
-use std::time::SystemTime;
-
 use bitcoin::OutPoint;
-use keyless_p2p::cosigners::{DownReason, peer_id_of};
 use tss_wallet::text::escape_controls;
-use tss_wallet::{DkgError, MemberId};
 
 use crate::error::state::HoldingError;
 use crate::wire::refusal::Refusal;

@@ -3,9 +3,8 @@
 //! The loop itself never blocks. It only hands frames to sessions and starts work.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use keyless_p2p::cosigners::{Event, Events, PeerId, public_key_of};
 use parking_lot::Mutex;

@@ -11,12 +11,11 @@ pub mod counter;
 pub mod idempotency;
 pub mod refusal;
 
-use bitcoin::{BlockHash, Transaction};
+use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
-use crate::protocol::gossip::{label, place};
 use crate::wire::acknowledgement::Kept;
 use crate::wire::blob::few;
 use crate::wire::contributions::Parts;

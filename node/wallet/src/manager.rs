@@ -23,7 +23,6 @@ use std::sync::{Arc, Weak};
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::env::{Environment, Task};
 use keyless_cosigner::protocol::gossip;
-use keyless_cosigner::protocol::reshare::join;
 use keyless_cosigner::share::{directory, joins};
 use keyless_p2p::cosigners::{self, Carrier};
 use parking_lot::Mutex;

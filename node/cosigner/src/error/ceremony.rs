@@ -1,6 +1,5 @@
 //! Why a key generation or a reshare failed or could not start.
 
-use tss_wallet::text::escape_controls;
 use tss_wallet::{DkgError, MemberId, RedealRefusal};
 
 use crate::error::missing::{Missing, MissingList};

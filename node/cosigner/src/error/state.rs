@@ -4,14 +4,8 @@ use std::path::PathBuf;
 
 use bitcoin::hex::DisplayHex;
 use tss_wallet::WalletDb;
-use tss_wallet::audit::{self, AuditError};
-use tss_wallet::policy::Policy;
+use tss_wallet::audit::AuditError;
 use tss_wallet::store::StoreError;
-
-use crate::schema::approval::Approval;
-use crate::schema::counter::Fence;
-use crate::schema::rows::get;
-use crate::share::enforcer::Guard;
 
 /// Why a share could not be opened or a commitment could not be stored.
 #[derive(Debug, thiserror::Error)]

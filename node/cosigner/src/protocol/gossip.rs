@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{OutPoint, Transaction};
 use parking_lot::MutexGuard;
-use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::roster::MAX_MEMBERS;

@@ -8,18 +8,16 @@
 //!
 //! Owns the table of leased keys. It is kept in memory only, because in-flight payments end with the process.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::consensus::encode::serialize;
-use bitcoin::hashes::{Hash, sha256};
-use bitcoin::{OutPoint, ScriptBuf, Transaction, Txid};
+use bitcoin::{OutPoint, Txid};
 use parking_lot::MutexGuard;
 use rand::Rng;
-use serde::{Deserialize, Serialize};
+use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::{MemberId, SessionId};
 
 use crate::context::Core;
 use crate::env::{Instant, entropy, sleep};
@@ -31,7 +29,7 @@ use crate::session::channel::Link;
 use crate::session::gather::Reply;
 use crate::session::table::SessionKind;
 use crate::share::epoch::Holding;
-use crate::share::reservations::keys::{Holds, MAX_HELD_PER_MEMBER};
+use crate::share::reservations::keys::Holds;
 use crate::timeouts::{KEY_LEASE_POLL, KEY_LEASE_REPLY};
 use crate::validate::request::Checked;
 use crate::wire::idempotency::{Claim, NameAnswer, NameRequest, digest};
@@ -285,6 +283,9 @@ impl Drop for NameLease<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::share::reservations::keys::MAX_HELD_PER_MEMBER;
+    use bitcoin::hashes::Hash;
+    use tss_wallet::SessionId;
 
     const ONE: MemberId = MemberId([1; 32]);
     const TWO: MemberId = MemberId([2; 32]);

@@ -38,7 +38,7 @@ use crate::session::channel::{Heard, Link};
 use crate::session::early_messages::Early;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::directory;
-use crate::share::epoch::{self, Holding};
+use crate::share::epoch::Holding;
 use crate::share::pending::Pending;
 use crate::share::sealed::nonce;
 use crate::timeouts::{

@@ -22,18 +22,14 @@
 //! connecting, and a member that is asked to sign earlier queries them. Embedded co-signers are exempt, because they
 //! share one disk.
 
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Epoch, Family, MemberId, SigningIdentity, WalletId, verify_signature};
+use tss_wallet::{Epoch, Family, MemberId};
 
 use crate::context::Core;
 use crate::context::config::Layout;
 use crate::env::Instant;
 use crate::error::state::HoldingError;
-use crate::schema::counter::{Fence, MAX_RUNS};
 use crate::schema::keys::{PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows;
 use crate::session::channel::Link;
@@ -45,7 +41,7 @@ use crate::share::report;
 use crate::timeouts::COUNTER_REPLY;
 use crate::wire::counter::{Mark, Reached};
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message, NO_WALLET};
+use crate::wire::{Message, NO_WALLET};
 
 fn mark_key(prefix: &[u8], member: &MemberId) -> Vec<u8> {
     [prefix, member.as_bytes().as_slice()].concat()
@@ -251,7 +247,11 @@ fn note(core: &Core, holding: &Holding, member: Option<MemberId>, outcome: &str,
 
 #[cfg(test)]
 mod tests {
-    use tss_wallet::audit::Head;
+    use crate::schema::counter::Fence;
+    use crate::schema::counter::MAX_RUNS;
+    use crate::wire::Blob;
+    use tss_wallet::SigningIdentity;
+    use tss_wallet::WalletId;
 
     use super::*;
 
@@ -344,7 +344,7 @@ mod tests {
         assert!(!mark.is_of(&wallet, &MemberId([1; 32])));
         assert!(!Mark { signature: Blob(vec![0; 63]), ..mark.clone() }.is_of(&wallet, &me));
         // A signed audit log head, which an operator may publish, is not a valid counter signature.
-        let head = Head { entries: 7, hash: [0; 32] }.sign(&wallet, &identity);
+        let head = tss_wallet::audit::Head { entries: 7, hash: [0; 32] }.sign(&wallet, &identity);
         assert!(!Mark { signature: Blob(head.to_vec()), ..mark }.is_of(&wallet, &me));
     }
 }

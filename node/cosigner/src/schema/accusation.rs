@@ -3,8 +3,6 @@
 use serde::{Deserialize, Serialize};
 use tss_wallet::{Head, MemberId, SessionId};
 
-use crate::share::blame::accusations;
-
 pub(crate) const HEADS_LEFT: usize = 16;
 
 /// The kinds of misbehavior that a member can be accused of.

@@ -5,8 +5,6 @@ use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Policy;
 
-use crate::share::leases::unused;
-
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PaymentRecord {
     pub(crate) txid: Txid,

@@ -5,9 +5,7 @@
 //! log.
 
 use std::fmt;
-use std::path::PathBuf;
 
-use bitcoin::hex::DisplayHex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tss_wallet::store::StoreError;

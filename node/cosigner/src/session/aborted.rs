@@ -2,7 +2,6 @@
 //! that it does not continue alone.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tss_wallet::MemberId;

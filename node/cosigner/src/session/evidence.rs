@@ -5,7 +5,6 @@ use std::collections::{HashSet, VecDeque};
 use tss_wallet::Head;
 
 use crate::session::admission::rate::Parcel;
-use crate::share::blame::keep;
 
 /// Maximum bytes of complete envelopes in one accusation. Larger and older envelopes are reduced to their signed
 /// headers.

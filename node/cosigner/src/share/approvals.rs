@@ -6,14 +6,10 @@
 pub mod joins;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use bitcoin::Txid;
-use serde::{Deserialize, Serialize};
-use tss_wallet::audit::{self, Entry};
 use tss_wallet::policy::Denial;
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::store::{Batch, StoreError, Sync};
+use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
@@ -21,7 +17,6 @@ use crate::error::state::{GuardError, HoldingError};
 use crate::schema::approval::{Answer, Approval};
 use crate::schema::keys::APPROVAL_PREFIX;
 use crate::schema::rows::encode;
-use crate::share::epoch::Holding;
 use crate::timeouts::APPROVAL_ABANDONED;
 
 /// Maximum open approval requests per member, so that no member can use up another's quota.

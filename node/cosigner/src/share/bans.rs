@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tss_wallet::store::{Ban, Batch};
-use tss_wallet::{Epoch, MemberId, PartyIndex, ShareStore};
+use tss_wallet::{Epoch, MemberId, ShareStore};
 
 use crate::error::state::HoldingError;
 use crate::share::enforcer::Guard;

@@ -9,23 +9,18 @@
 //! fragments. A wrong fragment is proven to all members by what its dealer signed along with it. Key generation stores
 //! no accusation, because the wallet has no database yet; its error names the culprit.
 
-use std::collections::{HashSet, VecDeque};
-
-use serde::{Deserialize, Serialize};
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::sign::Verdict;
 use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{DkgError, Family, Head, MemberId, SessionId, SignError, WalletDb};
+use tss_wallet::{DkgError, Family, MemberId, SignError, WalletDb};
 
 use crate::env::Observer;
 use crate::error::state::HoldingError;
-use crate::schema::accusation::{Accusation, HEADS_LEFT, KINDS};
+use crate::schema::accusation::Accusation;
 use crate::schema::keys::ACCUSATION_PREFIX;
 use crate::schema::rows::{self, encode};
-use crate::session::evidence::{EVIDENCE_BYTES, Evidence, MAX_ENVELOPES};
 use crate::share::epoch::Holding;
 use crate::share::report;
-use crate::wire;
 
 const ACCUSATION: &str = "an accusation";
 /// Maximum stored accusations. The oldest are deleted first.
@@ -131,6 +126,13 @@ pub fn accusations(holding: &Holding) -> Result<Vec<Accusation>, HoldingError> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use crate::schema::accusation::HEADS_LEFT;
+    use crate::schema::accusation::KINDS;
+    use crate::session::evidence::EVIDENCE_BYTES;
+    use crate::session::evidence::Evidence;
+    use crate::session::evidence::MAX_ENVELOPES;
+    use tss_wallet::Head;
+    use tss_wallet::SessionId;
     use tss_wallet::sign::largest_message;
     use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
     use tss_wallet::{Epoch, PartyIndex, SignItem, SigningIdentity, WalletId};

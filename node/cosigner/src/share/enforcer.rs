@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use bitcoin::{Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Serialize};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
 use tss_wallet::policy::{Denial, Facts, Policy, Reservation, SpendBook, Verdict};
 use tss_wallet::store::{Batch, Sync};

@@ -2,16 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bitcoin::{OutPoint, Txid};
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use tss_wallet::seal::{Protection, SealKey};
-use tss_wallet::store::{Ban, Batch, StoreError, Sync};
-use tss_wallet::wallet::keychain::Keychains;
+use tss_wallet::store::{Ban, Batch, Sync};
 use tss_wallet::{Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Roster, ShareStore, WalletDb, WalletId};
 
 use crate::error::state::HoldingError;
@@ -20,9 +15,9 @@ use crate::share::directory::stored_facts;
 use crate::share::failures::Failures;
 use crate::share::later_epochs::LaterEpochs;
 use crate::share::nonces::Nonces;
+use crate::share::rosters;
 use crate::share::sealed::SealedShare;
 use crate::share::wallet::WalletState;
-use crate::share::{bans, leases, rosters, suspensions};
 use crate::wire::refusal::Refusal;
 
 /// One wallet of this member in one epoch. It dereferences to the state that all epochs of the wallet share.

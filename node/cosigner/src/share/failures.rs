@@ -5,7 +5,6 @@
 //! since is no longer suspected.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::MemberId;
@@ -90,6 +89,7 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     fn set(number: u16) -> Vec<MemberId> {
         number.to_be_bytes().map(|byte| MemberId([byte; 32])).to_vec()

@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Serialize};
+use parking_lot::Mutex;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::wallet::pool;

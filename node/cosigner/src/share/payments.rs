@@ -1,13 +1,11 @@
 //! This member's first-hand record of what it has signed under each idempotency key. It is what keeps a key from paying twice.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::{OutPoint, Txid};
 use parking_lot::Mutex;
-use serde::Serialize;
-use tss_wallet::store::{Batch, ShareStore, ShareStoreError};
-use tss_wallet::{Family, MemberId, PublicKeys, WalletDb};
+use tss_wallet::store::Batch;
+use tss_wallet::{Family, WalletDb};
 
 use crate::error::state::HoldingError;
 use crate::schema::keys::{PAYMENT_ORDER_PREFIX, PAYMENT_PREFIX};

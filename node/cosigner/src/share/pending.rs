@@ -12,7 +12,6 @@ use tss_wallet::{Family, MemberId, PublicKeys, SessionId, SigningIdentity, Walle
 use crate::error::state::HoldingError;
 use crate::schema::keys::KEYGEN_ACKNOWLEDGEMENTS;
 use crate::schema::rows;
-use crate::share::epoch;
 use crate::share::sealed::nonce;
 use crate::wire::acknowledgement::Kept;
 use crate::wire::{Invitation, Making};

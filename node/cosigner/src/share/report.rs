@@ -5,7 +5,6 @@ use tss_wallet::audit::Entry;
 
 use crate::env::Observer;
 use crate::share::epoch::Holding;
-use crate::validate::summary::entry;
 
 /// Appends to the audit log. A failure is only reported in the node's log, because the action has already happened.
 pub fn note(holding: &Holding, entry: &Entry) {

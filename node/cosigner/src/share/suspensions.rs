@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, PartyIndex, Roster, WalletDb};
 

@@ -14,13 +14,13 @@ use crate::share::bans::PairBans;
 use crate::share::directory;
 use crate::share::enforcer::Guard;
 use crate::share::gossiped::Hearsay;
-use crate::share::leases::{self, AddressLeases};
-use crate::share::payments::{self, PaymentRecords};
+use crate::share::leases::AddressLeases;
+use crate::share::payments::PaymentRecords;
 use crate::share::pending::PendingEpochs;
 use crate::share::reservations::coins::{CoinClaims, TakenCoins};
 use crate::share::reservations::keys::Holds;
 use crate::share::rosters::{self, Departed};
-use crate::share::suspensions::{self, Suspensions};
+use crate::share::suspensions::Suspensions;
 use crate::wire::Invitation;
 use crate::wire::refusal::Refusal;
 

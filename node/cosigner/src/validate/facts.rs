@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use bitcoin::{OutPoint, Transaction};
+use bitcoin::OutPoint;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{Facts, Spend, Subject};
 use tss_wallet::wallet::keychain::ChainId;
@@ -11,7 +11,6 @@ use crate::context::Core;
 use crate::env::chain::Chain;
 use crate::share::epoch::Holding;
 use crate::validate::request::{Checked, Own};
-use crate::validate::summary::entry;
 
 pub(crate) const SECONDS_OF_DAY: u64 = 24 * 60 * 60;
 

@@ -5,7 +5,6 @@ use bitcoin::Transaction;
 use crate::context::Core;
 use crate::env::chain::{PoolMark, Tested};
 use crate::env::sleep;
-use crate::protocol::signing::authorize::refused;
 use crate::timeouts::PARENT_POLL;
 use crate::validate::request::Checked;
 use crate::wire::refusal::Refusal;

@@ -9,8 +9,7 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use serde::{Deserialize, Serialize};
 use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::keys::Certificate;
-use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Family, MemberId, PublicKeys, SigningIdentity, WalletDb};
+use tss_wallet::{MemberId, PublicKeys, SigningIdentity};
 
 /// The public keys of a new wallet, and the commit acknowledgements collected for them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,6 @@ use keyless_cosigner::embedded::{Embedded, EmbeddedError, Surroundings};
 use keyless_cosigner::env::open_when_free;
 use keyless_cosigner::error::state::HoldingError;
 use keyless_cosigner::protocol::keygen;
-use keyless_cosigner::protocol::reshare::join;
 use keyless_cosigner::schema::rows;
 use keyless_cosigner::share::{directory, joins};
 use keyless_cosigner::{Cosigner, Holding};

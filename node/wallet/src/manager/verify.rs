@@ -4,7 +4,7 @@ use std::path::Path;
 
 use keyless_cosigner::error::state;
 use keyless_cosigner::protocol::reshare::restore;
-use keyless_cosigner::share::{directory, epoch};
+use keyless_cosigner::share::directory;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::BackupCheck;
 

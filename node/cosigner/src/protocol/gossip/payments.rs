@@ -10,13 +10,12 @@
 //! as made and never stop a member from signing. They only stop a coordinator from paying when a transaction that makes
 //! the same payment already exists.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 use bitcoin::OutPoint;
 use parking_lot::MutexGuard;
-use serde::{Deserialize, Serialize};
-use tss_wallet::store::{Batch, StoreError, Sync};
-use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId};
 
 use crate::context::Core;
 use crate::error::state::HoldingError;
@@ -24,7 +23,7 @@ use crate::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
 use crate::schema::rows;
 use crate::share::epoch::Holding;
 use crate::share::gossiped::{Hearsay, MAX_PAYMENTS, first_of};
-use crate::wire::idempotency::{self, NamedPayment};
+use crate::wire::idempotency::NamedPayment;
 use crate::wire::{Message, Topic};
 
 /// Maximum records in a gossip message that are the sender's own payments.
@@ -92,7 +91,9 @@ pub fn coins_of(holding: &Holding, name: &[u8; 32]) -> BTreeSet<OutPoint> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use crate::wire::idempotency::digest;
     use bitcoin::hashes::Hash;
+    use tss_wallet::WalletDb;
 
     use super::*;
 
@@ -101,7 +102,7 @@ mod tests {
     }
 
     fn payments(teller: &str, count: usize) -> Vec<NamedPayment> {
-        let names = (0..count).map(|number| idempotency::digest(&format!("{teller} {number}")));
+        let names = (0..count).map(|number| digest(&format!("{teller} {number}")));
         names.map(|name| NamedPayment { name, input: OutPoint::new(Hash::from_byte_array(name), 0) }).collect()
     }
 

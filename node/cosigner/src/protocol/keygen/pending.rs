@@ -6,16 +6,12 @@
 //! report holding nothing. While this member lacks the complete certificate it has promised nothing, so it also drops
 //! the share if all others answer and none has the certificate.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
-use tss_wallet::keys::Certificate;
-use tss_wallet::seal::SealKey;
 use tss_wallet::store::LET_GO;
-use tss_wallet::{Epoch, MemberId, SessionId, ShareStore, WalletDb, WalletId};
+use tss_wallet::{Epoch, MemberId, SessionId, ShareStore};
 
 use crate::context::Core;
 use crate::env::{Instant, open_when_free};
@@ -25,7 +21,7 @@ use crate::session::channel::Link;
 use crate::session::gather::Reply;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::directory;
-use crate::share::epoch::{self, Holding};
+use crate::share::epoch::Holding;
 use crate::share::joins::{self, Join};
 use crate::share::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
 use crate::timeouts::OUTCOME_REPLY;

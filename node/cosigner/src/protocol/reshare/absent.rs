@@ -9,7 +9,6 @@
 //! be compromised. Except on regtest, this member's operator must also approve.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use tss_wallet::{MemberId, PublicKeys, RedealParams};
 

@@ -17,7 +17,7 @@ use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
 use crate::session::channel::{Heard, Link};
 use crate::session::early_messages::Early;
-use crate::share::epoch::{self, Holding};
+use crate::share::epoch::Holding;
 use crate::share::joins::Join;
 use crate::share::sealed::nonce;
 use crate::share::{blame, directory};

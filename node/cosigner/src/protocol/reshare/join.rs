@@ -6,13 +6,10 @@
 //! arrives, the wallet becomes active. Once the dealers confirm that it will never be completed, the share is erased
 //! and the wallet name is free again.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use tss_wallet::seal::SealKey;
-use tss_wallet::store::{Batch, StoreError, Sync};
-use tss_wallet::{Epoch, Family, MemberId, PublicKeys, RedealParams, ShareStore, WalletDb, WalletId};
+use tss_wallet::{Epoch, MemberId, PublicKeys, ShareStore, WalletDb, WalletId};
 
 use crate::context::Core;
 use crate::error::QuorumError;
@@ -22,7 +19,7 @@ use crate::protocol::keygen::remove_unfinished;
 use crate::protocol::reshare::note_once;
 use crate::schema::rows;
 use crate::share::directory;
-use crate::share::epoch::{self, Holding};
+use crate::share::epoch::Holding;
 use crate::share::joins::{Join, was_dealt_by};
 use crate::share::sealed::nonce;
 

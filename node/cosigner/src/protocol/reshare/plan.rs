@@ -15,7 +15,7 @@ use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
 use crate::protocol::reshare::survey::{self, Field};
 use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
 use crate::share::directory;
-use crate::share::epoch::{self, Holding};
+use crate::share::epoch::Holding;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, RedealKind, Status, Topic};

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tss_wallet::{Epoch, MemberId, PartyIndex, PublicKeys, RedealRefusal, Roster, RosterError, Split, WalletId};
 

@@ -4,21 +4,17 @@
 //! Owns no state; the policy enforcer persists the decisions. Used by the coordinator for its own share, by every
 //! participant, and by the dry run, which writes nothing.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use bitcoin::hex::DisplayHex;
-use bitcoin::psbt::PsbtSighashType;
-use bitcoin::{OutPoint, Psbt, Transaction, Txid};
+use bitcoin::{Transaction, Txid};
 use tss_wallet::audit::{Entry, Kind};
-use tss_wallet::policy::{Facts, Spend, Subject, Verdict};
+use tss_wallet::policy::{Facts, Verdict};
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::wallet::signing::{GroupSignature, SigningItem, apply_signatures};
-use tss_wallet::{MemberId, PartyIndex, SessionId, Signature};
+use tss_wallet::{MemberId, SessionId, Signature};
 
 use crate::context::Core;
-use crate::env::chain::{Chain, PoolMark, Tested};
+use crate::env::chain::{Chain, PoolMark};
 use crate::error::QuorumError;
 use crate::protocol::signing::signer;
 use crate::protocol::{address_lease, gossip, idempotency, rollback};
@@ -26,7 +22,7 @@ use crate::share::enforcer::{Decision, Guard};
 use crate::share::epoch::Holding;
 use crate::share::leases::MAX_HEARD;
 use crate::share::report::note;
-use crate::validate::facts::{facts, own};
+use crate::validate::facts::facts;
 use crate::validate::mempool::{acceptable, objection, tested};
 use crate::validate::request::Checked;
 use crate::validate::summary::{Asking, entry, question, unsigned};
@@ -324,6 +320,7 @@ fn group_signature(signature: &Signature) -> GroupSignature {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::env::chain::Tested;
 
     #[test]
     fn the_log_says_once_what_a_share_leaves_for() {

@@ -36,7 +36,6 @@ use crate::protocol::signing::signer::{members_of, needs_ecdsa, sign_items};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::epoch::Holding;
-use crate::share::failures;
 use crate::share::reservations::coins::TakenCoins;
 use crate::timeouts::{BUSY_BACKOFF, PROMPT_REFUSAL};
 use crate::validate::facts;

@@ -7,9 +7,8 @@
 //! Source: DKLs23 (<https://eprint.iacr.org/2023/765>), on retries after a failed check.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 use tss_wallet::sign::Verdict;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SignParams, SigningSession};
 

@@ -4,7 +4,6 @@
 //! finish under load. A member that has restarted has lost the session's state, so it gets no grace period.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use keyless_p2p::cosigners::{DownReason, PeerStatus, peer_id_of};
 use tss_wallet::MemberId;

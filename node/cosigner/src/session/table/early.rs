@@ -4,7 +4,6 @@
 //! space.
 
 use std::collections::{HashMap, VecDeque};
-use std::time::Duration;
 
 use tss_wallet::{MemberId, SessionId};
 

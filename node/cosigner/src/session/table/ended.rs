@@ -2,7 +2,6 @@
 //! be in flight.
 
 use std::collections::{HashSet, VecDeque};
-use std::time::Duration;
 
 use tss_wallet::SessionId;
 

@@ -5,7 +5,6 @@ use tss_wallet::{Epoch, Family};
 
 use crate::env::entropy;
 use crate::error::state::{GuardError, HoldingError};
-use crate::protocol::rollback::{settled, stored};
 use crate::schema::counter::Fence;
 use crate::schema::keys::{OWN_COUNTER, PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows::{self, encode};

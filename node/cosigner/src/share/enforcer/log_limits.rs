@@ -3,7 +3,6 @@
 //! for a request always gets its own entry.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use bitcoin::Txid;
 use tss_wallet::MemberId;
@@ -97,6 +96,7 @@ impl Refusals {
 #[cfg(test)]
 mod tests {
     use bitcoin::hashes::Hash;
+    use std::time::Duration;
     use tss_wallet::audit;
 
     use super::*;

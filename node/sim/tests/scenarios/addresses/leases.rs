@@ -22,7 +22,7 @@ fn range(chain: ChainId, first: u32, count: u32) -> Vec<LeaseRange> {
 async fn lease_all(asker: &mut Requester, chain: ChainId) -> (u32, Message) {
     let mut last = 0;
     loop {
-        let marks = asker.holding().marks();
+        let marks = asker.holding().leases().marks();
         let first = marks.iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
         match asker.raw.ask(asker.victim, &Message::Lease(range(chain, first, 50))).await {
             Message::Granted { .. } => last = first + 49,
@@ -70,7 +70,7 @@ async fn unconfirmed_lease_does_not_consume_addresses() {
         until("it has the wallet", || node.manager.list() == ["w"]).await;
         node.wallet("w").keypool_refill(None).await.unwrap();
     }
-    let marks = || cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap().marks();
+    let marks = || cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap().leases().marks();
     let before = marks();
     let peers: Vec<_> = cluster.nodes[1..].iter().map(|node| node.options.identity.peer_id()).collect();
     peers.iter().for_each(|peer| cluster.hub.detach(peer));
@@ -121,20 +121,20 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let holding = |index: usize| cluster.nodes[index].manager.core().unwrap().holding_named("w");
     until("all have the wallet", || (0..3).all(|index| holding(index).is_some())).await;
     let liar = cluster.nodes[2].options.identity.clone();
-    let are_level = || holding(0).unwrap().marks() == holding(1).unwrap().marks();
+    let are_level = || holding(0).unwrap().leases().marks() == holding(1).unwrap().leases().marks();
     until("both know of all leases", are_level).await;
     cluster.hub.detach(&liar.peer_id());
     let (first, second) = (holding(0).unwrap(), holding(1).unwrap());
     let (me, liar) = (cluster.nodes[0].manager.core().unwrap().me(), tss_wallet::MemberId(liar.public_key()));
     let chain = ChainId::new(AddressType::Bech32, Branch::External);
-    let mark = |of: &keyless_cosigner::Holding| of.marks().iter().find(|(of, _)| *of == chain).unwrap().1;
+    let mark = |of: &keyless_cosigner::Holding| of.leases().marks().iter().find(|(of, _)| *of == chain).unwrap().1;
     // Raise the high-water mark as far as the second member accepts on the first member's claim.
-    second.raise_marks(me, &[(chain, mark(&second) + 2 * MAX_HEARD)]).unwrap();
+    second.leases().raise_marks(me, &[(chain, mark(&second) + 2 * MAX_HEARD)]).unwrap();
     let far = range(chain, mark(&second) - 10, 10);
-    assert_eq!(first.grant(liar, &far, Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(first.leases().grant(liar, &far, Instant::now()).unwrap(), Grant::Yes);
     assert_eq!(mark(&first), mark(&second));
     let more = range(chain, mark(&first), 1);
-    assert_eq!(first.grant(liar, &more, Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(first.leases().grant(liar, &more, Instant::now()).unwrap(), Grant::Yes);
 
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(50)).await.unwrap_err();

@@ -93,7 +93,8 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
     let (liar, core) = (raw.me, cluster.nodes[0].manager.core().unwrap().clone());
     let chain = ChainId::new(AddressType::Legacy, Branch::External);
-    let mark = || holding(&cluster, 0).marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
+    let mark =
+        || holding(&cluster, 0).leases().marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
     let told = mark() + 1_000;
     let mut status = forged_epoch_status(&cluster, raw.holding.wallet());
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);

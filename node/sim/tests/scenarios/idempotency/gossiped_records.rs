@@ -1,5 +1,6 @@
 //! Gossiped idempotency records survive the loss of a signer's disk and the departure of the signers.
 
+use keyless_cosigner::wire::idempotency::digest;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use keyless_cosigner::Holding;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::gossip::payments;
 use keyless_cosigner::protocol::idempotency;
-use keyless_cosigner::wire::idempotency::{self, NamedPayment};
+use keyless_cosigner::wire::idempotency::NamedPayment;
 use keyless_cosigner::wire::{Message, Topic};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
@@ -37,7 +38,7 @@ async fn paid_without_the_second(cluster: &Cluster) -> Txid {
     });
     let txid = pay(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap();
     cluster.hub.clear_rule();
-    assert_eq!(holding(cluster, 1).payment(IDEMPOTENCY_KEY).unwrap(), None);
+    assert_eq!(holding(cluster, 1).payments().payment(IDEMPOTENCY_KEY).unwrap(), None);
     txid
 }
 
@@ -47,7 +48,7 @@ async fn wait_for_gossip(cluster: &Cluster, node: usize, name: &str) {
 }
 
 fn coins_of(holding: &Holding, name: &str) -> BTreeSet<OutPoint> {
-    payments::coins_of(holding, &idempotency::digest(name))
+    payments::coins_of(holding, &digest(name))
 }
 
 fn coin(vout: u32) -> OutPoint {
@@ -112,7 +113,7 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
         .read(&mut |wallet| coins = wallet.unspent(&Default::default()).iter().map(|coin| coin.outpoint).collect());
     drop(wallets);
     let raw = ScriptedMember::replace(&mut cluster, 2).await;
-    let told = |name: &str, input| NamedPayment { name: idempotency::digest(name), input };
+    let told = |name: &str, input| NamedPayment { name: digest(name), input };
     let to = cluster.nodes[0].manager.core().unwrap().me();
     // Later gossip from the same member does not retract earlier records.
     for (name, coins) in [(IDEMPOTENCY_KEY, &coins[..2]), ("another", &coins[2..])] {
@@ -130,7 +131,7 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
 fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
     let (holding, name) = (holding(cluster, 0), number.to_string());
     let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId([0; 32]) };
-    let payments = vec![NamedPayment { name: idempotency::digest(&name), input: coin(number) }];
+    let payments = vec![NamedPayment { name: digest(&name), input: coin(number) }];
     payments::told_by(cluster.nodes[0].manager.core().unwrap(), teller, &topic, payments);
     !coins_of(&holding, &name).is_empty()
 }
@@ -181,7 +182,7 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let mut cluster = Cluster::with_wallet(2).await;
     let mut batch = Batch::new();
     for teller in 0..20_u8 {
-        let told = vec![NamedPayment { name: idempotency::digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
+        let told = vec![NamedPayment { name: digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
         batch.put(Family::Claims, [b"hearsay/", &[teller; 32][..]].concat(), postcard::to_allocvec(&told).unwrap());
     }
     let first = cluster.nodes[0].options.identity.peer_id();

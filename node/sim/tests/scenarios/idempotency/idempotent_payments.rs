@@ -1,5 +1,7 @@
 //! Idempotent payments are made once, however often and at whichever member they are requested.
 
+use keyless_cosigner::wire::idempotency::digest;
+use keyless_cosigner::wire::idempotency::unsigned_txid;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +10,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::idempotency;
-use keyless_cosigner::wire::idempotency::{self, NameAnswer, NameRequest};
+use keyless_cosigner::wire::idempotency::{NameAnswer, NameRequest};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, SignRequest};
 use keyless_p2p::cosigners::memory::Fate;
@@ -86,7 +88,7 @@ async fn key_is_not_bound_to_coins_reserved_by_another_payment() {
     let txid = pay(&wallets[0], ONE).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
     assert_eq!(made.input.iter().map(|input| input.previous_output).collect::<Vec<_>>(), coins[..1]);
-    assert_eq!(holding(0).payment("invoice 7").unwrap().unwrap().inputs, coins[..1]);
+    assert_eq!(holding(0).payments().payment("invoice 7").unwrap().unwrap().inputs, coins[..1]);
     drop(taken);
     assert_eq!(pay(&wallets[1], ONE).await.unwrap(), txid);
     cluster.shutdown().await;
@@ -120,7 +122,10 @@ async fn refused_payment_leaves_no_idempotency_record() {
     }
     pay(&wallets[0], ONE).await.unwrap_err();
     for node in &cluster.nodes {
-        assert_eq!(node.manager.core().unwrap().holding_named("w").unwrap().payment("invoice 7").unwrap(), None);
+        assert_eq!(
+            node.manager.core().unwrap().holding_named("w").unwrap().payments().payment("invoice 7").unwrap(),
+            None
+        );
     }
     cluster.shutdown().await;
 }
@@ -142,7 +147,8 @@ async fn retry_at_another_member_conflicts_with_the_incomplete_attempt() {
     });
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     cluster.hub.clear_rule();
-    let known = |node: &Node| node.manager.core().unwrap().holding_named("w").unwrap().payment("invoice 7").unwrap();
+    let known =
+        |node: &Node| node.manager.core().unwrap().holding_named("w").unwrap().payments().payment("invoice 7").unwrap();
     let tried: Vec<_> = cluster.nodes.iter().filter_map(known).collect();
     assert!(!tried.is_empty() && known(&cluster.nodes[0]).is_none(), "{error}; those whose shares left: {tried:?}");
     let txid = pay(&wallets[2], ONE).await.unwrap();
@@ -231,7 +237,7 @@ async fn uncorroborated_record_is_neither_trusted_nor_paid_again() {
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
     let holding = cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap();
-    holding.payments().remember_payment("invoice 7", idempotency::unsigned_txid(&made), &inputs).unwrap();
+    holding.payments().remember_payment("invoice 7", unsigned_txid(&made), &inputs).unwrap();
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     assert!(error.message.contains(&format!("1 of the co-signers take {other} for the payment")), "{error}");
     assert_eq!(cluster.chain.mempool_len(), 1);
@@ -253,10 +259,10 @@ async fn single_record_is_trusted_when_the_other_signer_is_offline() {
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
     let holding = |node: usize| cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
-    let unsigned = idempotency::unsigned_txid(&made);
+    let unsigned = unsigned_txid(&made);
     let (signer, third) = if holding(1).guard().has_signed(&unsigned).unwrap() { (1, 2) } else { (2, 1) };
     assert!(holding(signer).guard().has_signed(&unsigned).unwrap());
-    holding(signer).remember_payment("invoice 7", unsigned, &inputs).unwrap();
+    holding(signer).payments().remember_payment("invoice 7", unsigned, &inputs).unwrap();
     cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
     assert_eq!(pay(&wallets[third], ONE).await.unwrap(), other);
     drop(wallets);
@@ -284,7 +290,7 @@ pub fn grant_all_idempotency_keys(mut raw: ScriptedMember, heard_of: Vec<OutPoin
 #[keyless_sim::test]
 async fn key_held_by_a_byzantine_member_at_a_required_signer_expires() {
     let Requester { cluster, mut raw, victim, .. } = Requester::new(AddressType::Bech32).await;
-    let request = NameRequest { name: idempotency::digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
+    let request = NameRequest { name: digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
     let taken = raw.ask(victim, &Message::Name(request)).await;
     assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
     grant_all_idempotency_keys(raw, Vec::new());
@@ -310,7 +316,7 @@ async fn single_members_record_cannot_force_spending_an_unsafe_coin() {
     wallets[0].synced().await.unwrap();
     let coin = OutPoint::new(sent.compute_txid(), 0);
     let liar = cluster.nodes[2].manager.core().unwrap().holding_named("w").unwrap();
-    liar.remember_payment("invoice 7", Txid::from_byte_array([1; 32]), &[coin]).unwrap();
+    liar.payments().remember_payment("invoice 7", Txid::from_byte_array([1; 32]), &[coin]).unwrap();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
     assert!(made.input.iter().all(|input| input.previous_output != coin), "{made:?}");

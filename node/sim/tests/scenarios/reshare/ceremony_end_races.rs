@@ -209,7 +209,7 @@ async fn forged_epoch_does_not_block_a_scheduled_refresh() {
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!(done.absent, [peer_name(&MemberId(liar.0))]);
     let cores: Vec<_> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
-    let heard = async || cores.iter().all(|core| core.holding_named("w").unwrap().later_epoch().is_some());
+    let heard = async || cores.iter().all(|core| core.holding_named("w").unwrap().later().later_epoch().is_some());
     wait_for("both have heard of it", heard).await;
     let schedule = |refresh_interval| {
         cores.iter().for_each(|core| core.set_policy(Policy { refresh_interval, ..core.policy() }));

@@ -125,10 +125,11 @@ async fn forged_epoch_does_not_block_refresh_or_payments() {
     let mut cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     let (liar, asked) = liar(&mut cluster, true).await;
-    until("both have heard of it", || (0..2).all(|index| holding(&cluster, index).later_epoch().is_some())).await;
+    until("both have heard of it", || (0..2).all(|index| holding(&cluster, index).later().later_epoch().is_some()))
+        .await;
     // Both honest members check the claim every three seconds.
     until("both have seen its certificate", || asked.load(Ordering::Relaxed) >= 4).await;
-    assert!((0..2).all(|index| !holding(&cluster, index).is_out()));
+    assert!((0..2).all(|index| !holding(&cluster, index).later().is_out()));
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!((done.epoch, done.absent), (1, vec![peer_name(&liar)]));
     until("the other one follows", || holding(&cluster, 1).epoch() == Epoch(1)).await;
@@ -147,7 +148,7 @@ async fn readiness_check_sends_no_requests_to_other_members() {
     const TIMES: usize = 10;
     let mut cluster = Cluster::with_wallet(3).await;
     let (_, asked) = liar(&mut cluster, false).await;
-    until("it has heard of that epoch", || holding(&cluster, 0).later_epoch().is_some()).await;
+    until("it has heard of that epoch", || holding(&cluster, 0).later().later_epoch().is_some()).await;
     let before = asked.load(Ordering::Relaxed);
     for _ in 0..TIMES {
         assert_eq!(cluster.nodes[0].manager.not_ready(), None);
@@ -211,7 +212,7 @@ async fn forged_wallet_with_the_same_name_does_not_block_a_repair() {
 async fn unresponsive_members_are_reported_within_two_seconds() {
     let mut cluster = Cluster::with_wallet(3).await;
     let (liar, _) = liar(&mut cluster, false).await;
-    until("there is something to settle", || holding(&cluster, 0).later_epoch().is_some()).await;
+    until("there is something to settle", || holding(&cluster, 0).later().later_epoch().is_some()).await;
     let silent = cluster.nodes[1].options.identity.peer_id();
     cluster.hub.set_rule(move |from, _, _| if *from == silent { Fate::Drop } else { Fate::Deliver });
     let started = Instant::now();

@@ -318,7 +318,7 @@ async fn addresses_of_a_rolled_back_lease_are_not_reissued() {
     stopped(&mut cluster, 1, true, |dir| copy(dir, old.path())).await;
     let given = addresses(&cluster.nodes[0]).await;
     wait_for("the third knows of them", async || {
-        let (known, leased) = (holding(&cluster, 2).marks(), holding(&cluster, 0).marks());
+        let (known, leased) = (holding(&cluster, 2).leases().marks(), holding(&cluster, 0).leases().marks());
         known.len() == leased.len() && known.iter().zip(&leased).all(|(known, leased)| known.1 >= leased.1)
     })
     .await;

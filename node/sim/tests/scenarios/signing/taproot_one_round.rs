@@ -222,7 +222,7 @@ async fn multi_chunk_signing_completes_if_share_is_locked_midway() {
     let others_are = Arc::clone(&told);
     cluster.hub.set_rule(move |from, to, bytes| {
         match scripted_member::message(from, to, bytes) {
-            Some((_, Message::Sign(_))) => locked.lock(),
+            Some((_, Message::Sign(_))) => locked.secret().lock(),
             Some((_, Message::Finished(_))) => others_are.store(true, Ordering::Relaxed),
             _ => {}
         }

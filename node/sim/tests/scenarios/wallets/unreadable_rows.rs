@@ -1,13 +1,13 @@
 //! Unreadable database rows. A row that protects funds or records a promise blocks whatever depends on it; other rows
 //! are logged and kept.
 
+use keyless_cosigner::share::pending::stored_acknowledgements;
 use std::sync::Arc;
 
 use bitcoin::Amount;
 use keyless_cosigner::Holding;
 use keyless_cosigner::protocol::{reshare, rollback, status};
 use keyless_cosigner::share::blame;
-use keyless_cosigner::wire::acknowledgement::Kept;
 use keyless_cosigner::wire::{Topic, idempotency};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::Cluster;
@@ -130,7 +130,7 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     manager.unload("w", None).await.unwrap();
     manager.load("w", None).await.unwrap();
     assert!(blame::accusations(&held).unwrap().is_empty());
-    assert_eq!(Kept::stored(held.db()), None);
+    assert_eq!(stored_acknowledgements(held.db()), None);
     // A peer outside the roster is looked up among the dealers.
     let core = manager.core().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();

@@ -19,9 +19,7 @@ use crate::protocol::signing::coordinator::selection::{Failure, Fault, Field};
 use crate::protocol::signing::pairs::Pairs;
 use crate::protocol::signing::signer::{members_of, needs_ecdsa, note_failure, post, sign_items};
 use crate::session::channel::{Heard, Link};
-use crate::timeouts::{
-    BUSY_BACKOFF, ECDSA_ATTEMPT, MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM,
-};
+use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::Message;
 use crate::wire::refusal::Refusal;
 
@@ -294,6 +292,7 @@ fn silent(core: &Core, waiting: &[MemberId], stuck: &BTreeMap<MemberId, Vec<Memb
 
 #[cfg(test)]
 mod tests {
+    use crate::timeouts::MAX_SIGNING_TIMEOUT;
     use tss_wallet::roster::MAX_MEMBERS;
     use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 

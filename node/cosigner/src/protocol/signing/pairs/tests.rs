@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::share::bans::PairLocks;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
