@@ -8,15 +8,14 @@
 //! | --- | --- |
 //! | [`app`] | start, daemonizing, stop: the order of everything |
 //! | [`p2p_options`], [`proxy_options`], [`rpc_options`], [`cosigner_options`] | options, read into the configurations of the crates |
-//! | [`node_files`] | the identity, seal key and other files of the node in the data directory |
+//! | [`wallet_options`] | the options of the wallets, which live in `keyless-wallet` and sign through `keyless-cosigner` |
 //! | [`events`] | the kernel's notifications, handed on |
 //! | [`bitcoin_chain`], [`kernel_view`] | the kernel as the Bitcoin network sees it, and as wallets do |
 //! | [`rpc_backend`] | the kernel, the process and the network as RPC sees them |
 //! | [`publisher`] | what happens, published by ZMQ |
 //! | [`alerts`] | telling the operator what waits for approval |
 //! | [`metrics`] | what Prometheus reads |
-//! | [`wallets`] | the owner of all wallets: chain following, address pools, sends |
-//! | [`quorum`] | ceremonies and signing sessions between co-signers |
+//! | `reporter` | the co-signers' events, passed to metrics and alerts |
 //!
 //! Start with `ARCHITECTURE.md`.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]

@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 use bitcoin::Psbt;
 use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
-    self, Blob, CoinChoice, Frame, InputKey, Message, OutputKey, SignRequest, Subject, Topic,
+    self, Blob, CoinChoice, Frame, InputKey, Message, OutputKey, SessionHeader, SignRequest, Subject,
 };
 use keyless_p2p::cosigners::{self, Carrier, Event, Events, Hello, Identity, Network, PeerId, public_key_of};
 use tokio::runtime::Runtime;
@@ -63,7 +63,7 @@ pub struct Rogue {
     events: Events,
     identity: SigningIdentity,
     pub me: MemberId,
-    holding: Holding,
+    holding: EpochState,
     /// What others were told for signatures of one round.
     nonces: NoncePool,
     /// Every frame of the others, as it came out of its encryption.
@@ -147,7 +147,7 @@ impl Rogue {
         Some((member_of(&from)?, Frame::parse(bytes).ok()?))
     }
 
-    pub fn holding(&self) -> &Holding {
+    pub fn holding(&self) -> &EpochState {
         &self.holding
     }
 
@@ -157,17 +157,17 @@ impl Rogue {
     }
 
     /// A fresh session about the wallet.
-    pub fn topic(&self) -> Topic {
-        Topic { wallet: self.holding.wallet(), epoch: self.holding.epoch(), session: self.fresh_session() }
+    pub fn topic(&self) -> SessionHeader {
+        SessionHeader { wallet: self.holding.wallet(), epoch: self.holding.epoch(), session: self.fresh_session() }
     }
 
     /// Sends a message under this topic, signed as it must be.
-    pub fn send(&self, to: MemberId, topic: &Topic, round: u16, message: &Message) {
+    pub fn send(&self, to: MemberId, topic: &SessionHeader, round: u16, message: &Message) {
         self.send_bytes(to, self.sealed(to, topic, round, message));
     }
 
     /// The frame of a message.
-    pub fn sealed(&self, to: MemberId, topic: &Topic, round: u16, message: &Message) -> Vec<u8> {
+    pub fn sealed(&self, to: MemberId, topic: &SessionHeader, round: u16, message: &Message) -> Vec<u8> {
         wire::seal(&self.identity, topic, round, to, message).expect("a message")
     }
 
@@ -208,7 +208,7 @@ impl Rogue {
     pub fn ask(
         &mut self,
         to: MemberId,
-        topic: &Topic,
+        topic: &SessionHeader,
         request: &SignRequest,
         before_share: &mut dyn FnMut(u16),
     ) -> Outcome {
@@ -258,7 +258,7 @@ impl Rogue {
     }
 
     /// The next message of a session, if one comes in time; what belongs to others is dropped.
-    pub fn hear(&mut self, topic: &Topic, patience: Duration) -> Option<(MemberId, Message)> {
+    pub fn hear(&mut self, topic: &SessionHeader, patience: Duration) -> Option<(MemberId, Message)> {
         let deadline = Instant::now() + patience;
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
@@ -274,11 +274,11 @@ impl Rogue {
 }
 
 /// What a member whose process has ended holds of a wallet.
-fn holding_of(member: &Daemon, wallet: &str, me: MemberId) -> Holding {
+fn holding_of(member: &Daemon, wallet: &str, me: MemberId) -> EpochState {
     let dir = member.net_dir().join("wallets").join(wallet);
     let seal_key = member.net_dir().join("cosigner_seal_key");
     let db = Arc::new(WalletDb::open(&dir.join("db")).expect("the member's database"));
-    Holding::open(wallet, &dir, db, &seal_key, me).expect("the member's share")
+    EpochState::open(wallet, &dir, db, &seal_key, me).expect("the member's share")
 }
 
 fn peer_of(member: MemberId) -> PeerId {

@@ -15,7 +15,7 @@ use keyless_p2p::cosigners::Carrier;
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, SigningIdentity};
 
-use crate::context::config::{CoreConfig, Layout, Policy};
+use crate::context::config::{CosignerConfig, Layout, MembershipConfig};
 use crate::context::host::Host;
 use crate::context::locks::Locks;
 use crate::env::chain::Chain;
@@ -25,20 +25,20 @@ use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::approvals::joins::JoinApprovals;
-use crate::share::deferred::Unplaced;
-use crate::share::epoch::Holding;
+use crate::share::deferred::DeferredTransactions;
+use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::share::report::announce;
 use crate::timeouts::{STOP_POLL, STOP_TIMEOUT};
 use crate::wire::refusal::Refusal;
-use crate::wire::{NO_WALLET, Topic};
+use crate::wire::{NO_WALLET, SessionHeader};
 
-pub struct Core {
+pub struct Context {
     env: Environment,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) layout: Layout,
     pub(crate) signing_timeout: Duration,
-    policy: Mutex<Policy>,
+    policy: Mutex<MembershipConfig>,
     host: OnceLock<Weak<dyn Host>>,
     pub(crate) peers: Messenger,
     pub(crate) sessions: Sessions,
@@ -46,16 +46,16 @@ pub struct Core {
     pub(crate) locks: Locks,
     pub(crate) shares: Shares,
     pub(crate) join_approvals: JoinApprovals,
-    pub(crate) unplaced: Mutex<Unplaced>,
+    pub(crate) deferred: Mutex<DeferredTransactions>,
     /// Each piece of background work holds a clone.
     workers: Arc<()>,
     stopping: AtomicBool,
 }
 
-impl Core {
-    pub(crate) fn new(config: CoreConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Self {
+impl Context {
+    pub(crate) fn new(config: CosignerConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Self {
         let sessions = Sessions::default();
-        sessions.share_among(config.identity.member_id(), config.policy.cosigners.len());
+        sessions.divide_slots(config.identity.member_id(), config.policy.cosigners.len());
         Self {
             env: config.env,
             chain,
@@ -69,7 +69,7 @@ impl Core {
             locks: Locks::default(),
             shares: Shares::default(),
             join_approvals: JoinApprovals::default(),
-            unplaced: Mutex::default(),
+            deferred: Mutex::default(),
             workers: Arc::default(),
             stopping: AtomicBool::new(false),
         }
@@ -108,33 +108,33 @@ impl Core {
         self.chain.genesis()
     }
 
-    pub fn policy(&self) -> Policy {
+    pub fn membership(&self) -> MembershipConfig {
         self.policy.lock().clone()
     }
 
-    pub fn set_policy(&self, policy: Policy) {
-        self.change_policy(|now| *now = policy);
+    pub fn set_membership(&self, policy: MembershipConfig) {
+        self.change_membership(|now| *now = policy);
     }
 
     /// Changes the membership configuration: which members this one works with, and on what authority.
-    pub fn change_policy<T>(&self, change: impl FnOnce(&mut Policy) -> T) -> T {
+    pub fn change_membership<T>(&self, change: impl FnOnce(&mut MembershipConfig) -> T) -> T {
         let mut policy = self.policy.lock();
         let result = change(&mut policy);
-        self.sessions.share_among(self.me(), policy.cosigners.len());
+        self.sessions.divide_slots(self.me(), policy.cosigners.len());
         result
     }
 
-    pub(crate) fn hold(&self, holding: Arc<Holding>) {
-        let wallet = holding.wallet();
+    pub(crate) fn install_epoch(&self, share_state: Arc<EpochState>) {
+        let wallet = share_state.wallet();
         // A share of a new epoch resets the wallet's limits.
         self.limits.begin_epoch(wallet);
-        let old = self.shares.insert(Arc::clone(&holding));
+        let old = self.shares.insert(Arc::clone(&share_state));
         let Some(old) = old else { return };
         // Nonces are valid only in their epoch.
         old.nonces().clear();
         // The operator may have locked the previous share after the new one was created.
         if old.share().is_none() {
-            holding.secret().lock();
+            share_state.secret().lock();
         }
         if let Some(host) = self.host() {
             host.share_renewed(wallet);
@@ -142,7 +142,7 @@ impl Core {
     }
 
     /// Whether this member is running and has opened every share that it stores.
-    pub(crate) fn knows_its_shares(&self) -> bool {
+    pub(crate) fn has_opened_all_shares(&self) -> bool {
         !self.is_stopping() && self.shares.are_all_open()
     }
 
@@ -151,11 +151,11 @@ impl Core {
     }
 
     /// The initial status record of a session that this member starts.
-    pub(crate) fn session_info(&self, topic: &Topic, kind: SessionKind, coordinator: MemberId) -> SessionInfo {
+    pub(crate) fn session_info(&self, header: &SessionHeader, kind: SessionKind, coordinator: MemberId) -> SessionInfo {
         let now = self.chain.now();
         SessionInfo {
-            id: topic.session,
-            wallet: (topic.wallet != NO_WALLET).then_some(topic.wallet),
+            id: header.session,
+            wallet: (header.wallet != NO_WALLET).then_some(header.wallet),
             kind,
             state: "starting",
             coordinator,
@@ -169,8 +169,8 @@ impl Core {
     }
 
     /// Notifies the operator of an approval request that has just been opened.
-    pub(crate) fn announce_approval(&self, holding: &Holding, request: &[u8; 32]) {
-        announce(self.env.observer.as_ref(), &self.me(), holding, request);
+    pub(crate) fn announce_approval(&self, share_state: &EpochState, request: &[u8; 32]) {
+        announce(self.env.observer.as_ref(), &self.me(), share_state, request);
     }
 
     /// The operator's answer on joining a wallet. Opens the request if there is none.
@@ -180,10 +180,10 @@ impl Core {
 
     /// Starts background work of this co-signer.
     pub(crate) fn spawn(self: &Arc<Self>, work: impl AsyncFnOnce(&Arc<Self>) + Send + 'static) {
-        let (core, worker) = (Arc::clone(self), Arc::clone(&self.workers));
+        let (cx, worker) = (Arc::clone(self), Arc::clone(&self.workers));
         self.env.spawn(async move || {
             let _worker = worker;
-            work(&core).await;
+            work(&cx).await;
         });
     }
 

@@ -8,40 +8,40 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tss_wallet::{MemberId, SessionId, WalletId};
 
-use crate::context::Core;
-use crate::context::config::CoreConfig;
+use crate::context::Context;
+use crate::context::config::CosignerConfig;
 use crate::context::locks::{Lock, LockKey};
 use crate::env::Chain;
 use crate::router::{self, Router};
 use crate::schema::approval::{Answer, Approval};
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::approvals::AnswerError;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::STOP_TIMEOUT;
-use crate::wire::{Message, Topic};
+use crate::wire::{Message, SessionHeader};
 
 /// One co-signer. A node has one over libp2p; with `-devquorum`, a wallet has n of them over the in-memory hub.
 ///
 /// It dereferences to the context that the protocols take, so it can be passed to any of them.
 pub struct Cosigner {
-    core: Arc<Core>,
+    cx: Arc<Context>,
     router: Arc<Router>,
     event_loop: Mutex<Option<AbortHandle>>,
 }
 
 impl Deref for Cosigner {
-    type Target = Arc<Core>;
+    type Target = Arc<Context>;
 
-    fn deref(&self) -> &Arc<Core> {
-        &self.core
+    fn deref(&self) -> &Arc<Context> {
+        &self.cx
     }
 }
 
 impl Cosigner {
     /// A co-signer that receives nothing yet. Open its shares, then call [`Self::listen`].
-    pub fn new(config: CoreConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Arc<Self> {
-        let core = Arc::new(Core::new(config, carrier, chain));
-        Arc::new(Self { router: Arc::new(Router::new(Arc::clone(&core))), core, event_loop: Mutex::default() })
+    pub fn new(config: CosignerConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Arc<Self> {
+        let cx = Arc::new(Context::new(config, carrier, chain));
+        Arc::new(Self { router: Arc::new(Router::new(Arc::clone(&cx))), cx, event_loop: Mutex::default() })
     }
 
     /// Starts the event loop.
@@ -62,9 +62,9 @@ impl Cosigner {
     /// Ends the sessions of one wallet and closes its share.
     pub async fn release(&self, wallet: WalletId) {
         // A ceremony at its last step may put the next epoch in its place.
-        while let Some(holding) = self.shares.remove(&wallet) {
+        while let Some(share_state) = self.shares.remove(&wallet) {
             self.sessions.stop_all(Some(wallet), STOP_TIMEOUT).await;
-            holding.nonces().clear();
+            share_state.nonces().clear();
         }
     }
 
@@ -74,16 +74,16 @@ impl Cosigner {
     }
 
     /// The wallet's current epoch.
-    pub fn holding(&self, wallet: &WalletId) -> Option<Arc<Holding>> {
-        self.shares.holding(wallet)
+    pub fn state(&self, wallet: &WalletId) -> Option<Arc<EpochState>> {
+        self.shares.get(wallet)
     }
 
-    pub fn holding_named(&self, name: &str) -> Option<Arc<Holding>> {
-        self.shares.holding_named(name)
+    pub fn state_by_name(&self, name: &str) -> Option<Arc<EpochState>> {
+        self.shares.by_name(name)
     }
 
-    pub fn holdings(&self) -> Vec<Arc<Holding>> {
-        self.shares.holdings()
+    pub fn states(&self) -> Vec<Arc<EpochState>> {
+        self.shares.all()
     }
 
     /// Whether a key generation has stored a share here and not ended.
@@ -119,8 +119,8 @@ impl Cosigner {
     }
 
     /// Sends one message. Returns false if the member is unreachable.
-    pub fn tell(&self, topic: &Topic, to: MemberId, message: &Message) -> bool {
-        self.peers.tell(topic, to, message)
+    pub fn send(&self, header: &SessionHeader, to: MemberId, message: &Message) -> bool {
+        self.peers.notify(header, to, message)
     }
 
     pub fn sessions(&self) -> Vec<SessionInfo> {
@@ -129,7 +129,7 @@ impl Cosigner {
 
     /// Bytes buffered here on behalf of a member: its requests, its frames and the data of its open sessions.
     pub fn bytes_of(&self, member: &MemberId) -> usize {
-        self.sessions.room().of(member)
+        self.sessions.byte_quota().of(member)
     }
 
     /// Ends one session by its id.

@@ -14,14 +14,14 @@ use keyless_p2p::cosigners::memory::Hub;
 use keyless_p2p::cosigners::{Identity, IdentityError};
 use tss_wallet::{MemberId, SigningIdentity};
 
-use crate::context::config::{CoreConfig, Layout, Policy};
+use crate::context::config::{CosignerConfig, Layout, MembershipConfig};
 use crate::cosigner::Cosigner;
 use crate::env::Environment;
 use crate::env::chain::Chain;
 use crate::error::QuorumError;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::protocol::keygen;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::wire::Invitation;
 
 const IDENTITY: &str = "identity";
@@ -72,7 +72,7 @@ pub enum EmbeddedError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
-    Holding(#[from] HoldingError),
+    Holding(#[from] StateError),
     #[error(transparent)]
     Quorum(#[from] QuorumError),
     #[error("the wallet directory {0} lacks the share of an embedded co-signer")]
@@ -119,26 +119,26 @@ impl Embedded {
         let mut queues = Vec::with_capacity(identities.len());
         for (identity, dir) in identities {
             let (carrier, events) = hub.member(identity.peer_id());
-            let config = CoreConfig {
+            let config = CosignerConfig {
                 identity: SigningIdentity::from_seed(identity.seed()),
                 layout: Layout::Embedded { dir: dir.clone() },
-                policy: Policy {
+                policy: MembershipConfig {
                     accepts_any: true,
                     refresh_interval: surroundings.refresh_interval,
-                    ..Policy::default()
+                    ..MembershipConfig::default()
                 },
                 signing_timeout: surroundings.signing_timeout,
                 env: surroundings.env.clone(),
             };
-            let core = Cosigner::new(config, Arc::new(carrier), Arc::clone(&surroundings.chain));
+            let cosigner = Cosigner::new(config, Arc::new(carrier), Arc::clone(&surroundings.chain));
             if let Some(name) = name {
-                keygen::open_one(&core, name, &dir).await?;
+                keygen::open_one(&cosigner, name, &dir).await?;
             }
-            cores.push(core);
+            cores.push(cosigner);
             queues.push(events);
         }
-        for (core, events) in cores.iter().zip(queues) {
-            core.listen(events);
+        for (cosigner, events) in cores.iter().zip(queues) {
+            cosigner.listen(events);
         }
         Ok(Self { cores, hub })
     }
@@ -149,12 +149,12 @@ impl Embedded {
         devquorum: Devquorum,
         mut invitation: Invitation,
         surroundings: &Surroundings,
-    ) -> Result<(Self, Arc<Holding>), EmbeddedError> {
+    ) -> Result<(Self, Arc<EpochState>), EmbeddedError> {
         let embedded = Self::start(wallet_dir, None, devquorum.members, surroundings).await?;
         invitation.threshold = devquorum.threshold;
-        invitation.members = embedded.cores.iter().map(|core| core.me()).collect();
-        match keygen::make(embedded.own(), invitation).await {
-            Ok(holding) => Ok((embedded, holding)),
+        invitation.members = embedded.cores.iter().map(|cosigner| cosigner.me()).collect();
+        match keygen::create(embedded.own(), invitation).await {
+            Ok(share_state) => Ok((embedded, share_state)),
             Err(error) => {
                 embedded.stop().await;
                 Err(error.into())
@@ -167,16 +167,16 @@ impl Embedded {
         name: &str,
         wallet_dir: &Path,
         surroundings: &Surroundings,
-    ) -> Result<(Self, Arc<Holding>), EmbeddedError> {
+    ) -> Result<(Self, Arc<EpochState>), EmbeddedError> {
         // A backup has no directories for co-signers that have left, so positions may have gaps.
         let members = (2..=MAX_MEMBERS).rev().find(|position| member_dir(wallet_dir, *position).is_dir()).unwrap_or(1);
         let embedded = Self::start(wallet_dir, Some(name), members, surroundings).await?;
-        for core in &embedded.cores {
-            keygen::resolve_pending(core).await;
+        for cosigner in &embedded.cores {
+            keygen::resolve_pending(cosigner).await;
         }
-        let holding = embedded.own().holdings().into_iter().next();
-        match holding {
-            Some(holding) => Ok((embedded, holding)),
+        let share_state = embedded.own().states().into_iter().next();
+        match share_state {
+            Some(share_state) => Ok((embedded, share_state)),
             None => {
                 embedded.stop().await;
                 Err(EmbeddedError::Incomplete(wallet_dir.to_owned()))
@@ -195,7 +195,7 @@ impl Embedded {
     }
 
     pub fn devquorum(&self) -> Devquorum {
-        let threshold = self.own().holdings().first().map_or(2, |holding| holding.threshold());
+        let threshold = self.own().states().first().map_or(2, |share_state| share_state.threshold());
         Devquorum { threshold, members: u8::try_from(self.cores.len()).unwrap_or(u8::MAX) }
     }
 
@@ -205,13 +205,13 @@ impl Embedded {
     }
 
     pub fn members(&self) -> Vec<MemberId> {
-        self.cores.iter().map(|core| core.me()).collect()
+        self.cores.iter().map(|cosigner| cosigner.me()).collect()
     }
 
     /// Stops all embedded co-signers. Takes a few seconds at most.
     pub async fn stop(&self) {
-        for core in &self.cores {
-            core.stop().await;
+        for cosigner in &self.cores {
+            cosigner.stop().await;
         }
     }
 }

@@ -7,7 +7,7 @@ pub mod state;
 use bitcoin::OutPoint;
 use tss_wallet::text::escape_controls;
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::wire::refusal::Refusal;
 
 pub use self::ceremony::{CeremonyFailure, Obstacle};
@@ -45,9 +45,9 @@ pub enum QuorumError {
     #[error("Please enter the wallet passphrase with walletpassphrase first.")]
     Locked,
     #[error("the shares cannot be dealt again: {why}{}", missing_text(.missing))]
-    CannotRedeal { why: Obstacle, missing: MissingList },
+    CannotReshare { why: Obstacle, missing: MissingList },
     #[error("the shares were not dealt again: {0}. Those of now stay in force")]
-    Redeal(CeremonyFailure),
+    Reshare(CeremonyFailure),
     #[error(
         "this member's share is of epoch {mine}, and the quorum is in epoch {theirs}: run repairshare \"{}\" here",
         escape_controls(.wallet)
@@ -65,7 +65,7 @@ pub enum QuorumError {
     #[error("the session was stopped")]
     Stopped,
     #[error("{0}")]
-    Storage(Box<HoldingError>),
+    Storage(Box<StateError>),
     #[error("{0}")]
     Internal(String),
 }
@@ -74,14 +74,14 @@ impl QuorumError {
     /// The reason to send to other members, without the consequences, which they describe themselves.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::Redeal(why) => why.to_string(),
+            Self::Reshare(why) => why.to_string(),
             other => other.to_string(),
         }
     }
 }
 
-impl From<HoldingError> for QuorumError {
-    fn from(error: HoldingError) -> Self {
+impl From<StateError> for QuorumError {
+    fn from(error: StateError) -> Self {
         Self::Storage(Box::new(error))
     }
 }

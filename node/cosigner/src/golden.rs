@@ -11,7 +11,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 use tss_wallet::{Epoch, MemberId, PublicKeys, SigningIdentity};
 
 use crate::wire::Invitation;
-use crate::wire::counter::{Mark, Reached};
+use crate::wire::counter::{CounterValue, SignedCounter};
 
 const CHAIN: ChainId = ChainId::new(AddressType::Bech32, Branch::Change);
 
@@ -57,6 +57,6 @@ fn invitation() -> Invitation {
 }
 
 /// A signing counter, signed by member 2.
-fn signed_counter(count: u64) -> Mark {
-    Mark::make(Reached { epoch: Epoch(6), count, run: 9_000 }, &public_keys().wallet, &identity(2))
+fn signed_counter(count: u64) -> SignedCounter {
+    SignedCounter::make(CounterValue { epoch: Epoch(6), count, run: 9_000 }, &public_keys().wallet, &identity(2))
 }

@@ -38,10 +38,10 @@ pub mod timeouts;
 pub mod validate;
 pub mod wire;
 
-pub use self::context::config::{CoreConfig, Layout, Policy};
+pub use self::context::config::{CosignerConfig, Layout, MembershipConfig};
 pub use self::context::host::Host;
 pub use self::context::locks::Lock;
 pub use self::cosigner::Cosigner;
 pub use self::error::QuorumError;
-pub use self::share::epoch::Holding;
+pub use self::share::epoch::EpochState;
 pub use self::wire::refusal::peer_name;

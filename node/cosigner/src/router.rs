@@ -10,55 +10,55 @@ use keyless_p2p::cosigners::{Event, Events, PeerId, public_key_of};
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, SessionId};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments};
-use crate::protocol::signing::signer::{self, Asked, one_round};
+use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::{address_lease, idempotency, keygen, reshare, rollback};
-use crate::session::admission::rate::{Allowance, Parcel, SPARE_BYTES};
-use crate::session::admission::{Admission, Opening};
+use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
+use crate::session::admission::{Admission, RequestSlot};
 use crate::timeouts::MAINTENANCE_INTERVAL;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, Frame, Message, Topic};
+use crate::wire::{self, Frame, Message, SessionHeader};
 
 /// Members also compare epochs and address high-water marks once in this many maintenance ticks.
 const COMPARE_EVERY: u32 = 10;
 
 pub(crate) struct Router {
-    core: Arc<Core>,
+    cx: Arc<Context>,
     admission: Admission,
     /// A cache: deriving a member id from a peer id decodes a public key.
     members: Mutex<HashMap<PeerId, MemberId>>,
     /// Counts maintenance ticks.
-    tended: AtomicU32,
+    ticks: AtomicU32,
 }
 
 impl Router {
-    pub fn new(core: Arc<Core>) -> Self {
-        Self { core, admission: Admission::default(), members: Mutex::default(), tended: AtomicU32::new(1) }
+    pub fn new(cx: Arc<Context>) -> Self {
+        Self { cx, admission: Admission::default(), members: Mutex::default(), ticks: AtomicU32::new(1) }
     }
 
     /// The maintenance tick: resolves unfinished ceremonies. Does nothing if a tick is already running.
-    async fn tend(&self) {
-        let core = &self.core;
-        let Some(_alone) = core.locks.try_lock(LockKey::Maintenance).filter(|_| !core.is_stopping()) else { return };
-        if self.tended.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY) {
+    async fn maintain(&self) {
+        let cx = &self.cx;
+        let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.is_stopping()) else { return };
+        if self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY) {
             let members: BTreeSet<MemberId> =
-                core.shares.holdings().iter().flat_map(|holding| holding.others().collect::<Vec<_>>()).collect();
-            for member in members.into_iter().filter(|member| core.peers.is_online(member)) {
-                address_lease::compare_marks(core, member).await;
+                cx.shares.all().iter().flat_map(|share_state| share_state.others().collect::<Vec<_>>()).collect();
+            for member in members.into_iter().filter(|member| cx.peers.is_online(member)) {
+                address_lease::exchange_status(cx, member).await;
             }
         }
-        keygen::resolve_pending(core).await;
-        reshare::tend(core).await;
+        keygen::resolve_pending(cx).await;
+        reshare::reconcile_all(cx).await;
     }
 
     /// Takes from a member's rate limit. Returns false, and counts the drop, if it is used up.
-    fn allows(&self, from: MemberId, take: impl FnOnce(&mut Allowance, Instant) -> bool) -> bool {
+    fn allows(&self, from: MemberId, take: impl FnOnce(&mut RateLimit, Instant) -> bool) -> bool {
         let allowed = self.admission.allows(from, take);
         if !allowed {
-            self.core.env().observer.frame_dropped();
+            self.cx.env().observer.frame_dropped();
             tracing::debug!(%from, "too many requests in a time");
         }
         allowed
@@ -79,32 +79,32 @@ impl Router {
             Event::Up(peer) => {
                 let Some(member) = self.member_of(&peer) else { return };
                 tracing::info!(%peer, "co-signer connected");
-                self.core.peers.trust(&member);
-                for (topic, why) in self.core.peers.aborted.with(&member) {
-                    self.core.peers.tell(&topic, member, &Message::Refuse(why));
+                self.cx.peers.trust(&member);
+                for (header, why) in self.cx.peers.aborted.with(&member) {
+                    self.cx.peers.notify(&header, member, &Message::Refuse(why));
                 }
                 let router = Arc::clone(self);
-                self.core.spawn(async move |core| {
-                    address_lease::compare_marks(core, member).await;
-                    gossip::catch_up(core, member);
-                    router.tend().await;
+                self.cx.spawn(async move |cx| {
+                    address_lease::exchange_status(cx, member).await;
+                    gossip::catch_up(cx, member);
+                    router.maintain().await;
                 });
             }
             Event::Down(peer, reason) => {
                 let Some(member) = self.member_of(&peer) else { return };
                 tracing::info!(%peer, %reason, "co-signer disconnected");
-                self.core.sessions.peer_down(member);
+                self.cx.sessions.peer_down(member);
                 // A member that reconnects may have lost the state that it was sent.
-                self.core.shares.holdings().iter().for_each(|holding| holding.nonces().forget(&member));
-                idempotency::gone(&self.core, &member);
+                self.cx.shares.all().iter().for_each(|share_state| share_state.nonces().forget(&member));
+                idempotency::on_disconnect(&self.cx, &member);
             }
             Event::Frame { from, bytes } => {
                 let Some(member) = self.member_of(&from) else { return };
-                self.core.peers.heard(&member);
+                self.cx.peers.note_received(&member);
                 match Frame::parse(bytes) {
                     Ok(frame) if frame.opens => self.admit(member, frame),
                     Ok(frame) => {
-                        if !self.core.sessions.deliver(frame.session, member, frame.envelope) {
+                        if !self.cx.sessions.deliver(frame.session, member, frame.envelope) {
                             self.flooded(member, &frame.session);
                         }
                     }
@@ -117,83 +117,94 @@ impl Router {
     /// Handles a member that exceeded its queue limit. The frame was dropped, and the member is selected last for a
     /// while.
     fn flooded(&self, from: MemberId, session: &SessionId) {
-        self.core.env().observer.frame_dropped();
-        self.core.peers.suspect(from);
+        self.cx.env().observer.frame_dropped();
+        self.cx.peers.suspect(from);
         tracing::debug!(%session, %from, "more frames than a session may have waiting; dropped");
     }
 
     fn admit(self: &Arc<Self>, from: MemberId, frame: Frame) {
-        if !self.allows(from, Allowance::read) {
+        if !self.allows(from, RateLimit::read) {
             return;
         }
-        let held = self.core.sessions.room().take(from, frame.envelope.len(), SPARE_BYTES);
-        let (Some(slot), Some(held)) = (self.admission.take_slot(from, self.core.sessions.places(&from)), held) else {
+        let held = self.cx.sessions.byte_quota().take(from, frame.envelope.len(), SPARE_BYTES);
+        let (Some(slot), Some(held)) = (self.admission.take_slot(from, self.cx.sessions.slots(&from)), held) else {
             // Rate-limit this refusal: the event loop sends it itself, which delays all members.
-            if !self.allows(from, Allowance::request) {
+            if !self.allows(from, RateLimit::request) {
                 return;
             }
             tracing::warn!(%from, "too many requests at a time");
-            return match wire::open_first(&frame, self.core.me(), from) {
-                Ok((topic, _)) => self.core.peers.refuse(&topic, from, Refusal::Busy),
+            return match wire::open_first(&frame, self.cx.me(), from) {
+                Ok((header, _)) => self.cx.peers.refuse(&header, from, Refusal::Busy),
                 Err(error) => tracing::warn!(%from, %error, "request dropped"),
             };
         };
         let router = Arc::clone(self);
-        self.core.spawn(async move |core| match wire::open_first(&frame, core.me(), from) {
-            Ok((topic, message)) => router.begin(from, topic, message, Parcel::new(frame.envelope, held), slot).await,
+        self.cx.spawn(async move |cx| match wire::open_first(&frame, cx.me(), from) {
+            Ok((header, message)) => {
+                router.begin(from, header, message, CountedBytes::new(frame.envelope, held), slot).await
+            }
             Err(error) => tracing::warn!(%from, %error, "request dropped"),
         });
     }
 
     /// Dispatches a request from another member.
-    async fn begin(self: &Arc<Self>, from: MemberId, topic: Topic, message: Message, envelope: Parcel, slot: Opening) {
-        if !is_news(&message) && !self.allows(from, Allowance::request) {
-            self.core.peers.send(&topic, 0, from, &Message::Refuse(Refusal::Busy));
+    async fn begin(
+        self: &Arc<Self>,
+        from: MemberId,
+        header: SessionHeader,
+        message: Message,
+        envelope: CountedBytes,
+        slot: RequestSlot,
+    ) {
+        if !is_gossip(&message) && !self.allows(from, RateLimit::request) {
+            self.cx.peers.send(&header, 0, from, &Message::Refuse(Refusal::Busy));
             return;
         }
         match message {
             Message::Probe => {
-                self.core.peers.send(
-                    &topic,
+                self.cx.peers.send(
+                    &header,
                     0,
                     from,
-                    &Message::Status(crate::protocol::status::status(&self.core, &from)),
+                    &Message::Status(crate::protocol::status::status(&self.cx, &from)),
                 );
             }
-            Message::Invite(invitation) => keygen::invited(&self.core, from, topic, invitation).await,
-            Message::AskOutcome(ceremony) => keygen::asked(&self.core, from, topic, ceremony),
-            Message::Lease(ranges) => address_lease::asked(&self.core, from, topic, &ranges),
-            Message::Sign(request) => signer::asked(&self.core, from, topic, Asked { request, envelope, slot }).await,
-            Message::AskNonces { count, stock } => one_round::asked(&self.core, from, &topic, count, stock),
-            Message::Sent(transactions) => gossip::sent_by(&self.core, from, &topic, &transactions),
-            Message::AskNews => gossip::news_for(&self.core, from, &topic).await,
-            Message::Labels { fill, labels } => gossip::labels_by(&self.core, from, &topic, fill, &labels),
-            Message::Redeal(proposal) => reshare::proposed(&self.core, from, topic, &proposal).await,
-            Message::AskRepair { name, lost } => reshare::asked_to_repair(&self.core, from, topic, (&name, lost)).await,
-            Message::Apart(epoch) => reshare::set_apart(&self.core, from, &topic, epoch),
-            Message::AskKeys => reshare::asked_for_keys(&self.core, from, topic),
-            Message::AskEpoch(statement) => reshare::asked_for_epoch(&self.core, from, topic, &statement),
-            Message::Mark(mark) => {
-                let holding = self.core.shares.of_member(&topic.wallet, &from);
-                holding.iter().for_each(|holding| rollback::heard(&self.core, holding, from, &mark));
+            Message::Invite(invitation) => keygen::on_invitation(&self.cx, from, header, invitation).await,
+            Message::AskOutcome(ceremony) => keygen::on_ask_outcome(&self.cx, from, header, ceremony),
+            Message::Lease(ranges) => address_lease::on_request(&self.cx, from, header, &ranges),
+            Message::Sign(request) => {
+                signer::on_request(&self.cx, from, header, Incoming { request, envelope, slot }).await
             }
-            Message::Name(request) => idempotency::asked(&self.core, from, topic, &request),
-            Message::NameDone(request) => idempotency::done(&self.core, from, topic, &request),
-            Message::NamedPayments(payments) => payments::told_by(&self.core, from, &topic, payments),
+            Message::AskNonces { count, stock } => one_round::on_ask_nonces(&self.cx, from, &header, count, stock),
+            Message::Sent(transactions) => gossip::on_sent(&self.cx, from, &header, &transactions),
+            Message::AskGossip => gossip::on_ask(&self.cx, from, &header).await,
+            Message::Labels { fill, labels } => gossip::on_labels(&self.cx, from, &header, fill, &labels),
+            Message::Reshare(proposal) => reshare::on_proposal(&self.cx, from, header, &proposal).await,
+            Message::AskRepair { name, lost } => reshare::on_ask_repair(&self.cx, from, header, (&name, lost)).await,
+            Message::PairBanned(epoch) => reshare::on_pair_banned(&self.cx, from, &header, epoch),
+            Message::AskKeys => reshare::on_ask_keys(&self.cx, from, header),
+            Message::AskEpoch(statement) => reshare::on_ask_epoch(&self.cx, from, header, &statement),
+            Message::Counter(mark) => {
+                let share_state = self.cx.shares.of_member(&header.wallet, &from);
+                share_state.iter().for_each(|share_state| rollback::on_counter(&self.cx, share_state, from, &mark));
+            }
+            Message::LeaseKey(request) => idempotency::on_request(&self.cx, from, header, &request),
+            Message::ReleaseKey(request) => idempotency::on_release(&self.cx, from, header, &request),
+            Message::GossipedPayments(payments) => payments::on_payments(&self.cx, from, &header, payments),
             Message::Suspensions { entries, members } => {
-                gossip::suspensions_by(&self.core, from, &topic, entries, &members);
+                gossip::on_suspensions(&self.cx, from, &header, entries, &members);
             }
             Message::Withdrawn(request) => {
-                self.core
+                self.cx
                     .shares
-                    .holding(&topic.wallet)
+                    .get(&header.wallet)
                     .iter()
-                    .for_each(|holding| holding.guard().withdraw_question(&request, &from));
+                    .for_each(|share_state| share_state.enforcer().withdraw_approval(&request, &from));
             }
             Message::Finished(transaction) => {
                 // Handling may wait for the transaction's parents, so allow one per member at a time.
-                if let Some(_one_at_a_time) = self.core.locks.try_lock(LockKey::FinishedBy(from)) {
-                    gossip::finished_by(&self.core, from, &topic, &transaction).await;
+                if let Some(_one_at_a_time) = self.cx.locks.try_lock(LockKey::FinishedBy(from)) {
+                    gossip::on_finished(&self.cx, from, &header, &transaction).await;
                 }
             }
             // No other message can open a session; those were rejected when the frame was opened.
@@ -204,8 +215,8 @@ impl Router {
 
 /// Whether a message is gossip that accompanies every payment and gets no reply. Such messages do not count toward the
 /// request rate limit.
-fn is_news(message: &Message) -> bool {
-    matches!(message, Message::Mark(_) | Message::Sent(_) | Message::NameDone(_))
+fn is_gossip(message: &Message) -> bool {
+    matches!(message, Message::Counter(_) | Message::Sent(_) | Message::ReleaseKey(_))
 }
 
 pub(crate) async fn run(router: Weak<Router>, mut events: Events) {
@@ -224,7 +235,7 @@ pub(crate) async fn run(router: Weak<Router>, mut events: Events) {
         let Some(router) = router.upgrade() else { return };
         match event {
             Some(event) => router.on_event(event),
-            None => Arc::clone(&router.core).spawn(async move |_| router.tend().await),
+            None => Arc::clone(&router.cx).spawn(async move |_| router.maintain().await),
         }
     }
 }

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
-use crate::wire::acknowledgement::Kept;
+use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::blob::few;
-use crate::wire::contributions::Parts;
-use crate::wire::counter::Mark;
-use crate::wire::idempotency::{NameAnswer, NameRequest, NamedPayment};
+use crate::wire::contributions::Contributions;
+use crate::wire::counter::SignedCounter;
+use crate::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
 use crate::wire::refusal::Refusal;
 
 pub use crate::wire::blob::Blob;
@@ -159,12 +159,12 @@ pub struct WalletStatus {
     pub promised: Option<Epoch>,
     pub marks: Vec<(ChainId, u32)>,
     /// The requester's own signing counter, as it reported it to this member.
-    pub yours: Option<Mark>,
+    pub yours: Option<SignedCounter>,
 }
 
 /// The purpose of a reshare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RedealKind {
+pub enum ReshareKind {
     /// Same members, same threshold, new shares.
     Refresh,
     /// Different members or a different threshold.
@@ -175,7 +175,7 @@ pub enum RedealKind {
     Replace { lost: MemberId, by: MemberId },
 }
 
-impl RedealKind {
+impl ReshareKind {
     /// The member being repaired or brought in as a replacement. It gets a share without having an old one, and must
     /// take part.
     pub fn for_whom(self) -> Option<MemberId> {
@@ -190,7 +190,7 @@ impl RedealKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     pub version: u32,
-    pub kind: RedealKind,
+    pub kind: ReshareKind,
     /// The wallet's description, with the new threshold and members.
     pub facts: Invitation,
     /// The ceremony that created the wallet.
@@ -204,7 +204,7 @@ pub struct Proposal {
 
 /// A member's progress in creating a wallet, reported to a member that is waiting for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Making {
+pub enum KeygenProgress {
     /// The ceremony is still running at the member, or the member cannot tell.
     Running,
     /// The member holds nothing of this wallet and never will.
@@ -213,7 +213,7 @@ pub enum Making {
     Signed,
     /// The member holds the complete certificate and has committed to keeping its share, as have the members whose
     /// commit acknowledgements it includes.
-    Kept(Box<Kept>),
+    Acknowledged(Box<Acknowledgements>),
 }
 
 /// A member's progress with an epoch, reported to a member that is waiting for it.
@@ -242,13 +242,13 @@ pub enum Message {
     /// Signed wallet transactions that have been broadcast, so that members need not wait for network relay.
     Sent(#[serde(deserialize_with = "few")] Vec<Blob>),
     /// The sender has opened this wallet and asks for the updates it may have missed.
-    AskNews,
+    AskGossip,
     /// Labels of receiving addresses. With `fill`, they apply only to addresses that have no label yet.
     Labels {
         fill: bool,
         labels: Vec<AddressLabel>,
     },
-    Redeal(Box<Proposal>),
+    Reshare(Box<Proposal>),
     /// The sender has no usable share of this wallet and asks for a repair.
     AskRepair {
         name: String,
@@ -257,7 +257,7 @@ pub enum Message {
     },
     /// A pair ban: an ECDSA signing check with the receiver failed in this epoch. The two members sign no ECDSA
     /// together until both operators allow it again.
-    Apart(Epoch),
+    PairBanned(Epoch),
     /// Asks for the public keys of the receiver's current epoch.
     AskKeys,
     /// Asks for the outcome of the epoch with this statement, which the sender has signed for.
@@ -268,11 +268,11 @@ pub enum Message {
         stock: u16,
     },
     /// The sender's signing counter.
-    Mark(Mark),
+    Counter(SignedCounter),
     /// The sender is about to pay under this idempotency key.
-    Name(NameRequest),
+    LeaseKey(KeyRequest),
     /// The sender releases its reservation of the idempotency key.
-    NameDone(NameRequest),
+    ReleaseKey(KeyRequest),
     // Messages that belong to an open session.
     Status(Status),
     /// The sender is working on the request.
@@ -280,7 +280,7 @@ pub enum Message {
     /// The sender joins a ceremony, with its random contribution to the session id.
     Join([u8; 32]),
     /// All members have joined: the ceremony starts, with each member's contribution to the session id.
-    Begin(Parts),
+    Begin(Contributions),
     Refuse(Refusal),
     /// Messages of a protocol state machine, in order.
     Protocol(#[serde(deserialize_with = "few")] Vec<Blob>),
@@ -301,7 +301,7 @@ pub enum Message {
     Stored,
     /// The commit acknowledgement for a new wallet: the sender has stored its share under the complete certificate, and
     /// signs that it will not discard it.
-    Kept(Blob),
+    Acknowledged(Blob),
     /// The wallet is active at the sender.
     Live,
     /// Grants a lease, with the hash of all scripts in the leased ranges as derived by the sender.
@@ -310,14 +310,14 @@ pub enum Message {
     },
     /// The address high-water marks of a member that could not grant the lease.
     Behind(Vec<(ChainId, u32)>),
-    Making(Making),
+    KeygenProgress(KeygenProgress),
     Outcome(Outcome),
     /// Sent before `Keys`: the public keys of epochs between the requester's and the sender's, namely the first epoch
     /// of each roster and set of share holders.
     Earlier(#[serde(deserialize_with = "few")] Vec<Blob>),
     /// The sender's public keys with their certificate, if it has any.
     Keys(Option<Blob>),
-    Named(NameAnswer),
+    KeyLease(KeyAnswer),
     /// Opens a session: all members that the sender's operator has suspended. `entries`, the length of the sender's
     /// audit log, identifies the latest such message.
     Suspensions {
@@ -331,7 +331,7 @@ pub enum Message {
     /// `tss_wallet::Redeal::judge`.
     Complaint(Blob),
     /// Opens a session: the latest idempotent payments that the sender has signed or learned of through gossip.
-    NamedPayments(#[serde(deserialize_with = "few")] Vec<NamedPayment>),
+    GossipedPayments(#[serde(deserialize_with = "few")] Vec<GossipedPayment>),
     /// Opens a session: the sender is paying with other coins, so the operator need not answer this approval request.
     Withdrawn([u8; 32]),
 }
@@ -347,19 +347,19 @@ impl Message {
                 | Self::AskOutcome(_)
                 | Self::Sent(_)
                 | Self::Labels { .. }
-                | Self::AskNews
-                | Self::Redeal(_)
+                | Self::AskGossip
+                | Self::Reshare(_)
                 | Self::AskRepair { .. }
-                | Self::Apart(_)
+                | Self::PairBanned(_)
                 | Self::AskKeys
                 | Self::AskEpoch(_)
                 | Self::AskNonces { .. }
-                | Self::Mark(_)
-                | Self::Name(_)
-                | Self::NameDone(_)
+                | Self::Counter(_)
+                | Self::LeaseKey(_)
+                | Self::ReleaseKey(_)
                 | Self::Suspensions { .. }
                 | Self::Finished(_)
-                | Self::NamedPayments(_)
+                | Self::GossipedPayments(_)
                 | Self::Withdrawn(_)
         )
     }
@@ -409,7 +409,7 @@ impl Frame {
 
 /// The header that all messages of one session share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Topic {
+pub struct SessionHeader {
     pub wallet: WalletId,
     pub epoch: Epoch,
     pub session: SessionId,
@@ -421,16 +421,16 @@ pub const NO_WALLET: WalletId = WalletId([0; 32]);
 /// Signs and frames one message.
 pub fn seal(
     identity: &SigningIdentity,
-    topic: &Topic,
+    header: &SessionHeader,
     round: u16,
     to: MemberId,
     message: &Message,
 ) -> Result<Vec<u8>, WireError> {
     let body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
     let envelope = Envelope {
-        wallet: topic.wallet,
-        epoch: topic.epoch,
-        session: topic.session,
+        wallet: header.wallet,
+        epoch: header.epoch,
+        session: header.session,
         attempt: 0,
         round,
         sender: identity.member_id(),
@@ -440,14 +440,14 @@ pub fn seal(
     .seal(identity)?;
     let mut frame = Vec::with_capacity(PREFIX_BYTES + envelope.len());
     frame.push(if message.opens() { OPENS } else { BELONGS });
-    frame.extend_from_slice(topic.session.as_bytes());
+    frame.extend_from_slice(header.session.as_bytes());
     frame.extend_from_slice(&envelope);
     Ok(frame)
 }
 
 /// Verifies and decodes an envelope that belongs to an open session.
-pub fn open(envelope: &[u8], me: MemberId, from: MemberId, topic: &Topic) -> Result<Message, WireError> {
-    open_with_head(envelope, me, from, topic).map(|(message, _)| message)
+pub fn open(envelope: &[u8], me: MemberId, from: MemberId, header: &SessionHeader) -> Result<Message, WireError> {
+    open_with_head(envelope, me, from, header).map(|(message, _)| message)
 }
 
 /// Verifies and decodes an envelope that belongs to an open session, and also returns its head (`tss_wallet::Head`),
@@ -456,14 +456,14 @@ pub fn open_with_head(
     envelope: &[u8],
     me: MemberId,
     from: MemberId,
-    topic: &Topic,
+    header: &SessionHeader,
 ) -> Result<(Message, Vec<u8>), WireError> {
     let expected = Expected {
         me,
         sender: from,
-        wallet: Some(topic.wallet),
-        epoch: Some(topic.epoch),
-        session: Some(topic.session),
+        wallet: Some(header.wallet),
+        epoch: Some(header.epoch),
+        session: Some(header.session),
         attempt: Some(0),
         round: None,
     };
@@ -473,7 +473,7 @@ pub fn open_with_head(
 }
 
 /// Verifies and decodes an envelope that opens a session, and returns the session header that it declares.
-pub fn open_first(frame: &Frame, me: MemberId, from: MemberId) -> Result<(Topic, Message), WireError> {
+pub fn open_first(frame: &Frame, me: MemberId, from: MemberId) -> Result<(SessionHeader, Message), WireError> {
     if !frame.session.is_opened_by(&from) {
         return Err(WireError::Opener);
     }
@@ -484,7 +484,7 @@ pub fn open_first(frame: &Frame, me: MemberId, from: MemberId) -> Result<(Topic,
     if !message.opens() {
         return Err(WireError::Place);
     }
-    Ok((Topic { wallet: envelope.wallet, epoch: envelope.epoch, session: envelope.session }, message))
+    Ok((SessionHeader { wallet: envelope.wallet, epoch: envelope.epoch, session: envelope.session }, message))
 }
 
 /// The head of an envelope that opened a session.
@@ -516,23 +516,23 @@ mod tests {
     use super::*;
     use crate::wire::blob::MAX_BLOBS;
 
-    fn topic() -> Topic {
+    fn header() -> SessionHeader {
         let alice = SigningIdentity::from_seed(&[1; 32]).member_id();
-        Topic { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId::opened_by(&alice, [2; 16]) }
+        SessionHeader { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId::opened_by(&alice, [2; 16]) }
     }
 
     #[test]
     fn a_message_arrives_whole_at_its_receiver_alone() {
         let alice = SigningIdentity::from_seed(&[1; 32]);
         let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
-        let bytes = seal(&alice, &topic(), 0, bob, &Message::Stored).unwrap();
+        let bytes = seal(&alice, &header(), 0, bob, &Message::Stored).unwrap();
         let frame = Frame::parse(bytes).unwrap();
         assert!(!frame.opens);
-        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &topic()), Ok(Message::Stored));
-        let other = Topic { session: SessionId([3; 32]), ..topic() };
-        let mismatch = |field| Err(WireError::Envelope(EnvelopeError::Mismatch(field)));
+        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &header()), Ok(Message::Stored));
+        let other = SessionHeader { session: SessionId([3; 32]), ..header() };
+        let mismatch = |surveyed| Err(WireError::Envelope(EnvelopeError::Mismatch(surveyed)));
         assert_eq!(open(&frame.envelope, bob, alice.member_id(), &other), mismatch("session"));
-        assert_eq!(open(&frame.envelope, alice.member_id(), alice.member_id(), &topic()), mismatch("receiver"));
+        assert_eq!(open(&frame.envelope, alice.member_id(), alice.member_id(), &header()), mismatch("receiver"));
         assert_eq!(open_first(&frame, bob, alice.member_id()), Err(WireError::Place));
         let moved = Frame { session: SessionId::opened_by(&alice.member_id(), [3; 16]), ..frame };
         assert_eq!(
@@ -547,11 +547,11 @@ mod tests {
         let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
         let stored = postcard::to_allocvec(&Message::Stored).unwrap();
         for body in [Vec::new(), vec![0xff; 3], [stored.as_slice(), &[0]].concat()] {
-            let Topic { wallet, epoch, session } = topic();
+            let SessionHeader { wallet, epoch, session } = header();
             let (sender, receiver) = (alice.member_id(), Some(bob));
             let envelope = Envelope { wallet, epoch, session, attempt: 0, round: 0, sender, receiver, body };
             let sealed = envelope.seal(&alice).unwrap();
-            assert_eq!(open(&sealed, bob, alice.member_id(), &topic()), Err(WireError::Body));
+            assert_eq!(open(&sealed, bob, alice.member_id(), &header()), Err(WireError::Body));
         }
     }
 
@@ -559,17 +559,17 @@ mod tests {
     fn an_opening_message_is_refused_inside_a_session() {
         let alice = SigningIdentity::from_seed(&[1; 32]);
         let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
-        let frame = Frame::parse(seal(&alice, &topic(), 0, bob, &Message::Probe).unwrap()).unwrap();
+        let frame = Frame::parse(seal(&alice, &header(), 0, bob, &Message::Probe).unwrap()).unwrap();
         assert!(frame.opens);
-        assert_eq!(open_first(&frame, bob, alice.member_id()), Ok((topic(), Message::Probe)));
-        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &topic()), Err(WireError::Place));
+        assert_eq!(open_first(&frame, bob, alice.member_id()), Ok((header(), Message::Probe)));
+        assert_eq!(open(&frame.envelope, bob, alice.member_id(), &header()), Err(WireError::Place));
     }
 
     #[test]
     fn nobody_opens_a_session_under_a_name_that_another_one_gave() {
         let mallory = SigningIdentity::from_seed(&[3; 32]);
         let bob = SigningIdentity::from_seed(&[2; 32]).member_id();
-        let frame = Frame::parse(seal(&mallory, &topic(), 0, bob, &Message::Probe).unwrap()).unwrap();
+        let frame = Frame::parse(seal(&mallory, &header(), 0, bob, &Message::Probe).unwrap()).unwrap();
         assert_eq!(open_first(&frame, bob, mallory.member_id()), Err(WireError::Opener));
     }
 

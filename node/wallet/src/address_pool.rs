@@ -98,7 +98,7 @@ impl AddressPool {
         if missing.is_empty() {
             return Ok(());
         }
-        let ranges = address_lease::lease(keys.quorum.core(), &keys.holding, &missing).await?;
+        let ranges = address_lease::lease(keys.quorum.core(), &keys.share_state, &missing).await?;
         let leased: Vec<_> = ranges
             .into_iter()
             .map(|range| (range.chain, range.first..range.first.saturating_add(range.count)))
@@ -232,7 +232,7 @@ impl AddressPool {
 
     /// Makes the ledger watch every address below the share's address high-water marks.
     pub(crate) fn watch_leased_addresses(&self) -> Result<(), DatabaseError> {
-        let marks = self.quorum.keys().map(|keys| keys.holding.leases().marks()).unwrap_or_default();
+        let marks = self.quorum.keys().map(|keys| keys.share_state.leases().high_water_marks()).unwrap_or_default();
         let mut wallet = self.ledger.lock();
         for (chain, mark) in marks {
             let known = wallet.pool().leased_end(chain);

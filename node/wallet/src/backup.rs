@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_cosigner::env::Environment;
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::share::directory;
 use keyless_rpc::wallet::backend::BackupStatus;
@@ -33,13 +33,13 @@ pub enum BackupError {
     #[error("{0} is one of this node's own files, and no backup")]
     NodeFile(PathBuf),
     #[error("This node's cosigner_seal_key does not open its share, so no copy of it would: {0}")]
-    WrongSealKey(HoldingError),
+    WrongSealKey(StateError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error(transparent)]
     Ledger(#[from] StorageError),
     #[error(transparent)]
-    Share(#[from] HoldingError),
+    Share(#[from] StateError),
 }
 
 /// Why a watch-only wallet was not written.
@@ -83,7 +83,7 @@ impl Backup {
 
     /// Compares the last backup with the share in use. `None` for a wallet without keys.
     pub(crate) fn status(&self) -> Option<BackupStatus> {
-        self.quorum.keys().map(|keys| last_backup::status(&keys.holding))
+        self.quorum.keys().map(|keys| last_backup::status(&keys.share_state))
     }
 
     fn try_write(&self, location: &Location, destination: &Path) -> Result<(), BackupError> {
@@ -93,20 +93,20 @@ impl Backup {
         ensure_overwritable(destination, &self.options.files, [self.options.wallets_dir(), &location.dir])?;
         let keys = self.quorum.keys();
         let own_seal = match &keys {
-            Some(Keys { quorum: Quorum::Network(_), holding }) if !holding.secret().is_encrypted() => {
-                holding.secret().check_key_file().map_err(BackupError::WrongSealKey)?;
+            Some(Keys { quorum: Quorum::Network(_), share_state }) if !share_state.secret().is_encrypted() => {
+                share_state.secret().check_key_file().map_err(BackupError::WrongSealKey)?;
                 let path = self.options.files.seal_key();
                 Some((SEAL_KEY.to_owned(), fs::read(&path).map_err(archive::io(&path))?))
             }
             _ => None,
         };
         // Record the backup in the audit log: anyone with the file can act as this member.
-        if let Some(Keys { quorum, holding }) = &keys {
-            reshare::note(quorum.core(), holding, "copied", format!("to {}", destination.display()));
-            holding.guard().settle()?;
+        if let Some(Keys { quorum, share_state }) = &keys {
+            reshare::note(quorum.core(), share_state, "copied", format!("to {}", destination.display()));
+            share_state.enforcer().sync()?;
         }
         // Taken first: if the share changes during the backup, the backup counts as outdated.
-        let stamp = keys.as_ref().map(|keys| BackupStamp::of(&keys.holding)).transpose()?;
+        let stamp = keys.as_ref().map(|keys| BackupStamp::of(&keys.share_state)).transpose()?;
         // Store the wallet's current tip, so that the backup can be restored on a node that has pruned earlier blocks.
         // The locks keep a block from arriving between reading the rows and the tip, and a signing commitment from
         // being made between reading the share and the policy enforcer's state.
@@ -114,7 +114,7 @@ impl Backup {
             let wallet = self.ledger.lock();
             let read = || archive::read_part(&location.dir, "", self.ledger.db());
             let mut own = match &keys {
-                Some(keys) => keys.holding.guard().hold_still(read)?,
+                Some(keys) => keys.share_state.enforcer().with_writes_paused(read)?,
                 None => read()?,
             };
             own.files.extend(own_seal);
@@ -133,10 +133,10 @@ impl Backup {
         }
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = &keys {
             for core in embedded.cores().iter().skip(1) {
-                for holding in core.holdings() {
-                    let name = holding.dir().file_name().map(|name| name.to_string_lossy().into_owned());
-                    let read = || archive::read_part(holding.dir(), &name.unwrap_or_default(), holding.db());
-                    parts.push(holding.guard().hold_still(read)?);
+                for share_state in core.states() {
+                    let name = share_state.dir().file_name().map(|name| name.to_string_lossy().into_owned());
+                    let read = || archive::read_part(share_state.dir(), &name.unwrap_or_default(), share_state.db());
+                    parts.push(share_state.enforcer().with_writes_paused(read)?);
                 }
             }
         }

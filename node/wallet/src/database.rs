@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::approvals::AnswerError;
 use tss_wallet::audit::AuditError;
 use tss_wallet::store::StoreError;
@@ -19,7 +19,7 @@ pub enum DatabaseError {
     #[error("Error: {0}")]
     Store(#[from] StoreError),
     #[error("Error: {0}")]
-    Share(#[from] HoldingError),
+    Share(#[from] StateError),
     #[error("Error: {0}")]
     Approval(#[from] AnswerError),
     #[error("Error: {0}")]

@@ -167,12 +167,13 @@ impl WalletManager {
     /// Schedules the first load of wallets that had just been created or joined when the previous process exited.
     fn schedule_first_loads(&self) {
         let Some(core) = self.member.core() else { return };
-        for holding in core.holdings() {
+        for share_state in core.states() {
             let is_new = || {
-                matches!(Wallet::exists(holding.db()), Ok(false)) || joins::is_unfinished(holding.db()).unwrap_or(false)
+                matches!(Wallet::exists(share_state.db()), Ok(false))
+                    || joins::is_unfinished(share_state.db()).unwrap_or(false)
             };
-            if self.registry.get(holding.name()).is_none() && is_new() {
-                core.note_unloaded(holding.wallet());
+            if self.registry.get(share_state.name()).is_none() && is_new() {
+                core.note_unloaded(share_state.wallet());
             }
         }
     }
@@ -204,7 +205,7 @@ impl WalletManager {
         let _applying = self.registry.lock_events();
         if let (Queued::Event(FeedEvent::TipChanged { height }), Some(core)) = (event, self.member.core()) {
             core.carrier().set_height(*height);
-            gossip::place_again(core);
+            gossip::retry_deferred(core);
         }
         let wallets = self.registry.all();
         for wallet in wallets {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use keyless_cosigner::env::Instant;
 use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::protocol::reshare::{self, Done, Request, absent};
-use keyless_cosigner::wire::RedealKind;
+use keyless_cosigner::wire::ReshareKind;
 use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::{Cosigner, Holding, QuorumError};
+use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
@@ -59,10 +59,10 @@ impl Membership {
 
     async fn run(&self, keys: &Keys, request: &Request) -> Result<Redealt, MembershipError> {
         let started = Instant::now();
-        let done = reshare::run(keys.quorum.core(), &keys.holding, request).await?;
+        let done = reshare::run(keys.quorum.core(), &keys.share_state, request).await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
-        if let Some(Keys { quorum: Quorum::Embedded(_), holding }) = self.quorum.keys() {
-            last_backup::warn_if_outdated(&holding);
+        if let Some(Keys { quorum: Quorum::Embedded(_), share_state }) = self.quorum.keys() {
+            last_backup::warn_if_outdated(&share_state);
         }
         Ok(ceremony_report(&done, started))
     }
@@ -70,8 +70,8 @@ impl Membership {
     /// `refreshshares`.
     pub(crate) async fn refresh(&self) -> Result<Redealt, MembershipError> {
         let keys = self.quorum.signing_keys()?;
-        let roster = keys.holding.public().roster.clone();
-        let request = Request { kind: RedealKind::Refresh, roster, unasked: false };
+        let roster = keys.share_state.public().roster.clone();
+        let request = Request { kind: ReshareKind::Refresh, roster, unasked: false };
         self.run(&keys, &request).await
     }
 
@@ -91,9 +91,9 @@ impl Membership {
             return Err(InvalidQuorum::OwnCosignerMissing.into());
         }
         let roster = requested_roster(threshold, members, Split::Refused)?;
-        let request = Request { kind: RedealKind::Reshare, roster: roster.clone(), unasked: false };
+        let request = Request { kind: ReshareKind::Reshare, roster: roster.clone(), unasked: false };
         let mut done = self.run(&keys, &request).await?;
-        done.warnings.extend(departed_warning(&keys.holding, &roster));
+        done.warnings.extend(departed_warning(&keys.share_state, &roster));
         Ok(done)
     }
 
@@ -101,11 +101,11 @@ impl Membership {
     pub(crate) fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
         let keys = self.quorum.signing_keys()?;
         // A member that has left can still be resumed: it may rejoin, and its suspension stays in force meanwhile.
-        let is_suspended = |member: &MemberId| reason.is_none() && keys.holding.suspended().contains(member);
-        let is_known = |member: &MemberId| keys.holding.index_of(member).is_some() || is_suspended(member);
+        let is_suspended = |member: &MemberId| reason.is_none() && keys.share_state.suspended().contains(member);
+        let is_known = |member: &MemberId| keys.share_state.index_of(member).is_some() || is_suspended(member);
         let member = parse_member(peerid).filter(is_known);
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        gossip::suspend(keys.quorum.core(), &keys.holding, member, reason).map_err(DatabaseError::from)?;
+        gossip::suspend(keys.quorum.core(), &keys.share_state, member, reason).map_err(DatabaseError::from)?;
         let suspended = reason.is_some();
         tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
         Ok(())
@@ -143,8 +143,8 @@ pub(crate) fn ceremony_report(done: &Done, started: Instant) -> Redealt {
 }
 
 /// Warns if members outside the new roster can still sign with their old shares.
-pub(crate) fn departed_warning(holding: &Holding, now: &Roster) -> Option<String> {
-    match holding.departed(now) {
+pub(crate) fn departed_warning(share_state: &EpochState, now: &Roster) -> Option<String> {
+    match share_state.departed(now) {
         Ok(departed) => departed.map(|departed| departed.to_string()),
         // The reshare has succeeded, so this error is only a warning.
         Err(error) => Some(format!("It is not known whether old shares can still sign: {error}")),
@@ -155,7 +155,7 @@ pub(crate) fn departed_warning(holding: &Holding, now: &Roster) -> Option<String
 fn is_known(core: &Cosigner, keys: &Keys, member: &MemberId) -> bool {
     let embedded = match &keys.quorum {
         Quorum::Embedded(embedded) => embedded.members().contains(member),
-        Quorum::Network(_) => core.policy().cosigners.contains(member),
+        Quorum::Network(_) => core.membership().cosigners.contains(member),
     };
-    embedded || *member == core.me() || keys.holding.index_of(member).is_some()
+    embedded || *member == core.me() || keys.share_state.index_of(member).is_some()
 }

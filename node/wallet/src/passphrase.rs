@@ -8,9 +8,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Environment, sleep};
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_rpc::wallet::backend::Encryption;
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ pub enum PassphraseError {
     #[error("Error: The wallet passphrase entered was incorrect.")]
     Incorrect,
     #[error("Error: Failed to encrypt the wallet.")]
-    EncryptionFailed(#[source] HoldingError),
+    EncryptionFailed(#[source] StateError),
     #[error("Error: A change of the wallet's shares is under way. Try again after it")]
     ReshareInProgress,
     #[error(transparent)]
@@ -65,10 +65,10 @@ impl Passphrase {
     }
 
     pub(crate) fn encryption(&self) -> Encryption {
-        let Some(keys) = self.quorum.keys().filter(|keys| keys.holding.secret().is_encrypted()) else {
+        let Some(keys) = self.quorum.keys().filter(|keys| keys.share_state.secret().is_encrypted()) else {
             return Encryption::None;
         };
-        if keys.holding.share().is_none() {
+        if keys.share_state.share().is_none() {
             return Encryption::Locked;
         }
         Encryption::Unlocked { until: self.relock.lock().until }
@@ -80,16 +80,18 @@ impl Passphrase {
             tracing::error!(wallet = self.ledger.name(), %error, "the share could not be sealed with the passphrase");
             PassphraseError::EncryptionFailed(error)
         };
-        self.without_reshare(|holding| holding.secret().encrypt(passphrase.as_bytes())).await?.map_err(failed)?;
-        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.holding);
+        self.without_reshare(|share_state| share_state.secret().encrypt(passphrase.as_bytes()))
+            .await?
+            .map_err(failed)?;
+        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.share_state);
         Ok(())
     }
 
     /// Runs `act` while no ceremony can replace the share. Resealing must not race with a reshare.
-    async fn without_reshare<T>(&self, act: impl FnOnce(&Holding) -> T) -> Result<T, PassphraseError> {
+    async fn without_reshare<T>(&self, act: impl FnOnce(&EpochState) -> T) -> Result<T, PassphraseError> {
         let keys = self.quorum.signing_keys()?;
-        let done = reshare::undisturbed(keys.quorum.core(), &keys.holding.wallet(), || {
-            Ok(act(&self.quorum.signing_keys()?.holding))
+        let done = reshare::with_ceremony_lock(keys.quorum.core(), &keys.share_state.wallet(), || {
+            Ok(act(&self.quorum.signing_keys()?.share_state))
         })
         .await;
         done.ok_or(PassphraseError::ReshareInProgress)?
@@ -97,8 +99,8 @@ impl Passphrase {
 
     /// Unlocks the share for `seconds`.
     pub(crate) fn unlock(self: &Arc<Self>, passphrase: &str, seconds: i64) -> Result<(), PassphraseError> {
-        let holding = &self.quorum.signing_keys()?.holding;
-        if !holding.secret().unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
+        let share_state = &self.quorum.signing_keys()?.share_state;
+        if !share_state.secret().unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
         }
         let generation = {
@@ -132,20 +134,21 @@ impl Passphrase {
         }
         *relock = Relock { until: 0, generation: relock.generation + 1 };
         // Loop, because a reshare may have replaced the share meanwhile.
-        let is_open = |holding: &Holding| holding.secret().is_encrypted() && holding.share().is_some();
-        while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.holding)) {
-            keys.holding.secret().lock();
+        let is_open = |share_state: &EpochState| share_state.secret().is_encrypted() && share_state.share().is_some();
+        while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.share_state)) {
+            keys.share_state.secret().lock();
         }
     }
 
     /// Reseals the share with a new passphrase. The share stays locked or unlocked as it was.
     pub(crate) async fn change_passphrase(&self, old: &str, new: &str) -> Result<(), PassphraseError> {
-        let changed =
-            self.without_reshare(|holding| holding.secret().change_passphrase(old.as_bytes(), new.as_bytes())).await?;
+        let changed = self
+            .without_reshare(|share_state| share_state.secret().change_passphrase(old.as_bytes(), new.as_bytes()))
+            .await?;
         if !changed.map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
         }
-        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.holding);
+        last_backup::warn_if_outdated(&self.quorum.signing_keys()?.share_state);
         Ok(())
     }
 }

@@ -14,8 +14,8 @@ use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::validate::{facts, request};
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Message, Topic};
-use keyless_cosigner::{Cosigner, Holding};
+use keyless_cosigner::wire::{Message, SessionHeader};
+use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
 use keyless_rpc::wallet::{audit, policy_text};
@@ -62,11 +62,11 @@ pub enum ApprovalError {
 }
 
 /// The wallet's co-signers that run on this node, each with its share state.
-pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Cosigner>, Arc<Holding>)> {
-    let wallet = keys.holding.wallet();
-    let own = |core: &Arc<Cosigner>| core.holding(&wallet).map(|holding| (Arc::clone(core), holding));
+pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Cosigner>, Arc<EpochState>)> {
+    let wallet = keys.share_state.wallet();
+    let own = |core: &Arc<Cosigner>| core.state(&wallet).map(|share_state| (Arc::clone(core), share_state));
     match &keys.quorum {
-        Quorum::Network(core) => vec![(Arc::clone(core), Arc::clone(&keys.holding))],
+        Quorum::Network(core) => vec![(Arc::clone(core), Arc::clone(&keys.share_state))],
         Quorum::Embedded(embedded) => embedded.cores().iter().filter_map(own).collect(),
     }
 }
@@ -95,9 +95,10 @@ impl PolicyControl {
         let now = self.chain.now();
         let description = policy_text(policy, &peer_name);
         let mut version = 0;
-        for (core, holding) in local_cosigners(&keys) {
-            version = holding.guard().set_policy(policy.clone(), &description, now).map_err(DatabaseError::from)?;
-            rollback::announce(&core, &holding);
+        for (core, share_state) in local_cosigners(&keys) {
+            version =
+                share_state.enforcer().set_policy(policy.clone(), &description, now).map_err(DatabaseError::from)?;
+            rollback::announce(&core, &share_state);
         }
         tracing::warn!(wallet = self.ledger.name(), version, "signing policy set by the operator");
         Ok(version)
@@ -118,8 +119,8 @@ impl PolicyControl {
         };
         let coins = spent_outputs(&psbt)?;
         let subject = self.signer.signing_request(&psbt.unsigned_tx, &coins, &items, &psbt.inputs)?;
-        let marks = keys.holding.leases().marks();
-        let checked = request::check(facts::own(core, &keys.holding, &marks), &subject, None);
+        let marks = keys.share_state.leases().high_water_marks();
+        let checked = request::check(facts::own(core, &keys.share_state, &marks), &subject, None);
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
         let verdict = async {
             let checked = checked?;
@@ -130,7 +131,7 @@ impl PolicyControl {
                 answer.fee = spend.fee;
             }
             answer.change = checked.change;
-            authorize::would(core, &keys.holding, coordinator.unwrap_or_else(|| core.me()), &checked).await
+            authorize::dry_run(core, &keys.share_state, coordinator.unwrap_or_else(|| core.me()), &checked).await
         }
         .await;
         let (decision, rule, reason) = match verdict {
@@ -150,8 +151,8 @@ impl PolicyControl {
         let keys = self.quorum.signing_keys()?;
         let now = self.chain.now();
         let (mut applied, mut others) = (Vec::new(), Vec::new());
-        for (core, holding) in local_cosigners(&keys) {
-            match holding.guard().answer(&request, answer.clone(), now) {
+        for (core, share_state) in local_cosigners(&keys) {
+            match share_state.enforcer().answer(&request, answer.clone(), now) {
                 Ok(approval) => {
                     tracing::warn!(
                         wallet = self.ledger.name(),
@@ -159,10 +160,10 @@ impl PolicyControl {
                         ?answer,
                         "a request answered by the operator"
                     );
-                    prompt_coordinator(&core, &holding, request, approval.coordinator);
-                    applied.push((holding, approval));
+                    prompt_coordinator(&core, &share_state, request, approval.coordinator);
+                    applied.push((share_state, approval));
                 }
-                Err(AnswerError::Unknown) => others.push(holding),
+                Err(AnswerError::Unknown) => others.push(share_state),
                 Err(AnswerError::Expired) => return Err(ApprovalError::Expired),
                 Err(AnswerError::Holding(error)) => return Err(ApprovalError::Database(error.into())),
             }
@@ -172,23 +173,23 @@ impl PolicyControl {
         let (_, answered) = applied.first().ok_or(ApprovalError::UnknownRequest)?;
         others
             .iter()
-            .try_for_each(|holding| holding.guard().adopt(&request, answered, now))
+            .try_for_each(|share_state| share_state.enforcer().adopt(&request, answered, now))
             .map_err(DatabaseError::from)?;
         let mut too_late = false;
-        for (holding, approval) in applied.iter().filter(|_| *answer != Answer::Approved) {
-            too_late |= holding.guard().has_given(&request, approval).map_err(DatabaseError::from)?;
+        for (share_state, approval) in applied.iter().filter(|_| *answer != Answer::Approved) {
+            too_late |= share_state.enforcer().has_released(&request, approval).map_err(DatabaseError::from)?;
         }
         Ok(Vec::from_iter(too_late.then(|| TOO_LATE.to_owned())))
     }
 
     pub(crate) fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>, PolicyError> {
-        Ok(export_entries(&self.quorum.signing_keys()?.holding, count, skip)?)
+        Ok(export_entries(&self.quorum.signing_keys()?.share_state, count, skip)?)
     }
 
     pub(crate) fn verify_audit_log(&self) -> Result<AuditCheck, PolicyError> {
         let keys = self.quorum.signing_keys()?;
-        let (head, checked) = keys.holding.guard().verify().map_err(DatabaseError::from)?;
-        let signature = head.sign(&keys.holding.wallet(), keys.quorum.core().identity());
+        let (head, checked) = keys.share_state.enforcer().verify().map_err(DatabaseError::from)?;
+        let signature = head.sign(&keys.share_state.wallet(), keys.quorum.core().identity());
         Ok(AuditCheck {
             entries: head.entries,
             head: head.hash.to_lower_hex_string(),
@@ -199,9 +200,9 @@ impl PolicyControl {
 }
 
 /// Returns a member's audit log entries in a form that can be verified externally.
-fn export_entries(holding: &Holding, count: u64, skip: u64) -> Result<Vec<AuditEntry>, DatabaseError> {
+fn export_entries(share_state: &EpochState, count: u64, skip: u64) -> Result<Vec<AuditEntry>, DatabaseError> {
     // Read one extra entry: the first exported entry chains to its hash.
-    let entries = holding.guard().entries(count.saturating_add(1), skip).map_err(DatabaseError::from)?;
+    let entries = share_state.enforcer().entries(count.saturating_add(1), skip).map_err(DatabaseError::from)?;
     let mut previous = Head::EMPTY.hash;
     let mut shown = Vec::with_capacity(entries.len());
     for (number, hash, entry) in entries {
@@ -215,8 +216,8 @@ fn export_entries(holding: &Holding, count: u64, skip: u64) -> Result<Vec<AuditE
 
 /// Writes a member's whole audit log to a file, in the `getauditlog` format, before its wallet is removed. Durable on
 /// return.
-pub(crate) fn save_audit_log(holding: &Holding, file: &Path) -> Result<(), DatabaseError> {
-    let entries = export_entries(holding, u64::MAX - 1, 0)?;
+pub(crate) fn save_audit_log(share_state: &EpochState, file: &Path) -> Result<(), DatabaseError> {
+    let entries = export_entries(share_state, u64::MAX - 1, 0)?;
     let text = Value::arr(entries.into_iter().map(audit::value)).pretty(2);
     let written =
         file.parent().map_or(Ok(()), durable::directory).and_then(|()| durable::write(file, &[text.as_bytes()]));
@@ -224,9 +225,10 @@ pub(crate) fn save_audit_log(holding: &Holding, file: &Path) -> Result<(), Datab
 }
 
 /// Prompts the coordinator to repeat its request at once. Otherwise it retries every few seconds.
-fn prompt_coordinator(core: &Cosigner, holding: &Holding, request: [u8; 32], coordinator: MemberId) {
-    let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(request) };
+fn prompt_coordinator(core: &Cosigner, share_state: &EpochState, request: [u8; 32], coordinator: MemberId) {
+    let header =
+        SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session: SessionId(request) };
     if coordinator != core.me() {
-        core.tell(&topic, coordinator, &Message::Answered);
+        core.send(&header, coordinator, &Message::Answered);
     }
 }

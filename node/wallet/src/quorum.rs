@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use keyless_cosigner::embedded::Embedded;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::{Cosigner, Holding, QuorumError};
+use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::{Epoch, MemberId, WalletId};
@@ -36,7 +36,7 @@ impl Quorum {
 /// This member's share of a wallet, and the quorum it belongs to.
 #[derive(Clone)]
 pub struct Keys {
-    pub holding: Arc<Holding>,
+    pub share_state: Arc<EpochState>,
     pub quorum: Quorum,
 }
 
@@ -74,8 +74,8 @@ impl QuorumAccess {
     /// the last call.
     pub fn keys(&self) -> Option<Keys> {
         let mut keys = self.lock_keys()?;
-        if let Some(current) = keys.quorum.core().holding(&keys.holding.wallet()) {
-            keys.holding = current;
+        if let Some(current) = keys.quorum.core().state(&keys.share_state.wallet()) {
+            keys.share_state = current;
         }
         Some(keys.clone())
     }
@@ -86,7 +86,7 @@ impl QuorumAccess {
 
     /// Whether this is the quorum wallet with the given id.
     pub(crate) fn has_id(&self, wallet: WalletId) -> bool {
-        self.lock_keys().is_some_and(|keys| keys.holding.wallet() == wallet)
+        self.lock_keys().is_some_and(|keys| keys.share_state.wallet() == wallet)
     }
 
     /// Returns the share and its quorum, or why the wallet has none.
@@ -97,27 +97,27 @@ impl QuorumAccess {
 
     /// Extends an error with a note that this member's share is stale, if another member claims a later epoch.
     pub(crate) fn note_if_stale<E: std::error::Error>(&self, error: E) -> WithStaleNote<E> {
-        let stale = self.keys().and_then(|Keys { holding, .. }| {
+        let stale = self.keys().and_then(|Keys { share_state, .. }| {
             // Add no note for a force-restored share: the later epoch is either lost or handled by operator approval.
-            let is_forced = holding.guard().is_forced(holding.epoch());
-            let later = holding.later().later_epoch().filter(|_| !is_forced)?;
-            Some(Box::new(stale_share_error(&holding, later)))
+            let is_forced = share_state.enforcer().is_forced(share_state.epoch());
+            let later = share_state.later().later_epoch().filter(|_| !is_forced)?;
+            Some(Box::new(stale_share_error(&share_state, later)))
         });
         WithStaleNote { error, stale }
     }
 }
 
 /// The error for a member whose quorum has advanced to a later epoch.
-pub(crate) fn stale_share_error(holding: &Holding, later: Epoch) -> QuorumError {
-    let (wallet, mine, theirs) = (holding.name().to_owned(), holding.epoch().0, later.0);
-    if holding.later().is_out() {
+pub(crate) fn stale_share_error(share_state: &EpochState, later: Epoch) -> QuorumError {
+    let (wallet, mine, theirs) = (share_state.name().to_owned(), share_state.epoch().0, later.0);
+    if share_state.later().is_out() {
         QuorumError::Out { epoch: theirs }
     } else {
         QuorumError::Stale { wallet, mine, theirs }
     }
 }
 
-/// Whether a member gave this refusal. The co-signer reports other members' refusals only as text.
+/// Whether the error names this refusal. A refusal that a member relays for another arrives only as text.
 pub(crate) fn reports_refusal(error: &QuorumError, refusal: &Refusal) -> bool {
     error.to_string().contains(&refusal.to_string())
 }

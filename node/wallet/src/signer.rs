@@ -79,7 +79,7 @@ impl Signer {
         }
         let subject = self.signing_request(tx, coins, items, supplied)?;
         let keys = self.quorum.signing_keys()?;
-        let signed = coordinator::sign(keys.quorum.core(), &keys.holding, &subject, terms).await;
+        let signed = coordinator::sign(keys.quorum.core(), &keys.share_state, &subject, terms).await;
         Ok(signed?.iter().map(group_signature).collect())
     }
 
@@ -255,7 +255,7 @@ impl Signer {
         let item = self.ledger.lock().message_item(script, text)?;
         let subject = Subject::Message { text: text.to_owned(), key: item.key.id };
         let keys = self.quorum.signing_keys().map_err(SigningError::from)?;
-        let signatures = coordinator::sign(keys.quorum.core(), &keys.holding, &subject, Terms::default()).await;
+        let signatures = coordinator::sign(keys.quorum.core(), &keys.share_state, &subject, Terms::default()).await;
         match signatures.map_err(SigningError::from)?.first() {
             Some(Signature::Ecdsa { signature, .. }) => Ok(encode_message_signature(&item, signature)?),
             _ => Err(MessageError::Invalid.into()),

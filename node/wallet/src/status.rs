@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::status;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
@@ -17,85 +17,85 @@ use crate::quorum::{Keys, stale_share_error};
 
 /// Whether a member has a share of the current epoch. A member that was absent from that epoch's ceremony has none
 /// until it is repaired.
-pub(crate) fn has_share(holding: &Holding, member: &MemberId) -> bool {
-    holding.index_of(member).is_some_and(|party| !holding.public().absent.contains(&party))
+pub(crate) fn has_share(share_state: &EpochState, member: &MemberId) -> bool {
+    share_state.index_of(member).is_some_and(|party| !share_state.public().absent.contains(&party))
 }
 
 /// The reasons why other online members would refuse to sign, by PeerId.
 pub(crate) async fn member_refusals(keys: &Keys) -> BTreeMap<String, String> {
     // Members send no wallet status to a member that has left, which would look as if they had no share.
-    if keys.holding.later().is_out() {
+    if keys.share_state.later().is_out() {
         let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
-        return keys.holding.others().map(why).collect();
+        return keys.share_state.others().map(why).collect();
     }
-    let (core, holding) = (keys.quorum.core(), &keys.holding);
-    let suspending = holding
+    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
+    let suspending = share_state
         .suspended_by(&core.me())
         .into_iter()
         .filter(|member| *member != core.me() && core.is_member_online(member));
     let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
-    suspending.chain(status::unready(core, holding).await).map(|(member, why)| (peer_name(&member), why)).collect()
+    suspending.chain(status::unready(core, share_state).await).map(|(member, why)| (peer_name(&member), why)).collect()
 }
 
 /// Why this member would refuse to sign, if it would. Uses only local state: anyone may probe a node's readiness, so
 /// the probe must not query other members.
 pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
-    let (core, holding) = (keys.quorum.core(), &keys.holding);
-    match holding.own_refusal(&core.me()) {
+    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
+    match share_state.own_refusal(&core.me()) {
         None => {}
-        Some(refusal @ Refusal::Restored) if !holding.is_forced() => {
+        Some(refusal @ Refusal::Restored) if !share_state.is_forced() => {
             return Some(format!("{refusal}. If they are lost too, restorewallet takes it by force"));
         }
         Some(refusal) => return Some(refusal.to_string()),
     }
     // A force-restored share stays usable despite later epochs, by its operator's decision.
-    match holding.later().shown_later().filter(|_| !holding.guard().is_forced(holding.epoch())) {
-        Some(later) => Some(stale_share_error(holding, later).to_string()),
-        None => holding.guard().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
+    match share_state.later().proven_later().filter(|_| !share_state.enforcer().is_forced(share_state.epoch())) {
+        Some(later) => Some(stale_share_error(share_state, later).to_string()),
+        None => share_state.enforcer().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
     }
 }
 
 /// Why the wallet's quorum cannot sign now, if it cannot.
 pub(crate) fn not_ready(keys: &Keys) -> Option<String> {
-    let (core, holding) = (keys.quorum.core(), &keys.holding);
-    let is_ready = |member: &MemberId| has_share(holding, member) && core.is_member_online(member);
-    let ready = 1 + holding.others().filter(is_ready).count();
-    let (needed, name) = (usize::from(holding.threshold()), holding.name());
+    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
+    let is_ready = |member: &MemberId| has_share(share_state, member) && core.is_member_online(member);
+    let ready = 1 + share_state.others().filter(is_ready).count();
+    let (needed, name) = (usize::from(share_state.threshold()), share_state.name());
     if ready < needed {
         return Some(format!("wallet \"{name}\": {ready} of {needed} needed members are online and have a share"));
     }
     if let Some(why) = own_refusal(keys) {
         return Some(format!("wallet \"{name}\": {why}"));
     }
-    let suspended = holding.suspended();
+    let suspended = share_state.suspended();
     let left: Vec<MemberId> =
-        holding.others().filter(|member| is_ready(member) && !suspended.contains(member)).collect();
-    let suspending = holding.suspended_by(&core.me());
+        share_state.others().filter(|member| is_ready(member) && !suspended.contains(member)).collect();
+    let suspending = share_state.suspended_by(&core.me());
     let willing = left.iter().filter(|member| !suspending.contains(member)).count();
     for (count, what) in [(1 + left.len(), "not suspended"), (1 + willing, "have not suspended this one")] {
         if count < needed {
             return Some(format!("wallet \"{name}\": {count} of {needed} needed members are there and {what}"));
         }
     }
-    holding.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))
+    share_state.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))
 }
 
 /// Collects one wallet's metrics.
 pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys) -> WalletSnapshot {
-    let (core, holding) = (keys.quorum.core(), &keys.holding);
+    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
     let pool = |wallet: &Wallet| ChainId::all().map(|chain| u64::from(wallet.pool().available(chain))).sum();
-    let backup = last_backup::status(holding);
+    let backup = last_backup::status(share_state);
     WalletSnapshot {
         last_backup_epoch: backup.last_epoch,
         backup_outdated: backup.warning.is_some(),
         name: ledger.name().to_owned(),
-        members: holding.members().len(),
-        online: 1 + holding.others().filter(|member| core.is_member_online(member)).count(),
-        epoch: holding.epoch().0,
-        approvals_pending: holding.guard().open_questions(chain.now()).len(),
+        members: share_state.members().len(),
+        online: 1 + share_state.others().filter(|member| core.is_member_online(member)).count(),
+        epoch: share_state.epoch().0,
+        approvals_pending: share_state.enforcer().pending_approvals(chain.now()).len(),
         addresses_ready: pool(&ledger.lock()),
-        nonces_ready: holding.others().map(|member| u64::from(holding.nonces().stock(&member))).sum(),
-        audit_entries: holding.guard().head().entries,
+        nonces_ready: share_state.others().map(|member| u64::from(share_state.nonces().stock(&member))).sum(),
+        audit_entries: share_state.enforcer().head().entries,
     }
 }
 

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::secp256k1::rand;
-use keyless_cosigner::wire::contributions::{self, Parts};
+use keyless_cosigner::wire::contributions::{self, Contributions};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
-    self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, Status, Topic, WalletStatus,
+    self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, SessionHeader, Status, WalletStatus,
 };
 use tss_wallet::{
     Dkg, DkgParams, MemberId, Outgoing, PartyIndex, Recipient, Redeal, RedealParams, Roster, SessionId,
@@ -75,7 +75,7 @@ impl Running {
 
 /// One ceremony.
 struct Part {
-    topic: Topic,
+    topic: SessionHeader,
     task: Task,
     /// None until its coordinator lets all begin.
     running: Option<Running>,
@@ -105,7 +105,7 @@ impl Rogue {
                 let Ok((topic, message)) = wire::open_first(&frame, self.me, from) else { continue };
                 let task = match message {
                     Message::Invite(invitation) => Task::Generation(invitation),
-                    Message::Redeal(proposal) => Task::Dealing(proposal),
+                    Message::Reshare(proposal) => Task::Dealing(proposal),
                     other => {
                         self.send(from, &topic, 0, &self.answer_to(&other));
                         continue;
@@ -153,7 +153,7 @@ impl Rogue {
     }
 
     /// The rogue's first messages, and what it answers to those that came before.
-    fn let_begin(&self, part: &mut Part, names: &Parts) -> Vec<Outgoing> {
+    fn let_begin(&self, part: &mut Part, names: &Contributions) -> Vec<Outgoing> {
         let (mut running, mut said) = match &part.task {
             Task::Generation(invitation) => self.generation(&part.topic, invitation, names),
             Task::Dealing(proposal) => self.dealing(&part.topic, proposal, names),
@@ -165,7 +165,12 @@ impl Rogue {
         said
     }
 
-    fn generation(&self, topic: &Topic, invitation: &Invitation, names: &Parts) -> (Running, Vec<Outgoing>) {
+    fn generation(
+        &self,
+        topic: &SessionHeader,
+        invitation: &Invitation,
+        names: &Contributions,
+    ) -> (Running, Vec<Outgoing>) {
         let roster = roster_of(invitation);
         let members = roster.members().to_vec();
         let params = DkgParams {
@@ -179,7 +184,7 @@ impl Rogue {
         (Running { machine: Machine::Generation(Box::new(machine)), members }, first)
     }
 
-    fn dealing(&self, topic: &Topic, proposal: &Proposal, names: &Parts) -> (Running, Vec<Outgoing>) {
+    fn dealing(&self, topic: &SessionHeader, proposal: &Proposal, names: &Contributions) -> (Running, Vec<Outgoing>) {
         let old = Arc::clone(self.holding.public());
         let params = RedealParams {
             epoch: proposal.epoch,
@@ -240,6 +245,6 @@ fn roster_of(facts: &Invitation) -> Roster {
 }
 
 /// What all members agree on, in this ceremony alone.
-fn context_of(encoded: &[u8], names: &Parts) -> [u8; 32] {
+fn context_of(encoded: &[u8], names: &Contributions) -> [u8; 32] {
     contributions::bind(sha256::Hash::hash(encoded).to_byte_array(), names)
 }

@@ -11,7 +11,7 @@ use bitcoin::secp256k1::rand;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{EcdsaSighashType, Psbt, TapSighashType, Transaction, TxOut};
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Blob, InputKey, Message, SignRequest, SignerNonces, Subject, Topic};
+use keyless_cosigner::wire::{self, Blob, InputKey, Message, SessionHeader, SignRequest, SignerNonces, Subject};
 use tss_wallet::sign::{Commitment, Commitments, Roast, Verdict, answer, nonce_use};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignItem, SignParams, SigningSession};
@@ -39,7 +39,7 @@ struct Face {
 impl Rogue {
     /// Takes part in what others ask for, badly, until `stop`. Tells of each request that it is in, before it answers.
     pub fn misbehave(&mut self, behaviour: Behaviour, stop: &AtomicBool, asked: &dyn Fn()) {
-        let mut sessions: BTreeMap<SessionId, (Topic, Vec<Face>)> = BTreeMap::new();
+        let mut sessions: BTreeMap<SessionId, (SessionHeader, Vec<Face>)> = BTreeMap::new();
         while !stop.load(Ordering::Relaxed) {
             let Some((from, frame)) = self.frame(POLL) else { continue };
             if frame.opens {
@@ -137,7 +137,7 @@ impl Rogue {
     pub fn ask_in_one_round(
         &mut self,
         to: MemberId,
-        topic: &Topic,
+        topic: &SessionHeader,
         request: &SignRequest,
         told: &[Commitment],
     ) -> Outcome {
@@ -168,7 +168,7 @@ impl Rogue {
     }
 
     /// Begins the protocol with those who were told these requests. Whoever equivocates runs it with each of them apart.
-    fn begin(&self, behaviour: Behaviour, topic: &Topic, told: &[(PartyIndex, &SignRequest)]) -> Vec<Face> {
+    fn begin(&self, behaviour: Behaviour, topic: &SessionHeader, told: &[(PartyIndex, &SignRequest)]) -> Vec<Face> {
         let together = if behaviour == Behaviour::Equivocates { 1 } else { told.len().max(1) };
         let session = if behaviour == Behaviour::OtherSession { self.fresh_session() } else { topic.session };
         let face = |group: &[(PartyIndex, &SignRequest)]| {
@@ -183,7 +183,7 @@ impl Rogue {
     }
 
     /// Another member has said this.
-    fn go_on(&self, behaviour: Behaviour, topic: &Topic, faces: &mut [Face], from: MemberId, bodies: &[Blob]) {
+    fn go_on(&self, behaviour: Behaviour, topic: &SessionHeader, faces: &mut [Face], from: MemberId, bodies: &[Blob]) {
         let Some(index) = self.holding.index_of(&from) else { return };
         for Face { session, hears } in faces {
             for body in bodies {
@@ -200,7 +200,7 @@ impl Rogue {
         }
     }
 
-    fn say(&self, behaviour: Behaviour, topic: &Topic, hears: &BTreeSet<PartyIndex>, outgoing: Vec<Outgoing>) {
+    fn say(&self, behaviour: Behaviour, topic: &SessionHeader, hears: &BTreeSet<PartyIndex>, outgoing: Vec<Outgoing>) {
         for message in outgoing {
             let Recipient::One(party) = message.to else { continue };
             let member = self.holding.public().roster.member(party).filter(|_| hears.contains(&party));
@@ -212,7 +212,7 @@ impl Rogue {
     }
 
     /// Answers a request of one round.
-    fn one_round(&mut self, behaviour: Behaviour, from: MemberId, topic: &Topic, request: &SignRequest) {
+    fn one_round(&mut self, behaviour: Behaviour, from: MemberId, topic: &SessionHeader, request: &SignRequest) {
         let share = |answer: Vec<u8>| Message::Share { answer: Blob(answer), next: Blob(Vec::new()) };
         match behaviour {
             Behaviour::Silent | Behaviour::Stalls { .. } => return,
@@ -241,7 +241,7 @@ impl Rogue {
         }
     }
 
-    fn honest_share(&mut self, behaviour: Behaviour, topic: &Topic, request: &SignRequest) -> Option<Vec<u8>> {
+    fn honest_share(&mut self, behaviour: Behaviour, topic: &SessionHeader, request: &SignRequest) -> Option<Vec<u8>> {
         let session = if behaviour == Behaviour::OtherSession { self.fresh_session() } else { topic.session };
         let params = params_of(session, request);
         let lists = request.nonces.iter().map(|nonces| Commitment::parse_all(&nonces.commitments.0));
@@ -252,9 +252,9 @@ impl Rogue {
     }
 
     /// Requests, frames of no session, and frames of the one under way.
-    fn flood(&self, to: MemberId, topic: &Topic, request: &SignRequest) {
+    fn flood(&self, to: MemberId, topic: &SessionHeader, request: &SignRequest) {
         for number in 0..FLOOD {
-            let other = Topic { session: self.fresh_session(), ..*topic };
+            let other = SessionHeader { session: self.fresh_session(), ..*topic };
             match number % 3 {
                 0 if number < 3 * REQUESTS => self.send(to, &other, 0, &Message::Sign(request.clone())),
                 0 => self.send(to, &other, 0, &Message::Probe),

@@ -7,7 +7,7 @@ use bitcoin::absolute::LockTime;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, Psbt, Txid};
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{InputKey, Message, OutputKey, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{InputKey, Message, OutputKey, SessionHeader, SignRequest, Subject};
 use keyless_tests::Quorum;
 use keyless_tests::rogue::{Outcome, Rogue, other_epoch};
 use keyless_tests::wait::{until, until_true};
@@ -28,7 +28,7 @@ const LOGGED: u64 = 3;
 /// Longer than a member takes to answer.
 const QUIET: Duration = Duration::from_millis(500);
 
-type Case = (&'static str, fn(&mut SignRequest, &mut Topic, &Rogue, &Coin), fn(&Refusal) -> bool);
+type Case = (&'static str, fn(&mut SignRequest, &mut SessionHeader, &Rogue, &Coin), fn(&Refusal) -> bool);
 
 fn edit(request: &mut SignRequest, change: impl FnOnce(&mut Psbt, &mut Vec<InputKey>, &mut Vec<OutputKey>)) {
     let Subject::Transaction { psbt, inputs, change: keys, .. } = &mut request.subject else { return };

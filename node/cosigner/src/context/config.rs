@@ -10,7 +10,7 @@ use crate::env::Environment;
 
 /// The local configuration of which members this co-signer creates wallets with.
 #[derive(Debug, Clone)]
-pub struct Policy {
+pub struct MembershipConfig {
     /// The allow-list, without this member.
     pub cosigners: BTreeSet<MemberId>,
     /// `-threshold`, where it is set.
@@ -23,7 +23,7 @@ pub struct Policy {
     pub refresh_interval: Option<Duration>,
 }
 
-impl Default for Policy {
+impl Default for MembershipConfig {
     fn default() -> Self {
         Self {
             cosigners: BTreeSet::new(),
@@ -61,10 +61,10 @@ impl Layout {
 }
 
 /// A co-signer's startup configuration.
-pub struct CoreConfig {
+pub struct CosignerConfig {
     pub identity: SigningIdentity,
     pub layout: Layout,
-    pub policy: Policy,
+    pub policy: MembershipConfig,
     /// `-signingtimeout`.
     pub signing_timeout: Duration,
     pub env: Environment,

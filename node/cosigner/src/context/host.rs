@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bitcoin::{OutPoint, Transaction};
 use tss_wallet::{WalletDb, WalletId};
 
-use crate::share::epoch::Holding;
-use crate::wire::idempotency::Claim;
+use crate::share::epoch::EpochState;
+use crate::wire::idempotency::PaymentClaim;
 use crate::wire::{AddressLabel, LeaseRange};
 
 /// The co-signer's notifications and queries to the owner of the wallets.
@@ -19,7 +19,7 @@ pub trait Host: Send + Sync + 'static {
     /// its leftover database reached.
     fn has_blocks(&self, left: Option<&Arc<WalletDb>>, birth_height: u32) -> bool;
     /// Called when a key generation that this node was invited to has created a wallet.
-    async fn wallet_made(&self, holding: &Arc<Holding>);
+    async fn wallet_created(&self, share_state: &Arc<EpochState>);
     /// Called when this node has left a wallet's quorum.
     async fn wallet_left(&self, wallet: WalletId);
     /// Called when a wallet has a share of a new epoch. The host must drop the previous share.
@@ -27,7 +27,7 @@ pub trait Host: Send + Sync + 'static {
     /// Called when these address indexes have been leased to another coordinator.
     fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]);
     /// The transaction paid under an idempotency key, unless it was abandoned.
-    fn payment(&self, wallet: WalletId, claim: &Claim) -> Option<Transaction>;
+    fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction>;
     /// The transaction of a wallet that spends a coin and may still confirm.
     fn spender(&self, wallet: WalletId, coin: &OutPoint) -> Option<Transaction>;
     /// A wallet's transactions in the mempool, parents first.
@@ -35,5 +35,5 @@ pub trait Host: Send + Sync + 'static {
     /// The labels of a wallet's receiving addresses.
     fn labels(&self, wallet: WalletId) -> Vec<AddressLabel>;
     /// Called with address labels from another member. With `fill`, existing local labels are not overwritten.
-    fn labelled(&self, wallet: WalletId, labels: &[AddressLabel], fill: bool);
+    fn labels_received(&self, wallet: WalletId, labels: &[AddressLabel], fill: bool);
 }

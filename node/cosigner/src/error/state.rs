@@ -9,7 +9,7 @@ use tss_wallet::store::StoreError;
 
 /// Why a share could not be opened or a commitment could not be stored.
 #[derive(Debug, thiserror::Error)]
-pub enum HoldingError {
+pub enum StateError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -26,7 +26,7 @@ pub enum HoldingError {
     Row(#[from] crate::error::state::UnreadableRow),
 }
 
-impl HoldingError {
+impl StateError {
     /// Whether the wallet's database is already open elsewhere.
     pub const fn is_in_use(&self) -> bool {
         matches!(self, Self::Store(StoreError::InUse(_)))

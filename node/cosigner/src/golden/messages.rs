@@ -8,13 +8,13 @@ use tss_wallet::wallet::keychain::KeyId;
 use tss_wallet::{Epoch, SessionId, WalletId};
 
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
-use crate::wire::acknowledgement::Kept;
-use crate::wire::contributions::{self, Parts};
-use crate::wire::idempotency::{self, Claim, NameAnswer, NameRequest, NamedPayment};
+use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::contributions::{self, Contributions};
+use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
 use crate::wire::refusal::Refusal;
 use crate::wire::{
-    self, AddressLabel, Blob, CoinChoice, Frame, InputKey, LeaseRange, Making, Message, Outcome, OutputKey, Proposal,
-    RedealKind, SignRequest, SignerNonces, Status, Subject, Topic, WalletStatus,
+    self, AddressLabel, Blob, CoinChoice, Frame, InputKey, KeygenProgress, LeaseRange, Message, Outcome, OutputKey,
+    Proposal, ReshareKind, SessionHeader, SignRequest, SignerNonces, Status, Subject, WalletStatus,
 };
 
 const KEY: KeyId = KeyId { chain: CHAIN, index: 700 };
@@ -23,8 +23,8 @@ fn blob(byte: u8) -> Blob {
     Blob(vec![byte; 3])
 }
 
-fn contributions() -> Parts {
-    Parts::from([(member(1), [1; 32]), (member(2), [2; 32])])
+fn contributions() -> Contributions {
+    Contributions::from([(member(1), [1; 32]), (member(2), [2; 32])])
 }
 
 fn sign_request() -> SignRequest {
@@ -43,7 +43,7 @@ fn sign_request() -> SignRequest {
 fn proposal() -> Proposal {
     Proposal {
         version: 400,
-        kind: RedealKind::Repair(member(3)),
+        kind: ReshareKind::Repair(member(3)),
         facts: invitation(),
         made_by: SessionId([5; 32]),
         keys: blob(6),
@@ -80,15 +80,15 @@ fn status() -> Status {
     }
 }
 
-fn idempotency_request() -> NameRequest {
-    NameRequest { name: idempotency::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
+fn idempotency_request() -> KeyRequest {
+    KeyRequest { name: idempotency::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
 }
 
-fn idempotency_answer() -> NameAnswer {
-    NameAnswer {
+fn idempotency_answer() -> KeyAnswer {
+    KeyAnswer {
         held: true,
         asks: false,
-        known: Some(Claim { txid: txid(2), inputs: vec![outpoint(3)] }),
+        known: Some(PaymentClaim { txid: txid(2), inputs: vec![outpoint(3)] }),
         transaction: Some(blob(4)),
         heard_of: vec![outpoint(5)],
     }
@@ -104,17 +104,17 @@ fn quorum_messages() {
             "sign" => Sign(sign_request()),
             "ask-keygen-outcome" => AskOutcome(SessionId([1; 32])),
             "sent" => Sent(vec![blob(1), blob(2)]),
-            "ask-gossip" => AskNews,
+            "ask-gossip" => AskGossip,
             "labels" => Labels { fill: false, labels: vec![AddressLabel { key: KEY, label: "label".into() }] },
-            "reshare" => Redeal(Box::new(proposal())),
+            "reshare" => Reshare(Box::new(proposal())),
             "ask-repair" => AskRepair { name: "savings".into(), lost: Some(member(2)) },
-            "pair-banned" => Apart(Epoch(200)),
+            "pair-banned" => PairBanned(Epoch(200)),
             "ask-keys" => AskKeys,
             "ask-epoch" => AskEpoch([1; 32]),
             "ask-nonces" => AskNonces { count: 200, stock: 300 },
-            "signing-counter" => Mark(signed_counter(200)),
-            "idempotency-lease" => Name(idempotency_request()),
-            "idempotency-release" => NameDone(idempotency_request()),
+            "signing-counter" => Counter(signed_counter(200)),
+            "idempotency-lease" => LeaseKey(idempotency_request()),
+            "idempotency-release" => ReleaseKey(idempotency_request()),
             "status" => Status(status()),
             "accept" => Accept,
             "join" => Join([1; 32]),
@@ -127,19 +127,19 @@ fn quorum_messages() {
             "stuck" => Stuck(vec![member(1)]),
             "answered" => Answered,
             "stored" => Stored,
-            "commit-acknowledgement" => Kept(blob(1)),
+            "commit-acknowledgement" => Acknowledged(blob(1)),
             "live" => Live,
             "granted" => Granted { scripts: [1; 32] },
             "behind" => Behind(vec![(CHAIN, 200)]),
-            "keygen-outcome" => Making(Making::Signed),
+            "keygen-outcome" => KeygenProgress(KeygenProgress::Signed),
             "epoch-outcome" => Outcome(Outcome::Unknown),
             "earlier-keys" => Earlier(vec![blob(1), blob(2)]),
             "keys" => Keys(Some(blob(1))),
-            "idempotency-answer" => Named(idempotency_answer()),
+            "idempotency-answer" => KeyLease(idempotency_answer()),
             "suspensions" => Suspensions { entries: 200, members: vec![member(1)] },
             "finished" => Finished(blob(1)),
             "complaint" => Complaint(blob(1)),
-            "idempotency-gossip" => NamedPayments(vec![NamedPayment { name: [1; 32], input: outpoint(2) }]),
+            "idempotency-gossip" => GossipedPayments(vec![GossipedPayment { name: [1; 32], input: outpoint(2) }]),
             "withdrawn" => Withdrawn([1; 32]),
         });
     });
@@ -159,17 +159,17 @@ fn quorum_message_payloads() {
             "message" => Message { text: "text".into(), key: KEY },
         });
         variants!(golden, "coin-choice", CoinChoice { "wallet" => Wallet, "caller" => Caller });
-        variants!(golden, "reshare-kind", RedealKind {
+        variants!(golden, "reshare-kind", ReshareKind {
             "refresh" => Refresh,
             "reshare" => Reshare,
             "repair" => Repair(member(1)),
             "replace" => Replace { lost: member(1), by: member(2) },
         });
-        variants!(golden, "keygen-outcome", Making {
+        variants!(golden, "keygen-outcome", KeygenProgress {
             "running" => Running,
             "unknown" => Unknown,
             "signed" => Signed,
-            "committed" => Kept(Box::new(Kept::new(public_keys(), &identity(1)))),
+            "committed" => Acknowledged(Box::new(Acknowledgements::new(public_keys(), &identity(1)))),
         });
         variants!(golden, "epoch-outcome", Outcome {
             "live" => Live, "stored" => Stored, "running" => Running, "unknown" => Unknown,
@@ -213,7 +213,7 @@ fn quorum_refusals() {
             "not-change" => NotChange(300),
             "mempool" => Mempool(text()),
             "policy" => Policy(Denial::Sighash(300)),
-            "rolled-back" => Fenced,
+            "rolled-back" => RolledBack,
             "needs-approval" => NeedsApproval,
             "restored" => Restored,
             "nonce-used" => NonceUsed,
@@ -222,16 +222,16 @@ fn quorum_refusals() {
             "failed" => Failed(text()),
             "aborted" => Aborted(text()),
             "ceremony-under-way" => UnderWay,
-            "too-many-approvals" => TooManyQuestions,
+            "too-many-approvals" => TooManyApprovals,
             "not-repaired" => NotRepaired(text()),
             "unused-addresses" => UnusedAddresses(300),
             "address-rate" => AddressRate(300),
             "counter-not-compared" => NotCompared,
-            "idempotency-key-held" => NameHeld,
+            "idempotency-key-held" => KeyHeld,
             "not-absent" => NotAbsent(vec![member(1)]),
-            "too-many-aborted-reshares" => Unended(300),
+            "too-many-aborted-reshares" => TooManyAborted(300),
             "too-many-unfinished-wallets" => Unfinished(300),
-            "old-epoch-needs-approval" => NeedsWord,
+            "old-epoch-needs-approval" => NeedsOperator,
             "counter-not-comparable" => NotComparable,
             "pruned" => Pruned,
         });
@@ -242,15 +242,15 @@ fn quorum_refusals() {
 fn quorum_frames() {
     check("quorum-frames", |golden| {
         let session = SessionId::opened_by(&member(1), [3; 16]);
-        let topic = Topic { wallet: WalletId([4; 32]), epoch: Epoch(500), session };
+        let header = SessionHeader { wallet: WalletId([4; 32]), epoch: Epoch(500), session };
         let mut frame = |name, message: &Message| {
-            let bytes = wire::seal(&identity(1), &topic, 600, member(2), message).unwrap();
+            let bytes = wire::seal(&identity(1), &header, 600, member(2), message).unwrap();
             golden.bytes(name, &bytes);
             Frame::parse(bytes).unwrap()
         };
         let first = frame("opens-session", &Message::Probe);
-        assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((topic, Message::Probe)));
+        assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((header, Message::Probe)));
         let later = frame("within-session", &Message::Accept);
-        assert_eq!(wire::open(&later.envelope, member(2), member(1), &topic), Ok(Message::Accept));
+        assert_eq!(wire::open(&later.envelope, member(2), member(1), &header), Ok(Message::Accept));
     });
 }

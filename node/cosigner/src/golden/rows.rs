@@ -17,18 +17,18 @@ use crate::protocol::gossip::payments;
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
 use crate::schema::approval::{Answer, Approval, Payment};
-use crate::schema::counter::Fence;
-use crate::schema::records::Versioned;
+use crate::schema::counter::OwnCounter;
+use crate::schema::records::VersionedPolicy;
 use crate::schema::rows;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::leases::Grant;
 use crate::share::pending::{store_acknowledgements, stored_acknowledgements};
 use crate::share::{blame, directory, enforcer};
 use crate::wire::LeaseRange;
-use crate::wire::acknowledgement::Kept;
-use crate::wire::counter::Reached;
-use crate::wire::idempotency::{self, Claim, NamedPayment};
+use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::counter::CounterValue;
+use crate::wire::idempotency::{self, GossipedPayment, PaymentClaim};
 
 const NOW: u64 = 1_700_000_000;
 
@@ -41,12 +41,12 @@ fn new_database(dir: &Path) -> Arc<WalletDb> {
         batch.put(Family::Share, key, value);
     }
     db.write(&batch, Sync::No).unwrap();
-    directory::store_facts(&db, &[7; 32], &invitation()).unwrap();
+    directory::store_invitation(&db, &[7; 32], &invitation()).unwrap();
     Arc::new(db)
 }
 
-fn open(dir: &Path, db: &Arc<WalletDb>) -> Holding {
-    Holding::open("savings", dir, Arc::clone(db), &dir.join("seal.key"), member(1)).unwrap()
+fn open(dir: &Path, db: &Arc<WalletDb>) -> EpochState {
+    EpochState::open("savings", dir, Arc::clone(db), &dir.join("seal.key"), member(1)).unwrap()
 }
 
 fn policy() -> Policy {
@@ -93,22 +93,22 @@ fn accusation() -> Accusation {
     }
 }
 
-fn own_counter() -> Fence {
-    Fence {
+fn own_counter() -> OwnCounter {
+    OwnCounter {
         count: 900,
         runs: vec![(800, 7_000)],
         run: 0,
-        behind: Some(Reached { epoch: Epoch(2), count: 300, run: 4_000 }),
+        behind: Some(CounterValue { epoch: Epoch(2), count: 300, run: 4_000 }),
         forced: Some(Epoch(5)),
         outlives: Some(Epoch(600)),
     }
 }
 
-fn write_every_row(held: &Holding) {
+fn write_every_row(held: &EpochState) {
     let (db, keys) = (held.db(), public_keys());
-    store_acknowledgements(&Kept::new(keys.clone(), &identity(1)), db).unwrap();
+    store_acknowledgements(&Acknowledgements::new(keys.clone(), &identity(1)), db).unwrap();
     directory::set_forced(db).unwrap();
-    held.dealt_at(NOW).unwrap();
+    held.started_at(NOW).unwrap();
     // A suspension deletes the accounts of address high-water marks that other members reported, so it comes first.
     held.suspend(member(3), Some("reason")).unwrap();
     held.leases().raise_marks(member(2), &[(CHAIN, 200)]).unwrap();
@@ -117,10 +117,10 @@ fn write_every_row(held: &Holding) {
     // A second range from member 2, so that the count, start and end of what it reported all differ.
     held.leases().raise_marks(member(2), &[(CHAIN, 270)]).unwrap();
     assert!(held.payments().remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
-    payments::store(held, member(2), vec![NamedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
+    payments::store(held, member(2), vec![GossipedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
     rollback::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
-    held.guard().set_policy(policy(), "a policy", NOW).unwrap();
-    held.guard().adopt(&[6; 32], &approval(), NOW).unwrap();
+    held.enforcer().set_policy(policy(), "a policy", NOW).unwrap();
+    held.enforcer().adopt(&[6; 32], &approval(), NOW).unwrap();
     blame::accuse(&Unobserved, held, &accusation()).unwrap();
 
     let params = RedealParams {
@@ -165,29 +165,29 @@ fn quorum_rows() {
     });
 
     let held = open(dir.path(), &db);
-    assert_eq!(directory::stored_facts(&db).unwrap(), Some(([7; 32], invitation())));
-    assert_eq!(stored_acknowledgements(&db), Some(Kept::new(public_keys(), &identity(1))));
+    assert_eq!(directory::stored_invitation(&db).unwrap(), Some(([7; 32], invitation())));
+    assert_eq!(stored_acknowledgements(&db), Some(Acknowledgements::new(public_keys(), &identity(1))));
     assert!(held.is_unconfirmed() && held.is_forced() && joins::is_unfinished(&db).unwrap());
     assert!(joins::was_dealt_by(&db, &member(2)));
-    assert_eq!(held.dealt_at(NOW + 1).unwrap(), NOW);
-    assert_eq!(held.leases().marks(), [(CHAIN, 270)]);
+    assert_eq!(held.started_at(NOW + 1).unwrap(), NOW);
+    assert_eq!(held.leases().high_water_marks(), [(CHAIN, 270)]);
     assert_eq!(held.suspended(), BTreeSet::from([member(3)]));
     assert_eq!(
         held.payments().payment("invoice").unwrap(),
-        Some(Claim { txid: txid(1), inputs: vec![outpoint(2), outpoint(3)] })
+        Some(PaymentClaim { txid: txid(1), inputs: vec![outpoint(2), outpoint(3)] })
     );
     assert_eq!(
-        held.payments().named_payments(2).unwrap(),
-        [NamedPayment { name: idempotency::digest("invoice"), input: outpoint(2) }]
+        held.payments().latest_payments(2).unwrap(),
+        [GossipedPayment { name: idempotency::digest("invoice"), input: outpoint(2) }]
     );
     assert_eq!(payments::coins_of(&held, &[4; 32]), BTreeSet::from([outpoint(5)]));
-    assert_eq!(rollback::of(&held, &member(2)).unwrap(), Some(signed_counter(300)));
+    assert_eq!(rollback::peer_counter(&held, &member(2)).unwrap(), Some(signed_counter(300)));
     assert_eq!(blame::accusations(&held).unwrap(), [accusation()]);
-    assert_eq!(held.guard().policy(), Versioned { version: 1, policy: Some(policy()) });
+    assert_eq!(held.enforcer().policy(), VersionedPolicy { version: 1, policy: Some(policy()) });
     let head = db.get(Family::Claims, b"audit-head").unwrap().unwrap();
-    assert_eq!(head, rows::encode(&held.guard().head()).unwrap());
-    let state = held.guard().state();
+    assert_eq!(head, rows::encode(&held.enforcer().head()).unwrap());
+    let state = held.enforcer().state();
     assert_eq!(state.approvals.answer(&[6; 32], NOW), Some(Err("no".into())));
     assert!(state.book.has_left(&[13; 32]));
-    assert_eq!(Fence { run: 0, ..state.fence.clone() }, own_counter());
+    assert_eq!(OwnCounter { run: 0, ..state.counter.clone() }, own_counter());
 }

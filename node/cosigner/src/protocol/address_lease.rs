@@ -19,22 +19,22 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::wallet::keychain::{ChainId, KeyId, Keychains};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::context::config::Layout;
 use crate::context::locks::LockKey;
 use crate::env::{Instant, entropy, sleep};
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::{reshare, rollback};
-use crate::session::channel::{Heard, Link};
+use crate::session::channel::{Received, Session};
 use crate::session::gather::Reply;
 use crate::session::table::SessionKind;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::leases::Grant;
 use crate::timeouts::{ADDRESS_LEASE_PER_INDEX, ADDRESS_LEASE_REPLY, STATUS_REPLY};
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{LeaseRange, Message, NO_WALLET, Topic};
+use crate::wire::{LeaseRange, Message, NO_WALLET, SessionHeader};
 
 /// Maximum number of indexes per range, and of ranges per request.
 const MAX_COUNT: u32 = 10_000;
@@ -79,75 +79,77 @@ fn scripts_hash(keys: &Keychains, ranges: &[LeaseRange]) -> [u8; 32] {
     sha256::Hash::from_engine(engine).to_byte_array()
 }
 
-fn grant(core: &Core, holding: &Holding, to: MemberId, ranges: &[LeaseRange]) -> Result<Grant, HoldingError> {
-    if matches!(core.layout, Layout::Embedded { .. }) {
+fn grant(cx: &Context, share_state: &EpochState, to: MemberId, ranges: &[LeaseRange]) -> Result<Grant, StateError> {
+    if matches!(cx.layout, Layout::Embedded { .. }) {
         // Embedded co-signers need no quota: all belong to this node, and most have no ledger that shows which
         // addresses were used.
-        return holding.leases().take(ranges).map(|taken| if taken { Grant::Yes } else { Grant::Behind });
+        return share_state.leases().take(ranges).map(|taken| if taken { Grant::Yes } else { Grant::Behind });
     }
-    holding.leases().grant(to, ranges, Instant::now())
+    share_state.leases().grant(to, ranges, Instant::now())
 }
 
 /// Handles a lease request from another coordinator.
-pub fn asked(core: &Arc<Core>, from: MemberId, topic: Topic, ranges: &[LeaseRange]) {
-    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
-        return core.peers.refuse(&topic, from, Refusal::UnknownWallet);
+pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, ranges: &[LeaseRange]) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
+        return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
-    if holding.epoch() != topic.epoch {
-        return core.peers.refuse(&topic, from, Refusal::OtherEpoch(holding.epoch().0));
+    if share_state.epoch() != header.epoch {
+        return cx.peers.refuse(&header, from, Refusal::OtherEpoch(share_state.epoch().0));
     }
-    if holding.is_unconfirmed() {
-        return core.peers.refuse(&topic, from, Refusal::Restored);
+    if share_state.is_unconfirmed() {
+        return cx.peers.refuse(&header, from, Refusal::Restored);
     }
-    if let Err(refusal) = holding.remembers() {
-        return core.peers.refuse(&topic, from, refusal);
+    if let Err(refusal) = share_state.check_not_rolled_back() {
+        return cx.peers.refuse(&header, from, refusal);
     }
-    let suspended = holding.suspended();
-    if let Some(member) = [from, core.me()].iter().find(|member| suspended.contains(member)) {
-        return core.peers.refuse(&topic, from, Refusal::Suspended(peer_name(member)));
+    let suspended = share_state.suspended();
+    if let Some(member) = [from, cx.me()].iter().find(|member| suspended.contains(member)) {
+        return cx.peers.refuse(&header, from, Refusal::Suspended(peer_name(member)));
     }
     if let Some(refusal) = malformed(ranges) {
-        return core.peers.refuse(&topic, from, refusal);
+        return cx.peers.refuse(&header, from, refusal);
     }
-    let answer = match grant(core, &holding, from, ranges) {
-        Ok(Grant::Yes) => Message::Granted { scripts: scripts_hash(holding.keys(), ranges) },
-        Ok(Grant::Behind) => Message::Behind(holding.leases().marks()),
-        Ok(Grant::No(refusal)) => return core.peers.refuse(&topic, from, refusal),
+    let answer = match grant(cx, &share_state, from, ranges) {
+        Ok(Grant::Yes) => Message::Granted { scripts: scripts_hash(share_state.keys(), ranges) },
+        Ok(Grant::Behind) => Message::Behind(share_state.leases().high_water_marks()),
+        Ok(Grant::No(refusal)) => return cx.peers.refuse(&header, from, refusal),
         Err(error) => Message::Refuse(Refusal::Storage(error.to_string())),
     };
     let granted = matches!(answer, Message::Granted { .. });
-    core.peers.send(&topic, 0, from, &answer);
-    if granted && let Some(host) = core.host() {
-        host.leased_elsewhere(topic.wallet, ranges);
+    cx.peers.send(&header, 0, from, &answer);
+    if granted && let Some(host) = cx.host() {
+        host.leased_elsewhere(header.wallet, ranges);
     }
 }
 
 /// Leases the requested number of indexes on each chain from t members. Returns the ranges that this coordinator now
 /// owns.
 pub async fn lease(
-    core: &Core,
-    holding: &Arc<Holding>,
+    cx: &Context,
+    share_state: &Arc<EpochState>,
     counts: &[(ChainId, u32)],
 ) -> Result<Vec<LeaseRange>, QuorumError> {
-    epoch_retry::across(core, holding, async |holding, other_epoch| lease_in(core, holding, counts, other_epoch).await)
-        .await
+    epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
+        lease_in(cx, share_state, counts, other_epoch).await
+    })
+    .await
 }
 
 async fn lease_in(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     counts: &[(ChainId, u32)],
     other_epoch: &OtherEpoch,
 ) -> Result<Vec<LeaseRange>, QuorumError> {
-    if let Some(refusal) = holding.own_refusal(&core.me()) {
+    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
         return Err(QuorumError::OwnRefusal(refusal));
     }
     let storage = QuorumError::from;
     // After a restore from an old backup, the chain can show payments above every high-water mark that the members
     // remember.
-    let used = holding.leases().used_ends().map_err(storage)?;
+    let used = share_state.leases().used_ends().map_err(storage)?;
     for tries in 0..MAX_TRIES {
-        let marks: BTreeMap<ChainId, u32> = holding.leases().marks().into_iter().collect();
+        let marks: BTreeMap<ChainId, u32> = share_state.leases().high_water_marks().into_iter().collect();
         let ranges: Vec<LeaseRange> = counts
             .iter()
             .map(|(chain, count)| LeaseRange {
@@ -160,14 +162,14 @@ async fn lease_in(
             return Err(QuorumError::Internal("no address indexes are left".to_owned()));
         }
         // Another coordinator has just taken part of the range.
-        if !holding.leases().take(&ranges).map_err(storage)? {
+        if !share_state.leases().take(&ranges).map_err(storage)? {
             continue;
         }
-        match ask(core, holding, &ranges, other_epoch).await {
+        match ask(cx, share_state, &ranges, other_epoch).await {
             Ok(true) => return Ok(ranges),
             Ok(false) => {}
             Err(error) => {
-                holding.leases().put_back(&ranges).map_err(storage)?;
+                share_state.leases().put_back(&ranges).map_err(storage)?;
                 return Err(error);
             }
         }
@@ -180,21 +182,21 @@ async fn lease_in(
 /// Requests grants for the ranges. Returns false, after raising the high-water marks, if another coordinator holds part
 /// of them.
 async fn ask(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     ranges: &[LeaseRange],
     other_epoch: &OtherEpoch,
 ) -> Result<bool, QuorumError> {
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
-    let info = core.session_info(&topic, SessionKind::Lease, core.me());
-    let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-    let suspended = holding.suspended();
-    let asked = holding.members().iter().copied().filter(|member| !suspended.contains(member));
-    let link = Link::new(&core.peers, topic, inbox, asked);
-    let mut replies = link.gather(&Message::Lease(ranges.to_vec())).showing("waiting for grants");
-    let expected = scripts_hash(holding.keys(), ranges);
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+    let info = cx.session_info(&header, SessionKind::Lease, cx.me());
+    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let suspended = share_state.suspended();
+    let asked = share_state.members().iter().copied().filter(|member| !suspended.contains(member));
+    let channel = Session::new(&cx.peers, header, inbox, asked);
+    let mut replies = channel.gather(&Message::Lease(ranges.to_vec())).showing("waiting for grants");
+    let expected = scripts_hash(share_state.keys(), ranges);
     let mut missing = Vec::new();
-    let needed = usize::from(holding.threshold());
+    let needed = usize::from(share_state.threshold());
     let mut granted = 1;
     let mut behind = Vec::new();
     let indexes = ranges.iter().map(|range| range.count).fold(0, u32::saturating_add);
@@ -212,17 +214,17 @@ async fn ask(
                 Message::Behind(marks) => behind.push((from, marks)),
                 Message::Refuse(refusal) => {
                     if let Refusal::OtherEpoch(theirs) = refusal {
-                        holding.later().heard_of_epoch(Epoch(theirs));
+                        share_state.later().note_claimed(Epoch(theirs));
                         other_epoch.note();
                     }
                     missing.push(Missing::refused(from, &refusal));
                 }
                 _ => missing.push(Missing::silent(from)),
             },
-            Reply::Unreachable(member) => missing.push(core.peers.unreachable(member)),
+            Reply::Unreachable(member) => missing.push(cx.peers.unreachable(member)),
             Reply::Silent(members) => {
                 for member in members {
-                    core.peers.suspect(member);
+                    cx.peers.suspect(member);
                     missing.push(Missing::silent(member));
                 }
             }
@@ -232,7 +234,7 @@ async fn ask(
         return Ok(true);
     }
     for (member, marks) in &behind {
-        follow(core, holding, *member, marks).map_err(QuorumError::from)?;
+        adopt_marks(cx, share_state, *member, marks).map_err(QuorumError::from)?;
     }
     if !behind.is_empty() {
         return Ok(false);
@@ -246,68 +248,74 @@ async fn ask(
 }
 
 /// Raises the address high-water marks to those reported by a member, and makes the wallet watch the new ranges.
-pub fn follow(core: &Core, holding: &Holding, by: MemberId, marks: &[(ChainId, u32)]) -> Result<(), HoldingError> {
-    let new = holding.leases().raise_marks(by, marks)?;
+pub fn adopt_marks(
+    cx: &Context,
+    share_state: &EpochState,
+    by: MemberId,
+    marks: &[(ChainId, u32)],
+) -> Result<(), StateError> {
+    let new = share_state.leases().raise_marks(by, marks)?;
     if !new.is_empty()
-        && let Some(host) = core.host()
+        && let Some(host) = cx.host()
     {
-        host.leased_elsewhere(holding.wallet(), &new);
+        host.leased_elsewhere(share_state.wallet(), &new);
     }
     Ok(())
 }
 
 /// Asks a newly connected member for its address high-water marks, so that its scripts are watched here too. Also
 /// learns its epoch: it may have joined while this node was offline, or reshared without this node.
-pub async fn compare_marks(core: &Arc<Core>, member: MemberId) {
-    let is_of = |holding: &Arc<Holding>| holding.index_of(&member).is_some();
-    let is_configured = || !core.shares.holdings().is_empty() && core.policy().cosigners.contains(&member);
-    if core.is_stopping() || !(core.shares.holdings().iter().any(is_of) || is_configured()) {
+pub async fn exchange_status(cx: &Arc<Context>, member: MemberId) {
+    let is_of = |share_state: &Arc<EpochState>| share_state.index_of(&member).is_some();
+    let is_configured = || !cx.shares.all().is_empty() && cx.membership().cosigners.contains(&member);
+    if cx.is_stopping() || !(cx.shares.all().iter().any(is_of) || is_configured()) {
         return;
     }
-    let topic = core.peers.fresh_topic(NO_WALLET, Epoch(0));
-    let info = core.session_info(&topic, SessionKind::Probe, core.me());
-    let Ok(inbox) = core.sessions.open(info) else { return };
-    let link = Link::new(&core.peers, topic, inbox, [member]);
-    if !link.send(member, 0, &Message::Probe) {
+    let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
+    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let Ok(inbox) = cx.sessions.open(info) else { return };
+    let channel = Session::new(&cx.peers, header, inbox, [member]);
+    if !channel.send(member, 0, &Message::Probe) {
         return;
     }
-    let Heard::Message(_, Message::Status(status)) = link.next(Instant::now() + STATUS_REPLY).await else { return };
-    drop(link);
-    let is_listed = |holding: &Arc<Holding>| status.wallets.iter().any(|row| row.wallet == holding.wallet());
-    let unlisted =
-        core.shares.holdings().iter().filter(|of| is_of(of) && !is_listed(of)).map(|of| of.wallet()).collect();
-    ask_what_became(core, member, unlisted);
+    let Received::Message(_, Message::Status(status)) = channel.next(Instant::now() + STATUS_REPLY).await else {
+        return;
+    };
+    drop(channel);
+    let is_listed = |share_state: &Arc<EpochState>| status.wallets.iter().any(|row| row.wallet == share_state.wallet());
+    let unlisted = cx.shares.all().iter().filter(|of| is_of(of) && !is_listed(of)).map(|of| of.wallet()).collect();
+    ask_about_unlisted(cx, member, unlisted);
     for row in status.wallets {
-        let Some(holding) = core.shares.holding(&row.wallet) else { continue };
-        holding.later().heard_of_epoch(row.epoch);
-        if holding.index_of(&member).is_none() {
+        let Some(share_state) = cx.shares.get(&row.wallet) else { continue };
+        share_state.later().note_claimed(row.epoch);
+        if share_state.index_of(&member).is_none() {
             continue;
         }
-        rollback::compare(core, &holding, member, row.yours.as_ref());
-        if holding.suspended().contains(&member) {
+        rollback::compare(cx, &share_state, member, row.yours.as_ref());
+        if share_state.suspended().contains(&member) {
             continue;
         }
-        if let Err(error) = follow(core, &holding, member, &row.marks) {
-            tracing::warn!(wallet = holding.name(), %error, "address leases of other coordinators not stored");
+        if let Err(error) = adopt_marks(cx, &share_state, member, &row.marks) {
+            tracing::warn!(wallet = share_state.name(), %error, "address leases of other coordinators not stored");
         }
     }
 }
 
 /// Queries the outcome for wallets that a peer did not list. Members report a wallet only to its current members, so a
 /// removed member has to ask. Runs in the background, because an unresponsive member costs one timeout per wallet.
-fn ask_what_became(core: &Arc<Core>, unlisted_by: MemberId, wallets: Vec<WalletId>) {
+fn ask_about_unlisted(cx: &Arc<Context>, unlisted_by: MemberId, wallets: Vec<WalletId>) {
     if wallets.is_empty() {
         return;
     }
-    let Some(one_at_a_time) = core.locks.try_lock(LockKey::UnlistedBy(unlisted_by)) else { return };
-    core.spawn(async move |core| {
+    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::UnlistedBy(unlisted_by)) else { return };
+    cx.spawn(async move |cx| {
         let _one_at_a_time = one_at_a_time;
-        for holding in wallets.iter().filter_map(|wallet| core.shares.holding(wallet)) {
-            if !core.is_stopping()
-                && holding.later().later_epoch().is_none()
-                && reshare::is_left_behind(core, &holding).await
+        for share_state in wallets.iter().filter_map(|wallet| cx.shares.get(wallet)) {
+            if !cx.is_stopping()
+                && share_state.later().later_epoch().is_none()
+                && reshare::is_left_behind(cx, &share_state).await
             {
-                holding.later().heard_of_epoch(Epoch(holding.epoch().0.saturating_add(1)));
+                share_state.later().note_claimed(Epoch(share_state.epoch().0.saturating_add(1)));
             }
         }
     });

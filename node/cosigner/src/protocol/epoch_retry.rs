@@ -4,10 +4,10 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, sleep};
 use crate::error::QuorumError;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::{EPOCH_MISMATCH_TIMEOUT, EPOCH_RETRY_INTERVAL, MAX_EPOCH_RETRY_INTERVAL};
 
 /// Set when a request was refused because the other member is in a different epoch.
@@ -23,13 +23,13 @@ impl OtherEpoch {
 /// Runs `work` with the current share. If it fails because other members are in a different epoch, retries for a short
 /// time with whichever share is then current.
 pub async fn across<T>(
-    core: &Core,
-    holding: &Arc<Holding>,
-    mut work: impl AsyncFnMut(&Holding, &OtherEpoch) -> Result<T, QuorumError>,
+    cx: &Context,
+    share_state: &Arc<EpochState>,
+    mut work: impl AsyncFnMut(&EpochState, &OtherEpoch) -> Result<T, QuorumError>,
 ) -> Result<T, QuorumError> {
     let (mut ends, mut pause) = (None, EPOCH_RETRY_INTERVAL);
     loop {
-        let present = core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding));
+        let present = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
         let other = OtherEpoch::default();
         match work(&present, &other).await {
             Err(_)

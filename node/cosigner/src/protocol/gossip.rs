@@ -17,17 +17,17 @@ use tss_wallet::audit::{self, Entry};
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::wallet::keychain::KeyId;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::context::config::Layout;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::protocol::signing::authorize;
 use crate::protocol::{address_lease, reshare, rollback};
 use crate::schema::rows;
-use crate::share::deferred::Unplaced;
-use crate::share::epoch::Holding;
+use crate::share::deferred::DeferredTransactions;
+use crate::share::epoch::EpochState;
 use crate::validate::request::LEASE_WINDOW;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{AddressLabel, Blob, Message, Topic};
+use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
 
 /// The maximum number of labels in one message.
 const MAX_LABELS: usize = 500;
@@ -37,57 +37,62 @@ const MAX_MESSAGE_BYTES: usize = 500_000;
 const MAX_LABEL_BYTES: usize = 1_000;
 
 /// Sends the other members a transaction that is being broadcast.
-pub fn announce(core: &Core, holding: &Holding, transaction: &Transaction) {
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+pub fn announce(cx: &Context, share_state: &EpochState, transaction: &Transaction) {
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let message = Message::Sent(vec![Blob(serialize(transaction))]);
-    for member in holding.others().filter(|member| core.peers.is_online(member)) {
-        core.peers.send(&topic, 0, member, &message);
+    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
+        cx.peers.send(&header, 0, member, &message);
     }
 }
 
 /// Sends a fully signed transaction to the other members, which test it against their mempools. Skipped for embedded
 /// co-signers, which share one mempool.
-pub fn finished(core: &Core, holding: &Holding, transaction: &Transaction) {
-    if matches!(core.layout, Layout::Embedded { .. }) {
+pub fn finished(cx: &Context, share_state: &EpochState, transaction: &Transaction) {
+    if matches!(cx.layout, Layout::Embedded { .. }) {
         return;
     }
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let message = Message::Finished(Blob(serialize(transaction)));
-    for member in holding.others().filter(|member| core.peers.is_online(member)) {
-        core.peers.send(&topic, 0, member, &message);
+    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
+        cx.peers.send(&header, 0, member, &message);
     }
 }
 
 /// Handles a fully signed transaction from the member that coordinated it.
-pub async fn finished_by(core: &Core, from: MemberId, topic: &Topic, transaction: &Blob) {
-    let holding = core.shares.of_member(&topic.wallet, &from);
-    if let Some((holding, transaction)) = holding.zip(deserialize(&transaction.0).ok()) {
-        authorize::try_finished(core, &holding, from, &transaction).await;
+pub async fn on_finished(cx: &Context, from: MemberId, header: &SessionHeader, transaction: &Blob) {
+    let share_state = cx.shares.of_member(&header.wallet, &from);
+    if let Some((share_state, transaction)) = share_state.zip(deserialize(&transaction.0).ok()) {
+        authorize::try_finished(cx, &share_state, from, &transaction).await;
     }
 }
 
 /// Sends an address label to the other members.
-pub fn label(core: &Core, holding: &Holding, label: AddressLabel) {
+pub fn label(cx: &Context, share_state: &EpochState, label: AddressLabel) {
     if label.label.len() > MAX_LABEL_BYTES {
         return;
     }
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let message = Message::Labels { fill: false, labels: vec![label] };
-    for member in holding.others().filter(|member| core.peers.is_online(member)) {
-        core.peers.send(&topic, 0, member, &message);
+    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
+        cx.peers.send(&header, 0, member, &message);
     }
 }
 
 /// Suspends a member for the given reason, or resumes it if the reason is `None`. The change is stored and in the audit
 /// log before the other members are notified and before this returns.
-pub fn suspend(core: &Core, holding: &Holding, member: MemberId, reason: Option<&str>) -> Result<(), HoldingError> {
-    holding.suspend(member, reason)?;
+pub fn suspend(
+    cx: &Context,
+    share_state: &EpochState,
+    member: MemberId,
+    reason: Option<&str>,
+) -> Result<(), StateError> {
+    share_state.suspend(member, reason)?;
     if reason.is_some() {
-        reshare::end_those_with(core, holding.wallet(), &member);
+        reshare::abort_ceremonies_with(cx, share_state.wallet(), &member);
     }
-    core.limits.forgive(holding.wallet());
-    holding.guard().log(&Entry {
-        time: core.chain().now(),
+    cx.limits.reset_aborted_reshares(share_state.wallet());
+    share_state.enforcer().log(&Entry {
+        time: cx.chain().now(),
         kind: audit::Kind::Suspension,
         request: None,
         session: None,
@@ -96,114 +101,123 @@ pub fn suspend(core: &Core, holding: &Holding, member: MemberId, reason: Option<
         outcome: if reason.is_some() { "suspend" } else { "resume" }.to_owned(),
         detail: reason.unwrap_or_default().to_owned(),
     })?;
-    holding.guard().settle()?;
-    rollback::announce(core, holding);
-    for other in holding.others().filter(|other| core.peers.is_online(other)) {
-        tell_suspensions(core, holding, other);
+    share_state.enforcer().sync()?;
+    rollback::announce(cx, share_state);
+    for other in share_state.others().filter(|other| cx.peers.is_online(other)) {
+        send_suspensions(cx, share_state, other);
     }
     Ok(())
 }
 
-fn tell_suspensions(core: &Core, holding: &Holding, member: MemberId) {
-    let entries = holding.guard().head().entries;
-    let message = Message::Suspensions { entries, members: holding.suspended().into_iter().collect() };
-    core.peers.send(&core.peers.fresh_topic(holding.wallet(), holding.epoch()), 0, member, &message);
+fn send_suspensions(cx: &Context, share_state: &EpochState, member: MemberId) {
+    let entries = share_state.enforcer().head().entries;
+    let message = Message::Suspensions { entries, members: share_state.suspended().into_iter().collect() };
+    cx.peers.send(&cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
 }
 
 /// Handles another member's list of the members that its operator has suspended.
-pub fn suspensions_by(core: &Core, from: MemberId, topic: &Topic, entries: u64, members: &[MemberId]) {
-    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else { return };
+pub fn on_suspensions(cx: &Context, from: MemberId, header: &SessionHeader, entries: u64, members: &[MemberId]) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
     if members.len() > MAX_MEMBERS {
         tracing::warn!(%from, "suspensions dropped");
         return;
     }
-    for (member, suspended) in holding.suspensions().told_suspended(&holding.public().roster, from, entries, members) {
-        let (wallet, by, member) = (holding.name(), peer_name(&from), peer_name(&member));
+    for (member, suspended) in
+        share_state.suspensions().told_suspended(&share_state.public().roster, from, entries, members)
+    {
+        let (wallet, by, member) = (share_state.name(), peer_name(&from), peer_name(&member));
         tracing::warn!(wallet, by, member, suspended, "suspension by another operator; it binds nobody here");
     }
 }
 
 /// After this node opens a wallet, asks the other members for missed updates and for their address high-water marks.
-pub fn ask(core: &Arc<Core>, holding: &Holding) {
-    for member in holding.others().filter(|member| core.peers.is_online(member)) {
-        core.peers.send(&core.peers.fresh_topic(holding.wallet(), holding.epoch()), 0, member, &Message::AskNews);
-        core.spawn(async move |core| address_lease::compare_marks(core, member).await);
+pub fn ask(cx: &Arc<Context>, share_state: &EpochState) {
+    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
+        cx.peers.send(
+            &cx.peers.fresh_header(share_state.wallet(), share_state.epoch()),
+            0,
+            member,
+            &Message::AskGossip,
+        );
+        cx.spawn(async move |cx| address_lease::exchange_status(cx, member).await);
     }
 }
 
 /// Handles a member that has opened a wallet, possibly from a backup: the two members exchange their state.
-pub async fn news_for(core: &Arc<Core>, member: MemberId, topic: &Topic) {
-    let known = core.shares.of_member(&topic.wallet, &member);
-    let Some(holding) = known.filter(|holding| !holding.suspended().contains(&member)) else { return };
-    if core.limits.may_ask_news(member) {
-        tell(core, &holding, member);
-        address_lease::compare_marks(core, member).await;
+pub async fn on_ask(cx: &Arc<Context>, member: MemberId, header: &SessionHeader) {
+    let known = cx.shares.of_member(&header.wallet, &member);
+    let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&member)) else { return };
+    if cx.limits.may_ask_gossip(member) {
+        send_state(cx, &share_state, member);
+        address_lease::exchange_status(cx, member).await;
     }
 }
 
 /// Sends a member that has connected the updates it may have missed.
-pub fn catch_up(core: &Core, member: MemberId) {
-    for holding in core.shares.holdings().iter().filter(|holding| holding.index_of(&member).is_some()) {
-        tell(core, holding, member);
+pub fn catch_up(cx: &Context, member: MemberId) {
+    for share_state in cx.shares.all().iter().filter(|share_state| share_state.index_of(&member).is_some()) {
+        send_state(cx, share_state, member);
     }
 }
 
-fn tell(core: &Core, holding: &Holding, member: MemberId) {
-    rollback::give_back(core, holding, member);
-    tell_suspensions(core, holding, member);
-    if let Some(ban) = rows::or_warn(holding.db(), holding.store().bans()).and_then(|bans| bans.get(&member).cloned()) {
-        core.peers.send(
-            &core.peers.fresh_topic(holding.wallet(), holding.epoch()),
+fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
+    rollback::return_replaced(cx, share_state, member);
+    send_suspensions(cx, share_state, member);
+    if let Some(ban) =
+        rows::or_warn(share_state.db(), share_state.store().bans()).and_then(|bans| bans.get(&member).cloned())
+    {
+        cx.peers.send(
+            &cx.peers.fresh_header(share_state.wallet(), share_state.epoch()),
             0,
             member,
-            &Message::Apart(ban.epoch),
+            &Message::PairBanned(ban.epoch),
         );
     }
-    payments::tell(core, holding, [member]);
-    let Some(host) = core.host() else { return };
-    let (wallet, epoch) = (holding.wallet(), holding.epoch());
+    payments::send(cx, share_state, [member]);
+    let Some(host) = cx.host() else { return };
+    let (wallet, epoch) = (share_state.wallet(), share_state.epoch());
     let transactions: Vec<Blob> = host.unconfirmed(wallet).iter().map(|tx| Blob(serialize(tx))).collect();
     for transactions in by_size(&transactions) {
-        core.peers.send(&core.peers.fresh_topic(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
+        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
     }
     let mut labels = host.labels(wallet);
     labels.retain(|label| label.label.len() <= MAX_LABEL_BYTES);
     for labels in labels.chunks(MAX_LABELS) {
         let message = Message::Labels { fill: true, labels: labels.to_vec() };
-        core.peers.send(&core.peers.fresh_topic(wallet, epoch), 0, member, &message);
+        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &message);
     }
 }
 
 /// Submits transactions from another member to this node's mempool, which validates them like any others.
-pub fn sent_by(core: &Core, from: MemberId, topic: &Topic, transactions: &[Blob]) {
-    if core.shares.holding(&topic.wallet).is_none_or(|holding| holding.index_of(&from).is_none()) {
+pub fn on_sent(cx: &Context, from: MemberId, header: &SessionHeader, transactions: &[Blob]) {
+    if cx.shares.get(&header.wallet).is_none_or(|share_state| share_state.index_of(&from).is_none()) {
         return;
     }
     for transaction in transactions {
         let Ok(transaction) = deserialize::<Transaction>(&transaction.0) else { return };
-        place(core, from, transaction, true);
+        submit_or_defer(cx, from, transaction, true);
     }
 }
 
-pub(crate) fn place(core: &Core, from: MemberId, transaction: Transaction, is_new: bool) {
-    let Err(error) = core.chain.submit(&transaction, true) else { return };
+pub(crate) fn submit_or_defer(cx: &Context, from: MemberId, transaction: Transaction, is_new: bool) {
+    let Err(error) = cx.chain.submit(&transaction, true) else { return };
     if is_new {
         let txid = transaction.compute_txid();
         tracing::info!(%from, %txid, %error, "a transaction sent by another member is not in this mempool");
     }
-    unplaced(core).keep(from, transaction, &error.0);
+    deferred(cx).keep(from, transaction, &error.0);
 }
 
 /// Retries the deferred transactions after the chain has grown, since the mempool may accept them now.
-pub fn place_again(core: &Core) {
-    let waiting = unplaced(core).take();
+pub fn retry_deferred(cx: &Context) {
+    let waiting = deferred(cx).take();
     for (from, transaction) in waiting {
-        place(core, from, transaction, false);
+        submit_or_defer(cx, from, transaction, false);
     }
 }
 
-fn unplaced(core: &Core) -> MutexGuard<'_, Unplaced> {
-    core.unplaced.lock()
+fn deferred(cx: &Context) -> MutexGuard<'_, DeferredTransactions> {
+    cx.deferred.lock()
 }
 
 /// Splits a list into parts that each fit in one message. A single transaction always gets a part, whatever its size.
@@ -223,11 +237,11 @@ fn by_size(mut transactions: &[Blob]) -> Vec<&[Blob]> {
 }
 
 /// Handles address labels from another member. With `fill`, only addresses that have no label here are labelled.
-pub fn labels_by(core: &Core, from: MemberId, topic: &Topic, fill: bool, labels: &[AddressLabel]) {
-    let known = core.shares.of_member(&topic.wallet, &from);
-    let Some(holding) = known.filter(|holding| !holding.suspended().contains(&from)) else { return };
+pub fn on_labels(cx: &Context, from: MemberId, header: &SessionHeader, fill: bool, labels: &[AddressLabel]) {
+    let known = cx.shares.of_member(&header.wallet, &from);
+    let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
     // Accept labels only for addresses that could have been handed out.
-    let marks = holding.leases().marks();
+    let marks = share_state.leases().high_water_marks();
     let is_near = |key: &KeyId| {
         let mark = marks.iter().find(|(chain, _)| *chain == key.chain).map_or(0, |(_, mark)| *mark);
         key.index < mark.saturating_add(LEASE_WINDOW)
@@ -237,21 +251,21 @@ pub fn labels_by(core: &Core, from: MemberId, topic: &Topic, fill: bool, labels:
         tracing::warn!(%from, "labels dropped");
         return;
     }
-    if let Some(host) = core.host() {
-        host.labelled(topic.wallet, labels, fill);
+    if let Some(host) = cx.host() {
+        host.labels_received(header.wallet, labels, fill);
     }
 }
 
 /// Refuses a payment that spends a coin already spent by another payment, and sends that other payment to the
 /// coordinator, which has not seen it.
-pub fn refuse_spent(core: &Core, holding: &Holding, by: MemberId, inputs: &[OutPoint]) -> Option<Refusal> {
-    let host = core.host()?;
+pub fn refuse_spent(cx: &Context, share_state: &EpochState, by: MemberId, inputs: &[OutPoint]) -> Option<Refusal> {
+    let host = cx.host()?;
     for (position, coin) in inputs.iter().enumerate() {
-        let Some(spender) = host.spender(holding.wallet(), coin) else { continue };
+        let Some(spender) = host.spender(share_state.wallet(), coin) else { continue };
         // A transaction that has left the mempool may have been abandoned at the coordinator and must not be revived.
-        if by != core.me() && core.chain().mempool_transaction(&spender.compute_txid()).is_some() {
-            let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
-            core.peers.send(&topic, 0, by, &Message::Sent(vec![Blob(serialize(&spender))]));
+        if by != cx.me() && cx.chain().mempool_transaction(&spender.compute_txid()).is_some() {
+            let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+            cx.peers.send(&header, 0, by, &Message::Sent(vec![Blob(serialize(&spender))]));
         }
         // The number of inputs of a transaction fits in a `u32`.
         return Some(Refusal::CoinTaken(position as u32));

@@ -19,97 +19,98 @@ use rand::Rng;
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, entropy, sleep};
 use crate::error::QuorumError;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::protocol::gossip::{self, payments};
 use crate::schema::approval::OPEN_SECONDS;
-use crate::session::channel::Link;
+use crate::session::channel::Session;
 use crate::session::gather::Reply;
 use crate::session::table::SessionKind;
-use crate::share::epoch::Holding;
-use crate::share::reservations::keys::Holds;
+use crate::share::epoch::EpochState;
+use crate::share::reservations::keys::KeyReservations;
 use crate::timeouts::{KEY_LEASE_POLL, KEY_LEASE_REPLY};
 use crate::validate::request::Checked;
-use crate::wire::idempotency::{Claim, NameAnswer, NameRequest, digest};
+use crate::wire::idempotency::{KeyAnswer, KeyRequest, PaymentClaim, digest};
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Blob, Message, Topic};
+use crate::wire::{Blob, Message, SessionHeader};
 
 /// Range of the random delay between requests for a key that another coordinator holds. The delay grows with the number
 /// of attempts.
 const LOOK_AGAIN_MS: std::ops::Range<u64> = 20..120;
 const MAX_LOOK_AGAIN_TIMES: u32 = 8;
 
-fn holds(holding: &Holding) -> MutexGuard<'_, Holds> {
-    holding.names().lock()
+fn holds(share_state: &EpochState) -> MutexGuard<'_, KeyReservations> {
+    share_state.idempotency_keys().lock()
 }
 
 /// Frees a disconnected member's keys in all wallets.
-pub fn gone(core: &Core, member: &MemberId) {
-    core.shares.holdings().iter().for_each(|holding| holds(holding).free_all_of(member));
+pub fn on_disconnect(cx: &Context, member: &MemberId) {
+    cx.shares.all().iter().for_each(|share_state| holds(share_state).free_all_of(member));
 }
 
 /// Handles another coordinator's request to lease an idempotency key.
-pub fn asked(core: &Core, from: MemberId, topic: Topic, request: &NameRequest) {
-    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
-        return core.peers.refuse(&topic, from, Refusal::UnknownWallet);
+pub fn on_request(cx: &Context, from: MemberId, header: SessionHeader, request: &KeyRequest) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
+        return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
-    if let Some(refusal) = holding.own_refusal(&core.me()) {
-        return core.peers.refuse(&topic, from, refusal);
+    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
+        return cx.peers.refuse(&header, from, refusal);
     }
-    if holding.suspended().contains(&from) {
-        return core.peers.refuse(&topic, from, Refusal::Suspended(peer_name(&from)));
+    if share_state.suspended().contains(&from) {
+        return cx.peers.refuse(&header, from, Refusal::Suspended(peer_name(&from)));
     }
-    let mut answer = match answer(core, &holding, from, request) {
+    let mut answer = match answer(cx, &share_state, from, request) {
         Ok(answer) => answer,
         Err(error) => {
-            tracing::error!(wallet = holding.name(), %error, "an idempotency key cannot be looked up");
-            return core.peers.refuse(&topic, from, Refusal::Storage(error.to_string()));
+            tracing::error!(wallet = share_state.name(), %error, "an idempotency key cannot be looked up");
+            return cx.peers.refuse(&header, from, Refusal::Storage(error.to_string()));
         }
     };
     // As membership changes over time, records may have come from more senders than a quorum can have members.
     answer.heard_of.truncate(MAX_MEMBERS);
-    core.peers.send(&topic, 0, from, &Message::Named(answer));
+    cx.peers.send(&header, 0, from, &Message::KeyLease(answer));
 }
 
-fn answer(core: &Core, holding: &Holding, by: MemberId, request: &NameRequest) -> Result<NameAnswer, HoldingError> {
-    let payment = holds(holding).payment(&request.name);
-    let open = || holding.guard().open_questions(core.chain().now());
+fn answer(cx: &Context, share_state: &EpochState, by: MemberId, request: &KeyRequest) -> Result<KeyAnswer, StateError> {
+    let payment = holds(share_state).payment(&request.name);
+    let open = || share_state.enforcer().pending_approvals(cx.chain().now());
     let asks = payment.is_some() && open().iter().any(|(_, question)| question.txid == payment);
-    let patience = if asks { Duration::from_secs(OPEN_SECONDS) } else { core.signing_timeout };
+    let timeout = if asks { Duration::from_secs(OPEN_SECONDS) } else { cx.signing_timeout };
     // Take the lease first, so that its holder learns of everything signed before it.
-    let held = !holds(holding).take(request, by, Instant::now(), patience);
-    let known = holding.payments().payment_named(&request.name)?;
-    let transaction = known.as_ref().and_then(|claim| core.host()?.payment(holding.wallet(), claim));
+    let held = !holds(share_state).take(request, by, Instant::now(), timeout);
+    let known = share_state.payments().payment_by_digest(&request.name)?;
+    let transaction = known.as_ref().and_then(|claim| cx.host()?.payment(share_state.wallet(), claim));
     let transaction = transaction.map(|transaction| Blob(serialize(&transaction)));
-    let heard_of = payments::coins_of(holding, &request.name).into_iter().collect();
-    Ok(NameAnswer { held, asks, known, transaction, heard_of })
+    let heard_of = payments::coins_of(share_state, &request.name).into_iter().collect();
+    Ok(KeyAnswer { held, asks, known, transaction, heard_of })
 }
 
 /// Checks that a payment may be signed for a coordinator: no other coordinator holds its idempotency key, and it cannot
 /// confirm alongside an earlier payment under that key.
-pub fn admit(holding: &Holding, by: &MemberId, checked: &Checked) -> Result<(), Refusal> {
+pub fn admit(share_state: &EpochState, by: &MemberId, checked: &Checked) -> Result<(), Refusal> {
     let Some((name, txid)) = &checked.named else { return Ok(()) };
-    if !holds(holding).begin(&digest(name), by, *txid, Instant::now()) {
-        return Err(Refusal::NameHeld);
+    if !holds(share_state).begin(&digest(name), by, *txid, Instant::now()) {
+        return Err(Refusal::KeyHeld);
     }
-    fits(holding, checked)
+    check_consistent(share_state, checked)
 }
 
 /// Checks that a payment is the one that this member already signed under its idempotency key, or spends a wallet coin
 /// that all earlier ones spend, so that at most one can confirm. Inputs that do not belong to the wallet do not count.
-pub fn fits(holding: &Holding, checked: &Checked) -> Result<(), Refusal> {
+pub fn check_consistent(share_state: &EpochState, checked: &Checked) -> Result<(), Refusal> {
     let Some((name, txid)) = &checked.named else { return Ok(()) };
-    let excludes = |known: &Claim| known.txid == *txid || checked.own.iter().any(|coin| known.inputs.contains(coin));
-    let known = holding.payments().payment(name).map_err(|error| Refusal::Storage(error.to_string()))?;
+    let excludes =
+        |known: &PaymentClaim| known.txid == *txid || checked.own.iter().any(|coin| known.inputs.contains(coin));
+    let known = share_state.payments().payment(name).map_err(|error| Refusal::Storage(error.to_string()))?;
     if known.is_none_or(|known| excludes(&known)) { Ok(()) } else { Err(Refusal::OtherTransaction) }
 }
 
 /// Handles a coordinator's release of an idempotency key.
-pub fn done(core: &Core, from: MemberId, topic: Topic, request: &NameRequest) {
-    let holding = core.shares.of_member(&topic.wallet, &from);
-    holding.iter().for_each(|holding| holds(holding).free(request, &from));
+pub fn on_release(cx: &Context, from: MemberId, header: SessionHeader, request: &KeyRequest) {
+    let share_state = cx.shares.of_member(&header.wallet, &from);
+    share_state.iter().for_each(|share_state| holds(share_state).free(request, &from));
 }
 
 /// The result of one round of lease requests.
@@ -120,14 +121,14 @@ struct Round {
 }
 
 /// This coordinator's lease on an idempotency key, released on drop.
-pub struct NameLease<'a> {
-    core: &'a Core,
-    holding: Arc<Holding>,
-    request: NameRequest,
+pub struct KeyLease<'a> {
+    cx: &'a Context,
+    share_state: Arc<EpochState>,
+    request: KeyRequest,
     asked: BTreeSet<MemberId>,
     /// The members that answered the latest request.
     heard: BTreeSet<MemberId>,
-    claims: BTreeMap<MemberId, Claim>,
+    claims: BTreeMap<MemberId, PaymentClaim>,
     /// The coins that each member knows of from gossiped records for the key.
     heard_of: BTreeMap<MemberId, Vec<OutPoint>>,
 }
@@ -136,26 +137,26 @@ pub struct NameLease<'a> {
 /// signing timeout, or up to `approval` if an operator is being asked. After that, or if fewer than t members answer,
 /// proceeds without the lease. Fails if the payment is cancelled.
 pub async fn lease<'a>(
-    core: &'a Core,
-    holding: &Arc<Holding>,
+    cx: &'a Context,
+    share_state: &Arc<EpochState>,
     name: &str,
     approval: Duration,
     is_over: &dyn Fn() -> bool,
-) -> Result<NameLease<'a>, QuorumError> {
-    let seconds = u32::try_from((approval + core.signing_timeout).as_secs()).unwrap_or(u32::MAX);
-    let request = NameRequest { name: digest(name), token: core.peers.fresh_session(), seconds };
+) -> Result<KeyLease<'a>, QuorumError> {
+    let seconds = u32::try_from((approval + cx.signing_timeout).as_secs()).unwrap_or(u32::MAX);
+    let request = KeyRequest { name: digest(name), token: cx.peers.fresh_session(), seconds };
     let (asked, heard, claims, heard_of) = Default::default();
-    let mut lease = NameLease { core, holding: Arc::clone(holding), request, asked, heard, claims, heard_of };
-    let needed = usize::from(holding.threshold());
+    let mut lease = KeyLease { cx, share_state: Arc::clone(share_state), request, asked, heard, claims, heard_of };
+    let needed = usize::from(share_state.threshold());
     let started = Instant::now();
     for looks in 0.. {
-        if core.is_stopping() || is_over() {
+        if cx.is_stopping() || is_over() {
             return Err(QuorumError::Stopped);
         }
         let round = lease.ask_once().await?;
-        let patience = if round.asks { approval } else { core.signing_timeout };
+        let timeout = if round.asks { approval } else { cx.signing_timeout };
         // By this time the current holder has been preempted.
-        if round.granted >= needed || round.answered < needed || started.elapsed() >= patience + KEY_LEASE_REPLY {
+        if round.granted >= needed || round.answered < needed || started.elapsed() >= timeout + KEY_LEASE_REPLY {
             return Ok(lease);
         }
         // Two coordinators may each hold the key on some members, so release it and back off for a random time.
@@ -166,14 +167,14 @@ pub async fn lease<'a>(
     Err(QuorumError::Busy)
 }
 
-impl NameLease<'_> {
+impl KeyLease<'_> {
     /// The transactions that members report as signed under the key.
-    pub fn claims(&self) -> &BTreeMap<MemberId, Claim> {
+    pub fn claims(&self) -> &BTreeMap<MemberId, PaymentClaim> {
         &self.claims
     }
 
     /// The coins spent by the key's payment, according to the gossiped records of all members including this one.
-    pub fn heard_of(&self) -> BTreeSet<OutPoint> {
+    pub fn gossiped_coins(&self) -> BTreeSet<OutPoint> {
         self.heard_of.values().flatten().copied().collect()
     }
 
@@ -181,33 +182,33 @@ impl NameLease<'_> {
     /// know of it.
     pub fn witnesses(&self, txid: &Txid) -> (usize, usize) {
         let said = self.claims.values().filter(|claim| claim.txid == *txid).count();
-        (said, self.holding.members().len().saturating_sub(self.heard.len()))
+        (said, self.share_state.members().len().saturating_sub(self.heard.len()))
     }
 
     /// Whether no payment under the key is possible any more. A member that signed a lost transaction signs no other,
     /// and a payment needs this member and enough of the others. Returns false if the members that did not answer could
     /// have made a payment.
-    pub fn is_used_up(&self, is_lost: impl Fn(&Claim) -> bool) -> bool {
+    pub fn is_used_up(&self, is_lost: impl Fn(&PaymentClaim) -> bool) -> bool {
         let is_bound = |member: &&MemberId| self.claims.get(*member).is_some_and(&is_lost);
         let (bound, heard) = (self.heard.iter().filter(is_bound).count(), self.heard.len());
-        let (needed, members) = (usize::from(self.holding.threshold()), self.holding.members().len());
-        let is_stuck = is_bound(&&self.core.me()) || (bound > 0 && heard - bound < needed);
+        let (needed, members) = (usize::from(self.share_state.threshold()), self.share_state.members().len());
+        let is_stuck = is_bound(&&self.cx.me()) || (bound > 0 && heard - bound < needed);
         is_stuck && members.saturating_sub(heard) < needed
     }
 
     /// Whether some transaction is reported under the key by fewer than t members, so that the remaining answers are
     /// needed.
     fn is_in_doubt(&self) -> bool {
-        self.claims.values().any(|claim| self.witnesses(&claim.txid).0 < usize::from(self.holding.threshold()))
+        self.claims.values().any(|claim| self.witnesses(&claim.txid).0 < usize::from(self.share_state.threshold()))
     }
 
     /// Waits until no member reports another holder of the key, or until such a holder would be preempted. Fails if the
     /// payment is cancelled.
-    pub async fn outlast(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), QuorumError> {
+    pub async fn wait_until_free(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), QuorumError> {
         let started = Instant::now();
         while !is_over() {
             let round = self.ask_once().await?;
-            if round.granted == round.answered || started.elapsed() >= self.core.signing_timeout + KEY_LEASE_REPLY {
+            if round.granted == round.answered || started.elapsed() >= self.cx.signing_timeout + KEY_LEASE_REPLY {
                 return Ok(());
             }
             sleep(KEY_LEASE_POLL).await;
@@ -221,60 +222,61 @@ impl NameLease<'_> {
     }
 
     async fn ask_once(&mut self) -> Result<Round, QuorumError> {
-        let Self { core, ref holding, request, .. } = *self;
-        let own = answer(core, holding, core.me(), &request).map_err(QuorumError::from)?;
+        let Self { cx, ref share_state, request, .. } = *self;
+        let own = answer(cx, share_state, cx.me(), &request).map_err(QuorumError::from)?;
         let mut round = Round { granted: usize::from(!own.held), answered: 1, asks: own.asks };
-        self.heard = BTreeSet::from([core.me()]);
-        self.claims.extend(own.known.map(|claim| (core.me(), claim)));
-        self.heard_of.insert(core.me(), own.heard_of);
-        let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
-        let info = core.session_info(&topic, SessionKind::Lease, core.me());
-        let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-        let suspended = holding.suspended();
-        let link = Link::new(&core.peers, topic, inbox, holding.others().filter(|member| !suspended.contains(member)));
-        let mut replies = link.gather(&Message::Name(request)).showing("waiting for the name of a payment");
+        self.heard = BTreeSet::from([cx.me()]);
+        self.claims.extend(own.known.map(|claim| (cx.me(), claim)));
+        self.heard_of.insert(cx.me(), own.heard_of);
+        let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+        let info = cx.session_info(&header, SessionKind::Lease, cx.me());
+        let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+        let suspended = share_state.suspended();
+        let channel =
+            Session::new(&cx.peers, header, inbox, share_state.others().filter(|member| !suspended.contains(member)));
+        let mut replies = channel.gather(&Message::LeaseKey(request)).showing("waiting for the name of a payment");
         self.asked.extend(replies.waiting());
-        let needed = usize::from(holding.threshold());
+        let needed = usize::from(share_state.threshold());
         let deadline = Instant::now() + KEY_LEASE_REPLY;
         // Enough grants arrive quickly, but the slowest member may be the only one that remembers a payment under the
         // key. Wait for previously unresponsive members only when in doubt.
         let are_silent =
-            |waiting: &BTreeSet<MemberId>| waiting.iter().all(|member| core.peers.suspect_since(member).is_some());
-        let is_answer = |message: &Message| matches!(message, Message::Named(_) | Message::Refuse(_));
+            |waiting: &BTreeSet<MemberId>| waiting.iter().all(|member| cx.peers.suspect_since(member).is_some());
+        let is_answer = |message: &Message| matches!(message, Message::KeyLease(_) | Message::Refuse(_));
         while (round.granted < needed || self.is_in_doubt() || !are_silent(replies.waiting()))
             && let Some(reply) = replies.next(deadline, is_answer).await?
         {
             match reply {
                 Reply::Answer(from, message) => {
-                    let Message::Named(answer) = *message else { continue };
+                    let Message::KeyLease(answer) = *message else { continue };
                     round.answered += 1;
                     self.heard.insert(from);
                     round.granted += usize::from(!answer.held);
                     round.asks |= answer.asks;
                     if let Some(transaction) = answer.transaction {
-                        gossip::sent_by(core, from, link.topic(), &[transaction]);
+                        gossip::on_sent(cx, from, channel.header(), &[transaction]);
                     }
                     self.claims.extend(answer.known.map(|claim| (from, claim)));
                     self.heard_of.insert(from, answer.heard_of);
                 }
                 Reply::Unreachable(_) => {}
-                Reply::Silent(members) => members.into_iter().for_each(|member| core.peers.suspect(member)),
+                Reply::Silent(members) => members.into_iter().for_each(|member| cx.peers.suspect(member)),
             }
         }
         Ok(round)
     }
 
     fn release(&mut self) {
-        let Self { core, ref holding, request, .. } = *self;
-        holds(holding).free(&request, &core.me());
-        let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+        let Self { cx, ref share_state, request, .. } = *self;
+        holds(share_state).free(&request, &cx.me());
+        let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
         for member in std::mem::take(&mut self.asked) {
-            core.peers.tell(&topic, member, &Message::NameDone(request));
+            cx.peers.notify(&header, member, &Message::ReleaseKey(request));
         }
     }
 }
 
-impl Drop for NameLease<'_> {
+impl Drop for KeyLease<'_> {
     fn drop(&mut self) {
         self.release();
     }
@@ -292,14 +294,14 @@ mod tests {
     /// Equal to the lease duration in the test requests.
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    fn request(name: &str, token: u8) -> NameRequest {
-        NameRequest { name: digest(name), token: SessionId([token; 32]), seconds: 10 }
+    fn request(name: &str, token: u8) -> KeyRequest {
+        KeyRequest { name: digest(name), token: SessionId([token; 32]), seconds: 10 }
     }
 
     #[test]
     fn a_name_is_held_by_one_request_at_a_time() {
         let now = Instant::now();
-        let mut holds = Holds::default();
+        let mut holds = KeyReservations::default();
         assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
         assert!(holds.take(&request("a", 1), ONE, now, PATIENCE), "asked again");
         assert!(!holds.take(&request("a", 2), ONE, now, PATIENCE), "another call at the same member");
@@ -314,7 +316,7 @@ mod tests {
     #[test]
     fn whoever_has_asked_for_a_name_long_enough_gets_it_however_often_another_takes_it() {
         let start = Instant::now();
-        let mut holds = Holds::default();
+        let mut holds = KeyReservations::default();
         for second in 0..10 {
             let now = start + Duration::from_secs(second);
             holds.free(&request("a", second as u8), &ONE);
@@ -332,7 +334,7 @@ mod tests {
     #[test]
     fn a_payment_is_signed_under_a_name_for_its_holder_or_where_nobody_holds_it() {
         let now = Instant::now();
-        let (mut holds, name, txid) = (Holds::default(), digest("a"), Txid::all_zeros());
+        let (mut holds, name, txid) = (KeyReservations::default(), digest("a"), Txid::all_zeros());
         assert!(holds.begin(&name, &TWO, txid, now));
         assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
         assert!(!holds.begin(&name, &TWO, txid, now));
@@ -347,7 +349,7 @@ mod tests {
         let now = Instant::now();
         let (name, txid) = (digest("a"), Txid::all_zeros());
         for begun in [false, true] {
-            let mut holds = Holds::default();
+            let mut holds = KeyReservations::default();
             assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
             assert!(!holds.take(&request("a", 2), TWO, now, Duration::ZERO), "it begins to wait");
             assert!(holds.take(&request("a", 2), TWO, now, Duration::ZERO));
@@ -360,7 +362,7 @@ mod tests {
     #[test]
     fn a_name_is_free_again_after_its_time_or_when_its_holder_is_gone() {
         let now = Instant::now();
-        let mut holds = Holds::default();
+        let mut holds = KeyReservations::default();
         assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
         assert!(holds.take(&request("a", 2), TWO, now + PATIENCE, PATIENCE));
         holds.free_all_of(&TWO);
@@ -370,7 +372,7 @@ mod tests {
     #[test]
     fn a_member_that_holds_very_many_names_fills_no_memory() {
         let now = Instant::now();
-        let mut holds = Holds::default();
+        let mut holds = KeyReservations::default();
         for number in 0..MAX_HELD_PER_MEMBER + 10 {
             assert!(holds.take(&request(&number.to_string(), 1), ONE, now, PATIENCE));
             holds.take(&request(&number.to_string(), 1), TWO, now, PATIENCE);

@@ -34,30 +34,30 @@ use std::time::Duration;
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, WalletId};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::{Instant, entropy, sleep};
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::ceremony::{Ceremony, Dealt};
 use crate::protocol::reshare::reconcile::Left;
-use crate::protocol::reshare::survey::Field;
-use crate::session::channel::{Answers, Link};
-use crate::session::early_messages::Early;
+use crate::protocol::reshare::survey::Survey;
+use crate::session::channel::{Answers, Session};
+use crate::session::early_messages::EarlyMessages;
 use crate::session::table::{OpenError, SessionKind};
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::report;
 use crate::timeouts::{CEREMONY_LOCK_POLL, CEREMONY_LOCK_TIMEOUT, PROPOSAL_REPLY, RESHARE_BEGIN};
-use crate::wire::contributions::{self, Parts};
+use crate::wire::contributions::{self, Contributions};
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message, Proposal, RedealKind, Topic};
+use crate::wire::{Blob, Message, Proposal, ReshareKind, SessionHeader};
 
-pub use crate::protocol::reshare::bans::set_apart;
+pub use crate::protocol::reshare::bans::on_pair_banned;
 pub(crate) use crate::protocol::reshare::consent::asks_nobody;
 pub use crate::protocol::reshare::reconcile::{
-    asked_for_epoch, asked_for_keys, is_left_behind, others_can_sign, taken, tend,
+    is_left_behind, on_ask_epoch, on_ask_keys, others_can_sign, reconcile_all, taken,
 };
-pub use crate::protocol::reshare::repair::{asked_to_repair, repair_here};
+pub use crate::protocol::reshare::repair::{on_ask_repair, repair_here};
 
 /// Coordinators that collide back off for a random time and retry.
 const MAX_TRIES: u64 = 4;
@@ -66,7 +66,7 @@ const STEP_BACK_MS: u64 = 400;
 /// A requested refresh, reshare or repair.
 #[derive(Debug, Clone)]
 pub struct Request {
-    pub kind: RedealKind,
+    pub kind: ReshareKind,
     /// Members and threshold of the next epoch.
     pub roster: Roster,
     /// Whether the request is automatic. An automatic one does not justify leaving a member out.
@@ -83,7 +83,7 @@ pub struct Done {
 }
 
 fn failed(error: impl Into<CeremonyFailure>) -> QuorumError {
-    QuorumError::Redeal(error.into())
+    QuorumError::Reshare(error.into())
 }
 
 fn decode_keys(bytes: &Blob) -> Option<PublicKeys> {
@@ -97,9 +97,9 @@ fn encode_keys(keys: &PublicKeys) -> Option<Blob> {
     postcard::to_allocvec(keys).ok().map(Blob)
 }
 
-fn entry(core: &Core, outcome: &str, detail: String) -> Entry {
+fn entry(cx: &Context, outcome: &str, detail: String) -> Entry {
     Entry {
-        time: core.chain().now(),
+        time: cx.chain().now(),
         kind: audit::Kind::Shares,
         request: None,
         session: None,
@@ -111,29 +111,34 @@ fn entry(core: &Core, outcome: &str, detail: String) -> Entry {
 }
 
 /// Appends an audit log entry about a wallet's shares.
-pub fn note(core: &Core, holding: &Holding, outcome: &str, detail: String) {
-    report::note(holding, &entry(core, outcome, detail));
+pub fn note(cx: &Context, share_state: &EpochState, outcome: &str, detail: String) {
+    report::audit(share_state, &entry(cx, outcome, detail));
 }
 
 /// Logs that a wallet is about to be activated on this node, or left. The entry is durable on return, so that neither
 /// happens without it, and is not duplicated if the step is repeated after a crash.
-pub(crate) fn note_once(core: &Core, holding: &Holding, outcome: &str, detail: String) -> Result<(), HoldingError> {
-    let (guard, entry) = (holding.guard(), entry(core, outcome, detail));
+pub(crate) fn note_once(
+    cx: &Context,
+    share_state: &EpochState,
+    outcome: &str,
+    detail: String,
+) -> Result<(), StateError> {
+    let (guard, entry) = (share_state.enforcer(), entry(cx, outcome, detail));
     let is_it = |last: &Entry| last.outcome == entry.outcome && last.detail == entry.detail;
     if !guard.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
         guard.log(&entry)?;
     }
-    guard.settle()
+    guard.sync()
 }
 
 /// Runs an action on a wallet's share while no reshare is running. Waits for a running one to end; returns `None` if
 /// that takes longer than any reshare should.
-pub async fn undisturbed<T>(core: &Arc<Core>, wallet: &WalletId, act: impl FnOnce() -> T) -> Option<T> {
+pub async fn with_ceremony_lock<T>(cx: &Arc<Context>, wallet: &WalletId, act: impl FnOnce() -> T) -> Option<T> {
     let deadline = Instant::now() + CEREMONY_LOCK_TIMEOUT;
     loop {
-        match core.locks.try_lock(LockKey::Ceremony(*wallet)) {
+        match cx.locks.try_lock(LockKey::Ceremony(*wallet)) {
             Some(_alone) => return Some(act()),
-            None if Instant::now() < deadline && !core.is_stopping() => sleep(CEREMONY_LOCK_POLL).await,
+            None if Instant::now() < deadline && !cx.is_stopping() => sleep(CEREMONY_LOCK_POLL).await,
             None => return None,
         }
     }
@@ -158,18 +163,18 @@ struct Tries {
 impl Tries {
     /// Returns another coordinator's concurrent result if it satisfies this request, so that simultaneous refreshes
     /// converge on one. Fails if the request would undo the other coordinator's change.
-    fn settled(&self, request: &Request, holding: &Holding) -> Result<Option<Done>, QuorumError> {
-        let now = &holding.public().roster;
+    fn settled(&self, request: &Request, share_state: &EpochState) -> Result<Option<Done>, QuorumError> {
+        let now = &share_state.public().roster;
         let wanted = match request.kind {
-            RedealKind::Refresh => !has_suspended_holder(holding),
-            RedealKind::Reshare => *now == request.roster,
-            RedealKind::Repair(_) | RedealKind::Replace { .. } => false,
+            ReshareKind::Refresh => !has_suspended_holder(share_state),
+            ReshareKind::Reshare => *now == request.roster,
+            ReshareKind::Repair(_) | ReshareKind::Replace { .. } => false,
         };
-        if wanted && (holding.epoch() > self.before || *now != self.roster) {
-            let (keys, dealers) = (Arc::clone(holding.public()), holding.members().to_vec());
+        if wanted && (share_state.epoch() > self.before || *now != self.roster) {
+            let (keys, dealers) = (Arc::clone(share_state.public()), share_state.members().to_vec());
             return Ok(Some(Done { keys, dealers, refused: Vec::new() }));
         }
-        if *now == self.roster { Ok(None) } else { Err(QuorumError::Overtaken { epoch: holding.epoch().0 }) }
+        if *now == self.roster { Ok(None) } else { Err(QuorumError::Overtaken { epoch: share_state.epoch().0 }) }
     }
 
     /// Records the answers to a proposal. Returns false if a retry would make the same proposal, or would leave out a
@@ -195,7 +200,7 @@ impl Tries {
             let lasts = match answers.refusals.get(&missing.member) {
                 Some(Refusal::NotAbsent(_)) => false,
                 Some(Refusal::Busy | Refusal::UnderWay) => false,
-                Some(Refusal::NeedsApproval | Refusal::TooManyQuestions)
+                Some(Refusal::NeedsApproval | Refusal::TooManyApprovals)
                     if next.index_of(&missing.member).is_some() =>
                 {
                     waits = true;
@@ -214,10 +219,10 @@ impl Tries {
     /// Adds earlier refusals to the error, because the last attempt may have left out the member that caused the
     /// failure.
     fn with_reasons(&self, error: QuorumError) -> QuorumError {
-        let QuorumError::CannotRedeal { why, mut missing } = error else { return error };
+        let QuorumError::CannotReshare { why, mut missing } = error else { return error };
         let named: BTreeSet<MemberId> = missing.0.iter().map(|missing| missing.member).collect();
         missing.0.extend(self.said.values().filter(|said| !named.contains(&said.member)).cloned());
-        QuorumError::CannotRedeal { why, missing }
+        QuorumError::CannotReshare { why, missing }
     }
 
     fn refused(&self, keys: &PublicKeys) -> Vec<Missing> {
@@ -227,35 +232,35 @@ impl Tries {
 }
 
 /// Whether a suspended member holds a share of this epoch. A refresh coordinated by this member would have left it out.
-fn has_suspended_holder(holding: &Holding) -> bool {
-    let (keys, suspended) = (holding.public(), holding.suspended());
+fn has_suspended_holder(share_state: &EpochState) -> bool {
+    let (keys, suspended) = (share_state.public(), share_state.suspended());
     keys.holders().filter_map(|party| keys.roster.member(party)).any(|member| suspended.contains(member))
 }
 
 /// Stops a wallet's reshare sessions that include a newly suspended member.
-pub(crate) fn end_those_with(core: &Core, wallet: WalletId, member: &MemberId) {
-    for row in core.sessions.list() {
-        if row.kind == SessionKind::Redeal && row.wallet == Some(wallet) && row.signers.contains(member) {
-            core.sessions.stop(&row.id);
+pub(crate) fn abort_ceremonies_with(cx: &Context, wallet: WalletId, member: &MemberId) {
+    for row in cx.sessions.list() {
+        if row.kind == SessionKind::Reshare && row.wallet == Some(wallet) && row.signers.contains(member) {
+            cx.sessions.stop(&row.id);
         }
     }
 }
 
 /// Reshares a wallet as coordinator. The new epoch is active on success.
-pub async fn run(core: &Arc<Core>, holding: &Arc<Holding>, request: &Request) -> Result<Done, QuorumError> {
+pub async fn run(cx: &Arc<Context>, share_state: &Arc<EpochState>, request: &Request) -> Result<Done, QuorumError> {
     let (unwilling, doubtful) = (BTreeMap::new(), BTreeSet::new());
-    let before = core.shares.holding(&holding.wallet()).map_or_else(|| holding.epoch(), |now| now.epoch());
-    let roster = holding.public().roster.clone();
+    let before = cx.shares.get(&share_state.wallet()).map_or_else(|| share_state.epoch(), |now| now.epoch());
+    let roster = share_state.public().roster.clone();
     let mut tries = Tries { count: 1, before, roster, unwilling, doubtful, said: BTreeMap::new() };
     loop {
-        let current = core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding));
+        let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
         if let Some(done) = tries.settled(request, &current)? {
             return Ok(done);
         }
-        match attempt(core, &current, request, &mut tries).await {
+        match attempt(cx, &current, request, &mut tries).await {
             // The running reshare may satisfy this refresh, so wait for it.
-            Err(Failure::UnderWay) if request.kind == RedealKind::Refresh => {
-                undisturbed(core, &holding.wallet(), || ()).await.ok_or_else(under_way)?;
+            Err(Failure::UnderWay) if request.kind == ReshareKind::Refresh => {
+                with_ceremony_lock(cx, &share_state.wallet(), || ()).await.ok_or_else(under_way)?;
             }
             Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
                 let least = STEP_BACK_MS * tries.count;
@@ -286,171 +291,175 @@ impl From<QuorumError> for Failure {
 
 fn under_way() -> QuorumError {
     let why = Obstacle::UnderWay;
-    QuorumError::CannotRedeal { why, missing: MissingList(Vec::new()) }
+    QuorumError::CannotReshare { why, missing: MissingList(Vec::new()) }
 }
 
 async fn attempt(
-    core: &Arc<Core>,
-    holding: &Arc<Holding>,
+    cx: &Arc<Context>,
+    share_state: &Arc<EpochState>,
     request: &Request,
     tries: &mut Tries,
 ) -> Result<Done, Failure> {
-    let _one_at_a_time = core.locks.try_lock(LockKey::Ceremony(holding.wallet())).ok_or(Failure::UnderWay)?;
-    let field = plan::survey(core, holding, &request.roster).await?;
-    let holding = &present(core, holding, &field).await?;
-    if let Some(done) = tries.settled(request, holding)? {
+    let _one_at_a_time = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).ok_or(Failure::UnderWay)?;
+    let surveyed = plan::survey(cx, share_state, &request.roster).await?;
+    let share_state = &present(cx, share_state, &surveyed).await?;
+    if let Some(done) = tries.settled(request, share_state)? {
         return Ok(done);
     }
-    if holding.share().is_none() {
+    if share_state.share().is_none() {
         return Err(QuorumError::Locked.into());
     }
-    if let Some(refusal) = consent::cannot_deal(core, holding, request.kind) {
+    if let Some(refusal) = consent::cannot_deal(cx, share_state, request.kind) {
         return Err(QuorumError::OwnRefusal(refusal).into());
     }
-    let proposal = plan::plan(core, holding, request, &field, &tries.unwilling)?;
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
-    let mut params = plan::params_of(&topic, &proposal).map_err(failed)?;
-    consent::unsettled(core, &core.me(), holding, &params).map_err(QuorumError::OwnRefusal)?;
+    let proposal = plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+    let mut params = plan::params_of(&header, &proposal).map_err(failed)?;
+    consent::unsettled(cx, &cx.me(), share_state, &params).map_err(QuorumError::OwnRefusal)?;
     if let Some(target) = request.kind.for_whom() {
         // The operator has approved the repair, but not yet leaving any member out.
-        let change = consent::Change::of(request.kind, &params, holding);
-        consent::consents(core, &target, &change, holding).map_err(QuorumError::OwnRefusal)?;
+        let change = consent::Change::of(request.kind, &params, share_state);
+        consent::consents(cx, &target, &change, share_state).map_err(QuorumError::OwnRefusal)?;
     }
-    let mut info = core.session_info(&topic, SessionKind::Redeal, core.me());
+    let mut info = cx.session_info(&header, SessionKind::Reshare, cx.me());
     let participants = params.participants();
     info.signers.clone_from(&participants);
-    let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-    let link = Link::new(&core.peers, topic, inbox, participants).of_redeal();
+    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let channel = Session::new(&cx.peers, header, inbox, participants).for_reshare();
     let dealers = proposal.dealers.clone();
     let result: Result<_, Failure> = async {
-        let parts = invite(core, &link, &proposal, &request.roster, tries).await?;
+        let parts = invite(cx, &channel, &proposal, &request.roster, tries).await?;
         params.context = contributions::bind(params.context, &parts);
-        let ceremony = Ceremony { core, link: &link, params, proposal: &proposal, holding: Some(holding) };
-        Ok(ceremony.run(Early::default()).await?.keys)
+        let ceremony = Ceremony { cx, channel: &channel, params, proposal: &proposal, share_state: Some(share_state) };
+        Ok(ceremony.run(EarlyMessages::default()).await?.keys)
     }
     .await;
     match result {
         Ok(keys) => {
-            absent::warning(&keys).iter().for_each(|warning| tracing::warn!(wallet = holding.name(), "{warning}"));
+            absent::warning(&keys).iter().for_each(|warning| tracing::warn!(wallet = share_state.name(), "{warning}"));
             Ok(Done { refused: tries.refused(&keys), keys, dealers })
         }
         Err(failure) => {
             let (Failure::Again(error) | Failure::Over(error)) = &failure else { return Err(failure) };
-            tracing::warn!(wallet = holding.name(), %error, "the shares were not dealt again");
-            note(core, holding, "failed", error.to_string());
-            link.give_up(Refusal::Aborted(error.reason()));
+            tracing::warn!(wallet = share_state.name(), %error, "the shares were not dealt again");
+            note(cx, share_state, "failed", error.to_string());
+            channel.abort(Refusal::Aborted(error.reason()));
             // Replan now, to fail immediately if the reshare is impossible without the members that refused.
-            plan::plan(core, holding, request, &field, &tries.unwilling)?;
+            plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
             Err(failure)
         }
     }
 }
 
 /// Reconciles with the outcomes of earlier reshares that other members have shown, and returns the current share state.
-async fn present(core: &Arc<Core>, holding: &Arc<Holding>, field: &Field) -> Result<Arc<Holding>, QuorumError> {
-    match reconcile::settle_by(core, holding, &field.shown).await {
-        Left::Nothing => Ok(core.shares.holding(&holding.wallet()).unwrap_or_else(|| Arc::clone(holding))),
+async fn present(
+    cx: &Arc<Context>,
+    share_state: &Arc<EpochState>,
+    surveyed: &Survey,
+) -> Result<Arc<EpochState>, QuorumError> {
+    match reconcile::reconcile_with(cx, share_state, &surveyed.shown).await {
+        Left::Nothing => Ok(cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state))),
         Left::Stale(theirs) => {
-            let (wallet, mine, theirs) = (holding.name().to_owned(), holding.epoch().0, theirs.0);
+            let (wallet, mine, theirs) = (share_state.name().to_owned(), share_state.epoch().0, theirs.0);
             Err(QuorumError::Stale { wallet, mine, theirs })
         }
         Left::Out(epoch) => Err(QuorumError::Out { epoch: epoch.0 }),
-        Left::Asked => Err(QuorumError::OwnRefusal(Refusal::NeedsWord)),
+        Left::Asked => Err(QuorumError::OwnRefusal(Refusal::NeedsOperator)),
     }
 }
 
 /// Sends the proposal to all participants and waits for their answers.
 async fn invite(
-    core: &Core,
-    link: &Link<'_>,
+    cx: &Context,
+    channel: &Session<'_>,
     proposal: &Proposal,
     next: &Roster,
     tries: &mut Tries,
-) -> Result<Parts, Failure> {
-    let proposed = Message::Redeal(Box::new(proposal.clone()));
-    let answers = link.ask_all(&proposed, "proposing", PROPOSAL_REPLY).await.map_err(Failure::Over)?;
+) -> Result<Contributions, Failure> {
+    let proposed = Message::Reshare(Box::new(proposal.clone()));
+    let answers = channel.ask_all(&proposed, "proposing", PROPOSAL_REPLY).await.map_err(Failure::Over)?;
     if !answers.missing.is_empty() {
         let hopeful = tries.learn(&answers, next);
         let why = Obstacle::Declined;
-        let error = QuorumError::CannotRedeal { why, missing: MissingList(answers.missing) };
+        let error = QuorumError::CannotReshare { why, missing: MissingList(answers.missing) };
         return Err(if hopeful { Failure::Again(error) } else { Failure::Over(error) });
     }
     let mut parts = answers.parts;
-    parts.insert(core.me(), entropy::bytes());
-    link.send_all(0, &Message::Begin(parts.clone()));
+    parts.insert(cx.me(), entropy::bytes());
+    channel.send_all(0, &Message::Begin(parts.clone()));
     Ok(parts)
 }
 
 /// Handles a reshare proposal from another member.
-pub async fn proposed(core: &Arc<Core>, from: MemberId, topic: Topic, proposal: &Proposal) {
-    let mut params = match consent::judge(core, &from, &topic, proposal).await {
+pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeader, proposal: &Proposal) {
+    let mut params = match consent::validate(cx, &from, &header, proposal).await {
         Ok(params) => params,
-        Err(refusal) => return core.peers.refuse(&topic, from, refusal),
+        Err(refusal) => return cx.peers.refuse(&header, from, refusal),
     };
-    let Some(one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(params.old.wallet)) else {
-        let open = core.sessions.list().into_iter().filter(|row| row.wallet == Some(params.old.wallet));
+    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(params.old.wallet)) else {
+        let open = cx.sessions.list().into_iter().filter(|row| row.wallet == Some(params.old.wallet));
         let open: Vec<_> = open.map(|row| (row.kind, row.state, row.started, row.id.to_string())).collect();
         tracing::info!(wallet = proposal.facts.name, ?open, "a proposal meets another ceremony");
-        return core.peers.refuse(&topic, from, Refusal::UnderWay);
+        return cx.peers.refuse(&header, from, Refusal::UnderWay);
     };
     // The directory of a wallet that is new to this node is created late, so reserve its name against other sessions
     // now.
-    let own_name = core
+    let own_name = cx
         .shares
-        .holding(&params.old.wallet)
+        .get(&params.old.wallet)
         .is_none()
-        .then(|| core.locks.try_lock(LockKey::WalletName(proposal.facts.name.clone())));
+        .then(|| cx.locks.try_lock(LockKey::WalletName(proposal.facts.name.clone())));
     if matches!(own_name, Some(None)) {
-        return core.peers.refuse(&topic, from, Refusal::NameTaken(proposal.facts.name.clone()));
+        return cx.peers.refuse(&header, from, Refusal::NameTaken(proposal.facts.name.clone()));
     }
-    let holding = match consent::present(core, &from, proposal, &params) {
-        Ok(holding) => holding,
-        Err(refusal) => return core.peers.refuse(&topic, from, refusal),
+    let share_state = match consent::present(cx, &from, proposal, &params) {
+        Ok(share_state) => share_state,
+        Err(refusal) => return cx.peers.refuse(&header, from, refusal),
     };
-    let mut info = core.session_info(&topic, SessionKind::Redeal, from);
+    let mut info = cx.session_info(&header, SessionKind::Reshare, from);
     info.signers = params.participants();
     let participants = info.signers.clone();
     let part = entropy::bytes();
-    let inbox = match core.sessions.open(info) {
+    let inbox = match cx.sessions.open(info) {
         Ok(inbox) => inbox,
         Err(OpenError::Twice) => return,
-        Err(error) => return core.peers.refuse(&topic, from, error.into()),
+        Err(error) => return cx.peers.refuse(&header, from, error.into()),
     };
     let name = proposal.facts.name.clone();
     tracing::info!(wallet = name, coordinator = %from, kind = ?proposal.kind, epoch = %proposal.epoch, "proposal accepted");
-    let signed_for = |holding: &Arc<Holding>| {
-        let store = holding.store();
+    let signed_for = |share_state: &Arc<EpochState>| {
+        let store = share_state.store();
         store.promised().map_or(0, |keys| keys.len()) + store.leaving().map_or(0, |keys| keys.len())
     };
-    let before = holding.as_ref().map(signed_for);
-    let link = Link::new(&core.peers, topic, inbox, participants.iter().copied()).of_redeal();
-    link.send(from, 0, &Message::Join(part));
+    let before = share_state.as_ref().map(signed_for);
+    let channel = Session::new(&cx.peers, header, inbox, participants.iter().copied()).for_reshare();
+    channel.send(from, 0, &Message::Join(part));
     let result = async {
-        let (parts, early) = link.await_begin(from, RESHARE_BEGIN, |member| *member == from, failed).await?;
-        if !contributions::fits(&parts, &participants, &core.me(), &part) {
+        let (parts, early) = channel.await_begin(from, RESHARE_BEGIN, |member| *member == from, failed).await?;
+        if !contributions::are_complete(&parts, &participants, &cx.me(), &part) {
             return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's name")));
         }
         params.context = contributions::bind(params.context, &parts);
-        Ceremony { core, link: &link, params, proposal, holding: holding.as_ref() }.run(early).await
+        Ceremony { cx, channel: &channel, params, proposal, share_state: share_state.as_ref() }.run(early).await
     }
     .await;
     match result {
         Ok(Dealt { keys, joined }) => {
             // Release the locks first, so that the next reshare need not wait for the chain scan.
-            drop((link, own_name, one_at_a_time));
+            drop((channel, own_name, one_at_a_time));
             if joined {
-                join::open(core, &keys).await;
+                join::open(cx, &keys).await;
             }
         }
         Err(error) => {
             tracing::warn!(wallet = name, %error, "the shares were not dealt again");
-            if let Some(holding) = &holding {
-                note(core, holding, "failed", error.to_string());
-                if Some(signed_for(holding)) > before {
-                    core.limits.note_unended(holding.wallet(), from);
+            if let Some(share_state) = &share_state {
+                note(cx, share_state, "failed", error.to_string());
+                if Some(signed_for(share_state)) > before {
+                    cx.limits.note_aborted_reshare(share_state.wallet(), from);
                 }
             }
-            link.give_up(Refusal::Failed(error.reason()));
+            channel.abort(Refusal::Failed(error.reason()));
         }
     }
 }

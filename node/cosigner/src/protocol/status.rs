@@ -5,37 +5,39 @@ use std::collections::{BTreeMap, BTreeSet};
 use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, MemberId};
 
-use crate::context::Core;
-use crate::error::state::HoldingError;
+use crate::context::Context;
+use crate::error::state::StateError;
 use crate::protocol::reshare::{self, join, survey};
 use crate::protocol::rollback;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::Refusal;
 use crate::wire::{self, NO_WALLET, Status, WalletStatus};
 
 /// Returns the reason why each connected member that is not ready would refuse to sign. Waits up to one second for the
 /// answers.
-pub async fn unready(core: &Core, holding: &Holding) -> BTreeMap<MemberId, String> {
-    let there: BTreeSet<MemberId> = holding.others().filter(|member| core.peers.is_online(member)).collect();
-    let topic = core.peers.fresh_topic(NO_WALLET, Epoch(0));
-    let Ok(field) = survey::ask(core, topic, &there, &BTreeSet::new(), SURVEY_REPLY).await else {
+pub async fn unready(cx: &Context, share_state: &EpochState) -> BTreeMap<MemberId, String> {
+    let there: BTreeSet<MemberId> = share_state.others().filter(|member| cx.peers.is_online(member)).collect();
+    let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
+    let Ok(surveyed) = survey::ask(cx, header, &there, &BTreeSet::new(), SURVEY_REPLY).await else {
         return BTreeMap::new();
     };
-    let said =
-        field.ready.into_iter().filter_map(|(member, status)| Some((member, refusal(holding, &status)?.to_string())));
-    said.chain(field.missing.into_iter().map(|(member, missing)| (member, missing.why.to_string()))).collect()
+    let said = surveyed
+        .ready
+        .into_iter()
+        .filter_map(|(member, status)| Some((member, refusal(share_state, &status)?.to_string())));
+    said.chain(surveyed.missing.into_iter().map(|(member, missing)| (member, missing.why.to_string()))).collect()
 }
 
-fn refusal(holding: &Holding, status: &Status) -> Option<Refusal> {
-    let Some(row) = status.wallets.iter().find(|row| row.wallet == holding.wallet()) else {
+fn refusal(share_state: &EpochState, status: &Status) -> Option<Refusal> {
+    let Some(row) = status.wallets.iter().find(|row| row.wallet == share_state.wallet()) else {
         return Some(Refusal::UnknownWallet);
     };
     let reasons = [
-        (row.epoch != holding.epoch(), Refusal::OtherEpoch(row.epoch.0)),
+        (row.epoch != share_state.epoch(), Refusal::OtherEpoch(row.epoch.0)),
         (row.suspended, Refusal::Suspended("its own share".to_owned())),
         (row.unconfirmed, Refusal::Restored),
-        (row.fenced, Refusal::Fenced),
+        (row.fenced, Refusal::RolledBack),
         (row.locked, Refusal::Locked),
         (!row.has_policy, Refusal::Policy(Denial::NoPolicy)),
     ];
@@ -43,35 +45,39 @@ fn refusal(holding: &Holding, status: &Status) -> Option<Refusal> {
 }
 
 /// Builds this member's status report for a peer.
-pub(crate) fn status(core: &Core, asker: &MemberId) -> Status {
-    let tip = core.chain().tip();
-    let status_of = |holding: &Holding| {
+pub(crate) fn status(cx: &Context, asker: &MemberId) -> Status {
+    let tip = cx.chain().tip();
+    let status_of = |share_state: &EpochState| {
         // A partial status could tell a rolled-back peer that it has signed nothing.
-        let left_out = |error: &HoldingError| {
-            tracing::error!(wallet = holding.name(), %error, "the wallet is left out of this member's status");
+        let left_out = |error: &StateError| {
+            tracing::error!(wallet = share_state.name(), %error, "the wallet is left out of this member's status");
         };
-        wallet_status(core, holding, asker).inspect_err(left_out).ok()
+        wallet_status(cx, share_state, asker).inspect_err(left_out).ok()
     };
-    let holdings = core.shares.holdings();
-    let shared = holdings.iter().filter(|holding| holding.index_of(asker).is_some());
-    let wallets = shared.filter_map(|holding| status_of(holding)).collect();
-    let buried = core.chain().active_hash(tip.height.saturating_sub(wire::MAX_FORK)).unwrap_or(tip.hash);
-    let joining = join::promised_to(core, asker);
+    let share_states = cx.shares.all();
+    let shared = share_states.iter().filter(|share_state| share_state.index_of(asker).is_some());
+    let wallets = shared.filter_map(|share_state| status_of(share_state)).collect();
+    let buried = cx.chain().active_hash(tip.height.saturating_sub(wire::MAX_FORK)).unwrap_or(tip.hash);
+    let joining = join::promised_to(cx, asker);
     Status { version: wire::PROTOCOL_VERSION, tip_height: tip.height, buried, wallets, joining }
 }
 
-pub(crate) fn wallet_status(core: &Core, holding: &Holding, asker: &MemberId) -> Result<WalletStatus, HoldingError> {
+pub(crate) fn wallet_status(
+    cx: &Context,
+    share_state: &EpochState,
+    asker: &MemberId,
+) -> Result<WalletStatus, StateError> {
     Ok(WalletStatus {
-        wallet: holding.wallet(),
-        name: holding.name().to_owned(),
-        epoch: holding.epoch(),
-        locked: holding.share().is_none(),
-        suspended: holding.suspended().contains(&core.me()),
-        unconfirmed: holding.is_unconfirmed(),
-        fenced: holding.is_fenced(),
-        has_policy: holding.guard().policy().policy.is_some(),
-        promised: reshare::taken(holding)?,
-        marks: holding.leases().marks(),
-        yours: rollback::of(holding, asker)?,
+        wallet: share_state.wallet(),
+        name: share_state.name().to_owned(),
+        epoch: share_state.epoch(),
+        locked: share_state.share().is_none(),
+        suspended: share_state.suspended().contains(&cx.me()),
+        unconfirmed: share_state.is_unconfirmed(),
+        fenced: share_state.is_rolled_back(),
+        has_policy: share_state.enforcer().policy().policy.is_some(),
+        promised: reshare::taken(share_state)?,
+        marks: share_state.leases().high_water_marks(),
+        yours: rollback::peer_counter(share_state, asker)?,
     })
 }

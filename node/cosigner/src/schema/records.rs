@@ -14,7 +14,7 @@ pub(crate) struct PaymentRecord {
 
 /// A policy with its version, which counts how often a policy was set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Versioned {
+pub struct VersionedPolicy {
     /// 0 if no policy was ever set.
     pub version: u64,
     pub policy: Option<Policy>,
@@ -30,7 +30,7 @@ pub(crate) struct Dealers {
 
 /// One coordinator's leases on one chain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct LeasedRange {
     /// An upper bound on the number of unused addresses.
     pub(crate) count: u32,
     /// The start of the coordinator's latest run of leases with no other member's lease in between.
@@ -38,7 +38,7 @@ pub(crate) struct Held {
     pub(crate) end: u32,
 }
 
-impl Held {
+impl LeasedRange {
     pub(crate) fn unused(&self, used_end: u32) -> u32 {
         self.count.min(self.end.saturating_sub(used_end))
     }

@@ -13,7 +13,7 @@ use tss_wallet::wallet::WalletError;
 use tss_wallet::wallet::storage::StorageError;
 use tss_wallet::{Family, WalletDb};
 
-use crate::error::state::{GuardError, HoldingError, RECOVERY, UnreadableRow};
+use crate::error::state::{GuardError, RECOVERY, StateError, UnreadableRow};
 
 /// The message for a ledger that failed to load. The ledger knows neither its database's path nor how to recover.
 pub fn explain(db: &WalletDb, error: &WalletError) -> String {
@@ -39,7 +39,7 @@ pub fn decode<T: DeserializeOwned>(
 }
 
 /// The row with this key. `None` means that there is no such row, never that it is unreadable.
-pub fn get<T: DeserializeOwned>(db: &WalletDb, what: &'static str, key: &[u8]) -> Result<Option<T>, HoldingError> {
+pub fn get<T: DeserializeOwned>(db: &WalletDb, what: &'static str, key: &[u8]) -> Result<Option<T>, StateError> {
     Ok(db.get(Family::Claims, key)?.map(|value| decode(db, what, key, &value)).transpose()?)
 }
 
@@ -48,7 +48,7 @@ pub fn all<T: DeserializeOwned>(
     db: &WalletDb,
     what: &'static str,
     prefix: &[u8],
-) -> Result<Vec<(Vec<u8>, T)>, HoldingError> {
+) -> Result<Vec<(Vec<u8>, T)>, StateError> {
     let rows = db.rows_with_prefix(Family::Claims, prefix)?.into_iter();
     rows.map(|(key, value)| Ok(decode(db, what, &key, &value).map(|value| (key, value))?)).collect()
 }
@@ -72,6 +72,6 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, GuardError> {
 }
 
 /// Encodes the value of a row of this database.
-pub(crate) fn encoded(db: &WalletDb, row: &impl Serialize) -> Result<Vec<u8>, HoldingError> {
-    encode(row).map_err(|_| HoldingError::Damaged(db.path().to_owned(), "a row cannot be encoded"))
+pub(crate) fn encoded(db: &WalletDb, row: &impl Serialize) -> Result<Vec<u8>, StateError> {
+    encode(row).map_err(|_| StateError::Damaged(db.path().to_owned(), "a row cannot be encoded"))
 }

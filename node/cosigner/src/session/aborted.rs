@@ -8,7 +8,7 @@ use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::timeouts::ABORTED_CEREMONY_TTL;
-use crate::wire::Topic;
+use crate::wire::SessionHeader;
 use crate::wire::refusal::Refusal;
 
 /// Maximum remembered aborts. The oldest with the same members is evicted, or else the oldest overall, so that a peer
@@ -17,35 +17,35 @@ const MAX_KEPT: usize = 64;
 
 struct Ended {
     at: Instant,
-    topic: Topic,
+    header: SessionHeader,
     others: BTreeSet<MemberId>,
     why: Refusal,
 }
 
 #[derive(Default)]
-pub struct GivenUp(Mutex<VecDeque<Ended>>);
+pub struct AbortedCeremonies(Mutex<VecDeque<Ended>>);
 
-impl GivenUp {
-    pub fn keep(&self, topic: &Topic, others: &BTreeSet<MemberId>, why: Refusal) {
+impl AbortedCeremonies {
+    pub fn keep(&self, header: &SessionHeader, others: &BTreeSet<MemberId>, why: Refusal) {
         let mut ended = self.0.lock();
         if ended.len() >= MAX_KEPT {
             let alike = ended.iter().position(|one| one.others == *others);
             ended.remove(alike.unwrap_or(0));
         }
-        ended.push_back(Ended { at: Instant::now(), topic: *topic, others: others.clone(), why });
+        ended.push_back(Ended { at: Instant::now(), header: *header, others: others.clone(), why });
     }
 
     /// Why a ceremony was aborted, for a member that repeats its request.
-    pub fn why(&self, topic: &Topic, member: &MemberId) -> Option<Refusal> {
-        self.with(member).into_iter().find(|(ended, _)| ended == topic).map(|(_, why)| why)
+    pub fn why(&self, header: &SessionHeader, member: &MemberId) -> Option<Refusal> {
+        self.with(member).into_iter().find(|(ended, _)| ended == header).map(|(_, why)| why)
     }
 
     /// The aborts that a reconnecting member may have missed.
-    pub fn with(&self, member: &MemberId) -> Vec<(Topic, Refusal)> {
+    pub fn with(&self, member: &MemberId) -> Vec<(SessionHeader, Refusal)> {
         let mut ended = self.0.lock();
         ended.retain(|one| one.at.elapsed() < ABORTED_CEREMONY_TTL);
         let with_it = ended.iter().filter(|one| one.others.contains(member));
-        with_it.map(|one| (one.topic, one.why.clone())).collect()
+        with_it.map(|one| (one.header, one.why.clone())).collect()
     }
 }
 
@@ -57,12 +57,13 @@ mod tests {
 
     #[test]
     fn whoever_asks_for_much_that_fails_hides_nothing_from_others() {
-        let topic = |number: u8| Topic { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId([number; 32]) };
-        let (given_up, [honest, liar]) = (GivenUp::default(), [2, 3].map(|id| MemberId([id; 32])));
-        given_up.keep(&topic(0), &[honest, liar].into(), Refusal::Busy);
-        (1..=200).for_each(|number| given_up.keep(&topic(number), &[liar].into(), Refusal::Locked));
-        assert_eq!(given_up.why(&topic(0), &honest), Some(Refusal::Busy));
-        assert_eq!([1, 200].map(|number| given_up.why(&topic(number), &liar)), [None, Some(Refusal::Locked)]);
-        assert_eq!(given_up.why(&topic(200), &honest), None);
+        let header =
+            |number: u8| SessionHeader { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId([number; 32]) };
+        let (given_up, [honest, liar]) = (AbortedCeremonies::default(), [2, 3].map(|id| MemberId([id; 32])));
+        given_up.keep(&header(0), &[honest, liar].into(), Refusal::Busy);
+        (1..=200).for_each(|number| given_up.keep(&header(number), &[liar].into(), Refusal::Locked));
+        assert_eq!(given_up.why(&header(0), &honest), Some(Refusal::Busy));
+        assert_eq!([1, 200].map(|number| given_up.why(&header(number), &liar)), [None, Some(Refusal::Locked)]);
+        assert_eq!(given_up.why(&header(200), &honest), None);
     }
 }

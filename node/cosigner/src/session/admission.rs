@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
-use crate::session::admission::rate::Allowance;
+use crate::session::admission::rate::RateLimit;
 
 /// Requests of one peer that may be opening at once, per session slot. Messages that accompany a session count too.
 const OPENING_PER_SESSION: usize = 2;
@@ -20,36 +20,36 @@ type Counts = Arc<Mutex<HashMap<MemberId, usize>>>;
 /// The limits on requests that have just arrived.
 #[derive(Default)]
 pub(crate) struct Admission {
-    rates: Mutex<HashMap<MemberId, Allowance>>,
+    rates: Mutex<HashMap<MemberId, RateLimit>>,
     opening: Counts,
 }
 
 impl Admission {
     /// Takes from a member's rate limit. Returns false if it is used up.
-    pub fn allows(&self, from: MemberId, take: impl FnOnce(&mut Allowance, Instant) -> bool) -> bool {
+    pub fn allows(&self, from: MemberId, take: impl FnOnce(&mut RateLimit, Instant) -> bool) -> bool {
         let now = Instant::now();
-        take(self.rates.lock().entry(from).or_insert_with(|| Allowance::full(now)), now)
+        take(self.rates.lock().entry(from).or_insert_with(|| RateLimit::full(now)), now)
     }
 
     /// Takes a slot for a request of a member that may have this many sessions.
-    pub fn take_slot(&self, from: MemberId, sessions: usize) -> Option<Opening> {
+    pub fn take_slot(&self, from: MemberId, sessions: usize) -> Option<RequestSlot> {
         let mut opening = self.opening.lock();
         let count = opening.entry(from).or_default();
         if *count >= OPENING_PER_SESSION * sessions {
             return None;
         }
         *count += 1;
-        Some(Opening { counts: Arc::clone(&self.opening), from })
+        Some(RequestSlot { counts: Arc::clone(&self.opening), from })
     }
 }
 
 /// A slot among a sender's requests that are being opened. The handler releases it once the session is open.
-pub(crate) struct Opening {
+pub(crate) struct RequestSlot {
     counts: Counts,
     from: MemberId,
 }
 
-impl Drop for Opening {
+impl Drop for RequestSlot {
     fn drop(&mut self) {
         let mut opening = self.counts.lock();
         if let Some(count) = opening.get_mut(&self.from) {

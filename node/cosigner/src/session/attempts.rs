@@ -10,10 +10,10 @@ use crate::env::Instant;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
 use crate::session::table::{Inbound, Inbox, OpenError, SessionInfo, Sessions};
-use crate::wire::{Message, Topic};
+use crate::wire::{Message, SessionHeader};
 
 /// An event received on any of the request's sessions.
-pub(crate) enum Heard {
+pub(crate) enum Received {
     Message(SessionId, MemberId, Box<Message>),
     /// The connection to a member ended.
     Down(MemberId),
@@ -21,7 +21,7 @@ pub(crate) enum Heard {
     Deadline,
 }
 
-pub(crate) struct Lines<'a> {
+pub(crate) struct Attempts<'a> {
     peers: &'a Messenger,
     wallet: WalletId,
     epoch: Epoch,
@@ -31,7 +31,7 @@ pub(crate) struct Lines<'a> {
     open: BTreeMap<SessionId, Evidence>,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> Attempts<'a> {
     pub fn new(
         peers: &'a Messenger,
         sessions: &Sessions,
@@ -70,17 +70,17 @@ impl<'a> Lines<'a> {
 
     /// The number of other requests' sessions using this member's CPU now, excluding those coordinated by a member in
     /// `waited_for`.
-    pub fn others_at_work(&self, waited_for: &[MemberId]) -> u32 {
-        self.inbox.others_at_work(|member| waited_for.contains(member))
+    pub fn other_active_sessions(&self, waited_for: &[MemberId]) -> u32 {
+        self.inbox.other_active_sessions(|member| waited_for.contains(member))
     }
 
-    fn topic(&self, session: SessionId) -> Topic {
-        Topic { wallet: self.wallet, epoch: self.epoch, session }
+    fn header(&self, session: SessionId) -> SessionHeader {
+        SessionHeader { wallet: self.wallet, epoch: self.epoch, session }
     }
 
     /// Returns `false` if the member is unreachable.
     pub fn send(&self, session: SessionId, to: MemberId, message: &Message) -> bool {
-        self.peers.send(&self.topic(session), 0, to, message)
+        self.peers.send(&self.header(session), 0, to, message)
     }
 
     /// Updates what `listsigningsessions` shows for a session.
@@ -98,25 +98,25 @@ impl<'a> Lines<'a> {
     }
 
     /// The next message from another member, or the event that ended the wait.
-    pub async fn next(&mut self, deadline: Instant) -> Heard {
+    pub async fn next(&mut self, deadline: Instant) -> Received {
         loop {
             match self.inbox.next(deadline).await {
-                None => return Heard::Deadline,
-                Some(Inbound::Stop) => return Heard::Stop,
-                Some(Inbound::Down(member)) => return Heard::Down(member),
+                None => return Received::Deadline,
+                Some(Inbound::Stop) => return Received::Stop,
+                Some(Inbound::Down(member)) => return Received::Down(member),
                 Some(Inbound::Frame { session, from, envelope }) => {
                     if !self.members.contains(&from) || from == self.peers.me() {
                         tracing::warn!(%session, %from, "frame of a member that takes no part");
                         continue;
                     }
-                    let Some((message, head)) = self.peers.open(&self.topic(session), from, &envelope) else {
+                    let Some((message, head)) = self.peers.open(&self.header(session), from, &envelope) else {
                         continue;
                     };
                     let answers = matches!(message, Message::Nonces(_) | Message::Share { .. });
                     if let Some(kept) = self.open.get_mut(&session).filter(|_| answers) {
                         kept.keep(envelope, head);
                     }
-                    return Heard::Message(session, from, Box::new(message));
+                    return Received::Message(session, from, Box::new(message));
                 }
             }
         }

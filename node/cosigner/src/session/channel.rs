@@ -13,16 +13,16 @@ use tss_wallet::{DkgError, MemberId, Outgoing, PartyIndex, Recipient};
 
 use crate::env::{Instant, sleep};
 use crate::error::{Missing, MissingList, QuorumError};
-use crate::session::channel::away::Away;
-use crate::session::early_messages::Early;
+use crate::session::channel::away::Disconnected;
+use crate::session::early_messages::EarlyMessages;
 use crate::session::evidence::Evidence;
 use crate::session::gather::{Gather, Reply};
 use crate::session::messenger::Messenger;
 use crate::session::table::{Inbound, Inbox};
 use crate::timeouts::{CONNECT_GRACE, CONNECT_POLL, MIN_RETRANSMIT_GAP, RETRANSMIT_AFTER};
-use crate::wire::contributions::Parts;
+use crate::wire::contributions::Contributions;
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message, Topic};
+use crate::wire::{Blob, Message, SessionHeader};
 
 /// Number of recent rounds retransmitted. A peer can lack at most the last two messages of a member that is one round
 /// ahead.
@@ -34,7 +34,7 @@ const MAX_LATE: usize = 256;
 
 /// An event received by a session.
 #[derive(Debug)]
-pub enum Heard {
+pub enum Received {
     Message(MemberId, Message),
     /// A participant disconnected or was never connected; or it was banned and the session uses the pair.
     Down(MemberId),
@@ -46,7 +46,7 @@ pub enum Heard {
 #[derive(Default)]
 pub struct Answers {
     /// The session-id contributions of the members that accepted.
-    pub parts: Parts,
+    pub parts: Contributions,
     /// The members that do not take part, with the reasons.
     pub missing: Vec<Missing>,
     /// The refusals of those that refused explicitly.
@@ -54,12 +54,12 @@ pub struct Answers {
 }
 
 /// This member's end of a session channel.
-pub struct Link<'a> {
+pub struct Session<'a> {
     peers: &'a Messenger,
-    topic: Topic,
+    header: SessionHeader,
     inbox: Inbox,
     others: BTreeSet<MemberId>,
-    is_redeal: bool,
+    is_reshare: bool,
     /// Signed messages kept as evidence: one record for all senders, or one per sender in a reshare.
     evidence: RefCell<BTreeMap<Option<MemberId>, Evidence>>,
     /// The latest messages sent in a session that needs all participants, kept for retransmission.
@@ -74,50 +74,69 @@ pub struct Link<'a> {
     /// Members to which a send failed, not yet reported to the session as down.
     unreached: RefCell<BTreeSet<MemberId>>,
     /// Required participants that have disconnected and may reconnect shortly.
-    away: RefCell<Away>,
+    away: RefCell<Disconnected>,
     /// Number of reads since the deadline passed.
     late: Cell<usize>,
 }
 
-impl<'a> Link<'a> {
+impl<'a> Session<'a> {
     /// Creates a channel between this member and `others`.
-    pub fn new(peers: &'a Messenger, topic: Topic, inbox: Inbox, others: impl IntoIterator<Item = MemberId>) -> Self {
+    pub fn new(
+        peers: &'a Messenger,
+        header: SessionHeader,
+        inbox: Inbox,
+        others: impl IntoIterator<Item = MemberId>,
+    ) -> Self {
         let me = peers.me();
         let others = others.into_iter().filter(|member| *member != me).collect();
         let (evidence, posted, unreached) = (RefCell::default(), RefCell::default(), RefCell::default());
         let (told, unheard) = (RefCell::default(), RefCell::default());
         let repeat = Cell::new((Instant::now() + RETRANSMIT_AFTER, RETRANSMIT_AFTER));
         let (away, late) = (RefCell::default(), Cell::new(0));
-        let is_redeal = false;
-        Self { peers, topic, inbox, others, is_redeal, evidence, posted, repeat, told, unheard, unreached, away, late }
+        let is_reshare = false;
+        Self {
+            peers,
+            header,
+            inbox,
+            others,
+            is_reshare,
+            evidence,
+            posted,
+            repeat,
+            told,
+            unheard,
+            unreached,
+            away,
+            late,
+        }
     }
 
     /// Configures the channel for a reshare, which keeps evidence per sender: the messages are large, and one member's
     /// are no evidence against another.
-    pub fn of_redeal(self) -> Self {
-        Self { is_redeal: true, ..self }
+    pub fn for_reshare(self) -> Self {
+        Self { is_reshare: true, ..self }
     }
 
-    pub fn topic(&self) -> &Topic {
-        &self.topic
+    pub fn header(&self) -> &SessionHeader {
+        &self.header
     }
 
     pub fn others(&self) -> &BTreeSet<MemberId> {
         &self.others
     }
 
-    pub fn note(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
-        self.inbox.note(state, waiting_for);
+    pub fn set_state(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
+        self.inbox.set_state(state, waiting_for);
     }
 
     /// Records that the session has completed a step, so that it briefly counts as load on other sessions.
     pub fn progressed(&self) {
-        self.inbox.progressed(&self.topic.session);
+        self.inbox.progressed(&self.header.session);
     }
 
     /// Counts the other sessions now using this node's CPU, excluding those coordinated by this session's peers.
-    pub fn others_at_work(&self) -> u32 {
-        self.inbox.others_at_work(|member| self.others.contains(member))
+    pub fn other_active_sessions(&self) -> u32 {
+        self.inbox.other_active_sessions(|member| self.others.contains(member))
     }
 
     /// Declares that the session uses the pairwise DKLs23 state shared with its peers.
@@ -127,7 +146,7 @@ impl<'a> Link<'a> {
 
     /// Sends to one member. Returns false if it is unreachable.
     pub fn send(&self, to: MemberId, round: u16, message: &Message) -> bool {
-        self.peers.send(&self.topic, round, to, message)
+        self.peers.send(&self.header, round, to, message)
     }
 
     /// Sends to all other participants. Returns the unreachable ones.
@@ -136,14 +155,14 @@ impl<'a> Link<'a> {
     }
 
     /// Aborts a session that needs all participants. Disconnected members receive the reason when they reconnect.
-    pub fn give_up(&self, why: Refusal) {
-        self.peers.aborted.keep(&self.topic, &self.others, why.clone());
+    pub fn abort(&self, why: Refusal) {
+        self.peers.aborted.keep(&self.header, &self.others, why.clone());
         self.send_all(0, &Message::Refuse(why));
     }
 
     /// Records that this member finished without some participants, so that they are notified when they reconnect.
-    pub fn leave_behind(&self, others: Vec<MemberId>, why: Refusal) {
-        self.peers.aborted.keep(&self.topic, &others.into_iter().collect(), why);
+    pub fn record_abort_for(&self, others: Vec<MemberId>, why: Refusal) {
+        self.peers.aborted.keep(&self.header, &others.into_iter().collect(), why);
     }
 
     /// Sends a state machine's output, as one message per peer. Returns the unreachable peers.
@@ -159,7 +178,7 @@ impl<'a> Link<'a> {
     /// wait is reported as down. The wait is needed because two members may still be connecting when a third starts the
     /// session.
     pub async fn post_to_all(&self, outgoing: &[Outgoing], index_of: impl Fn(&MemberId) -> Option<PartyIndex>) {
-        self.away.borrow_mut().meet(self.peers, &self.others);
+        self.away.borrow_mut().note_runs(self.peers, &self.others);
         if !outgoing.is_empty() {
             let mut posted = self.posted.borrow_mut();
             posted.push_back(outgoing.to_vec());
@@ -181,21 +200,21 @@ impl<'a> Link<'a> {
     /// Returns the next event in a session that needs all participants. While this member has nothing new to send, it
     /// retransmits its latest messages to the awaited members: frames may be lost, and one member that lacks a frame
     /// stalls everyone. Retransmissions from peers do not postpone this.
-    pub async fn next_of_all(
+    pub async fn next_retransmitting(
         &self,
         deadline: Instant,
         waiting: &[MemberId],
         index_of: impl Fn(&MemberId) -> Option<PartyIndex>,
-    ) -> Heard {
+    ) -> Received {
         let waiting: BTreeSet<MemberId> = waiting.iter().copied().collect();
         loop {
             let (at, pause) = self.repeat.get();
-            let again = |member| self.repeat_to(&BTreeSet::from([member]), &index_of);
+            let again = |member| self.retransmit_to(&BTreeSet::from([member]), &index_of);
             match self.next_needed(deadline.min(at), again).await {
-                Heard::Deadline if Instant::now() < deadline => {
+                Received::Deadline if Instant::now() < deadline => {
                     self.repeat.set((Instant::now() + pause * 2, pause * 2));
                     self.unheard.borrow_mut().clone_from(&waiting);
-                    self.repeat_to(&waiting, &index_of);
+                    self.retransmit_to(&waiting, &index_of);
                 }
                 heard => return heard,
             }
@@ -212,17 +231,17 @@ impl<'a> Link<'a> {
 
     /// Answers a duplicate message with a retransmission. The sender is waiting for this member and may lack a message
     /// that the others received long ago. Without an answer, three members could wait for each other in a cycle.
-    pub fn repeat_for(&self, member: MemberId, index_of: impl Fn(&MemberId) -> Option<PartyIndex>) {
-        if !self.was_just_told(member) {
-            self.repeat_to(&BTreeSet::from([member]), &index_of);
+    pub fn retransmit_for(&self, member: MemberId, index_of: impl Fn(&MemberId) -> Option<PartyIndex>) {
+        if !self.was_just_retransmitted(member) {
+            self.retransmit_to(&BTreeSet::from([member]), &index_of);
         }
     }
 
-    fn was_just_told(&self, member: MemberId) -> bool {
+    fn was_just_retransmitted(&self, member: MemberId) -> bool {
         self.told.borrow().get(&member).is_some_and(|at| at.elapsed() < MIN_RETRANSMIT_GAP)
     }
 
-    fn repeat_to(&self, others: &BTreeSet<MemberId>, index_of: &impl Fn(&MemberId) -> Option<PartyIndex>) {
+    fn retransmit_to(&self, others: &BTreeSet<MemberId>, index_of: &impl Fn(&MemberId) -> Option<PartyIndex>) {
         self.told.borrow_mut().extend(others.iter().map(|other| (*other, Instant::now())));
         for outgoing in self.posted.borrow().iter() {
             // Unreachable members are covered by a later retransmission.
@@ -233,28 +252,28 @@ impl<'a> Link<'a> {
     /// Returns the next event after this member has finished and sent its final message, while it waits for those of
     /// the others. Silent members are resent the final message. A member that still sends protocol messages has missed
     /// something, and is resent the latest rounds too.
-    pub async fn next_at_the_end(
+    pub async fn next_acknowledgement(
         &self,
         deadline: Instant,
         waiting: &[MemberId],
         word: &Message,
         index_of: impl Fn(&MemberId) -> Option<PartyIndex>,
-    ) -> Heard {
+    ) -> Received {
         let mut again = Instant::now() + RETRANSMIT_AFTER;
         // Check the deadline on every iteration, so that a peer cannot extend it by sending more.
         while Instant::now() < deadline {
             let tell_all = |member| {
-                self.repeat_to(&BTreeSet::from([member]), &index_of);
+                self.retransmit_to(&BTreeSet::from([member]), &index_of);
                 self.send(member, 0, word);
             };
             match self.next_needed(deadline.min(again), tell_all).await {
-                Heard::Message(from, Message::Protocol(_)) => {
+                Received::Message(from, Message::Protocol(_)) => {
                     // A member that has sent its final message lacks nothing.
-                    if waiting.contains(&from) && !self.was_just_told(from) {
+                    if waiting.contains(&from) && !self.was_just_retransmitted(from) {
                         tell_all(from);
                     }
                 }
-                Heard::Deadline if Instant::now() < deadline => {
+                Received::Deadline if Instant::now() < deadline => {
                     for member in waiting {
                         self.send(*member, 0, word);
                     }
@@ -263,22 +282,22 @@ impl<'a> Link<'a> {
                 heard => return heard,
             }
         }
-        Heard::Deadline
+        Received::Deadline
     }
 
     /// Returns the next event, giving a disconnected member a grace period to reconnect. On reconnection, `again`
     /// resends what may have been lost. The member is reported as down if it has restarted or the grace period expires.
-    async fn next_needed(&self, deadline: Instant, again: impl Fn(MemberId)) -> Heard {
+    async fn next_needed(&self, deadline: Instant, again: impl Fn(MemberId)) -> Received {
         loop {
-            let (back, gone) = self.away.borrow_mut().look(self.peers);
+            let (back, gone) = self.away.borrow_mut().poll(self.peers);
             back.into_iter().for_each(&again);
             if let Some(member) = gone {
-                return Heard::Down(member);
+                return Received::Down(member);
             }
             let until = self.away.borrow().until(deadline);
             match self.next(until).await {
-                Heard::Down(member) => self.away.borrow_mut().lose(member),
-                Heard::Deadline if until < deadline => {}
+                Received::Down(member) => self.away.borrow_mut().lose(member),
+                Received::Deadline if until < deadline => {}
                 heard => return heard,
             }
         }
@@ -318,11 +337,11 @@ impl<'a> Link<'a> {
         &self,
         message: &Message,
         state: &'static str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Answers, QuorumError> {
-        self.away.borrow_mut().meet(self.peers, &self.others);
+        self.away.borrow_mut().note_runs(self.peers, &self.others);
         let mut answers = Answers::default();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let mut replies = self.gather(message).showing(state);
         while let Some(reply) =
             replies.next(deadline, |message| matches!(message, Message::Join(_) | Message::Refuse(_))).await?
@@ -356,20 +375,22 @@ impl<'a> Link<'a> {
         timeout: Duration,
         is_needed: impl Fn(&MemberId) -> bool,
         failed: fn(Missing) -> QuorumError,
-    ) -> Result<(Parts, Early), QuorumError> {
-        let mut early = Early::default();
+    ) -> Result<(Contributions, EarlyMessages), QuorumError> {
+        let mut early = EarlyMessages::default();
         let deadline = Instant::now() + timeout;
         loop {
             match self.next(deadline).await {
-                Heard::Message(from, Message::Begin(parts)) if from == coordinator => return Ok((parts, early)),
-                Heard::Message(from, Message::Refuse(refusal)) => return Err(failed(Missing::refused(from, &refusal))),
-                Heard::Message(from, message @ Message::Protocol(_)) => {
+                Received::Message(from, Message::Begin(parts)) if from == coordinator => return Ok((parts, early)),
+                Received::Message(from, Message::Refuse(refusal)) => {
+                    return Err(failed(Missing::refused(from, &refusal)));
+                }
+                Received::Message(from, message @ Message::Protocol(_)) => {
                     early.keep(from, message);
                 }
-                Heard::Down(member) if is_needed(&member) => return Err(failed(self.peers.unreachable(member))),
-                Heard::Message(..) | Heard::Down(_) => {}
-                Heard::Stop => return Err(QuorumError::Stopped),
-                Heard::Deadline => return Err(failed(Missing::silent(coordinator))),
+                Received::Down(member) if is_needed(&member) => return Err(failed(self.peers.unreachable(member))),
+                Received::Message(..) | Received::Down(_) => {}
+                Received::Stop => return Err(QuorumError::Stopped),
+                Received::Deadline => return Err(failed(Missing::silent(coordinator))),
             }
         }
     }
@@ -382,7 +403,7 @@ impl<'a> Link<'a> {
     /// Broadcasts the proof of a fault before this member aborts the session. Each recipient does the same, so no
     /// member learns of the failure before it can verify the cause. A false complaint is never forwarded, because
     /// recipients would attribute it to this member.
-    pub fn show(&self, round: u8, error: &DkgError) {
+    pub fn send_complaint(&self, round: u8, error: &DkgError) {
         if let Some(shown) = error.complaint() {
             self.send_all(u16::from(round), &Message::Complaint(Blob(shown)));
         }
@@ -400,33 +421,33 @@ impl<'a> Link<'a> {
     }
 
     /// Returns the next message from a participant, or another event that ends the wait.
-    pub async fn next(&self, deadline: Instant) -> Heard {
+    pub async fn next(&self, deadline: Instant) -> Received {
         if let Some(member) = self.unreached.borrow_mut().pop_first() {
-            return Heard::Down(member);
+            return Received::Down(member);
         }
         loop {
             let late = if Instant::now() < deadline { 0 } else { self.late.get() + 1 };
             self.late.set(late);
             if late > MAX_LATE {
-                return Heard::Deadline;
+                return Received::Deadline;
             }
             match self.inbox.next(deadline).await {
-                None => return Heard::Deadline,
-                Some(Inbound::Stop) => return Heard::Stop,
-                Some(Inbound::Down(member)) if self.others.contains(&member) => return Heard::Down(member),
+                None => return Received::Deadline,
+                Some(Inbound::Stop) => return Received::Stop,
+                Some(Inbound::Down(member)) if self.others.contains(&member) => return Received::Down(member),
                 Some(Inbound::Down(_)) => {}
                 Some(Inbound::Frame { from, envelope, .. }) => {
                     if !self.others.contains(&from) {
-                        tracing::warn!(session = %self.topic.session, %from, "frame of a member that takes no part");
+                        tracing::warn!(session = %self.header.session, %from, "frame of a member that takes no part");
                         continue;
                     }
-                    let Some((message, head)) = self.peers.open(&self.topic, from, &envelope) else { continue };
+                    let Some((message, head)) = self.peers.open(&self.header, from, &envelope) else { continue };
                     if matches!(message, Message::Protocol(_) | Message::Complaint(_)) {
-                        let of = self.is_redeal.then_some(from);
+                        let of = self.is_reshare.then_some(from);
                         self.evidence.borrow_mut().entry(of).or_default().keep(envelope, head);
                     }
                     self.unheard.borrow_mut().remove(&from);
-                    return Heard::Message(from, message);
+                    return Received::Message(from, message);
                 }
             }
         }

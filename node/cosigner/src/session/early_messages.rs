@@ -21,7 +21,7 @@ struct Kept {
 
 /// The early messages, in order of arrival.
 #[derive(Default)]
-pub struct Early {
+pub struct EarlyMessages {
     queue: VecDeque<(MemberId, Message)>,
     of: HashMap<MemberId, Kept>,
 }
@@ -33,7 +33,7 @@ fn size_of(message: &Message) -> usize {
     }
 }
 
-impl Early {
+impl EarlyMessages {
     /// Buffers a message. Returns false if its sender is over quota.
     pub fn keep(&mut self, from: MemberId, message: Message) -> bool {
         let (kept, size) = (self.of.entry(from).or_default(), size_of(&message));
@@ -66,7 +66,7 @@ mod tests {
     fn a_member_that_says_much_fills_no_memory_and_takes_no_place_of_another() {
         let [liar, honest] = [1, 2].map(|id| MemberId([id; 32]));
         let large = || Message::Protocol(vec![Blob(vec![0; MAX_BYTES_OF_MEMBER / 2])]);
-        let mut early = Early::default();
+        let mut early = EarlyMessages::default();
         assert!(early.keep(liar, large()) && early.keep(liar, large()) && !early.keep(liar, large()));
         assert!(early.keep(honest, large()));
         assert_eq!((0..100).filter(|_| early.keep(honest, Message::Stored)).count(), MAX_OF_MEMBER - 1);

@@ -4,7 +4,7 @@ use std::collections::{HashSet, VecDeque};
 
 use tss_wallet::Head;
 
-use crate::session::admission::rate::Parcel;
+use crate::session::admission::rate::CountedBytes;
 
 /// Maximum bytes of complete envelopes in one accusation. Larger and older envelopes are reduced to their signed
 /// headers.
@@ -18,7 +18,7 @@ pub(crate) const MAX_ENVELOPES: usize = 256;
 pub struct Evidence(VecDeque<Piece>);
 
 pub(crate) struct Piece {
-    pub(crate) whole: Option<Parcel>,
+    pub(crate) whole: Option<CountedBytes>,
     pub(crate) head: Vec<u8>,
 }
 
@@ -31,7 +31,7 @@ impl Piece {
 impl Evidence {
     /// Retains an envelope, or only its header if the byte quota is short. The latest envelopes have priority, because
     /// an accusation concerns them.
-    pub fn keep(&mut self, envelope: Parcel, head: Vec<u8>) {
+    pub fn keep(&mut self, envelope: CountedBytes, head: Vec<u8>) {
         let whole = Some(envelope).filter(|envelope| envelope.len() <= EVIDENCE_BYTES && !envelope.is_scarce());
         self.0.push_back(Piece { whole, head });
         if self.0.len() > MAX_ENVELOPES {

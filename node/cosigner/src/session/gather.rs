@@ -6,7 +6,7 @@ use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::error::QuorumError;
-use crate::session::channel::{Heard, Link};
+use crate::session::channel::{Received, Session};
 use crate::wire::Message;
 
 /// What became of the question at a member. Each member yields exactly one.
@@ -19,7 +19,7 @@ pub enum Reply {
 
 /// A question that has been sent.
 pub struct Gather<'a> {
-    session: &'a Link<'a>,
+    session: &'a Session<'a>,
     /// Members that it could not be sent to, and that have not been yielded yet.
     unsent: BTreeSet<MemberId>,
     waiting: BTreeSet<MemberId>,
@@ -28,7 +28,7 @@ pub struct Gather<'a> {
 }
 
 impl<'a> Gather<'a> {
-    pub(crate) fn send(session: &'a Link<'a>, question: &Message) -> Self {
+    pub(crate) fn send(session: &'a Session<'a>, question: &Message) -> Self {
         let unsent = session.send_all(0, question);
         let waiting = session.others().difference(&unsent).copied().collect();
         Self { session, unsent, waiting, state: None }
@@ -55,16 +55,16 @@ impl<'a> Gather<'a> {
         }
         while !self.waiting.is_empty() {
             if let Some(state) = self.state {
-                self.session.note(state, self.waiting.iter().copied());
+                self.session.set_state(state, self.waiting.iter().copied());
             }
             let reply = match self.session.next(deadline).await {
-                Heard::Message(from, message) if is_answer(&message) && self.waiting.remove(&from) => {
+                Received::Message(from, message) if is_answer(&message) && self.waiting.remove(&from) => {
                     Reply::Answer(from, Box::new(message))
                 }
-                Heard::Down(member) if self.waiting.remove(&member) => Reply::Unreachable(member),
-                Heard::Message(..) | Heard::Down(_) => continue,
-                Heard::Stop => return Err(QuorumError::Stopped),
-                Heard::Deadline => Reply::Silent(std::mem::take(&mut self.waiting)),
+                Received::Down(member) if self.waiting.remove(&member) => Reply::Unreachable(member),
+                Received::Message(..) | Received::Down(_) => continue,
+                Received::Stop => return Err(QuorumError::Stopped),
+                Received::Deadline => Reply::Silent(std::mem::take(&mut self.waiting)),
             };
             return Ok(Some(reply));
         }

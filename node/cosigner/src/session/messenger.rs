@@ -10,11 +10,11 @@ use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletId};
 
 use crate::env::{Instant, entropy};
 use crate::error::{Absence, Missing};
-use crate::session::aborted::GivenUp;
-use crate::session::admission::rate::Parcel;
+use crate::session::aborted::AbortedCeremonies;
+use crate::session::admission::rate::CountedBytes;
 use crate::timeouts::SUSPICION_TTL;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, Message, Topic};
+use crate::wire::{self, Message, SessionHeader};
 
 pub struct Messenger {
     identity: SigningIdentity,
@@ -23,12 +23,18 @@ pub struct Messenger {
     /// When each member last missed a deadline. Suspects are asked last.
     suspects: Mutex<HashMap<MemberId, Instant>>,
     /// Aborts to repeat to members that were offline.
-    pub(crate) aborted: GivenUp,
+    pub(crate) aborted: AbortedCeremonies,
 }
 
 impl Messenger {
     pub(crate) fn new(identity: SigningIdentity, carrier: Arc<dyn Carrier>) -> Self {
-        Self { me: identity.member_id(), identity, carrier, suspects: Mutex::default(), aborted: GivenUp::default() }
+        Self {
+            me: identity.member_id(),
+            identity,
+            carrier,
+            suspects: Mutex::default(),
+            aborted: AbortedCeremonies::default(),
+        }
     }
 
     pub fn me(&self) -> MemberId {
@@ -58,7 +64,7 @@ impl Messenger {
 
     /// Restores trust in an unresponsive member that sends a message, but only after a delay: it may be sending just to
     /// be selected first.
-    pub(crate) fn heard(&self, member: &MemberId) {
+    pub(crate) fn note_received(&self, member: &MemberId) {
         let mut suspects = self.suspects.lock();
         if !suspects.is_empty() {
             suspects.retain(|suspect, since| suspect != member || since.elapsed() < SUSPICION_TTL);
@@ -76,43 +82,48 @@ impl Messenger {
     }
 
     /// A session header with a fresh session id. The session may concern no wallet, or a wallet in its first epoch.
-    pub(crate) fn fresh_topic(&self, wallet: WalletId, epoch: Epoch) -> Topic {
-        Topic { wallet, epoch, session: self.fresh_session() }
+    pub(crate) fn fresh_header(&self, wallet: WalletId, epoch: Epoch) -> SessionHeader {
+        SessionHeader { wallet, epoch, session: self.fresh_session() }
     }
 
     /// Signs, frames and queues one message. False if the member cannot be reached now.
-    pub(crate) fn send(&self, topic: &Topic, round: u16, to: MemberId, message: &Message) -> bool {
-        let frame = match wire::seal(&self.identity, topic, round, to, message) {
+    pub(crate) fn send(&self, header: &SessionHeader, round: u16, to: MemberId, message: &Message) -> bool {
+        let frame = match wire::seal(&self.identity, header, round, to, message) {
             Ok(frame) => frame,
             Err(error) => {
-                tracing::warn!(session = %topic.session, %to, %error, "message not sent");
+                tracing::warn!(session = %header.session, %to, %error, "message not sent");
                 return false;
             }
         };
         match self.carrier.send(&peer_id_of(to.0), frame) {
             Ok(()) => true,
             Err(error) => {
-                tracing::debug!(session = %topic.session, %to, %error, "message not sent");
+                tracing::debug!(session = %header.session, %to, %error, "message not sent");
                 false
             }
         }
     }
 
     /// Sends a message for a session that runs elsewhere. The message is lost if the member is unreachable.
-    pub fn tell(&self, topic: &Topic, to: MemberId, message: &Message) -> bool {
-        self.send(topic, 0, to, message)
+    pub fn notify(&self, header: &SessionHeader, to: MemberId, message: &Message) -> bool {
+        self.send(header, 0, to, message)
     }
 
-    pub(crate) fn refuse(&self, topic: &Topic, to: MemberId, refusal: Refusal) {
-        tracing::info!(session = %topic.session, coordinator = %to, reason = %refusal, "request refused");
-        self.send(topic, 0, to, &Message::Refuse(refusal));
+    pub(crate) fn refuse(&self, header: &SessionHeader, to: MemberId, refusal: Refusal) {
+        tracing::info!(session = %header.session, coordinator = %to, reason = %refusal, "request refused");
+        self.send(header, 0, to, &Message::Refuse(refusal));
     }
 
     /// Verifies and decodes a frame of a session, and returns its message and signed head. A bad frame is logged and ends
     /// nothing, since its sender may not be who it claims.
-    pub(crate) fn open(&self, topic: &Topic, from: MemberId, envelope: &Parcel) -> Option<(Message, Vec<u8>)> {
-        let opened = wire::open_with_head(envelope, self.me, from, topic);
-        opened.inspect_err(|error| tracing::warn!(session = %topic.session, %from, %error, "frame dropped")).ok()
+    pub(crate) fn open(
+        &self,
+        header: &SessionHeader,
+        from: MemberId,
+        envelope: &CountedBytes,
+    ) -> Option<(Message, Vec<u8>)> {
+        let opened = wire::open_with_head(envelope, self.me, from, header);
+        opened.inspect_err(|error| tracing::warn!(session = %header.session, %from, %error, "frame dropped")).ok()
     }
 
     /// Why the transport cannot reach a member.

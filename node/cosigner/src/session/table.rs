@@ -20,9 +20,9 @@ use tokio::time::timeout_at;
 use tss_wallet::{MemberId, SessionId, WalletId};
 
 use crate::env::Instant;
-use crate::session::admission::rate::{MEMBER_BYTES, Room};
-use crate::session::table::early::Early;
-use crate::session::table::ended::Ended;
+use crate::session::admission::rate::{ByteQuota, MEMBER_BYTES};
+use crate::session::table::early::EarlyFrames;
+use crate::session::table::ended::EndedSessions;
 use crate::session::table::mailbox::Mailbox;
 use crate::timeouts::{OWN_SESSION_ACTIVE, PEER_SESSION_ACTIVE};
 use crate::wire::refusal::Refusal;
@@ -47,7 +47,7 @@ const MAX_AT_WORK: usize = 32;
 pub enum SessionKind {
     Probe,
     KeyGeneration,
-    Redeal,
+    Reshare,
     Lease,
     Transaction,
     Message,
@@ -56,14 +56,14 @@ pub enum SessionKind {
 impl SessionKind {
     /// Whether the session runs long enough that a user needs progress reports.
     pub const fn is_ceremony(self) -> bool {
-        matches!(self, Self::KeyGeneration | Self::Redeal)
+        matches!(self, Self::KeyGeneration | Self::Reshare)
     }
 
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Probe => "probe",
             Self::KeyGeneration => "keygeneration",
-            Self::Redeal => "redeal",
+            Self::Reshare => "redeal",
             Self::Lease => "lease",
             Self::Transaction => "transaction",
             Self::Message => "message",
@@ -112,8 +112,8 @@ struct Entry {
 #[derive(Default)]
 struct Table {
     open: HashMap<SessionId, Entry>,
-    early: Early,
-    ended: Ended,
+    early: EarlyFrames,
+    ended: EndedSessions,
     /// This member's id, and the number of other members that may start sessions here.
     me: Option<MemberId>,
     others: usize,
@@ -121,7 +121,7 @@ struct Table {
 }
 
 impl Table {
-    fn places(&self, member: &MemberId) -> usize {
+    fn slots(&self, member: &MemberId) -> usize {
         if self.me == Some(*member) {
             return MAX_SESSIONS_PER_PEER;
         }
@@ -132,7 +132,7 @@ impl Table {
     /// The number of sessions, other than those in `beside`, that are using this member's CPU now. Only those slow
     /// other sessions down, so idle sessions extend no timeout, however many a member opens. A member's own sessions do
     /// not extend a wait for that member either.
-    fn at_work(&self, beside: &[SessionId], is_waited_for: impl Fn(&MemberId) -> bool, now: Instant) -> u32 {
+    fn count_active(&self, beside: &[SessionId], is_waited_for: impl Fn(&MemberId) -> bool, now: Instant) -> u32 {
         let others = self.open.iter().filter(|(id, entry)| {
             let is_at_work = entry.at_work_until.is_some_and(|until| until > now);
             is_at_work && !beside.contains(id) && !is_waited_for(&entry.info.coordinator)
@@ -165,7 +165,7 @@ pub struct Sessions {
 struct Shared {
     table: Mutex<Table>,
     closed: Notify,
-    room: Room,
+    room: ByteQuota,
 }
 
 impl Sessions {
@@ -174,19 +174,19 @@ impl Sessions {
     }
 
     /// Sets the members among which the session slots are divided.
-    pub fn share_among(&self, me: MemberId, others: usize) {
+    pub fn divide_slots(&self, me: MemberId, others: usize) {
         let mut table = self.table();
         table.me = Some(me);
         table.others = others;
     }
 
     /// The maximum number of open sessions that a member may have started.
-    pub fn places(&self, member: &MemberId) -> usize {
-        self.table().places(member)
+    pub fn slots(&self, member: &MemberId) -> usize {
+        self.table().slots(member)
     }
 
     /// The per-member byte quotas.
-    pub fn room(&self) -> &Room {
+    pub fn byte_quota(&self) -> &ByteQuota {
         &self.shared.room
     }
 
@@ -206,7 +206,7 @@ impl Sessions {
             return Err(OpenError::Twice);
         }
         let by_peer = table.open.values().filter(|entry| entry.info.coordinator == info.coordinator).count();
-        if by_peer >= table.places(&info.coordinator) {
+        if by_peer >= table.slots(&info.coordinator) {
             return Err(OpenError::TooMany);
         }
         let id = info.id;
@@ -330,8 +330,8 @@ impl Inbox {
 
     /// The number of other sessions using this member's CPU now, excluding those coordinated by a member that is being
     /// waited for.
-    pub fn others_at_work(&self, is_waited_for: impl Fn(&MemberId) -> bool) -> u32 {
-        self.sessions.table().at_work(&self.ids, is_waited_for, Instant::now())
+    pub fn other_active_sessions(&self, is_waited_for: impl Fn(&MemberId) -> bool) -> u32 {
+        self.sessions.table().count_active(&self.ids, is_waited_for, Instant::now())
     }
 
     /// Marks this inbox's sessions as using pairwise DKLs23 state, so that they are woken when a pair with one of their
@@ -346,7 +346,7 @@ impl Inbox {
     }
 
     /// Records the session's progress. Ceremonies are slow, so their state changes are also logged.
-    pub fn note(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
+    pub fn set_state(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
         let waiting_for: Vec<MemberId> = waiting_for.into_iter().collect();
         for id in &self.ids {
             self.change(id, |info| {

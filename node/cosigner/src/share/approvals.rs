@@ -13,7 +13,7 @@ use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
-use crate::error::state::{GuardError, HoldingError};
+use crate::error::state::{GuardError, StateError};
 use crate::schema::approval::{Answer, Approval};
 use crate::schema::keys::APPROVAL_PREFIX;
 use crate::schema::rows::encode;
@@ -37,7 +37,7 @@ pub struct Asked {
 
 /// The state of an approval request for a roster change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Said {
+pub enum OperatorReply {
     Answered(Result<(), String>),
     /// The operator has not answered yet.
     Waits(Asked),
@@ -53,7 +53,7 @@ pub(crate) enum OpenError {
 
 /// In-memory state of an approval request, since process start.
 #[derive(Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LastAsked {
     /// When the request was last submitted.
     at: Instant,
     /// Members that submitted the request and have not withdrawn it. Any member can also submit another member's
@@ -65,7 +65,7 @@ pub(crate) struct Heard {
 #[derive(Debug)]
 pub(crate) struct Approvals {
     pub(crate) all: BTreeMap<[u8; 32], Approval>,
-    pub(crate) heard: BTreeMap<[u8; 32], Heard>,
+    pub(crate) heard: BTreeMap<[u8; 32], LastAsked>,
     started: Instant,
 }
 
@@ -83,7 +83,7 @@ pub enum AnswerError {
     #[error("the request has expired")]
     Expired,
     #[error(transparent)]
-    Holding(#[from] HoldingError),
+    Holding(#[from] StateError),
 }
 
 pub(crate) fn row_key(request: &[u8; 32]) -> Vec<u8> {
@@ -146,7 +146,7 @@ impl Approvals {
         }
         let mut askers = self.heard.remove(&request).map(|heard| heard.askers).unwrap_or_default();
         askers.insert(ask.coordinator);
-        self.heard.insert(request, Heard { at: Instant::now(), askers });
+        self.heard.insert(request, LastAsked { at: Instant::now(), askers });
         let is_open = |approval: &Approval| approval.answer.is_none() && approval.expires > now;
         if let Some(known) = self.all.get_mut(&request).filter(|known| is_open(known)) {
             // Keep the reason that the operator was shown: an approval does not cover a different reason.

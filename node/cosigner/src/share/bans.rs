@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tss_wallet::store::{Ban, Batch};
 use tss_wallet::{Epoch, MemberId, ShareStore};
 
-use crate::error::state::HoldingError;
-use crate::share::enforcer::Guard;
+use crate::error::state::StateError;
+use crate::share::enforcer::PolicyEnforcer;
 
 #[derive(Default)]
 pub(crate) struct Bans {
@@ -41,13 +41,13 @@ impl Bans {
 /// The pair bans of one wallet, and the locks of its pairs.
 pub struct PairBans {
     store: ShareStore,
-    guard: Arc<Guard>,
+    guard: Arc<PolicyEnforcer>,
     bans: Mutex<Bans>,
     pairs: PairLocks,
 }
 
 impl PairBans {
-    pub(crate) fn open(store: &ShareStore, guard: &Arc<Guard>) -> Result<Self, HoldingError> {
+    pub(crate) fn open(store: &ShareStore, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let bans = Mutex::new(Bans::of(store.bans()?, store.ended_bans()?));
         Ok(Self { store: store.clone(), guard: Arc::clone(guard), bans, pairs: PairLocks::default() })
     }
@@ -63,7 +63,7 @@ impl PairBans {
     }
 
     /// Applies and stores a ban for a failure in a given epoch, such as one reported by the other member of the pair.
-    pub(crate) fn keep_ban(&self, ban: Ban) -> Result<(), HoldingError> {
+    pub(crate) fn keep_ban(&self, ban: Ban) -> Result<(), StateError> {
         self.bans.lock().add(ban.member, ban.epoch);
         self.store.ban(&ban)?;
         self.guard.write_counted(Batch::new())
@@ -75,7 +75,7 @@ impl PairBans {
     }
 
     /// Durably lifts a ban.
-    pub(crate) fn end_ban(&self, member: &MemberId) -> Result<(), HoldingError> {
+    pub(crate) fn end_ban(&self, member: &MemberId) -> Result<(), StateError> {
         self.store.lift_ban(member)?;
         self.bans.lock().members.remove(member);
         Ok(())

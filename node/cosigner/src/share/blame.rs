@@ -15,11 +15,11 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{DkgError, Family, MemberId, SignError, WalletDb};
 
 use crate::env::Observer;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::accusation::Accusation;
 use crate::schema::keys::ACCUSATION_PREFIX;
 use crate::schema::rows::{self, encode};
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::report;
 
 const ACCUSATION: &str = "an accusation";
@@ -64,12 +64,12 @@ fn recent(keys: &[Vec<u8>], member: &MemberId, time: u64) -> usize {
 }
 
 /// Stores an accusation, pruning older ones. Returns false if the member was accused too often in the last minute.
-pub(crate) fn keep(db: &WalletDb, accusation: &Accusation) -> Result<bool, HoldingError> {
+pub(crate) fn keep(db: &WalletDb, accusation: &Accusation) -> Result<bool, StateError> {
     let keys = db.keys_with_prefix(Family::Claims, ACCUSATION_PREFIX)?;
     if recent(&keys, &accusation.member, accusation.time) >= MAX_IN_A_MINUTE {
         return Ok(false);
     }
-    let encoded = |row: &Accusation| encode(row).map_err(|error| HoldingError::Guard(db.path().to_owned(), error));
+    let encoded = |row: &Accusation| encode(row).map_err(|error| StateError::Guard(db.path().to_owned(), error));
     let mut batch = Batch::new();
     let (gone, kept) = keys.split_at(keys.len().saturating_sub(MAX_KEPT - 1));
     for key in gone {
@@ -99,8 +99,8 @@ pub(crate) fn keep(db: &WalletDb, accusation: &Accusation) -> Result<bool, Holdi
 }
 
 /// Stores an accusation and records it in the audit log.
-pub fn accuse(observer: &dyn Observer, holding: &Holding, accusation: &Accusation) -> Result<(), HoldingError> {
-    if !keep(holding.db(), accusation)? {
+pub fn accuse(observer: &dyn Observer, share_state: &EpochState, accusation: &Accusation) -> Result<(), StateError> {
+    if !keep(share_state.db(), accusation)? {
         return Ok(());
     }
     let entry = Entry {
@@ -113,14 +113,14 @@ pub fn accuse(observer: &dyn Observer, holding: &Holding, accusation: &Accusatio
         outcome: accusation.kind.clone(),
         detail: accusation.reason.clone(),
     };
-    report::note(holding, &entry);
+    report::audit(share_state, &entry);
     observer.accused(&accusation.member, &accusation.kind);
     Ok(())
 }
 
 /// All stored accusations, oldest first.
-pub fn accusations(holding: &Holding) -> Result<Vec<Accusation>, HoldingError> {
-    Ok(rows::readable(holding.db(), ACCUSATION, ACCUSATION_PREFIX)?)
+pub fn accusations(share_state: &EpochState) -> Result<Vec<Accusation>, StateError> {
+    Ok(rows::readable(share_state.db(), ACCUSATION, ACCUSATION_PREFIX)?)
 }
 
 #[cfg(test)]
@@ -138,9 +138,9 @@ mod tests {
     use tss_wallet::{Epoch, PartyIndex, SignItem, SigningIdentity, WalletId};
 
     use super::*;
-    use crate::session::admission::rate::{MEMBER_BYTES, Room, SPARE_BYTES};
+    use crate::session::admission::rate::{ByteQuota, MEMBER_BYTES, SPARE_BYTES};
     use crate::session::table::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER};
-    use crate::wire::{self, Blob, Frame, Message, Topic};
+    use crate::wire::{self, Blob, Frame, Message, SessionHeader};
 
     const LIAR: MemberId = MemberId([2; 32]);
 
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn of_what_is_too_large_or_too_old_the_head_is_kept() {
-        let (room, mut evidence) = (Room::default(), Evidence::default());
+        let (room, mut evidence) = (ByteQuota::default(), Evidence::default());
         let mut keep = |bytes: usize| {
             evidence.keep(room.admit(LIAR, vec![0; bytes], MEMBER_BYTES).unwrap(), vec![1; 7]);
             shown(&evidence)
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn evidence_does_not_take_the_room_of_frames() {
-        let (room, mut evidence) = (Room::default(), Evidence::default());
+        let (room, mut evidence) = (ByteQuota::default(), Evidence::default());
         let waiting = room.take(LIAR, SPARE_BYTES, MEMBER_BYTES);
         evidence.keep(room.admit(LIAR, vec![0; 100], MEMBER_BYTES).unwrap(), vec![1; 7]);
         assert_eq!((shown(&evidence), room.of(&LIAR)), (vec![7], SPARE_BYTES));
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_of_a_signer_in_the_sessions_of_a_liar_leaves_room_for_its_own_requests() {
-        let (room, honest) = (Room::default(), MemberId([3; 32]));
+        let (room, honest) = (ByteQuota::default(), MemberId([3; 32]));
         let mut open: Vec<Evidence> = (0..MAX_SESSIONS_PER_PEER).map(|_| Evidence::default()).collect();
         for evidence in &mut open {
             evidence.keep(room.admit(honest, vec![0; EVIDENCE_BYTES], MEMBER_BYTES).unwrap(), vec![1; 7]);
@@ -189,12 +189,12 @@ mod tests {
 
     #[test]
     fn what_is_left_of_an_earlier_session_of_the_same_name_is_noticed() {
-        let (room, sender) = (Room::default(), SigningIdentity::from_seed(&[1; 32]));
-        let topic = Topic { wallet: WalletId([3; 32]), epoch: Epoch(0), session: SessionId([4; 32]) };
+        let (room, sender) = (ByteQuota::default(), SigningIdentity::from_seed(&[1; 32]));
+        let header = SessionHeader { wallet: WalletId([3; 32]), epoch: Epoch(0), session: SessionId([4; 32]) };
         let in_order = |rounds: &[u16]| {
             let mut evidence = Evidence::default();
             for round in rounds {
-                let frame = wire::seal(&sender, &topic, *round, LIAR, &Message::Protocol(Vec::new())).unwrap();
+                let frame = wire::seal(&sender, &header, *round, LIAR, &Message::Protocol(Vec::new())).unwrap();
                 let envelope = Frame::parse(frame).unwrap().envelope;
                 let head = wire::head_of(&envelope, LIAR, sender.member_id()).unwrap();
                 evidence.keep(room.admit(sender.member_id(), envelope, MEMBER_BYTES).unwrap(), head);
@@ -242,16 +242,16 @@ mod tests {
     fn of_the_evidence_of_older_accusations_heads_are_left() {
         let dir = tempfile::tempdir().unwrap();
         let (db, sender) = (WalletDb::open(dir.path()).unwrap(), SigningIdentity::from_seed(&[1; 32]));
-        let topic = Topic { wallet: WalletId([3; 32]), epoch: Epoch(0), session: SessionId([4; 32]) };
+        let header = SessionHeader { wallet: WalletId([3; 32]), epoch: Epoch(0), session: SessionId([4; 32]) };
         let sealed = |bytes: usize| {
             let message = Message::Protocol(vec![Blob(vec![7; bytes])]);
-            Frame::parse(wire::seal(&sender, &topic, 1, LIAR, &message).unwrap()).unwrap().envelope
+            Frame::parse(wire::seal(&sender, &header, 1, LIAR, &message).unwrap()).unwrap().envelope
         };
         let mut evidence = vec![sealed(1); MAX_ENVELOPES - 1];
         evidence.push(sealed(EVIDENCE_BYTES));
         let full = FULL_BYTES / (EVIDENCE_BYTES + MAX_ENVELOPES * sealed(1).len());
         for time in 0..=full as u64 {
-            let (member, session) = (sender.member_id(), topic.session);
+            let (member, session) = (sender.member_id(), header.session);
             let (kind, reason) = (KINDS[0].to_owned(), "a test".to_owned());
             let evidence = evidence.clone();
             assert!(keep(&db, &Accusation { member, kind, session, time, reason, evidence }).unwrap());

@@ -16,7 +16,7 @@ const LATER: [&str; 4] =
     ["bad-txns-inputs-missingorspent", "bad-txns-premature-spend-of-coinbase", "non-final", "non-BIP68-final"];
 
 #[derive(Default)]
-pub struct Unplaced(BTreeMap<MemberId, Payments>);
+pub struct DeferredTransactions(BTreeMap<MemberId, Payments>);
 
 #[derive(Default)]
 struct Payments {
@@ -24,7 +24,7 @@ struct Payments {
     bytes: usize,
 }
 
-impl Unplaced {
+impl DeferredTransactions {
     /// Keeps a transaction if its rejection may be temporary and its sender is within its limits.
     pub fn keep(&mut self, from: MemberId, transaction: Transaction, refusal: &str) {
         if !LATER.iter().any(|reason| refusal.contains(reason)) {
@@ -71,25 +71,25 @@ mod tests {
 
     #[test]
     fn only_what_time_may_cure_is_kept_and_not_without_end() {
-        let mut unplaced = Unplaced::default();
-        unplaced.keep(LIAR, transaction(1, 0), "insufficient fee, rejecting replacement");
-        assert!(unplaced.take().is_empty());
+        let mut deferred = DeferredTransactions::default();
+        deferred.keep(LIAR, transaction(1, 0), "insufficient fee, rejecting replacement");
+        assert!(deferred.take().is_empty());
         for number in 0..2_000 {
-            unplaced.keep(LIAR, transaction(number, 0), MISSING);
+            deferred.keep(LIAR, transaction(number, 0), MISSING);
         }
-        assert_eq!(unplaced.take().len(), MAX_PAYMENTS);
-        assert!(unplaced.take().is_empty());
+        assert_eq!(deferred.take().len(), MAX_PAYMENTS);
+        assert!(deferred.take().is_empty());
     }
 
     #[test]
     fn large_payments_of_one_sender_take_no_more_than_its_bytes_and_nothing_of_another() {
-        let mut unplaced = Unplaced::default();
+        let mut deferred = DeferredTransactions::default();
         for number in 0..100 {
-            unplaced.keep(LIAR, transaction(number, 200_000), MISSING);
+            deferred.keep(LIAR, transaction(number, 200_000), MISSING);
         }
-        unplaced.keep(LIAR, transaction(0, 200_000), MISSING);
-        unplaced.keep(HONEST, transaction(0, 200_000), MISSING);
-        let kept = unplaced.take();
+        deferred.keep(LIAR, transaction(0, 200_000), MISSING);
+        deferred.keep(HONEST, transaction(0, 200_000), MISSING);
+        let kept = deferred.take();
         let of = |member| kept.iter().filter(move |(from, _)| *from == member).map(|(_, payment)| payment.total_size());
         assert!(of(LIAR).sum::<usize>() <= MAX_BYTES && of(LIAR).count() == 10);
         assert_eq!(of(HONEST).count(), 1);

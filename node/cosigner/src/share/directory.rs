@@ -9,7 +9,7 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, ShareStore, WalletDb, WalletId};
 
 use crate::env::entropy;
-use crate::error::state::{HoldingError, UnreadableRow};
+use crate::error::state::{StateError, UnreadableRow};
 use crate::schema::keys::{CEREMONY, INVITATION, RESTORED};
 use crate::schema::rows;
 use crate::share::sealed::nonce;
@@ -48,25 +48,25 @@ fn has_only(dir: &Path, fits: impl Fn(&str) -> bool) -> bool {
 }
 
 /// Durably marks a wallet as active.
-pub fn set_complete(dir: &Path) -> Result<(), HoldingError> {
+pub fn set_complete(dir: &Path) -> Result<(), StateError> {
     let path = dir.join(COMPLETE);
-    let failed = |error| HoldingError::Io { path: path.clone(), error };
+    let failed = |error| StateError::Io { path: path.clone(), error };
     fs::File::create(&path).and_then(|file| file.sync_all()).map_err(failed)?;
     fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
 }
 
 /// Durably removes the completion marker.
-pub fn unset_complete(dir: &Path) -> Result<(), HoldingError> {
+pub fn unset_complete(dir: &Path) -> Result<(), StateError> {
     let path = dir.join(COMPLETE);
-    let failed = |error| HoldingError::Io { path: path.clone(), error };
+    let failed = |error| StateError::Io { path: path.clone(), error };
     fs::remove_file(&path).map_err(failed)?;
     fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
 }
 
 /// Stores a wallet's description. Called before its share is stored.
-pub fn store_facts(db: &WalletDb, ceremony: &[u8; 32], facts: &Invitation) -> Result<(), HoldingError> {
+pub fn store_invitation(db: &WalletDb, ceremony: &[u8; 32], facts: &Invitation) -> Result<(), StateError> {
     let encoded = postcard::to_allocvec(facts)
-        .map_err(|_| HoldingError::Damaged(db.path().to_owned(), "its description cannot be written"))?;
+        .map_err(|_| StateError::Damaged(db.path().to_owned(), "its description cannot be written"))?;
     let mut batch = Batch::new();
     batch.put(Family::Claims, INVITATION, encoded);
     batch.put(Family::Claims, CEREMONY, ceremony.as_slice());
@@ -75,7 +75,7 @@ pub fn store_facts(db: &WalletDb, ceremony: &[u8; 32], facts: &Invitation) -> Re
 
 /// The ceremony id and description of a wallet, complete or not. `None` if the ceremony did not get as far as storing
 /// them.
-pub fn stored_facts(db: &WalletDb) -> Result<Option<([u8; 32], Invitation)>, HoldingError> {
+pub fn stored_invitation(db: &WalletDb) -> Result<Option<([u8; 32], Invitation)>, StateError> {
     let (Some(facts), Some(ceremony)) = (db.get(Family::Claims, INVITATION)?, db.get(Family::Claims, CEREMONY)?) else {
         return Ok(None);
     };
@@ -85,7 +85,7 @@ pub fn stored_facts(db: &WalletDb) -> Result<Option<([u8; 32], Invitation)>, Hol
 }
 
 /// Records in a restored database whether its share awaits confirmation by other members.
-pub fn set_unconfirmed(db: &WalletDb, unconfirmed: bool) -> Result<(), HoldingError> {
+pub fn set_unconfirmed(db: &WalletDb, unconfirmed: bool) -> Result<(), StateError> {
     let mut batch = Batch::new();
     if unconfirmed {
         batch.put(Family::Claims, RESTORED, WAITS)
@@ -97,7 +97,7 @@ pub fn set_unconfirmed(db: &WalletDb, unconfirmed: bool) -> Result<(), HoldingEr
 
 /// Records that a restored share awaits confirmation, and that the operator allows it from members that await
 /// confirmation themselves.
-pub fn set_forced(db: &WalletDb) -> Result<(), HoldingError> {
+pub fn set_forced(db: &WalletDb) -> Result<(), StateError> {
     let mut batch = Batch::new();
     batch.put(Family::Claims, RESTORED, FORCED);
     Ok(db.write(&batch, Sync::Yes)?)
@@ -110,7 +110,7 @@ pub(crate) fn is_forced(db: &WalletDb) -> bool {
 
 /// Reseals a restored share under the node's own key file, replacing the key that it came with. A passphrase-protected
 /// share is left unchanged.
-pub fn adopt_share(store: &ShareStore, brought: &Path, seal_key: &Path) -> Result<(), HoldingError> {
+pub fn adopt_share(store: &ShareStore, brought: &Path, seal_key: &Path) -> Result<(), StateError> {
     if let Protection::Passphrase(_) = store.protection()? {
         return Ok(());
     }
@@ -120,13 +120,13 @@ pub fn adopt_share(store: &ShareStore, brought: &Path, seal_key: &Path) -> Resul
 }
 
 /// Whether the database holds a share of this member.
-pub fn has_share(db: &Arc<WalletDb>, me: MemberId) -> Result<bool, HoldingError> {
+pub fn has_share(db: &Arc<WalletDb>, me: MemberId) -> Result<bool, StateError> {
     let public = ShareStore::new(Arc::clone(db), me).public()?;
     Ok(public.is_some_and(|keys| keys.roster.index_of(&me).is_some()))
 }
 
 /// The wallet whose share the database holds.
-pub fn wallet_of(db: &Arc<WalletDb>, me: MemberId) -> Result<WalletId, HoldingError> {
+pub fn wallet_of(db: &Arc<WalletDb>, me: MemberId) -> Result<WalletId, StateError> {
     let public = ShareStore::new(Arc::clone(db), me).public()?;
-    public.map(|keys| keys.wallet).ok_or_else(|| HoldingError::Damaged(db.path().to_owned(), "it holds no share"))
+    public.map(|keys| keys.wallet).ok_or_else(|| StateError::Damaged(db.path().to_owned(), "it holds no share"))
 }

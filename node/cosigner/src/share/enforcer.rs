@@ -22,14 +22,14 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
-use crate::error::state::{GuardError, HoldingError};
+use crate::error::state::{GuardError, StateError};
 use crate::schema::approval::Approval;
-use crate::schema::counter::Fence;
+use crate::schema::counter::OwnCounter;
 use crate::schema::keys::{AUDIT_HEAD, POLICY, SPEND_PREFIX};
-use crate::schema::records::Versioned;
+use crate::schema::records::VersionedPolicy;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
-use crate::share::enforcer::log_limits::{Decided, Refusals};
+use crate::share::enforcer::log_limits::{Decided, LogLimits};
 use crate::wire::refusal::Refusal;
 
 const SIGN: Decision = Decision::Sign { logged: true };
@@ -51,21 +51,21 @@ pub enum Decision {
 }
 
 pub(crate) struct State {
-    pub policy: Versioned,
+    pub policy: VersionedPolicy,
     pub book: SpendBook,
     pub head: Head,
     pub approvals: Approvals,
-    pub fence: Fence,
+    pub counter: OwnCounter,
     /// The highest value of the signing counter that is known to be durable.
     pub settled: u64,
     /// Peers that have reported this member's signing counter since startup, and whether each report applies to the
     /// current epoch.
     pub told: BTreeMap<MemberId, bool>,
-    refusals: Refusals,
+    refusals: LogLimits,
 }
 
 /// The policy enforcer of one share.
-pub struct Guard {
+pub struct PolicyEnforcer {
     pub(crate) db: Arc<WalletDb>,
     state: Mutex<State>,
 }
@@ -74,19 +74,19 @@ pub(crate) fn spend_key(request: &[u8; 32]) -> Vec<u8> {
     [SPEND_PREFIX, request.as_slice()].concat()
 }
 
-impl fmt::Debug for Guard {
+impl fmt::Debug for PolicyEnforcer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Guard({})", self.db.path().display())
     }
 }
 
-impl Guard {
+impl PolicyEnforcer {
     /// Loads the stored state. An empty database yields the state of a new wallet.
-    pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, HoldingError> {
-        let damaged = |error: GuardError| HoldingError::Guard(db.path().to_owned(), error);
+    pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
+        let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
         let policy = match db.get(Family::Claims, POLICY)? {
             Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(GuardError::Policy))?,
-            None => Versioned { version: 0, policy: Policy::default_of(network) },
+            None => VersionedPolicy { version: 0, policy: Policy::default_of(network) },
         };
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
@@ -108,13 +108,13 @@ impl Guard {
             }
         }
         let approvals = Approvals::open(&db).map_err(|error| match error {
-            crate::share::approvals::OpenError::Store(error) => HoldingError::Store(error),
+            crate::share::approvals::OpenError::Store(error) => StateError::Store(error),
             crate::share::approvals::OpenError::Damaged => damaged(GuardError::Approval),
         })?;
-        let fence = Self::open_fence(&db)?;
-        let settled = fence.count();
-        let (told, refusals) = (BTreeMap::new(), Refusals::default());
-        let state = State { policy, book, head, approvals, fence, settled, told, refusals };
+        let counter = Self::open_counter(&db)?;
+        let settled = counter.count();
+        let (told, refusals) = (BTreeMap::new(), LogLimits::default());
+        let state = State { policy, book, head, approvals, counter, settled, told, refusals };
         Ok(Self { db, state: Mutex::new(state) })
     }
 
@@ -122,11 +122,11 @@ impl Guard {
         self.state.lock()
     }
 
-    fn failed(&self, error: GuardError) -> HoldingError {
-        HoldingError::Guard(PathBuf::from(self.db.path()), error)
+    fn failed(&self, error: GuardError) -> StateError {
+        StateError::Guard(PathBuf::from(self.db.path()), error)
     }
 
-    pub fn policy(&self) -> Versioned {
+    pub fn policy(&self) -> VersionedPolicy {
         self.state().policy.clone()
     }
 
@@ -136,11 +136,11 @@ impl Guard {
     }
 
     /// Durably sets the policy and returns its version.
-    pub fn set_policy(&self, policy: Policy, description: &str, now: u64) -> Result<u64, HoldingError> {
+    pub fn set_policy(&self, policy: Policy, description: &str, now: u64) -> Result<u64, StateError> {
         let mut state = self.state();
         let version = state.policy.version.saturating_add(1);
         let detail = format!("version {version}: {description}");
-        let set = Versioned { version, policy: Some(policy) };
+        let set = VersionedPolicy { version, policy: Some(policy) };
         let entry = Entry {
             time: now,
             kind: audit::Kind::Policy,
@@ -165,7 +165,7 @@ impl Guard {
         Ok(state.policy.version)
     }
 
-    fn append_to(&self, batch: &mut Batch, head: &Head, entry: &Entry) -> Result<Head, HoldingError> {
+    fn append_to(&self, batch: &mut Batch, head: &Head, entry: &Entry) -> Result<Head, StateError> {
         let (head, key, value) = audit::row(head, entry).map_err(|error| self.failed(error.into()))?;
         batch.put(Family::Audit, key, value);
         batch.put(Family::Claims, AUDIT_HEAD, encode(&head).map_err(|error| self.failed(error))?);
@@ -173,9 +173,9 @@ impl Guard {
     }
 
     /// Evaluates the current policy and any operator answer without writing anything.
-    pub fn would(&self, facts: &Facts, now: u64) -> Verdict {
+    pub fn dry_run(&self, facts: &Facts, now: u64) -> Verdict {
         let state = self.state();
-        match judge(&state, facts) {
+        match evaluate(&state, facts) {
             Verdict::Ask { rule, why } => match state.approvals.answer_to(&facts.request, why.as_ref(), now) {
                 Some(Ok(())) => Verdict::Sign { rule },
                 Some(Err(reason)) => Verdict::Refuse(Denial::Rejected(reason)),
@@ -194,10 +194,10 @@ impl Guard {
     /// Decides on a request and records the decision, which is durable after the next sync. An allowed request's
     /// reservation lasts until the caller ends the attempt. `entry` is the request's audit entry; the outcome and
     /// reason are added here. `ask` is shown to the operator if the policy requires approval.
-    pub fn decide(&self, facts: &Facts, mut entry: Entry, ask: Approval) -> Result<Decision, HoldingError> {
+    pub fn decide(&self, facts: &Facts, mut entry: Entry, ask: Approval) -> Result<Decision, StateError> {
         let mut state = self.state();
         let mut batch = Batch::new();
-        let (mut decision, outcome, reason) = match judge(&state, facts) {
+        let (mut decision, outcome, reason) = match evaluate(&state, facts) {
             Verdict::Sign { rule } => (SIGN, "sign", format!("rule \"{rule}\"")),
             Verdict::Refuse(denial) => (Decision::Refuse(denial.clone()), "refuse", denial.to_string()),
             Verdict::Ask { rule, why } => match state.approvals.answer_to(&facts.request, why.as_ref(), entry.time) {
@@ -212,21 +212,21 @@ impl Guard {
                     let asked = state.approvals.ask(&mut batch, facts.request, ask);
                     match asked.map_err(|error| self.failed(error))? {
                         Some(asked) => (Decision::Wait(asked), "ask", format!("rule \"{rule}\"")),
-                        None => (Decision::Crowded, "refuse", Refusal::TooManyQuestions.to_string()),
+                        None => (Decision::Crowded, "refuse", Refusal::TooManyApprovals.to_string()),
                     }
                 }
             },
         };
         outcome.clone_into(&mut entry.outcome);
         add_reason(&mut entry, &reason);
-        let (mut head, mut fence) = (state.head, state.fence.clone());
+        let (mut head, mut counter) = (state.head, state.counter.clone());
         let signs = decision == SIGN;
         if signs {
-            fence = fence.next();
+            counter = counter.next();
             batch.put(
                 Family::Claims,
                 crate::schema::keys::OWN_COUNTER,
-                encode(&fence).map_err(|error| self.failed(error))?,
+                encode(&counter).map_err(|error| self.failed(error))?,
             );
         }
         // Log an approval request only when it opens: it is resubmitted every few seconds.
@@ -242,7 +242,7 @@ impl Guard {
             decision = unlogged;
         }
         self.db.write(&batch, Sync::No)?;
-        (state.head, state.fence) = (head, fence);
+        (state.head, state.counter) = (head, counter);
         if signs && let Some((reservation, _)) = reserve(&state, facts) {
             state.book.hold(facts.request, reservation, facts.coordinator);
         }
@@ -250,7 +250,7 @@ impl Guard {
     }
 
     /// Ends a signing attempt and frees its reservation, unless a partial signature was released.
-    pub fn let_go(&self, request: &[u8; 32]) {
+    pub fn cancel_reservation(&self, request: &[u8; 32]) {
         self.state().book.let_go(request);
     }
 
@@ -259,15 +259,15 @@ impl Guard {
     /// request was decided. The reservation becomes permanent and is durable on return.
     pub fn release(&self, facts: &Facts, decided: u64, entry: Option<&Entry>) -> Result<(), Refusal> {
         let mut state = self.state();
-        still(&state, facts, decided).map_err(Refusal::Policy)?;
-        let storage = |error: HoldingError| Refusal::Storage(error.to_string());
+        check_still_allowed(&state, facts, decided).map_err(Refusal::Policy)?;
+        let storage = |error: StateError| Refusal::Storage(error.to_string());
         let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
         drop(state);
-        if is_reserved { self.settle().map_err(storage) } else { Ok(()) }
+        if is_reserved { self.sync().map_err(storage) } else { Ok(()) }
     }
 
     /// Writes the reservation and audit entry of a release. Returns true if something was reserved.
-    fn write_release(&self, state: &mut State, facts: &Facts, entry: Option<&Entry>) -> Result<bool, HoldingError> {
+    fn write_release(&self, state: &mut State, facts: &Facts, entry: Option<&Entry>) -> Result<bool, StateError> {
         let mut batch = Batch::new();
         let reserved = reserve(state, facts);
         if let Some((reservation, memory_seconds)) = &reserved {
@@ -279,18 +279,18 @@ impl Guard {
         }
         let head = entry.map_or(Ok(state.head), |entry| self.append_to(&mut batch, &state.head, entry))?;
         let is_reserved = reserved.is_some();
-        let mut fence = state.fence.clone();
+        let mut counter = state.counter.clone();
         if is_reserved {
             // Increment the signing counter, so that a rollback to before this reservation is detectable.
-            fence = fence.next();
+            counter = counter.next();
             batch.put(
                 Family::Claims,
                 crate::schema::keys::OWN_COUNTER,
-                encode(&fence).map_err(|error| self.failed(error))?,
+                encode(&counter).map_err(|error| self.failed(error))?,
             );
         }
         self.db.write(&batch, Sync::No)?;
-        (state.head, state.fence) = (head, fence);
+        (state.head, state.counter) = (head, counter);
         if let Some((reservation, _)) = reserved {
             state.book.insert(facts.request, reservation);
         }
@@ -298,8 +298,8 @@ impl Guard {
     }
 
     /// Makes every decision so far durable.
-    pub fn settle(&self) -> Result<(), HoldingError> {
-        let count = self.state().fence.count();
+    pub fn sync(&self) -> Result<(), StateError> {
+        let count = self.state().counter.count();
         self.db.sync()?;
         let mut state = self.state();
         state.settled = state.settled.max(count);
@@ -307,22 +307,22 @@ impl Guard {
     }
 
     /// Makes the decisions up to `count` durable, unless they already are.
-    pub fn settle_up_to(&self, count: u64) -> Result<(), HoldingError> {
-        if self.settled_count() < count { self.settle() } else { Ok(()) }
+    pub fn sync_up_to(&self, count: u64) -> Result<(), StateError> {
+        if self.synced_count() < count { self.sync() } else { Ok(()) }
     }
 
     /// The current value of this member's signing counter.
     pub fn count(&self) -> u64 {
-        self.state().fence.count()
+        self.state().counter.count()
     }
 
     /// The durable value of this member's signing counter.
-    pub fn settled_count(&self) -> u64 {
+    pub fn synced_count(&self) -> u64 {
         self.state().settled
     }
 
     /// Appends an audit entry. It becomes durable with the next sync.
-    pub fn log(&self, entry: &Entry) -> Result<(), HoldingError> {
+    pub fn log(&self, entry: &Entry) -> Result<(), StateError> {
         let mut state = self.state();
         let mut batch = Batch::new();
         let head = self.append_to(&mut batch, &state.head, entry)?;
@@ -332,20 +332,20 @@ impl Guard {
     }
 
     /// Appends a refusal to the audit log, subject to the requesting member's rate limit.
-    pub fn log_refusal(&self, mut entry: Entry, refusal: &Refusal) -> Result<(), HoldingError> {
+    pub fn log_refusal(&self, mut entry: Entry, refusal: &Refusal) -> Result<(), StateError> {
         "refuse".clone_into(&mut entry.outcome);
         add_reason(&mut entry, &refusal.to_string());
-        self.log_now_and_then(entry)
+        self.log_rate_limited(entry)
     }
 
     /// Appends any other outcome of an unsigned request to the audit log, under the rate limit for refusals.
-    pub fn log_now_and_then(&self, mut entry: Entry) -> Result<(), HoldingError> {
+    pub fn log_rate_limited(&self, mut entry: Entry) -> Result<(), StateError> {
         let admitted = self.state().refusals.admit(Decided::Refused, &mut entry, Instant::now());
         if admitted { self.log(&entry) } else { Ok(()) }
     }
 
     /// Durably writes an operator's answer together with its audit entry.
-    pub(crate) fn write_answer(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), HoldingError> {
+    pub(crate) fn write_answer(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
         let head = self.append_to(&mut batch, &state.head, entry)?;
         self.db.write(&batch, Sync::Yes)?;
         state.head = head;
@@ -358,7 +358,7 @@ impl Guard {
 
     /// Up to `count` audit entries with their numbers and hashes, oldest first, ending `skip` entries before the
     /// latest.
-    pub fn entries(&self, count: u64, skip: u64) -> Result<Vec<(u64, [u8; 32], Entry)>, HoldingError> {
+    pub fn entries(&self, count: u64, skip: u64) -> Result<Vec<(u64, [u8; 32], Entry)>, StateError> {
         let end = self.head().entries.saturating_sub(skip);
         let begin = end.saturating_sub(count);
         (begin..end)
@@ -372,14 +372,14 @@ impl Guard {
     }
 
     /// Verifies the whole audit log. The outer error is a database failure.
-    pub fn verify(&self) -> Result<(Head, Result<(), AuditError>), HoldingError> {
+    pub fn verify(&self) -> Result<(Head, Result<(), AuditError>), StateError> {
         // Signing continues meanwhile. Entries added after this point are left to a later verification.
         let head = self.head();
         Ok((head, self.follow(&head)?))
     }
 
     /// Verifies the hash chain one entry at a time, because the log may not fit in memory.
-    fn follow(&self, head: &Head) -> Result<Result<(), AuditError>, HoldingError> {
+    fn follow(&self, head: &Head) -> Result<Result<(), AuditError>, StateError> {
         let (mut at, mut seen) = (Head::EMPTY, 0_u64);
         for row in self.db.each(Family::Audit)? {
             let (key, value) = row?;
@@ -400,7 +400,7 @@ impl Guard {
     }
 }
 
-fn judge(state: &State, facts: &Facts) -> Verdict {
+fn evaluate(state: &State, facts: &Facts) -> Verdict {
     match &state.policy.policy {
         Some(policy) => policy.judge(facts, &state.book),
         None => Verdict::Refuse(Denial::NoPolicy),
@@ -408,8 +408,8 @@ fn judge(state: &State, facts: &Facts) -> Verdict {
 }
 
 /// Checks that the current policy still allows releasing a partial signature for a request allowed at time `decided`.
-fn still(state: &State, facts: &Facts, decided: u64) -> Result<(), Denial> {
-    match judge(state, facts) {
+fn check_still_allowed(state: &State, facts: &Facts, decided: u64) -> Result<(), Denial> {
+    match evaluate(state, facts) {
         Verdict::Sign { .. } => Ok(()),
         Verdict::Refuse(denial) => Err(denial),
         Verdict::Ask { why, .. } => match state.approvals.answer_to(&facts.request, why.as_ref(), decided) {

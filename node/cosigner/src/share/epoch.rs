@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tss_wallet::store::{Ban, Batch, Sync};
 use tss_wallet::{Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Roster, ShareStore, WalletDb, WalletId};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::{EPOCH_START, RESTORED};
-use crate::share::directory::stored_facts;
+use crate::share::directory::stored_invitation;
 use crate::share::failures::Failures;
 use crate::share::later_epochs::LaterEpochs;
 use crate::share::nonces::Nonces;
@@ -21,7 +21,7 @@ use crate::share::wallet::WalletState;
 use crate::wire::refusal::Refusal;
 
 /// One wallet of this member in one epoch. It dereferences to the state that all epochs of the wallet share.
-pub struct Holding {
+pub struct EpochState {
     lasting: Arc<WalletState>,
     public: Arc<PublicKeys>,
     me: PartyIndex,
@@ -32,7 +32,7 @@ pub struct Holding {
     unconfirmed: AtomicBool,
 }
 
-impl Deref for Holding {
+impl Deref for EpochState {
     type Target = WalletState;
 
     fn deref(&self) -> &WalletState {
@@ -40,17 +40,11 @@ impl Deref for Holding {
     }
 }
 
-impl Holding {
+impl EpochState {
     /// Opens the share in a wallet directory whose database is open.
-    pub fn open(
-        name: &str,
-        dir: &Path,
-        db: Arc<WalletDb>,
-        seal_key: &Path,
-        me: MemberId,
-    ) -> Result<Self, HoldingError> {
-        let damaged = |what| HoldingError::Damaged(dir.to_owned(), what);
-        let (_, facts) = stored_facts(&db)?.ok_or_else(|| damaged("it has no description"))?;
+    pub fn open(name: &str, dir: &Path, db: Arc<WalletDb>, seal_key: &Path, me: MemberId) -> Result<Self, StateError> {
+        let damaged = |what| StateError::Damaged(dir.to_owned(), what);
+        let (_, facts) = stored_invitation(&db)?.ok_or_else(|| damaged("it has no description"))?;
         let store = ShareStore::new(Arc::clone(&db), me);
         let secret = SealedShare::open(&store, &db, seal_key)?;
         let public = match secret.share() {
@@ -76,7 +70,7 @@ impl Holding {
     }
 
     /// The state of the next epoch, whose share is already stored.
-    pub(crate) fn renewed(&self, share: KeyShare) -> Result<Self, HoldingError> {
+    pub(crate) fn renewed(&self, share: KeyShare) -> Result<Self, StateError> {
         // A share that the others have just dealt needs no confirmation.
         self.confirm()?;
         let (public, me) = (Arc::clone(share.public()), share.me());
@@ -116,7 +110,7 @@ impl Holding {
     }
 
     /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
-    pub fn suspend(&self, member: MemberId, reason: Option<&str>) -> Result<(), HoldingError> {
+    pub fn suspend(&self, member: MemberId, reason: Option<&str>) -> Result<(), StateError> {
         self.suspensions().set(member, reason)?;
         if reason.is_none() {
             return Ok(());
@@ -127,7 +121,7 @@ impl Holding {
             self.nonces().forget(&member)
         }
         self.failures.forget();
-        self.leases().forget_words()
+        self.leases().forget_reports()
     }
 
     /// The members, this one included, whose operators are known to have suspended `member`.
@@ -143,9 +137,9 @@ impl Holding {
 
     /// Bans a member until the pairwise state is set up again and the operator lifts the ban. The ban takes effect even
     /// if it could not be stored.
-    pub fn ban(&self, party: PartyIndex, reason: String, now: u64) -> Result<(), HoldingError> {
+    pub fn ban(&self, party: PartyIndex, reason: String, now: u64) -> Result<(), StateError> {
         let member = self.public().roster.member(party).copied();
-        let member = member.ok_or_else(|| HoldingError::Damaged(self.dir().to_owned(), "a ban of no member"))?;
+        let member = member.ok_or_else(|| StateError::Damaged(self.dir().to_owned(), "a ban of no member"))?;
         self.pair_bans().keep_ban(Ban { member, epoch: self.epoch(), time_seconds: now, reason })
     }
 
@@ -160,7 +154,7 @@ impl Holding {
     }
 
     /// Marks a restored share as confirmed.
-    pub(crate) fn confirm(&self) -> Result<(), HoldingError> {
+    pub(crate) fn confirm(&self) -> Result<(), StateError> {
         if self.is_unconfirmed() {
             let mut batch = Batch::new();
             batch.delete(Family::Claims, RESTORED);
@@ -178,25 +172,25 @@ impl Holding {
         if self.is_unconfirmed() {
             return Some(Refusal::Restored);
         }
-        self.remembers().err()
+        self.check_not_rolled_back().err()
     }
 
     /// Refuses if this member has signed more than it has a record of.
-    pub(crate) fn remembers(&self) -> Result<(), Refusal> {
-        if self.guard().waits_for_word(self.epoch()) {
-            return Err(Refusal::NeedsWord);
+    pub(crate) fn check_not_rolled_back(&self) -> Result<(), Refusal> {
+        if self.enforcer().awaits_operator(self.epoch()) {
+            return Err(Refusal::NeedsOperator);
         }
-        if self.is_fenced() { Err(Refusal::Fenced) } else { Ok(()) }
+        if self.is_rolled_back() { Err(Refusal::RolledBack) } else { Ok(()) }
     }
 
     /// Whether this member was rolled back and has not received a new share since.
-    pub fn is_fenced(&self) -> bool {
-        self.guard().is_fenced(self.epoch())
+    pub fn is_rolled_back(&self) -> bool {
+        self.enforcer().is_rolled_back(self.epoch())
     }
 
     /// When this member entered its current epoch, in Unix seconds. Stores and returns `now` if no time is recorded
     /// yet.
-    pub(crate) fn dealt_at(&self, now: u64) -> Result<u64, HoldingError> {
+    pub(crate) fn started_at(&self, now: u64) -> Result<u64, StateError> {
         if let Some(row) = self.db().get(Family::Claims, EPOCH_START)?
             && let Some((epoch, time)) = row.split_first_chunk::<4>()
             && u32::from_be_bytes(*epoch) == self.epoch().0

@@ -30,7 +30,7 @@ struct Known {
 
 /// The recent failures that a new request starts with.
 #[derive(Default)]
-pub struct Lately {
+pub struct RecentFailures {
     /// How often each signer set has failed.
     pub sets: BTreeMap<Vec<MemberId>, u32>,
     /// How often each member was in a set that has failed since the member last signed.
@@ -60,16 +60,16 @@ impl Failures {
     }
 
     /// Records that a signer set signed successfully.
-    pub fn disprove(&self, signers: &[MemberId], now: Instant) {
+    pub fn note_success(&self, signers: &[MemberId], now: Instant) {
         let mut known = self.known();
         known.sets.remove(signers);
         known.signed.extend(signers.iter().map(|member| (*member, now)));
     }
 
-    pub fn lately(&self, now: Instant) -> Lately {
+    pub fn recent(&self, now: Instant) -> RecentFailures {
         let mut known = self.known();
         known.sets.retain(|_, failed| now.saturating_duration_since(failed.at) < FAILED_SET_TTL);
-        let mut lately = Lately::default();
+        let mut lately = RecentFailures::default();
         for (set, failed) in &known.sets {
             lately.sets.insert(set.clone(), failed.times);
             for member in set.iter().filter(|member| known.signed.get(*member).is_none_or(|at| *at < failed.at)) {
@@ -102,10 +102,10 @@ mod tests {
         let most = MAX_SETS as u16;
         (0..=most).for_each(|number| failures.note(&set(number), at(number)));
         failures.note(&set(1), at(most));
-        let lately = failures.lately(at(most));
+        let lately = failures.recent(at(most));
         assert_eq!((lately.sets.len(), lately.sets.get(&set(0)), lately.sets.get(&set(1))), (MAX_SETS, None, Some(&2)));
-        assert_eq!(failures.lately(at(most - 1) + FAILED_SET_TTL).sets.len(), 2);
+        assert_eq!(failures.recent(at(most - 1) + FAILED_SET_TTL).sets.len(), 2);
         failures.forget();
-        assert!(failures.lately(at(most)).sets.is_empty());
+        assert!(failures.recent(at(most)).sets.is_empty());
     }
 }

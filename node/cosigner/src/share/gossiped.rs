@@ -6,15 +6,15 @@ use tss_wallet::store::StoreError;
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
-use crate::wire::idempotency::NamedPayment;
+use crate::wire::idempotency::GossipedPayment;
 
 /// Maximum records per gossip message, and stored per sender: 280 kB.
 pub(crate) const MAX_PAYMENTS: usize = 4_096;
 
 /// The records received from each sender, newest first. Mirrors the database.
-pub(crate) struct Hearsay(pub(crate) BTreeMap<MemberId, Vec<NamedPayment>>);
+pub(crate) struct GossipedPayments(pub(crate) BTreeMap<MemberId, Vec<GossipedPayment>>);
 
-impl Hearsay {
+impl GossipedPayments {
     /// Loads the records. Returns `None` if a row is unreadable.
     pub(crate) fn open(db: &WalletDb) -> Result<Option<Self>, StoreError> {
         let row = |(key, payments): (Vec<u8>, Vec<u8>)| {
@@ -28,7 +28,7 @@ impl Hearsay {
 
     /// The records to gossip: this member's own payments, then the senders' records round-robin, so that no sender
     /// crowds out the others.
-    pub(crate) fn to_pass_on(&self, own: Vec<NamedPayment>) -> Vec<NamedPayment> {
+    pub(crate) fn to_pass_on(&self, own: Vec<GossipedPayment>) -> Vec<GossipedPayment> {
         let in_turns = (0..MAX_PAYMENTS).flat_map(|at| self.0.values().filter_map(move |list| list.get(at).copied()));
         first_of(own.into_iter().chain(in_turns))
     }
@@ -36,7 +36,7 @@ impl Hearsay {
 
 /// Takes records up to the limit, at most one per coin. Otherwise a Byzantine member could use one old payment to cast
 /// doubt on thousands of idempotency keys.
-pub(crate) fn first_of(payments: impl Iterator<Item = NamedPayment>) -> Vec<NamedPayment> {
+pub(crate) fn first_of(payments: impl Iterator<Item = GossipedPayment>) -> Vec<GossipedPayment> {
     let mut seen = HashSet::new();
     payments.filter(|payment| seen.insert(payment.input)).take(MAX_PAYMENTS).collect()
 }

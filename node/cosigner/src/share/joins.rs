@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Family, MemberId, PublicKeys, RedealParams, ShareStore, WalletDb, WalletId};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::{DEALERS_PREFIX, JOINING};
 use crate::schema::records::Dealers;
 use crate::schema::rows;
@@ -28,11 +28,11 @@ impl Join {
 
     /// Records that this member is joining, and who the dealers are. Must be called before this member releases its
     /// signature.
-    pub(crate) fn note_dealers(&self, keys: &PublicKeys, params: &RedealParams) -> Result<(), HoldingError> {
+    pub(crate) fn note_dealers(&self, keys: &PublicKeys, params: &RedealParams) -> Result<(), StateError> {
         let threshold = params.old.roster.threshold();
         let dealers = Dealers { threshold, members: params.dealers.iter().copied().collect() };
         let encoded = postcard::to_allocvec(&dealers)
-            .map_err(|_| HoldingError::Damaged(self.dir.clone(), "the dealers of a share cannot be written"))?;
+            .map_err(|_| StateError::Damaged(self.dir.clone(), "the dealers of a share cannot be written"))?;
         let mut batch = Batch::new();
         batch.put(Family::Claims, dealers_key(keys), encoded).put(Family::Claims, JOINING, []);
         Ok(self.db.write(&batch, Sync::Yes)?)

@@ -25,7 +25,7 @@ impl LaterEpochs {
     }
 
     /// Records that another member claims to be in `epoch`.
-    pub fn heard_of_epoch(&self, epoch: Epoch) {
+    pub fn note_claimed(&self, epoch: Epoch) {
         self.claimed.fetch_max(epoch.0, Ordering::Relaxed);
     }
 
@@ -45,21 +45,21 @@ impl LaterEpochs {
     }
 
     /// Returns true once for each scheduled refresh missed in this epoch. `missed` is the total so far.
-    pub(crate) fn tells_missed(&self, missed: u64) -> bool {
+    pub(crate) fn should_log_missed(&self, missed: u64) -> bool {
         self.told_missed.fetch_max(missed, Ordering::Relaxed) < missed
     }
 
     /// Returns true once for each later epoch that the quorum is seen in.
-    pub(crate) fn tells_later(&self, epoch: Epoch) -> bool {
+    pub(crate) fn should_log_later(&self, epoch: Epoch) -> bool {
         self.told_later.fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 
-    pub(crate) fn set_shown_later(&self, later: Option<Epoch>) {
+    pub(crate) fn set_proven_later(&self, later: Option<Epoch>) {
         self.shown_later.store(later.map_or(0, |epoch| epoch.0), Ordering::Relaxed);
     }
 
     /// The later epoch that the quorum is in, as shown by enough other members when they were last queried.
-    pub fn shown_later(&self) -> Option<Epoch> {
+    pub fn proven_later(&self) -> Option<Epoch> {
         let shown = Epoch(self.shown_later.load(Ordering::Relaxed));
         (shown > self.own).then_some(shown)
     }

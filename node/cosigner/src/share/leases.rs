@@ -16,9 +16,9 @@ use tss_wallet::wallet::pool;
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::{GRANTED_PREFIX, HIGH_WATER_MARK_PREFIX, REPORTED_PREFIX};
-use crate::schema::records::Held;
+use crate::schema::records::LeasedRange;
 use crate::session::admission::rate::Bucket;
 use crate::wire::LeaseRange;
 use crate::wire::refusal::Refusal;
@@ -28,12 +28,12 @@ use crate::wire::refusal::Refusal;
 pub const MAX_UNUSED: u32 = 160_000;
 /// Maximum unused addresses, of all coordinators together, that this member accepts on a single peer's claim because it
 /// was offline or not asked. Each peer has its own quota for such claims.
-pub const MAX_HEARD: u32 = 400_000;
+pub const MAX_REPORTED: u32 = 400_000;
 /// Burst limit on the addresses that a coordinator may request, and the refill rate per second.
 const AT_ONCE: u32 = 2 * MAX_UNUSED;
 pub const PER_SECOND: u32 = 250;
 
-type Account = BTreeMap<ChainId, Held>;
+type Account = BTreeMap<ChainId, LeasedRange>;
 
 /// Whose quota an account is charged to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,14 +41,14 @@ enum Of {
     /// The leases that this member granted to the coordinator.
     Leases(MemberId),
     /// Leases that the peer only claimed exist, or implied by leaving a gap below its own.
-    Word(MemberId),
+    Reported(MemberId),
 }
 
 impl Of {
     fn key(&self) -> Vec<u8> {
         match self {
             Self::Leases(member) => [GRANTED_PREFIX, member.as_bytes().as_slice()].concat(),
-            Self::Word(member) => [REPORTED_PREFIX, member.as_bytes().as_slice()].concat(),
+            Self::Reported(member) => [REPORTED_PREFIX, member.as_bytes().as_slice()].concat(),
         }
     }
 }
@@ -75,13 +75,13 @@ pub enum Grant {
 
 /// The high-water marks, and each member's account of the indexes below them.
 #[derive(Default)]
-pub(crate) struct Marks {
+pub(crate) struct HighWaterMarks {
     ends: BTreeMap<ChainId, u32>,
     held: BTreeMap<Of, Account>,
     rates: BTreeMap<MemberId, Bucket>,
 }
 
-impl Marks {
+impl HighWaterMarks {
     /// Loads the high-water marks and accounts. Returns `None` if a row is unreadable.
     pub(crate) fn open(db: &WalletDb) -> Result<Option<Self>, StoreError> {
         let mark = |key: &[u8], value: &[u8]| {
@@ -91,7 +91,7 @@ impl Marks {
         let ends = db.rows_with_prefix(Family::Claims, HIGH_WATER_MARK_PREFIX)?;
         let ends: Option<_> = ends.iter().map(|(key, value)| mark(key, value)).collect();
         let mut held = Some(BTreeMap::new());
-        for (prefix, of) in [(GRANTED_PREFIX, Of::Leases as fn(MemberId) -> Of), (REPORTED_PREFIX, Of::Word)] {
+        for (prefix, of) in [(GRANTED_PREFIX, Of::Leases as fn(MemberId) -> Of), (REPORTED_PREFIX, Of::Reported)] {
             let account = |(key, value): &(Vec<u8>, Vec<u8>)| {
                 let member = MemberId(<[u8; 32]>::try_from(key.strip_prefix(prefix)?).ok()?);
                 Some((of(member), postcard::from_bytes::<Account>(value).ok()?))
@@ -110,14 +110,14 @@ impl Marks {
     }
 
     /// Checks a coordinator's lease request and returns the change to write if it is granted.
-    fn judge(
+    fn evaluate(
         &mut self,
         coordinator: MemberId,
         ranges: &[LeaseRange],
         used: &UsedEnds,
         now: Instant,
     ) -> Result<Change, Grant> {
-        let (mut own, mut heard) = (self.account(Of::Leases(coordinator)), self.account(Of::Word(coordinator)));
+        let (mut own, mut heard) = (self.account(Of::Leases(coordinator)), self.account(Of::Reported(coordinator)));
         let mut change = Change::default();
         let mut has_gap = false;
         for range in ranges {
@@ -137,7 +137,7 @@ impl Marks {
                 change.ends.push((chain, end));
             }
         }
-        for (account, most) in [(&own, MAX_UNUSED), (&heard, MAX_HEARD)] {
+        for (account, most) in [(&own, MAX_UNUSED), (&heard, MAX_REPORTED)] {
             if !change.ends.is_empty() && unused(account, used) > most {
                 return Err(Grant::No(Refusal::UnusedAddresses(most)));
             }
@@ -149,19 +149,19 @@ impl Marks {
         }
         change.held.push((Of::Leases(coordinator), own));
         if has_gap {
-            change.held.push((Of::Word(coordinator), heard));
+            change.held.push((Of::Reported(coordinator), heard));
         }
         Ok(change)
     }
 
     /// The change that adopts another member's high-water marks, as far as that member's quota allows.
     fn follow(&self, teller: MemberId, others: &[(ChainId, u32)], used: &UsedEnds) -> Change {
-        let mut heard = self.account(Of::Word(teller));
+        let mut heard = self.account(Of::Reported(teller));
         let mut ends = self.ends.clone();
         let mut change = Change::default();
         for (chain, theirs) in others {
             let (mine, used_end) = (end_of(&ends, chain), end_of(used, chain));
-            let room = MAX_HEARD.saturating_sub(unused(&heard, used));
+            let room = MAX_REPORTED.saturating_sub(unused(&heard, used));
             let mark = (*theirs).min(mine.max(used_end).saturating_add(room));
             if mark > mine {
                 heard.entry(*chain).or_default().add(used_end, mine, mark);
@@ -170,7 +170,7 @@ impl Marks {
             }
         }
         if !change.ends.is_empty() {
-            change.held.push((Of::Word(teller), heard));
+            change.held.push((Of::Reported(teller), heard));
         }
         change
     }
@@ -209,25 +209,26 @@ impl Change {
 pub struct AddressLeases {
     db: Arc<WalletDb>,
     dir: PathBuf,
-    marks: Mutex<Marks>,
+    marks: Mutex<HighWaterMarks>,
 }
 
 impl AddressLeases {
-    pub(crate) fn open(db: &Arc<WalletDb>, dir: &Path) -> Result<Self, HoldingError> {
-        let marks = Marks::open(db)?.ok_or_else(|| HoldingError::Damaged(dir.to_owned(), "a lease cannot be read"))?;
+    pub(crate) fn open(db: &Arc<WalletDb>, dir: &Path) -> Result<Self, StateError> {
+        let marks =
+            HighWaterMarks::open(db)?.ok_or_else(|| StateError::Damaged(dir.to_owned(), "a lease cannot be read"))?;
         Ok(Self { db: Arc::clone(db), dir: dir.to_owned(), marks: Mutex::new(marks) })
     }
 
     /// The address high-water marks: the first index of each chain that this member has not granted.
-    pub fn marks(&self) -> Vec<(ChainId, u32)> {
+    pub fn high_water_marks(&self) -> Vec<(ChainId, u32)> {
         self.marks.lock().ends.iter().map(|(chain, mark)| (*chain, *mark)).collect()
     }
 
     /// Grants ranges to a coordinator, all or none; durable when this returns.
-    pub fn grant(&self, to: MemberId, ranges: &[LeaseRange], now: Instant) -> Result<Grant, HoldingError> {
+    pub fn grant(&self, to: MemberId, ranges: &[LeaseRange], now: Instant) -> Result<Grant, StateError> {
         let used = self.used_ends()?;
         let mut marks = self.marks.lock();
-        match marks.judge(to, ranges, &used, now) {
+        match marks.evaluate(to, ranges, &used, now) {
             Ok(change) => {
                 self.write_marks(&mut marks, change, Sync::Yes)?;
                 Ok(Grant::Yes)
@@ -238,7 +239,7 @@ impl AddressLeases {
 
     /// Durably leases ranges without a quota, for this member itself or for the operator's embedded co-signers. Returns
     /// false if a range starts below the high-water mark.
-    pub fn take(&self, ranges: &[LeaseRange]) -> Result<bool, HoldingError> {
+    pub fn take(&self, ranges: &[LeaseRange]) -> Result<bool, StateError> {
         let mut marks = self.marks.lock();
         if ranges.iter().any(|range| range.first < end_of(&marks.ends, &range.chain)) {
             return Ok(false);
@@ -250,7 +251,7 @@ impl AddressLeases {
 
     /// Returns ranges that this member leased and the others did not confirm, unless a later lease was granted on that
     /// chain.
-    pub fn put_back(&self, ranges: &[LeaseRange]) -> Result<(), HoldingError> {
+    pub fn put_back(&self, ranges: &[LeaseRange]) -> Result<(), StateError> {
         let mut marks = self.marks.lock();
         let is_last =
             |range: &&LeaseRange| end_of(&marks.ends, &range.chain) == range.first.saturating_add(range.count);
@@ -261,7 +262,7 @@ impl AddressLeases {
 
     /// Adopts the high-water marks that another member reports, within that member's quota of unused addresses. Returns
     /// the indexes that are new to this member.
-    pub fn raise_marks(&self, teller: MemberId, others: &[(ChainId, u32)]) -> Result<Vec<LeaseRange>, HoldingError> {
+    pub fn raise_marks(&self, teller: MemberId, others: &[(ChainId, u32)]) -> Result<Vec<LeaseRange>, StateError> {
         let used = self.used_ends()?;
         let mut marks = self.marks.lock();
         let change = marks.follow(teller, others, &used);
@@ -276,9 +277,9 @@ impl AddressLeases {
 
     /// Resets every member's quota for claimed leases. Called when the operator suspends a member, because the others'
     /// claims may have originated from that member's.
-    pub(crate) fn forget_words(&self) -> Result<(), HoldingError> {
+    pub(crate) fn forget_reports(&self) -> Result<(), StateError> {
         let mut marks = self.marks.lock();
-        let is_word = |of: &Of| matches!(of, Of::Word(_));
+        let is_word = |of: &Of| matches!(of, Of::Reported(_));
         let mut batch = Batch::new();
         for of in marks.held.keys().filter(|of| is_word(of)) {
             batch.delete(Family::Claims, of.key());
@@ -290,16 +291,16 @@ impl AddressLeases {
 
     /// For each chain, the end of the indexes that the wallet's ledger has seen used. A wallet that is not loaded sees
     /// no new use.
-    pub(crate) fn used_ends(&self) -> Result<UsedEnds, HoldingError> {
+    pub(crate) fn used_ends(&self) -> Result<UsedEnds, StateError> {
         let rows = self.db.rows(Family::Pool)?;
-        pool::used_ends(&rows).map_err(|_| HoldingError::Damaged(self.dir.clone(), "its address pool cannot be read"))
+        pool::used_ends(&rows).map_err(|_| StateError::Damaged(self.dir.clone(), "its address pool cannot be read"))
     }
 
-    fn write_marks(&self, marks: &mut Marks, change: Change, sync: Sync) -> Result<(), HoldingError> {
+    fn write_marks(&self, marks: &mut HighWaterMarks, change: Change, sync: Sync) -> Result<(), StateError> {
         if change.ends.is_empty() {
             return Ok(());
         }
-        let damaged = |_| HoldingError::Damaged(self.dir.clone(), "a lease cannot be written");
+        let damaged = |_| StateError::Damaged(self.dir.clone(), "a lease cannot be written");
         self.db.write(&change.rows().map_err(damaged)?, sync)?;
         marks.apply(change);
         Ok(())
@@ -324,18 +325,18 @@ mod tests {
     }
 
     struct Table {
-        marks: Marks,
+        marks: HighWaterMarks,
         used: UsedEnds,
         now: Instant,
     }
 
     impl Table {
         fn new() -> Self {
-            Self { marks: Marks::default(), used: UsedEnds::new(), now: Instant::now() }
+            Self { marks: HighWaterMarks::default(), used: UsedEnds::new(), now: Instant::now() }
         }
 
         fn ask(&mut self, by: MemberId, ranges: &[LeaseRange]) -> Grant {
-            match self.marks.judge(by, ranges, &self.used, self.now) {
+            match self.marks.evaluate(by, ranges, &self.used, self.now) {
                 Ok(change) => {
                     self.marks.apply(change);
                     Grant::Yes
@@ -387,11 +388,11 @@ mod tests {
         let (mut table, all) = (Table::new(), chains());
         // A high-water mark rises through a lease that leaves a gap, and through the high-water marks that others
         // report.
-        let refused = Grant::No(Refusal::UnusedAddresses(MAX_HEARD));
-        assert_eq!(table.ask(ONE, &[range(all[0], MAX_HEARD + 1, 1)]), refused);
+        let refused = Grant::No(Refusal::UnusedAddresses(MAX_REPORTED));
+        assert_eq!(table.ask(ONE, &[range(all[0], MAX_REPORTED + 1, 1)]), refused);
         assert_eq!(table.ask(ONE, &[range(all[0], 1_000, 1)]), Grant::Yes);
         let told: Vec<(ChainId, u32)> = all.iter().map(|chain| (*chain, u32::MAX)).collect();
-        for (teller, sum) in [(ONE, MAX_HEARD + 1), (ONE, MAX_HEARD + 1), (OTHER, 2 * MAX_HEARD + 1)] {
+        for (teller, sum) in [(ONE, MAX_REPORTED + 1), (ONE, MAX_REPORTED + 1), (OTHER, 2 * MAX_REPORTED + 1)] {
             let change = table.marks.follow(teller, &told, &table.used);
             table.marks.apply(change);
             assert_eq!(table.marks.ends.values().sum::<u32>(), sum, "none takes the room of another");
@@ -435,10 +436,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db = WalletDb::open(dir.path()).unwrap();
         let ranges = [range(chains()[0], 10, 20), range(chains()[1], 0, 5)];
-        let change = table.marks.judge(ONE, &ranges, &table.used, table.now).unwrap();
+        let change = table.marks.evaluate(ONE, &ranges, &table.used, table.now).unwrap();
         db.write(&change.rows().unwrap(), Sync::Yes).unwrap();
         table.marks.apply(change);
-        let opened = Marks::open(&db).unwrap().unwrap();
+        let opened = HighWaterMarks::open(&db).unwrap().unwrap();
         assert_eq!((&opened.ends, &opened.held), (&table.marks.ends, &table.marks.held));
         assert_eq!((opened.ends.len(), opened.held.len()), (2, 2));
     }

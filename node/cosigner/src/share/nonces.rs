@@ -105,7 +105,7 @@ fn spare(pool: &NoncePool) -> usize {
 impl Nonces {
     /// Issues the commitments that a coordinator needs, plus precomputed ones to top up its stock. Returns `None` if it
     /// exceeds its rate limit.
-    pub fn tell(
+    pub fn issue(
         &self,
         coordinator: MemberId,
         share: &KeyShare,
@@ -152,7 +152,7 @@ impl Nonces {
     }
 
     /// Counts the commitments issued to a coordinator and not yet used.
-    pub fn told(&self, coordinator: &MemberId) -> usize {
+    pub fn issued(&self, coordinator: &MemberId) -> usize {
         self.mine.lock().get(coordinator).map_or(0, |mine| mine.pool.len())
     }
 
@@ -204,13 +204,13 @@ impl Nonces {
     }
 
     /// Discards the commitments received from a member.
-    pub fn disbelieve(&self, member: &MemberId) {
+    pub fn discard_commitments(&self, member: &MemberId) {
         self.theirs.lock().get_mut(member).into_iter().for_each(Theirs::clear);
     }
 
     /// Discards both the commitments from and the nonces for a member that has disconnected or is distrusted.
     pub fn forget(&self, member: &MemberId) {
-        self.disbelieve(member);
+        self.discard_commitments(member);
         if let Some(mine) = self.mine.lock().get_mut(member) {
             mine.pool.clear();
         }
@@ -271,7 +271,7 @@ mod tests {
         nonces.learn(OTHER, all[..2].to_vec());
         assert_eq!(nonces.stock(&OTHER), 2);
         // Each way of clearing drops the stock but remembers the used commitments.
-        let ends: [fn(&Nonces); 3] = [|one| one.disbelieve(&ONE), |one| one.forget(&ONE), Nonces::clear];
+        let ends: [fn(&Nonces); 3] = [|one| one.discard_commitments(&ONE), |one| one.forget(&ONE), Nonces::clear];
         for end in ends {
             nonces.put_back(ONE, all[..5].to_vec());
             assert_eq!(nonces.stock(&ONE), 5);
@@ -317,7 +317,7 @@ mod tests {
     #[test]
     fn a_coordinator_that_was_told_nothing_gets_nothing() {
         let nonces = Nonces::default();
-        assert_eq!((nonces.told(&ONE), nonces.next(&ONE, 3, 0)), (0, Vec::new()));
+        assert_eq!((nonces.issued(&ONE), nonces.next(&ONE, 3, 0)), (0, Vec::new()));
         assert_eq!(nonces.take(&ONE, &commitments(1), &[0; 32]).unwrap_err(), NonceError::Unknown);
         assert_eq!([0, 1, 128, 129].map(missing), [POOL_TARGET, POOL_TARGET - 1, 0, 0]);
         assert_eq!(spare(&NoncePool::default()), MAX_KNOWN);

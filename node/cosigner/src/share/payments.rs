@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use tss_wallet::store::Batch;
 use tss_wallet::{Family, WalletDb};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::{PAYMENT_ORDER_PREFIX, PAYMENT_PREFIX};
 use crate::schema::records::PaymentRecord;
 use crate::schema::rows;
-use crate::share::enforcer::Guard;
-use crate::wire::idempotency::{self, Claim, NamedPayment};
+use crate::share::enforcer::PolicyEnforcer;
+use crate::wire::idempotency::{self, GossipedPayment, PaymentClaim};
 
 const PAYMENT: &str = "a payment";
 
@@ -23,36 +23,36 @@ fn payment_key(name: &[u8; 32]) -> Vec<u8> {
 /// The payments that this member has signed under an idempotency key.
 pub struct PaymentRecords {
     db: Arc<WalletDb>,
-    guard: Arc<Guard>,
+    guard: Arc<PolicyEnforcer>,
     /// Held from the check of a record until its update is written.
     payments: Mutex<()>,
 }
 
 impl PaymentRecords {
-    pub(crate) fn new(db: &Arc<WalletDb>, guard: &Arc<Guard>) -> Self {
+    pub(crate) fn new(db: &Arc<WalletDb>, guard: &Arc<PolicyEnforcer>) -> Self {
         Self { db: Arc::clone(db), guard: Arc::clone(guard), payments: Mutex::default() }
     }
 
     /// The last transaction signed under an idempotency key, and the inputs that a retry must share with it.
-    pub fn payment(&self, name: &str) -> Result<Option<Claim>, HoldingError> {
-        self.payment_named(&idempotency::digest(name))
+    pub fn payment(&self, name: &str) -> Result<Option<PaymentClaim>, StateError> {
+        self.payment_by_digest(&idempotency::digest(name))
     }
 
     /// Looks up a payment by the digest of its idempotency key, which is how members refer to it.
-    pub fn payment_named(&self, name: &[u8; 32]) -> Result<Option<Claim>, HoldingError> {
+    pub fn payment_by_digest(&self, name: &[u8; 32]) -> Result<Option<PaymentClaim>, StateError> {
         let known: Option<PaymentRecord> = rows::get(&self.db, PAYMENT, &payment_key(name))?;
-        Ok(known.map(|known| Claim { txid: known.txid, inputs: known.inputs }))
+        Ok(known.map(|known| PaymentClaim { txid: known.txid, inputs: known.inputs }))
     }
 
     /// The latest `count` payments signed under an idempotency key, newest first.
-    pub(crate) fn named_payments(&self, count: usize) -> Result<Vec<NamedPayment>, HoldingError> {
+    pub(crate) fn latest_payments(&self, count: usize) -> Result<Vec<GossipedPayment>, StateError> {
         let latest = self.db.last_rows_with_prefix(Family::Claims, PAYMENT_ORDER_PREFIX, count)?;
         latest.iter().map(|(key, value)| Ok(rows::decode(&self.db, PAYMENT, key, value)?)).collect()
     }
 
     /// Durably records that a transaction is about to be signed under an idempotency key. Returns false if another
     /// transaction was signed under the key and both could confirm.
-    pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, HoldingError> {
+    pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, StateError> {
         let _one_at_a_time = self.payments.lock();
         let key = payment_key(&idempotency::digest(name));
         let mut common = inputs.to_vec();
@@ -68,11 +68,11 @@ impl PaymentRecords {
         let mut batch = Batch::new();
         if let Some(&input) = common.first() {
             // This write increments the signing counter, so each payment gets its own position.
-            let place = [PAYMENT_ORDER_PREFIX, &self.guard.settled_count().to_be_bytes()].concat();
+            let place = [PAYMENT_ORDER_PREFIX, &self.guard.synced_count().to_be_bytes()].concat();
             batch.put(
                 Family::Claims,
                 place,
-                rows::encoded(&self.db, &NamedPayment { name: idempotency::digest(name), input })?,
+                rows::encoded(&self.db, &GossipedPayment { name: idempotency::digest(name), input })?,
             );
         }
         batch.put(Family::Claims, key, rows::encoded(&self.db, &PaymentRecord { txid, inputs: common })?);

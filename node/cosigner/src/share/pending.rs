@@ -9,30 +9,30 @@ use tss_wallet::seal::SealKey;
 use tss_wallet::store::{Batch, ShareStore, ShareStoreError, Sync};
 use tss_wallet::{Family, MemberId, PublicKeys, SessionId, SigningIdentity, WalletDb, WalletId};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::KEYGEN_ACKNOWLEDGEMENTS;
 use crate::schema::rows;
 use crate::share::sealed::nonce;
-use crate::wire::acknowledgement::Kept;
-use crate::wire::{Invitation, Making};
+use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::{Invitation, KeygenProgress};
 
 /// The epochs that this member has signed for and has not yet seen become active.
 pub(crate) struct PendingEpochs {
     /// Epochs in which this member would have a share.
-    pub holding: Vec<PublicKeys>,
+    pub share_state: Vec<PublicKeys>,
     /// Epochs that this member has dealt for and in which it would leave the quorum.
     pub leaving: Vec<PublicKeys>,
 }
 
 impl PendingEpochs {
-    pub(crate) fn read(store: &ShareStore, dir: &Path) -> Result<Self, HoldingError> {
+    pub(crate) fn read(store: &ShareStore, dir: &Path) -> Result<Self, StateError> {
         let explain = |error| match error {
             ShareStoreError::Corrupt(_) => {
-                HoldingError::Damaged(dir.to_owned(), "a pending epoch's public keys cannot be read")
+                StateError::Damaged(dir.to_owned(), "a pending epoch's public keys cannot be read")
             }
             other => other.into(),
         };
-        Ok(Self { holding: store.promised().map_err(explain)?, leaving: store.leaving().map_err(explain)? })
+        Ok(Self { share_state: store.promised().map_err(explain)?, leaving: store.leaving().map_err(explain)? })
     }
 }
 
@@ -50,7 +50,7 @@ pub struct Pending {
     /// The node's key file.
     seal_key: PathBuf,
     /// The commit acknowledgements; `None` until this member has signed its own.
-    pub(crate) kept: Mutex<Option<Kept>>,
+    pub(crate) kept: Mutex<Option<Acknowledgements>>,
     /// The resolution in progress, recorded so that a concurrent outcome query does not mistake this for a share that
     /// was never stored.
     pub(crate) fate: Mutex<Option<Fate>>,
@@ -73,7 +73,7 @@ impl Pending {
         db: Arc<WalletDb>,
         wallet: WalletId,
         (ceremony, facts): (SessionId, &Invitation),
-    ) -> Result<Self, HoldingError> {
+    ) -> Result<Self, StateError> {
         let keys = ShareStore::new(Arc::clone(&db), identity.member_id()).public()?;
         Ok(Self {
             name: name.to_owned(),
@@ -85,37 +85,37 @@ impl Pending {
             db,
             identity: identity.clone(),
             seal_key,
-            kept: Mutex::new(keys.map(|keys| Kept::new(keys, identity))),
+            kept: Mutex::new(keys.map(|keys| Acknowledgements::new(keys, identity))),
             fate: Mutex::default(),
         })
     }
 
     /// The commit acknowledgements collected so far; `None` until this member has signed its own.
-    pub(crate) fn kept(&self) -> MutexGuard<'_, Option<Kept>> {
+    pub(crate) fn acknowledgements(&self) -> MutexGuard<'_, Option<Acknowledgements>> {
         self.kept.lock()
     }
 
     /// Stores the share with its complete certificate. Durable on return; from then on this member is committed to
     /// keeping the share.
-    pub(crate) fn certify(&self, certificate: Certificate) -> Result<(), HoldingError> {
-        let mut kept = self.kept();
+    pub(crate) fn certify(&self, certificate: Certificate) -> Result<(), StateError> {
+        let mut kept = self.acknowledgements();
         if kept.is_none() && self.decided() != Some(Fate::Dropped) {
             let store = ShareStore::new(Arc::clone(&self.db), self.identity.member_id());
             let share = store.switch(certificate, &SealKey::load(&self.seal_key)?, &nonce())?;
-            *kept = Some(Kept::new((**share.public()).clone(), &self.identity));
+            *kept = Some(Acknowledgements::new((**share.public()).clone(), &self.identity));
         }
         Ok(())
     }
 
     /// Adopts the certificate and the acknowledgements forwarded by another member.
-    pub(crate) fn learn(&self, shown: &Kept) {
+    pub(crate) fn learn(&self, shown: &Acknowledgements) {
         if shown.keys.wallet != self.wallet || shown.keys.verify().is_err() {
             return;
         }
         if let Err(error) = self.certify(shown.keys.certificate.clone()) {
             tracing::warn!(wallet = self.name, %error, "a certificate that a member shows does not complete the share");
         }
-        self.kept().iter_mut().for_each(|kept| kept.learn(shown));
+        self.acknowledgements().iter_mut().for_each(|kept| kept.merge(shown));
     }
 
     pub(crate) fn decided(&self) -> Option<Fate> {
@@ -134,19 +134,19 @@ impl Pending {
         *self.fate.lock() = None;
     }
 
-    pub(crate) fn making(&self) -> Making {
-        match (self.decided(), self.kept().clone()) {
-            (Some(Fate::Dropped), _) => Making::Unknown,
-            (_, Some(kept)) => Making::Kept(Box::new(kept)),
-            (_, None) => Making::Signed,
+    pub(crate) fn progress(&self) -> KeygenProgress {
+        match (self.decided(), self.acknowledgements().clone()) {
+            (Some(Fate::Dropped), _) => KeygenProgress::Unknown,
+            (_, Some(kept)) => KeygenProgress::Acknowledged(Box::new(kept)),
+            (_, None) => KeygenProgress::Signed,
         }
     }
 }
 
 /// Stores the acknowledgements as proof that the wallet is active. Durable on return.
-pub fn store_acknowledgements(kept: &Kept, db: &WalletDb) -> Result<(), HoldingError> {
+pub fn store_acknowledgements(kept: &Acknowledgements, db: &WalletDb) -> Result<(), StateError> {
     let encoded = postcard::to_allocvec(kept)
-        .map_err(|_| HoldingError::Damaged(db.path().to_owned(), "who keeps a share cannot be written"))?;
+        .map_err(|_| StateError::Damaged(db.path().to_owned(), "who keeps a share cannot be written"))?;
     let mut batch = Batch::new();
     batch.put(Family::Claims, KEYGEN_ACKNOWLEDGEMENTS, encoded);
     Ok(db.write(&batch, Sync::Yes)?)
@@ -154,6 +154,6 @@ pub fn store_acknowledgements(kept: &Kept, db: &WalletDb) -> Result<(), HoldingE
 
 /// Loads the stored acknowledgements. An unreadable row is only logged, because other members can supply the same
 /// signatures.
-pub fn stored_acknowledgements(db: &WalletDb) -> Option<Kept> {
+pub fn stored_acknowledgements(db: &WalletDb) -> Option<Acknowledgements> {
     rows::or_warn(db, rows::get(db, "the record of completed key generation", KEYGEN_ACKNOWLEDGEMENTS))?
 }

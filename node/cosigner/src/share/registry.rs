@@ -6,13 +6,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, WalletId};
 
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::joins::Join;
 use crate::share::pending::Pending;
 
 #[derive(Default)]
 pub struct Shares {
-    holdings: Mutex<BTreeMap<WalletId, Arc<Holding>>>,
+    share_states: Mutex<BTreeMap<WalletId, Arc<EpochState>>>,
     pending: Mutex<Vec<Arc<Pending>>>,
     /// By wallet name.
     joins: Mutex<BTreeMap<String, Arc<Join>>>,
@@ -23,16 +23,16 @@ pub struct Shares {
 }
 
 impl Shares {
-    pub fn holding(&self, wallet: &WalletId) -> Option<Arc<Holding>> {
-        self.holdings.lock().get(wallet).cloned()
+    pub fn get(&self, wallet: &WalletId) -> Option<Arc<EpochState>> {
+        self.share_states.lock().get(wallet).cloned()
     }
 
-    pub fn holding_named(&self, name: &str) -> Option<Arc<Holding>> {
-        self.holdings.lock().values().find(|holding| holding.name() == name).cloned()
+    pub fn by_name(&self, name: &str) -> Option<Arc<EpochState>> {
+        self.share_states.lock().values().find(|share_state| share_state.name() == name).cloned()
     }
 
-    pub fn holdings(&self) -> Vec<Arc<Holding>> {
-        self.holdings.lock().values().cloned().collect()
+    pub fn all(&self) -> Vec<Arc<EpochState>> {
+        self.share_states.lock().values().cloned().collect()
     }
 
     pub(crate) fn pending(&self) -> Vec<Arc<Pending>> {
@@ -88,31 +88,31 @@ impl Shares {
 
     /// Closes the share of a wallet that this member has left. The wallet's sessions end on their own.
     pub(crate) fn forget(&self, wallet: &WalletId) {
-        let old = self.holdings.lock().remove(wallet);
+        let old = self.share_states.lock().remove(wallet);
         old.iter().for_each(|old| old.nonces().clear());
     }
 
     /// Removes and returns the not yet loaded wallets that have another member online to report the address high-water
     /// marks.
-    pub(crate) fn take_unloaded(&self, is_online: impl Fn(&MemberId) -> bool) -> Vec<Arc<Holding>> {
-        let is_met = |holding: &Arc<Holding>| holding.others().any(|member| is_online(&member));
-        let of = |wallet: &mut WalletId| self.holding(wallet).is_none_or(|holding| is_met(&holding));
+    pub(crate) fn take_unloaded(&self, is_online: impl Fn(&MemberId) -> bool) -> Vec<Arc<EpochState>> {
+        let is_met = |share_state: &Arc<EpochState>| share_state.others().any(|member| is_online(&member));
+        let of = |wallet: &mut WalletId| self.get(wallet).is_none_or(|share_state| is_met(&share_state));
         let taken: Vec<WalletId> = self.unloaded.lock().extract_if(.., of).collect();
-        taken.iter().filter_map(|wallet| self.holding(wallet)).collect()
+        taken.iter().filter_map(|wallet| self.get(wallet)).collect()
     }
 
     /// The wallet, if `peer` is one of its members. Every request of a peer starts here.
-    pub(crate) fn of_member(&self, wallet: &WalletId, peer: &MemberId) -> Option<Arc<Holding>> {
-        self.holding(wallet).filter(|holding| holding.index_of(peer).is_some())
+    pub(crate) fn of_member(&self, wallet: &WalletId, peer: &MemberId) -> Option<Arc<EpochState>> {
+        self.get(wallet).filter(|share_state| share_state.index_of(peer).is_some())
     }
 
     /// Makes an epoch the wallet's current one, and returns the one that it replaces.
-    pub(crate) fn insert(&self, holding: Arc<Holding>) -> Option<Arc<Holding>> {
-        self.holdings.lock().insert(holding.wallet(), holding)
+    pub(crate) fn insert(&self, share_state: Arc<EpochState>) -> Option<Arc<EpochState>> {
+        self.share_states.lock().insert(share_state.wallet(), share_state)
     }
 
-    pub(crate) fn remove(&self, wallet: &WalletId) -> Option<Arc<Holding>> {
-        self.holdings.lock().remove(wallet)
+    pub(crate) fn remove(&self, wallet: &WalletId) -> Option<Arc<EpochState>> {
+        self.share_states.lock().remove(wallet)
     }
 
     /// Whether every share on disk could be opened.
@@ -122,7 +122,7 @@ impl Shares {
 
     /// Closes all shares.
     pub(crate) fn clear(&self) {
-        self.holdings.lock().clear();
+        self.share_states.lock().clear();
         self.pending.lock().clear();
         self.joins.lock().clear();
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family, MemberId, PublicKeys, Roster, WalletDb};
 
-use crate::error::state::{HoldingError, UnreadableRow};
+use crate::error::state::{StateError, UnreadableRow};
 use crate::schema::keys::ROSTER_PREFIX;
 use crate::schema::rows;
 use crate::wire::refusal::peer_name;
@@ -44,7 +44,7 @@ fn find_departed(old: impl DoubleEndedIterator<Item = (Epoch, Roster)>, now: &Ro
     })
 }
 
-fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, HoldingError> {
+fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, StateError> {
     const WHAT: &str = "an old roster";
     let row = |(key, roster): (Vec<u8>, Roster)| {
         let epoch = key[ROSTER_PREFIX.len()..].try_into().map_err(|_| UnreadableRow::new(db, WHAT, &key))?;
@@ -54,8 +54,8 @@ fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, HoldingError> {
 }
 
 /// Records the roster of an epoch in which this member holds a share, if it differs from the last one recorded.
-pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), HoldingError> {
-    let damaged = |what| HoldingError::Damaged(db.path().to_owned(), what);
+pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), StateError> {
+    let damaged = |what| StateError::Damaged(db.path().to_owned(), what);
     let known = rosters(db)?;
     if known.last().is_some_and(|(_, roster)| *roster == keys.roster) {
         return Ok(());
@@ -67,7 +67,7 @@ pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), Holdin
 }
 
 /// The former members that could still sign without anyone in the roster `now`, as far as this member knows.
-pub fn departed(db: &WalletDb, now: &Roster) -> Result<Option<Departed>, HoldingError> {
+pub fn departed(db: &WalletDb, now: &Roster) -> Result<Option<Departed>, StateError> {
     Ok(find_departed(rosters(db)?.into_iter(), now))
 }
 

@@ -9,7 +9,7 @@ use tss_wallet::store::ShareStoreError;
 use tss_wallet::{KeyShare, ShareStore, WalletDb};
 
 use crate::env::entropy;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::share::nonces::Nonces;
 
 /// The in-memory state of the key share.
@@ -28,7 +28,7 @@ fn fresh_key(passphrase: &[u8]) -> Result<SealKey, SealError> {
     SealKey::from_passphrase(passphrase, KdfParams::recommended(salt))
 }
 
-fn wrong_passphrase(error: ShareStoreError) -> Result<bool, HoldingError> {
+fn wrong_passphrase(error: ShareStoreError) -> Result<bool, StateError> {
     match error {
         ShareStoreError::Seal(SealError::Refused) => Ok(false),
         other => Err(other.into()),
@@ -47,7 +47,7 @@ pub struct SealedShare {
 
 impl SealedShare {
     /// Opens the share with the node's key file. A share under a passphrase starts locked.
-    pub(crate) fn open(store: &ShareStore, db: &Arc<WalletDb>, seal_key: &Path) -> Result<Self, HoldingError> {
+    pub(crate) fn open(store: &ShareStore, db: &Arc<WalletDb>, seal_key: &Path) -> Result<Self, StateError> {
         let encrypted = matches!(store.protection()?, Protection::Passphrase(_));
         let open = if encrypted { None } else { Some(Arc::new(store.unlock(&SealKey::load(seal_key)?)?)) };
         let share = Mutex::new(Share { open, encrypted, key: None });
@@ -103,7 +103,7 @@ impl SealedShare {
     }
 
     /// Seals the share with a passphrase instead of the node's key file, and locks it.
-    pub fn encrypt(&self, passphrase: &[u8]) -> Result<(), HoldingError> {
+    pub fn encrypt(&self, passphrase: &[u8]) -> Result<(), StateError> {
         let mut held = self.held();
         self.store.reseal(&SealKey::load(&self.seal_key)?, &fresh_key(passphrase)?, nonce)?;
         *held = Share { open: None, encrypted: true, key: None };
@@ -112,7 +112,7 @@ impl SealedShare {
     }
 
     /// Unlocks the share. Returns false if the passphrase is wrong.
-    pub fn unlock(&self, passphrase: &[u8]) -> Result<bool, HoldingError> {
+    pub fn unlock(&self, passphrase: &[u8]) -> Result<bool, StateError> {
         let Some(key) = self.key_of(passphrase)? else { return Ok(false) };
         match self.store.unlock(&key) {
             Ok(share) => {
@@ -127,7 +127,7 @@ impl SealedShare {
 
     /// Reseals the share with a new passphrase, without locking or unlocking it. Returns false if the old passphrase is
     /// wrong.
-    pub fn change_passphrase(&self, old: &[u8], new: &[u8]) -> Result<bool, HoldingError> {
+    pub fn change_passphrase(&self, old: &[u8], new: &[u8]) -> Result<bool, StateError> {
         let Some(key) = self.key_of(old)? else { return Ok(false) };
         let fresh = fresh_key(new)?;
         match self.store.reseal(&key, &fresh, nonce) {
@@ -143,13 +143,13 @@ impl SealedShare {
     }
 
     /// Returns the current sealing key, or `None` while the share is locked.
-    pub(crate) fn seal_key(&self) -> Result<Option<SealKey>, HoldingError> {
+    pub(crate) fn seal_key(&self) -> Result<Option<SealKey>, StateError> {
         let held = self.held();
         if held.encrypted { Ok(held.key.clone()) } else { Ok(Some(SealKey::load(&self.seal_key)?)) }
     }
 
     /// Checks that the current key file opens the share on disk. Always succeeds for a share sealed with a passphrase.
-    pub fn check_key_file(&self) -> Result<(), HoldingError> {
+    pub fn check_key_file(&self) -> Result<(), StateError> {
         let held = self.held();
         if !held.encrypted {
             self.store.unlock(&SealKey::load(&self.seal_key)?)?;
@@ -159,7 +159,7 @@ impl SealedShare {
 
     /// Stores the node's identity beside the share, under the same seal, so that a wallet backup is enough to restore
     /// the member.
-    pub fn keep_identity(&self, seed: &[u8; 32]) -> Result<(), HoldingError> {
+    pub fn keep_identity(&self, seed: &[u8; 32]) -> Result<(), StateError> {
         if ShareStore::owner(&self.db)?.is_some() {
             return Ok(());
         }
@@ -177,7 +177,7 @@ impl SealedShare {
     }
 
     /// Erases every share of this member from the disk and from memory.
-    pub fn erase(&self) -> Result<(), HoldingError> {
+    pub fn erase(&self) -> Result<(), StateError> {
         self.store.erase_all()?;
         // Scrub now so that a failure is logged now: once this member has left a wallet, no maintenance runs for it
         // until the next start.
@@ -189,7 +189,7 @@ impl SealedShare {
         Ok(())
     }
 
-    fn key_of(&self, passphrase: &[u8]) -> Result<Option<SealKey>, HoldingError> {
+    fn key_of(&self, passphrase: &[u8]) -> Result<Option<SealKey>, StateError> {
         match self.store.protection()? {
             Protection::Passphrase(params) => Ok(Some(SealKey::from_passphrase(passphrase, params)?)),
             Protection::KeyFile => Ok(None),

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, PartyIndex, Roster, WalletDb};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::keys::SUSPENDED_PREFIX;
-use crate::share::enforcer::Guard;
+use crate::share::enforcer::PolicyEnforcer;
 
 /// The suspensions reported by another member.
 #[derive(Default)]
@@ -44,19 +44,19 @@ impl Table {
 
 /// The suspensions of one wallet.
 pub struct Suspensions {
-    guard: Arc<Guard>,
+    guard: Arc<PolicyEnforcer>,
     table: Mutex<Table>,
 }
 
 impl Suspensions {
-    pub(crate) fn open(db: &WalletDb, dir: &Path, guard: &Arc<Guard>) -> Result<Self, HoldingError> {
+    pub(crate) fn open(db: &WalletDb, dir: &Path, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let table =
-            Table::open(db)?.ok_or_else(|| HoldingError::Damaged(dir.to_owned(), "a suspension cannot be read"))?;
+            Table::open(db)?.ok_or_else(|| StateError::Damaged(dir.to_owned(), "a suspension cannot be read"))?;
         Ok(Self { guard: Arc::clone(guard), table: Mutex::new(table) })
     }
 
     /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
-    pub(crate) fn set(&self, member: MemberId, reason: Option<&str>) -> Result<(), HoldingError> {
+    pub(crate) fn set(&self, member: MemberId, reason: Option<&str>) -> Result<(), StateError> {
         let mut table = self.table.lock();
         let key = [SUSPENDED_PREFIX, member.as_bytes().as_slice()].concat();
         let mut batch = Batch::new();

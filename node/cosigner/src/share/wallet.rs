@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 use tss_wallet::wallet::keychain::Keychains;
 use tss_wallet::{MemberId, PublicKeys, Roster, ShareStore, WalletDb};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::share::bans::PairBans;
 use crate::share::directory;
-use crate::share::enforcer::Guard;
-use crate::share::gossiped::Hearsay;
+use crate::share::enforcer::PolicyEnforcer;
+use crate::share::gossiped::GossipedPayments;
 use crate::share::leases::AddressLeases;
 use crate::share::payments::PaymentRecords;
 use crate::share::pending::PendingEpochs;
-use crate::share::reservations::coins::{CoinClaims, TakenCoins};
-use crate::share::reservations::keys::Holds;
+use crate::share::reservations::coins::{CoinReservations, ReservedCoins};
+use crate::share::reservations::keys::KeyReservations;
 use crate::share::rosters::{self, Departed};
 use crate::share::suspensions::Suspensions;
 use crate::wire::Invitation;
@@ -31,12 +31,12 @@ pub struct WalletState {
     keys: Keychains,
     db: Arc<WalletDb>,
     store: ShareStore,
-    guard: Arc<Guard>,
+    guard: Arc<PolicyEnforcer>,
     leases: AddressLeases,
     payments: PaymentRecords,
-    names: Mutex<Holds>,
-    hearsay: Mutex<Hearsay>,
-    coins: Arc<Mutex<CoinClaims>>,
+    names: Mutex<KeyReservations>,
+    gossiped: Mutex<GossipedPayments>,
+    coins: Arc<Mutex<CoinReservations>>,
     suspensions: Suspensions,
     pair_bans: PairBans,
 }
@@ -50,14 +50,15 @@ impl WalletState {
         store: ShareStore,
         facts: Invitation,
         public: &PublicKeys,
-    ) -> Result<Self, HoldingError> {
-        let damaged = |what| HoldingError::Damaged(dir.to_owned(), what);
+    ) -> Result<Self, StateError> {
+        let damaged = |what| StateError::Damaged(dir.to_owned(), what);
         let accounts = public.accounts().map_err(|_| damaged("its accounts cannot be derived"))?;
         let keys = Keychains::new(public.network, &accounts).map_err(|_| damaged("its accounts do not fit"))?;
         let leases = AddressLeases::open(&db, dir)?;
-        let hearsay = Hearsay::open(&db)?.ok_or_else(|| damaged("names of others' payments cannot be read"))?;
+        let gossiped =
+            GossipedPayments::open(&db)?.ok_or_else(|| damaged("names of others' payments cannot be read"))?;
         PendingEpochs::read(&store, dir)?;
-        let guard = Arc::new(Guard::open(Arc::clone(&db), public.network)?);
+        let guard = Arc::new(PolicyEnforcer::open(Arc::clone(&db), public.network)?);
         Ok(Self {
             name: name.to_owned(),
             dir: dir.to_owned(),
@@ -66,7 +67,7 @@ impl WalletState {
             leases,
             payments: PaymentRecords::new(&db, &guard),
             names: Mutex::default(),
-            hearsay: Mutex::new(hearsay),
+            gossiped: Mutex::new(gossiped),
             coins: Arc::default(),
             suspensions: Suspensions::open(&db, dir, &guard)?,
             pair_bans: PairBans::open(&store, &guard)?,
@@ -100,7 +101,7 @@ impl WalletState {
         &self.dir
     }
 
-    pub fn facts(&self) -> &Invitation {
+    pub fn invitation(&self) -> &Invitation {
         &self.facts
     }
 
@@ -117,12 +118,12 @@ impl WalletState {
     }
 
     /// This member's policy enforcer: its policy, record of signed spends and audit log.
-    pub fn guard(&self) -> &Arc<Guard> {
+    pub fn enforcer(&self) -> &Arc<PolicyEnforcer> {
         &self.guard
     }
 
     /// The idempotency keys of payments in progress.
-    pub(crate) fn names(&self) -> &Mutex<Holds> {
+    pub(crate) fn idempotency_keys(&self) -> &Mutex<KeyReservations> {
         &self.names
     }
 
@@ -131,19 +132,19 @@ impl WalletState {
         directory::is_forced(&self.db)
     }
 
-    pub(crate) fn pending_epochs(&self) -> Result<PendingEpochs, HoldingError> {
+    pub(crate) fn pending_epochs(&self) -> Result<PendingEpochs, StateError> {
         PendingEpochs::read(&self.store, &self.dir)
     }
 
     /// Reserves a payment's coins for its coordinator, unless another coordinator is spending one of them.
-    pub fn take_coins(&self, by: MemberId, txid: Txid, inputs: &[OutPoint]) -> Result<TakenCoins, Refusal> {
+    pub fn reserve_coins(&self, by: MemberId, txid: Txid, inputs: &[OutPoint]) -> Result<ReservedCoins, Refusal> {
         // The number of inputs fits in a u32.
-        TakenCoins::take(&self.coins, by, txid, inputs).map_err(|position| Refusal::CoinTaken(position as u32))
+        ReservedCoins::take(&self.coins, by, txid, inputs).map_err(|position| Refusal::CoinTaken(position as u32))
     }
 
     /// The idempotency records gossiped by other members.
-    pub(crate) fn hearsay(&self) -> &Mutex<Hearsay> {
-        &self.hearsay
+    pub(crate) fn gossiped_payments(&self) -> &Mutex<GossipedPayments> {
+        &self.gossiped
     }
 
     /// The members that this member's own operator has suspended.
@@ -152,7 +153,7 @@ impl WalletState {
     }
 
     /// The former members that could still sign without anyone in the roster `now`.
-    pub fn departed(&self, now: &Roster) -> Result<Option<Departed>, HoldingError> {
+    pub fn departed(&self, now: &Roster) -> Result<Option<Departed>, StateError> {
         rosters::departed(&self.db, now)
     }
 }

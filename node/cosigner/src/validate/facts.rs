@@ -7,21 +7,21 @@ use tss_wallet::MemberId;
 use tss_wallet::policy::{Facts, Spend, Subject};
 use tss_wallet::wallet::keychain::ChainId;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::chain::Chain;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::validate::request::{Checked, Own};
 
 pub(crate) const SECONDS_OF_DAY: u64 = 24 * 60 * 60;
 
 /// Collects this member's own view of a wallet, against which a request is validated.
-pub fn own<'a>(core: &'a Core, holding: &'a Holding, marks: &'a [(ChainId, u32)]) -> Own<'a> {
-    Own { wallet: holding.wallet(), keys: holding.keys(), marks, chain: core.chain().as_ref() }
+pub fn own<'a>(cx: &'a Context, share_state: &'a EpochState, marks: &'a [(ChainId, u32)]) -> Own<'a> {
+    Own { wallet: share_state.wallet(), keys: share_state.keys(), marks, chain: cx.chain().as_ref() }
 }
 
 /// Gathers the facts on which the policy decides.
-pub fn facts(core: &Core, coordinator: MemberId, checked: &Checked) -> Facts {
-    let chain = core.chain();
+pub fn facts(cx: &Context, coordinator: MemberId, checked: &Checked) -> Facts {
+    let chain = cx.chain();
     let now = chain.now();
     let tip = chain.block_facts(&chain.tip().hash);
     let current = !chain.is_initial_block_download();

@@ -2,7 +2,7 @@
 
 use bitcoin::Transaction;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::chain::{PoolMark, Tested};
 use crate::env::sleep;
 use crate::timeouts::PARENT_POLL;
@@ -13,13 +13,13 @@ pub(crate) const PARENT_POLLS: usize = 20;
 
 /// Bitcoin Core's reject reasons for a transaction that is already confirmed, or already in the mempool (possibly with
 /// a different witness).
-pub(crate) const THERE: [&str; 3] =
+pub(crate) const ALREADY_KNOWN: [&str; 3] =
     ["txn-already-known", "txn-already-in-mempool", "txn-same-nonwitness-data-in-mempool"];
 
 /// Tests a transaction against the local mempool, waiting briefly for recently broadcast parents to arrive.
-pub(crate) async fn tested(core: &Core, transaction: &Transaction) -> Tested {
+pub(crate) async fn test_with_parents(cx: &Context, transaction: &Transaction) -> Tested {
     for _ in 0..PARENT_POLLS {
-        match core.chain().test_accept(transaction) {
+        match cx.chain().test_accept(transaction) {
             Tested::MissingInputs => sleep(PARENT_POLL).await,
             tested => return tested,
         }
@@ -29,11 +29,11 @@ pub(crate) async fn tested(core: &Core, transaction: &Transaction) -> Tested {
 
 /// Checks that Bitcoin Core's rules would admit the transaction to the local mempool, ignoring its signatures. Returns
 /// the mempool state for which the answer holds.
-pub(crate) async fn acceptable(core: &Core, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
+pub(crate) async fn acceptable(cx: &Context, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     // Read before the test, so that a mempool change during the test invalidates the result.
-    let mark = core.chain().pool_mark();
+    let mark = cx.chain().pool_mark();
     let Some(dummy) = &checked.dummy else { return Ok(mark) };
-    match tested(core, dummy).await {
+    match test_with_parents(cx, dummy).await {
         Tested::Accepted | Tested::ScriptsFail => Ok(mark),
         Tested::MissingInputs => Err(Refusal::Mempool("bad-txns-inputs-missingorspent".to_owned())),
         Tested::Refused(reason) => Err(Refusal::Mempool(reason)),
@@ -47,7 +47,7 @@ pub(crate) fn objection(tested: Tested) -> Option<String> {
         Tested::ScriptsFail => Some("its scripts fail".to_owned()),
         Tested::MissingInputs => Some("it spends coins that are not there".to_owned()),
         // The transaction has already arrived by another route.
-        Tested::Refused(reason) if THERE.iter().any(|there| reason.starts_with(there)) => None,
+        Tested::Refused(reason) if ALREADY_KNOWN.iter().any(|there| reason.starts_with(there)) => None,
         Tested::Refused(reason) => Some(format!("refused by the mempool: {reason}")),
     }
 }

@@ -20,7 +20,7 @@ use tss_wallet::wallet::signing::{SighashKind, SigningItem};
 
 use crate::env::chain::Chain;
 use crate::validate::dummy;
-use crate::wire::idempotency::MAX_NAME_BYTES;
+use crate::wire::idempotency::MAX_KEY_BYTES;
 use crate::wire::refusal::Refusal;
 use crate::wire::{InputKey, OutputKey, Subject};
 
@@ -96,8 +96,8 @@ pub struct Own<'a> {
 
 /// Checks a subject against this member's own keys, chain and mempool.
 pub fn check(own: Own<'_>, subject: &Subject, idempotency_key: Option<&str>) -> Result<Checked, Refusal> {
-    if idempotency_key.is_some_and(|name| name.len() > MAX_NAME_BYTES) {
-        return Err(Refusal::Malformed(format!("an idempotency key of more than {MAX_NAME_BYTES} bytes")));
+    if idempotency_key.is_some_and(|name| name.len() > MAX_KEY_BYTES) {
+        return Err(Refusal::Malformed(format!("an idempotency key of more than {MAX_KEY_BYTES} bytes")));
     }
     match subject {
         Subject::Transaction { psbt, inputs, change, first, count } => {

@@ -8,9 +8,9 @@ use bitcoin::{Psbt, Transaction};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::{MemberId, PartyIndex, SessionId};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::schema::approval::{Approval, Payment};
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
 
 /// Maximum number of payments listed in an audit log entry.
@@ -24,7 +24,7 @@ pub(crate) const MAX_LOGGED_TEXT: usize = 1_000;
 
 /// The context of a request: its coordinator, its session and the members that have agreed to it.
 #[derive(Debug, Clone)]
-pub struct Asking {
+pub struct Requester {
     pub coordinator: MemberId,
     pub session: Option<SessionId>,
     pub agreed: Vec<PartyIndex>,
@@ -32,23 +32,23 @@ pub struct Asking {
     pub approval_seconds: u64,
 }
 
-pub(crate) fn entry(core: &Core, asking: &Asking, checked: &Checked) -> Entry {
+pub(crate) fn entry(cx: &Context, asking: &Requester, checked: &Checked) -> Entry {
     Entry {
-        time: core.chain().now(),
+        time: cx.chain().now(),
         kind: Kind::Request,
         request: Some(checked.request),
         session: asking.session,
         member: Some(asking.coordinator),
         txid: checked.txid,
         outcome: String::new(),
-        detail: described(core, checked),
+        detail: described(cx, checked),
     }
 }
 
 /// Describes the request for the audit log.
-pub(crate) fn described(core: &Core, checked: &Checked) -> String {
+pub(crate) fn described(cx: &Context, checked: &Checked) -> String {
     let named = |script: &bitcoin::ScriptBuf| {
-        let address = bitcoin::Address::from_script(script, core.network());
+        let address = bitcoin::Address::from_script(script, cx.network());
         let shortened = || match script.as_bytes().get(..MAX_LOGGED_SCRIPT) {
             Some(begin) => format!("{}... ({} bytes)", begin.as_hex(), script.len()),
             None => script.to_hex_string(),
@@ -90,7 +90,12 @@ pub(crate) fn described(core: &Core, checked: &Checked) -> String {
     out
 }
 
-pub(crate) fn question(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked) -> Approval {
+pub(crate) fn approval_request(
+    cx: &Context,
+    share_state: &EpochState,
+    asking: &Requester,
+    checked: &Checked,
+) -> Approval {
     let payments = checked.spend.iter().flat_map(|spend| &spend.recipients);
     Approval {
         txid: checked.txid,
@@ -102,8 +107,8 @@ pub(crate) fn question(core: &Core, holding: &Holding, asking: &Asking, checked:
             .collect(),
         change_sat: checked.change.to_sat(),
         fee_sat: checked.spend.as_ref().and_then(|spend| spend.fee).map(bitcoin::Amount::to_sat),
-        agreed: asking.agreed.iter().filter_map(|party| holding.public().roster.member(*party).copied()).collect(),
-        ..Approval::new(asking.coordinator, "", core.chain().now(), asking.approval_seconds)
+        agreed: asking.agreed.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect(),
+        ..Approval::new(asking.coordinator, "", cx.chain().now(), asking.approval_seconds)
     }
 }
 

@@ -13,7 +13,7 @@ use tss_wallet::{MemberId, PublicKeys, SigningIdentity};
 
 /// The public keys of a new wallet, and the commit acknowledgements collected for them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct Acknowledgements {
     pub keys: PublicKeys,
     by: Certificate,
 }
@@ -26,11 +26,11 @@ fn statement(keys: &PublicKeys) -> [u8; 32] {
     sha256::Hash::from_engine(engine).to_byte_array()
 }
 
-impl Kept {
+impl Acknowledgements {
     /// Starts with this member's own acknowledgement. The keys must carry their complete certificate.
     pub fn new(keys: PublicKeys, identity: &SigningIdentity) -> Self {
         let mut kept = Self { keys, by: Certificate::default() };
-        kept.hear(&identity.member_id(), &kept.sign(identity));
+        kept.add(&identity.member_id(), &kept.sign(identity));
         kept
     }
 
@@ -44,17 +44,17 @@ impl Kept {
     }
 
     /// Adds a member's acknowledgement. Returns false if the signature is not valid for that member.
-    pub fn hear(&mut self, member: &MemberId, signature: &[u8]) -> bool {
+    pub fn add(&mut self, member: &MemberId, signature: &[u8]) -> bool {
         let (party, signature) = (self.keys.roster.index_of(member), <[u8; SIGNATURE_BYTES]>::try_from(signature));
         let Some((party, signature)) = party.zip(signature.ok()) else { return false };
         self.by.add(&self.keys.roster, &statement(&self.keys), party, &signature).is_ok()
     }
 
     /// Merges the valid acknowledgements forwarded by another member.
-    pub fn learn(&mut self, shown: &Self) {
+    pub fn merge(&mut self, shown: &Self) {
         for member in self.waiting() {
             if let Some(signature) = shown.signature(&member) {
-                self.hear(&member, &signature);
+                self.add(&member, &signature);
             }
         }
     }
@@ -96,17 +96,17 @@ mod tests {
             certificate: Certificate::default(),
         };
         let ids: Vec<MemberId> = members.iter().map(SigningIdentity::member_id).collect();
-        let of = |wallet, member: usize| Kept::new(keys(wallet), &members[member]);
+        let of = |wallet, member: usize| Acknowledgements::new(keys(wallet), &members[member]);
         let mut kept = of(1, 0);
         assert_eq!(kept.waiting().len(), 2);
-        assert!(!kept.hear(&ids[1], &of(2, 1).signature(&ids[1]).unwrap()), "of other keys");
-        assert!(!kept.hear(&ids[1], &of(1, 2).signature(&ids[2]).unwrap()), "of another member");
-        assert!(!kept.hear(&ids[1], &[1; 3]));
-        kept.learn(&of(2, 1));
+        assert!(!kept.add(&ids[1], &of(2, 1).signature(&ids[1]).unwrap()), "of other keys");
+        assert!(!kept.add(&ids[1], &of(1, 2).signature(&ids[2]).unwrap()), "of another member");
+        assert!(!kept.add(&ids[1], &[1; 3]));
+        kept.merge(&of(2, 1));
         assert_eq!(kept.waiting().len(), 2);
         let mut other = of(1, 1);
-        assert!(other.hear(&ids[2], &of(1, 2).signature(&ids[2]).unwrap()));
-        kept.learn(&other);
+        assert!(other.add(&ids[2], &of(1, 2).signature(&ids[2]).unwrap()));
+        kept.merge(&other);
         assert!(kept.waiting().is_empty());
     }
 }

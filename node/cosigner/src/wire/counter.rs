@@ -11,7 +11,7 @@ pub(crate) const TAG: &[u8] = b"keyless/mark/v3";
 
 /// The value of a signing counter, ordered by epoch and then by count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Reached {
+pub struct CounterValue {
     pub epoch: Epoch,
     pub count: u64,
     /// The random id of the process run that reached this count, or 0 before the first.
@@ -20,13 +20,13 @@ pub struct Reached {
 
 /// A signing counter, signed by the member it describes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
-    pub reached: Reached,
+pub struct SignedCounter {
+    pub reached: CounterValue,
     pub signature: Blob,
 }
 
-impl Mark {
-    pub(crate) fn make(reached: Reached, wallet: &WalletId, identity: &SigningIdentity) -> Self {
+impl SignedCounter {
+    pub(crate) fn make(reached: CounterValue, wallet: &WalletId, identity: &SigningIdentity) -> Self {
         Self { reached, signature: Blob(identity.sign(&statement(&reached, wallet)).to_vec()) }
     }
 
@@ -38,7 +38,7 @@ impl Mark {
 }
 
 /// The bytes that are signed. The tag separates them from everything else that members sign.
-pub(crate) fn statement(reached: &Reached, wallet: &WalletId) -> Vec<u8> {
-    let Reached { epoch, count, run } = reached;
+pub(crate) fn statement(reached: &CounterValue, wallet: &WalletId) -> Vec<u8> {
+    let CounterValue { epoch, count, run } = reached;
     [TAG, wallet.as_bytes(), &epoch.0.to_be_bytes(), &count.to_be_bytes(), &run.to_be_bytes()].concat()
 }

@@ -9,7 +9,7 @@ use tss_wallet::roster::MAX_MEMBERS;
 use crate::wire::{Blob, at_most};
 
 /// Maximum length of an idempotency key, in bytes.
-pub const MAX_NAME_BYTES: usize = 255;
+pub const MAX_KEY_BYTES: usize = 255;
 
 /// The hash by which members refer to an idempotency key.
 pub fn digest(name: &str) -> [u8; 32] {
@@ -26,7 +26,7 @@ pub fn unsigned_txid(tx: &Transaction) -> Txid {
 
 /// A coordinator's request to lease an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameRequest {
+pub struct KeyRequest {
     pub name: [u8; 32],
     /// Distinguishes this request from others by the same coordinator.
     pub token: SessionId,
@@ -36,7 +36,7 @@ pub struct NameRequest {
 
 /// The last transaction that a member signed, or tried to sign, under an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct PaymentClaim {
     /// The txid before signing.
     pub txid: Txid,
     /// The inputs common to all transactions under the key.
@@ -45,12 +45,12 @@ pub struct Claim {
 
 /// A member's answer to a lease request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameAnswer {
+pub struct KeyAnswer {
     /// Whether another request holds the key on that member.
     pub held: bool,
     /// Whether a payment under this key is awaiting approval by that member's operator.
     pub asks: bool,
-    pub known: Option<Claim>,
+    pub known: Option<PaymentClaim>,
     /// The payment's transaction, if the member has it.
     pub transaction: Option<Blob>,
     /// Coins from the gossiped idempotency records for this key. At most as many as the maximum number of members.
@@ -60,7 +60,7 @@ pub struct NameAnswer {
 
 /// A payment that was signed under an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NamedPayment {
+pub struct GossipedPayment {
     /// The digest of the idempotency key.
     pub name: [u8; 32],
     /// A coin spent by every transaction signed under the key, and by any fee-bumped replacement.

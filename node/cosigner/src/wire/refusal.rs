@@ -70,7 +70,7 @@ pub enum Refusal {
     #[error("{}", escape_controls(&.0.to_string()))]
     Policy(Denial),
     #[error("it was rolled back to an old state and has forgotten what it promised: repairshare deals it a new share")]
-    Fenced,
+    RolledBack,
     #[error("its operator has not approved this yet")]
     NeedsApproval,
     #[error("its share was restored from a backup, and waits for others to confirm that it is of the present epoch")]
@@ -88,7 +88,7 @@ pub enum Refusal {
     #[error("another ceremony of this wallet is under way there")]
     UnderWay,
     #[error("too many requests of this coordinator wait for its operator")]
-    TooManyQuestions,
+    TooManyApprovals,
     #[error("{} has no share to deal, and would get one without a repair", escape_controls(.0))]
     NotRepaired(String),
     #[error("more than {0} addresses would be leased that nobody has paid to")]
@@ -98,20 +98,20 @@ pub enum Refusal {
     #[error("it has started anew, and too few others have told it yet how much it had signed")]
     NotCompared,
     #[error("another co-signer is paying under this name")]
-    NameHeld,
+    KeyHeld,
     #[error("it sees {} there and ready, and leaves out only whom its operator has suspended", names(.0))]
     NotAbsent(Vec<MemberId>),
     #[error(
         "{0} changes of these shares that the coordinator began never came to an end (suspendcosigner leaves out whom it was for)"
     )]
-    Unended(usize),
+    TooManyAborted(usize),
     #[error("{0} wallets that the coordinator began were never finished there (deleteshare with force gives one up)")]
     Unfinished(usize),
     #[error(
         "its share is of an earlier epoch than the quorum has been in, and waits for its operator's word: \
          listpendingapprovals, then approvesigning"
     )]
-    NeedsWord,
+    NeedsOperator,
     #[error("the others know its share from a later epoch alone, and cannot say what it has signed: run refreshshares")]
     NotComparable,
     #[error("its node has pruned blocks that this wallet would have to read")]

@@ -2,7 +2,7 @@
 
 use bitcoin::{Amount, Psbt};
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{Blob, CoinChoice, Message, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{Blob, CoinChoice, Message, SessionHeader, SignRequest, Subject};
 use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
@@ -52,7 +52,8 @@ impl Liar {
             }
             Message::Sign(request) if !request.nonces.is_empty() && self.rng.gen_bool(0.7) => {
                 change_transaction(request);
-                packet.topic = Topic { session: SessionId::opened_by(&self.me, self.rng.r#gen()), ..packet.topic };
+                packet.header =
+                    SessionHeader { session: SessionId::opened_by(&self.me, self.rng.r#gen()), ..packet.header };
                 return Some(Lie { event: Event::RequestWithUsedNonce, packets: vec![original.clone(), packet] });
             }
             Message::Share { answer, .. } if self.rng.gen_bool(0.4) => {
@@ -72,7 +73,7 @@ impl Liar {
                 self.falsify(marks);
                 Event::FalseHighWaterMarks
             }
-            Message::Share { .. } | Message::Nonces(_) | Message::Granted { .. } | Message::Named(_)
+            Message::Share { .. } | Message::Nonces(_) | Message::Granted { .. } | Message::KeyLease(_)
                 if self.rng.gen_bool(0.2) =>
             {
                 packet.message = Message::Refuse(self.refusal());
@@ -114,7 +115,7 @@ impl Liar {
             Refusal::Locked,
             Refusal::NonceUsed,
             Refusal::NonceUnknown,
-            Refusal::NameHeld,
+            Refusal::KeyHeld,
             Refusal::OtherTransaction,
             Refusal::CoinTaken(0),
             Refusal::OtherEpoch(7),

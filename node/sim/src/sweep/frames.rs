@@ -1,13 +1,13 @@
 //! Frames as an observer on the wire reads them, and as a Byzantine member writes them.
 
 use bitcoin::{Psbt, Transaction};
-use keyless_cosigner::wire::{self, Frame, Message, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{self, Frame, Message, SessionHeader, SignRequest, Subject};
 use tss_wallet::{Envelope, Expected, MemberId, SigningIdentity};
 
 /// The content of a frame.
 #[derive(Clone)]
 pub struct Packet {
-    pub topic: Topic,
+    pub header: SessionHeader,
     pub round: u16,
     pub message: Message,
 }
@@ -19,11 +19,11 @@ impl Packet {
             Expected { me: to, sender: from, wallet: None, epoch: None, session: None, attempt: None, round: None };
         let Envelope { wallet, epoch, session, round, body, .. } =
             Envelope::open(&frame.envelope, &expected).unwrap().into_envelope();
-        Self { topic: Topic { wallet, epoch, session }, round, message: postcard::from_bytes(&body).unwrap() }
+        Self { header: SessionHeader { wallet, epoch, session }, round, message: postcard::from_bytes(&body).unwrap() }
     }
 
     pub fn seal(&self, from: &SigningIdentity, to: MemberId) -> Vec<u8> {
-        wire::seal(from, &self.topic, self.round, to, &self.message).unwrap()
+        wire::seal(from, &self.header, self.round, to, &self.message).unwrap()
     }
 
     /// The name of the message's variant.

@@ -153,7 +153,7 @@ impl Invariants {
 
     /// Notes a request that is on its way to `to`.
     pub fn request_sent(&mut self, to: usize, packet: &Packet) {
-        let (receiver, session) = (&mut self.members[to], packet.topic.session);
+        let (receiver, session) = (&mut self.members[to], packet.header.session);
         match &packet.message {
             Message::Sign(request) => receiver.requests.extend(Request::of(request).map(|request| (session, request))),
             Message::Lease(ranges) => drop(receiver.asked_leases.insert(session, ranges.clone())),
@@ -163,7 +163,7 @@ impl Invariants {
 
     /// Checks a message as the sender's engine wrote it. Returns whether it releases a partial signature.
     pub fn message_written(&mut self, from: usize, packet: &Packet) -> Checked<bool> {
-        let session = packet.topic.session;
+        let session = packet.header.session;
         let request = self.members[from].requests.get(&session).cloned();
         let releases = match (&packet.message, &request) {
             (Message::Sign(request), _) => {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::{Amount, OutPoint};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use tss_wallet::policy::Reservation;
 use tss_wallet::seal::SealKey;
 use tss_wallet::wallet::keychain::ChainId;
@@ -46,11 +46,11 @@ impl Shares {
 }
 
 /// The leases, idempotency keys and policy reservations that a member loaded at its start.
-pub struct Promises<'a>(pub &'a Holding);
+pub struct Promises<'a>(pub &'a EpochState);
 
 impl Promises<'_> {
     pub fn high_water_mark(&self, chain: ChainId) -> u32 {
-        self.0.leases().marks().into_iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| mark)
+        self.0.leases().high_water_marks().into_iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| mark)
     }
 
     pub fn has_key(&self, key: &str) -> bool {

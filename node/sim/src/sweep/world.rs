@@ -109,8 +109,8 @@ impl World {
         let node = Node::start_in(env, &self.chain, dir, options, Some((tap.clone(), events))).await;
         self.monitor.lock().note(format_args!("{member} has started"));
         tap.check_disk();
-        let holding = node.manager.core().unwrap().holding_named(WALLET).expect("the member has its share");
-        self.monitor.lock().check(|invariants| invariants.restarted(member, &Promises(&holding)));
+        let share_state = node.manager.core().unwrap().state_by_name(WALLET).expect("the member has its share");
+        self.monitor.lock().check(|invariants| invariants.restarted(member, &Promises(&share_state)));
         *tap.has_started.lock() = true;
         self.running.borrow_mut()[member] = Some(Running { node, tap });
         process

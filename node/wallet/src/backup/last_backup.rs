@@ -1,7 +1,7 @@
 //! Tracks this member's last backup, and warns if the shares or the passphrase have changed since.
 
-use keyless_cosigner::Holding;
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::EpochState;
+use keyless_cosigner::error::state::StateError;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
@@ -20,12 +20,12 @@ pub(crate) struct BackupStamp {
 
 impl BackupStamp {
     /// The stamp for a backup made now.
-    pub(crate) fn of(holding: &Holding) -> Result<Self, HoldingError> {
-        let salt = match holding.store().protection()? {
+    pub(crate) fn of(share_state: &EpochState) -> Result<Self, StateError> {
+        let salt = match share_state.store().protection()? {
             Protection::KeyFile => Vec::new(),
             Protection::Passphrase(params) => params.salt.to_vec(),
         };
-        Ok(Self { epoch: holding.epoch(), salt })
+        Ok(Self { epoch: share_state.epoch(), salt })
     }
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
@@ -39,19 +39,19 @@ impl BackupStamp {
         db.write(Batch::new().put(family, key, value), Sync::Yes)
     }
 
-    fn last(holding: &Holding) -> Result<Option<Self>, HoldingError> {
-        let Some(value) = holding.db().get(Family::Claims, KEY)? else { return Ok(None) };
+    fn last(share_state: &EpochState) -> Result<Option<Self>, StateError> {
+        let Some(value) = share_state.db().get(Family::Claims, KEY)? else { return Ok(None) };
         let damaged =
-            || HoldingError::Damaged(holding.dir().to_owned(), "the record of its last backup cannot be read");
+            || StateError::Damaged(share_state.dir().to_owned(), "the record of its last backup cannot be read");
         let (epoch, salt) = value.split_first_chunk().ok_or_else(damaged)?;
         Ok(Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec() }))
     }
 }
 
 /// Compares the last backup with the share in use.
-pub(crate) fn status(holding: &Holding) -> BackupStatus {
+pub(crate) fn status(share_state: &EpochState) -> BackupStatus {
     const OUTDATED: &str = "The last backup of this member's share is outdated";
-    let (last, now) = (BackupStamp::last(holding), BackupStamp::of(holding));
+    let (last, now) = (BackupStamp::last(share_state), BackupStamp::of(share_state));
     let problem = match (&last, &now) {
         (Err(error), _) | (_, Err(error)) => Some(format!("The state of the backup is unknown: {error}")),
         (Ok(None), _) => Some("No backup of this member's share is recorded".to_owned()),
@@ -69,9 +69,9 @@ pub(crate) fn status(holding: &Holding) -> BackupStatus {
 }
 
 /// Logs a warning if the backup is missing or outdated.
-pub(crate) fn warn_if_outdated(holding: &Holding) {
-    if let Some(warning) = status(holding).warning {
-        tracing::warn!(wallet = holding.name(), "{warning}");
+pub(crate) fn warn_if_outdated(share_state: &EpochState) {
+    if let Some(warning) = status(share_state).warning {
+        tracing::warn!(wallet = share_state.name(), "{warning}");
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use serde::{Deserialize, Serialize};
 use tss_wallet::format::{Format, NewerFormat};
@@ -57,7 +57,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
-    Holding(#[from] HoldingError),
+    Holding(#[from] StateError),
 
     #[error(transparent)]
     Newer(#[from] NewerFormat),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use keyless_cosigner::env::{Disk, Instant, open_when_free};
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::store::StoreError;
@@ -48,7 +48,7 @@ pub enum ContainerError {
     #[error(transparent)]
     Store(StoreError),
     #[error(transparent)]
-    Holding(#[from] HoldingError),
+    Holding(#[from] StateError),
     #[error("{path}: {error}")]
     Io { path: PathBuf, error: std::io::Error },
 }

@@ -58,7 +58,7 @@ impl Allowlist<'_> {
         let peer = member.peer.to_string();
         let id = public_key_of(&member.peer).map(MemberId).ok_or(MemberChangeError::Unknown)?;
         network.allow(member).await?;
-        core.change_policy(|policy| policy.cosigners.insert(id));
+        core.change_membership(|policy| policy.cosigners.insert(id));
         tracing::warn!(cosigner, "put on the list of co-signers by the operator");
         let persisted = self.chain.set_cosigner(&peer, Some(cosigner));
         Ok((peer, persisted.err().map(str::to_owned).into_iter().collect()))
@@ -70,7 +70,7 @@ impl Allowlist<'_> {
         let peer = PeerId::from_str(peerid).ok();
         let unknown = || AllowlistError::NotListed(peerid.to_owned());
         let (peer, id) = peer.and_then(|peer| Some((peer, MemberId(public_key_of(&peer)?)))).ok_or_else(unknown)?;
-        let policy = core.policy();
+        let policy = core.membership();
         if !policy.cosigners.contains(&id) {
             return Err(unknown());
         }
@@ -79,14 +79,14 @@ impl Allowlist<'_> {
             return Err(AllowlistError::BelowThreshold { threshold });
         }
         network.remove(peer).await?;
-        core.change_policy(|policy| policy.cosigners.remove(&id));
+        core.change_membership(|policy| policy.cosigners.remove(&id));
         tracing::warn!(peerid, "taken off the list of co-signers by the operator");
         let mut warnings: Vec<String> =
             self.chain.set_cosigner(peerid, None).err().map(str::to_owned).into_iter().collect();
-        let holdings = core.holdings();
-        let wallets = holdings.iter().filter(|holding| holding.index_of(&id).is_some());
-        warnings.extend(wallets.map(|holding| {
-            format!("{} is still a member of wallet \"{}\" (resharequorum)", peer_name(&id), holding.name())
+        let share_states = core.states();
+        let wallets = share_states.iter().filter(|share_state| share_state.index_of(&id).is_some());
+        warnings.extend(wallets.map(|share_state| {
+            format!("{} is still a member of wallet \"{}\" (resharequorum)", peer_name(&id), share_state.name())
         }));
         Ok((peerid.to_owned(), warnings))
     }

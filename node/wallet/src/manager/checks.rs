@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use keyless_cosigner::embedded::EmbeddedError;
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::format::NewerFormat;
@@ -69,7 +69,7 @@ pub enum UnusableCause {
     #[error(transparent)]
     UnpackedShare(#[from] UnpackedError),
     #[error(transparent)]
-    Share(#[from] HoldingError),
+    Share(#[from] StateError),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
@@ -98,7 +98,7 @@ pub(crate) fn ensure_vacant(dir: &Path) -> Result<(), VerificationError> {
 
 /// Checks that the database belongs to a wallet of this chain.
 pub(crate) fn ensure_same_chain(chain: &dyn ChainView, db: &WalletDb) -> Result<(), UnusableCause> {
-    match directory::stored_facts(db) {
+    match directory::stored_invitation(db) {
         Ok(Some((_, facts))) if facts.genesis != chain.genesis() => Err(UnusableCause::OtherChain),
         // An unreadable share is reported when it is opened.
         _ => Ok(()),

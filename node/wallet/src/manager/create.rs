@@ -112,19 +112,19 @@ impl Creator<'_> {
             birth_height: tip.height,
             avoid_reuse: request.avoid_reuse,
         };
-        let (quorum, holding, on_startup) = match networked {
+        let (quorum, share_state, on_startup) = match networked {
             Some(core) => {
                 self.member.ensure_no_restart_pending()?;
                 let invitation = self.network_invitation(core, invitation, request.quorum.as_ref())?;
-                let created = keygen::make(core, invitation).await;
-                let holding = created.map_err(|error| match error {
+                let created = keygen::create(core, invitation).await;
+                let share_state = created.map_err(|error| match error {
                     QuorumError::Unfinished(_) if request.passphrase.is_some() => {
                         CreateError::UnfinishedWithoutPassphrase(error)
                     }
                     error => CreateError::KeyGeneration(error),
                 })?;
                 // Load on startup by default, so that a member resumes work after a restart without operator action.
-                (Quorum::Network(Arc::clone(core)), holding, Some(request.load_on_startup.unwrap_or(true)))
+                (Quorum::Network(Arc::clone(core)), share_state, Some(request.load_on_startup.unwrap_or(true)))
             }
             None => {
                 let devquorum = self.devquorum(request.quorum.as_ref())?;
@@ -132,15 +132,15 @@ impl Creator<'_> {
                 if created.is_err() {
                     archive::remove_failed(&dir).await;
                 }
-                let (embedded, holding) = created.map_err(|error| match error {
+                let (embedded, share_state) = created.map_err(|error| match error {
                     EmbeddedError::Quorum(error) => CreateError::KeyGeneration(error),
                     other => VerificationError::Embedded(other).into(),
                 })?;
-                (Quorum::Embedded(Arc::new(embedded)), holding, request.load_on_startup)
+                (Quorum::Embedded(Arc::new(embedded)), share_state, request.load_on_startup)
             }
         };
-        let db = Arc::clone(holding.db());
-        let loaded = self.loader.open_ledger(name, db, Some(Keys { holding, quorum }), Some(request))?;
+        let db = Arc::clone(share_state.db());
+        let loaded = self.loader.open_ledger(name, db, Some(Keys { share_state, quorum }), Some(request))?;
         let mut warnings = self.options.warnings.clone();
         if let Err(error) = loaded.pool.fill_initial().await {
             warnings.push(error.to_string());

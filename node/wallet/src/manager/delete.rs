@@ -6,7 +6,7 @@ use std::sync::Arc;
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::{self, Request};
-use keyless_cosigner::wire::RedealKind;
+use keyless_cosigner::wire::ReshareKind;
 use keyless_cosigner::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
@@ -96,23 +96,23 @@ impl ShareDeletion<'_> {
         let keys = loaded.quorum.signing_keys()?;
         let mut warnings = Vec::new();
         let is_out = !force && Self::leave(&keys, &mut warnings).await?;
-        let wallet = keys.holding.wallet();
-        if !force && !is_out && keys.quorum.core().holding(&wallet).is_some() {
+        let wallet = keys.share_state.wallet();
+        if !force && !is_out && keys.quorum.core().state(&wallet).is_some() {
             return Err(DeleteError::Deferred { warnings });
         }
         let core = Arc::clone(keys.quorum.core());
-        if force && !keys.holding.later().is_out() && !reshare::others_can_sign(&core, &keys.holding).await {
+        if force && !keys.share_state.later().is_out() && !reshare::others_can_sign(&core, &keys.share_state).await {
             warnings
                 .push("The others have too few shares to sign without this one: only a backup brings it back".into());
         }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };
-            reshare::note(&core, &keys.holding, "erased", format!("by this operator's word, {why}"));
+            reshare::note(&core, &keys.share_state, "erased", format!("by this operator's word, {why}"));
         }
         // Keep the audit log: the record of what this member signed may be needed long after it has left.
         let log = self.options.files.audit_log(name, core.chain().now());
-        save_audit_log(&keys.holding, &log)?;
-        keys.holding.secret().erase().map_err(DatabaseError::from)?;
+        save_audit_log(&keys.share_state, &log)?;
+        keys.share_state.secret().erase().map_err(DatabaseError::from)?;
         drop((loaded, keys));
         core.release(wallet).await;
         // Leaving the quorum may have unloaded the wallet already.
@@ -140,26 +140,26 @@ impl ShareDeletion<'_> {
             return Err(DeleteError::Embedded);
         }
         let core = keys.quorum.core();
-        let holding = core.holding(&keys.holding.wallet()).unwrap_or_else(|| Arc::clone(&keys.holding));
-        let public = holding.public();
-        let others_can_sign = async || reshare::others_can_sign(core, &holding).await;
-        let others: Vec<MemberId> = holding.others().collect();
+        let share_state = core.state(&keys.share_state.wallet()).unwrap_or_else(|| Arc::clone(&keys.share_state));
+        let public = share_state.public();
+        let others_can_sign = async || reshare::others_can_sign(core, &share_state).await;
+        let others: Vec<MemberId> = share_state.others().collect();
         let roster = match Roster::new(public.roster.threshold(), others, Split::Accepted) {
             Ok(roster) => roster,
             Err(error) => return Err(DeleteError::TooFewRemain { error, others_can_sign: others_can_sign().await }),
         };
-        let request = Request { kind: RedealKind::Reshare, roster, unasked: false };
-        let error = match reshare::run(core, &holding, &request).await {
+        let request = Request { kind: ReshareKind::Reshare, roster, unasked: false };
+        let error = match reshare::run(core, &share_state, &request).await {
             Ok(done) => {
                 warnings.extend(ceremony_warnings(&done));
-                warnings.extend(departed_warning(&holding, &done.keys.roster));
+                warnings.extend(departed_warning(&share_state, &done.keys.roster));
                 return Ok(false);
             }
             // Another member may have left concurrently. Retry with the current roster.
-            Err(QuorumError::Overtaken { epoch }) if holding.epoch().0 < epoch => {
+            Err(QuorumError::Overtaken { epoch }) if share_state.epoch().0 < epoch => {
                 return Box::pin(Self::leave(keys, warnings)).await;
             }
-            Err(QuorumError::Out { .. }) if reshare::is_left_behind(core, &holding).await => return Ok(true),
+            Err(QuorumError::Out { .. }) if reshare::is_left_behind(core, &share_state).await => return Ok(true),
             Err(QuorumError::Out { epoch }) => {
                 return Err(DeleteError::SuccessorsOffline { epoch });
             }
@@ -169,7 +169,7 @@ impl ShareDeletion<'_> {
             return Err(DeleteError::NeedsApproval(error));
         }
         match &error {
-            QuorumError::CannotRedeal { missing, .. } if !missing.0.is_empty() => {
+            QuorumError::CannotReshare { missing, .. } if !missing.0.is_empty() => {
                 Err(DeleteError::MembersMissing { error, others_can_sign: others_can_sign().await })
             }
             // The failure is transient. Do not suggest force, which would cost the quorum a share.

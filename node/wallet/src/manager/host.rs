@@ -5,9 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::share::{directory, joins};
-use keyless_cosigner::wire::idempotency::Claim;
+use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
-use keyless_cosigner::{Holding, Host};
+use keyless_cosigner::{EpochState, Host};
 use tss_wallet::{WalletDb, WalletId};
 
 use crate::backup::last_backup;
@@ -38,7 +38,7 @@ impl Host for WalletManager {
     fn share_renewed(&self, wallet: WalletId) {
         // Fetching the current keys also drops the previous epoch's share from memory.
         if let Some(keys) = self.registry.by_id(wallet).and_then(|loaded| loaded.keys()) {
-            last_backup::warn_if_outdated(&keys.holding);
+            last_backup::warn_if_outdated(&keys.share_state);
         }
     }
 
@@ -50,25 +50,25 @@ impl Host for WalletManager {
         self.loader().has_blocks(earlier, birth_height)
     }
 
-    async fn wallet_made(&self, holding: &Arc<Holding>) {
-        let name = holding.name().to_owned();
+    async fn wallet_created(&self, share_state: &Arc<EpochState>) {
+        let name = share_state.name().to_owned();
         let Some(core) = self.member.core() else { return };
         let Ok(reservation) = self.registry.reserve(&name) else {
             // The operation that reserved the wallet name may have looked for the share just before it arrived.
-            if joins::is_unfinished(holding.db()).unwrap_or(false) {
-                core.note_unloaded(holding.wallet());
+            if joins::is_unfinished(share_state.db()).unwrap_or(false) {
+                core.note_unloaded(share_state.wallet());
             }
             return;
         };
         if self.registry.get(&name).is_some() {
             return;
         }
-        let keys = Keys { quorum: Quorum::Network(Arc::clone(core)), holding: Arc::clone(holding) };
+        let keys = Keys { quorum: Quorum::Network(Arc::clone(core)), share_state: Arc::clone(share_state) };
         // Add the wallet to the startup list first: the initial scan can be long, and if the process exits the next
         // start continues it.
         let mut warnings = Vec::new();
         self.startup.set(&name, Some(true), &mut warnings);
-        if let Err(error) = self.loader().open_ledger(&name, Arc::clone(holding.db()), Some(keys), None)
+        if let Err(error) = self.loader().open_ledger(&name, Arc::clone(share_state.db()), Some(keys), None)
             && !core.is_stopping()
         {
             tracing::error!(wallet = name, error = error.to_string(), "a new wallet could not be loaded");
@@ -79,12 +79,12 @@ impl Host for WalletManager {
         }
         drop(reservation);
         // The other members may have reshared without this node while the wallet was being opened.
-        if core.holding(&holding.wallet()).is_none() && !core.is_stopping() {
-            self.wallet_left(holding.wallet()).await;
+        if core.state(&share_state.wallet()).is_none() && !core.is_stopping() {
+            self.wallet_left(share_state.wallet()).await;
         }
     }
 
-    fn payment(&self, wallet: WalletId, claim: &Claim) -> Option<Transaction> {
+    fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction> {
         find_claimed(&self.registry.by_id(wallet)?.ledger, claim).map(|(_, current)| current)
     }
 
@@ -100,7 +100,7 @@ impl Host for WalletManager {
         self.registry.by_id(wallet).map(|loaded| loaded.gossip.labels()).unwrap_or_default()
     }
 
-    fn labelled(&self, wallet: WalletId, labels: &[AddressLabel], keep_existing: bool) {
+    fn labels_received(&self, wallet: WalletId, labels: &[AddressLabel], keep_existing: bool) {
         if let Some(loaded) = self.registry.by_id(wallet) {
             loaded.gossip.apply_labels(labels, keep_existing);
         }

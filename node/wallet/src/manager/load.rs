@@ -9,11 +9,11 @@ use bdk_chain::BlockId;
 use bitcoin::Network;
 use keyless_cosigner::embedded::{Embedded, EmbeddedError, Surroundings};
 use keyless_cosigner::env::open_when_free;
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::schema::rows;
 use keyless_cosigner::share::{directory, joins};
-use keyless_cosigner::{Cosigner, Holding};
+use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome};
 use tss_wallet::WalletDb;
 use tss_wallet::keys::DeriveError;
@@ -67,7 +67,7 @@ pub enum LoadError {
     #[error("Error: {0}")]
     Embedded(EmbeddedError),
     #[error("Error: {0}")]
-    Share(HoldingError),
+    Share(StateError),
     #[error(transparent)]
     Accounts(#[from] DeriveError),
     /// The stored ledger cannot be read. The text names the damaged row, if it is known.
@@ -176,10 +176,10 @@ impl Loader<'_> {
             self.open_ledger(name, db, None, None)?;
         } else {
             let Some(keys) = self.open_quorum(name, &dir).await? else { return Ok(None) };
-            if keys.holding.facts().genesis != self.node.chain.genesis() {
+            if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
-            self.open_ledger(name, Arc::clone(keys.holding.db()), Some(keys), None)?;
+            self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None)?;
         }
         // Return the memory used for the raw database rows to the OS.
         self.node.chain.release_memory();
@@ -202,14 +202,14 @@ impl Loader<'_> {
             let Some(core) = self.member.core() else {
                 return if self.member.may_hold_share(dir) { Err(LoadError::NoNetwork) } else { Ok(None) };
             };
-            let holding = self.open_share(core, name, dir).await?;
-            return Ok(holding.map(|holding| Keys { quorum: Quorum::Network(Arc::clone(core)), holding }));
+            let share_state = self.open_share(core, name, dir).await?;
+            return Ok(share_state.map(|share_state| Keys { quorum: Quorum::Network(Arc::clone(core)), share_state }));
         }
         if self.node.chain.network() == Network::Bitcoin {
             return Err(LoadError::EmbeddedOnMainnet);
         }
         match Embedded::open(name, dir, &self.surroundings()).await {
-            Ok((embedded, holding)) => Ok(Some(Keys { quorum: Quorum::Embedded(Arc::new(embedded)), holding })),
+            Ok((embedded, share_state)) => Ok(Some(Keys { quorum: Quorum::Embedded(Arc::new(embedded)), share_state })),
             Err(EmbeddedError::Holding(error)) if error.is_in_use() => {
                 Err(LoadError::Unverified(ContainerError::InUse.into()))
             }
@@ -223,9 +223,9 @@ impl Loader<'_> {
         core: &Arc<Cosigner>,
         name: &str,
         dir: &Path,
-    ) -> Result<Option<Arc<Holding>>, LoadError> {
-        if let Some(holding) = core.holding_named(name) {
-            return Ok(Some(holding));
+    ) -> Result<Option<Arc<EpochState>>, LoadError> {
+        if let Some(share_state) = core.state_by_name(name) {
+            return Ok(Some(share_state));
         }
         // A share that is still being dealt to this node may yet become active. The wallet is loaded then.
         if core.is_joining(name) {
@@ -233,10 +233,10 @@ impl Loader<'_> {
         }
         let opened = keygen::open_one(core, name, dir).await;
         // If a concurrent caller opened the share meanwhile, use that instance.
-        match (core.holding_named(name), opened) {
+        match (core.state_by_name(name), opened) {
             (None, Err(error)) => Err(LoadError::Share(error)),
             (None, Ok(())) if self.member.may_hold_share(dir) => Err(LoadError::OtherIdentity),
-            (holding, _) => Ok(holding),
+            (share_state, _) => Ok(share_state),
         }
     }
 
@@ -259,8 +259,8 @@ impl Loader<'_> {
             },
         };
         let Some(keys) = keys else { return Ok((params, self.node.chain.tip().height)) };
-        let facts = keys.holding.facts();
-        let accounts = keys.holding.public().accounts()?;
+        let facts = keys.share_state.invitation();
+        let accounts = keys.share_state.public().accounts()?;
         params.accounts = accounts.to_vec();
         params.birth_time = facts.birth_time;
         params.avoid_reuse = facts.avoid_reuse;
@@ -276,8 +276,8 @@ impl Loader<'_> {
         keys: Option<Keys>,
         request: Option<&CreateWallet>,
     ) -> Result<Arc<LoadedWallet>, LoadError> {
-        if let Some(Keys { quorum: Quorum::Network(_), holding }) = &keys {
-            holding.secret().keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
+        if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
+            share_state.secret().keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
             joins::finish(&db).map_err(DatabaseError::from)?;
         }
         let storage = Box::new(Arc::clone(&db));
@@ -322,7 +322,7 @@ impl Loader<'_> {
         }
         loaded.gossip.request_missed();
         if let Some(keys) = loaded.keys() {
-            last_backup::warn_if_outdated(&keys.holding);
+            last_backup::warn_if_outdated(&keys.share_state);
         }
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = loaded.keys() {
             let quorum = embedded.devquorum();

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::protocol::keygen;
-use keyless_cosigner::{CoreConfig, Cosigner, Host, Layout, Lock, Policy};
+use keyless_cosigner::{Cosigner, CosignerConfig, Host, Layout, Lock, MembershipConfig};
 use keyless_p2p::cosigners::{self, Carrier, Identity, PeerId};
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, ShareStore, SigningIdentity, WalletDb};
@@ -73,13 +73,13 @@ impl LocalMember {
         events: cosigners::Events,
         directories: &[String],
     ) {
-        let config = CoreConfig {
+        let config = CosignerConfig {
             identity: SigningIdentity::from_seed(self.options.identity.seed()),
             layout: Layout::Node {
                 wallets: self.options.wallets_dir().to_owned(),
                 seal_key: self.options.files.seal_key(),
             },
-            policy: Policy {
+            policy: MembershipConfig {
                 cosigners: self.options.cosigners.iter().copied().collect(),
                 threshold: self.options.threshold,
                 accepts_any: false,
@@ -106,7 +106,7 @@ impl LocalMember {
 
     /// The current co-signer allow-list, excluding this node.
     pub(crate) fn allowed(&self) -> BTreeSet<MemberId> {
-        self.core.get().map(|core| core.policy().cosigners).unwrap_or_default()
+        self.core.get().map(|core| core.membership().cosigners).unwrap_or_default()
     }
 
     /// Reserves a directory against ceremonies, whichever path names it. A ceremony creates its directory late, so

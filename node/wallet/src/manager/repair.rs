@@ -46,7 +46,7 @@ impl ShareRepair<'_> {
             .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));
         let started = Instant::now();
         let core = self.member.core().ok_or(RepairError::NoCosigners)?;
-        let was_lost = core.holding_named(name).is_none();
+        let was_lost = core.state_by_name(name).is_none();
         let done = reshare::repair_here(core, name, lost.transpose()?).await?;
         let mut repaired = ceremony_report(&done, started);
         if was_lost && !self.is_loaded_soon(core, name).await {

@@ -16,13 +16,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Environment, open_when_free};
-use keyless_cosigner::error::state::HoldingError;
+use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
-use keyless_cosigner::share::enforcer::Guard;
+use keyless_cosigner::share::enforcer::PolicyEnforcer;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::{Identity, PeerId};
 use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
@@ -137,7 +137,7 @@ impl Restorer<'_> {
         }
         if location.is_taken() {
             self.member.ensure_no_restart_pending()?;
-            let here = self.member.core().and_then(|core| core.holding_named(name));
+            let here = self.member.core().and_then(|core| core.state_by_name(name));
             if let Some(waiting) = here.filter(|share| request.force && share.is_unconfirmed()) {
                 drop((directory, reservation));
                 return self.force_activate(waiting, request).await;
@@ -174,7 +174,7 @@ impl Restorer<'_> {
         }
         let share = UnpackedShare::open(dir).map_err(|error| unusable(dir, error))?;
         ensure_same_chain(self.chain, &share.db).map_err(|error| unusable(dir, error))?;
-        let facts = directory::stored_facts(&share.db).map_err(|error| unusable(dir, error))?;
+        let facts = directory::stored_invitation(&share.db).map_err(|error| unusable(dir, error))?;
         // Check before changing anything: a node that lacks the blocks would fail to start with this wallet.
         if !self.loader.has_blocks(Some(&share.db), facts.as_ref().map_or(0, |(_, facts)| facts.birth_height)) {
             return Err(LoadError::Pruned.into());
@@ -188,7 +188,7 @@ impl Restorer<'_> {
         let mut loaded = if share.member == me && self.member.next_identity().is_none() {
             let wallet = self.activate(dir, share, request).await?;
             let mut loaded = self.load_restored(reservation, Some(wallet)).await?;
-            if self.member.core().and_then(|core| core.holding(&wallet)).is_some_and(|share| share.is_unconfirmed()) {
+            if self.member.core().and_then(|core| core.state(&wallet)).is_some_and(|share| share.is_unconfirmed()) {
                 loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
             }
             loaded
@@ -225,7 +225,7 @@ impl Restorer<'_> {
     ) -> Result<WalletId, RestoreError> {
         let core = self.member.core().ok_or(LoadError::NoNetwork)?;
         let wallet = share.keys.wallet;
-        if core.holding(&wallet).is_some() {
+        if core.state(&wallet).is_some() {
             return Err(unusable(dir, UnusableCause::AlreadyHeld).into());
         }
         let unconfirmed = restore::admit(core, &share.keys, &request.name, request.force)
@@ -233,14 +233,14 @@ impl Restorer<'_> {
             .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
         directory::set_unconfirmed(&share.db, unconfirmed).map_err(|error| unusable(dir, error))?;
         if request.force {
-            Guard::note_force(&share.db, share.keys.epoch).map_err(|error| unusable(dir, error))?;
+            PolicyEnforcer::note_force(&share.db, share.keys.epoch).map_err(|error| unusable(dir, error))?;
         }
         self.reseal(&share).map_err(|error| unusable(dir, error))?;
         drop(share);
         archive::end_restore(dir).map_err(|error| unusable(dir, error))?;
         keygen::open_one(core, &request.name, dir).await.map_err(|error| unusable(dir, error))?;
-        if let Some(holding) = core.holding(&wallet) {
-            restore::lift(core, &holding).await;
+        if let Some(share_state) = core.state(&wallet) {
+            restore::lift(core, &share_state).await;
         }
         Ok(wallet)
     }
@@ -249,7 +249,7 @@ impl Restorer<'_> {
     /// stays in place, so that a crash cannot lose it; the backup only identifies it.
     async fn force_activate(
         &self,
-        waiting: Arc<Holding>,
+        waiting: Arc<EpochState>,
         request: &RestoreWallet,
     ) -> Result<LoadOutcome, RestoreError> {
         let (name, dir, keys) = (request.name.as_str(), waiting.dir().to_owned(), Arc::clone(waiting.public()));
@@ -272,10 +272,10 @@ impl Restorer<'_> {
             self.loader.unload(name).await?;
         }
         core.release(keys.wallet).await;
-        let db = open_when_free(self.env.store.as_ref(), &dir.join("db"), LET_GO).await.map_err(HoldingError::from);
+        let db = open_when_free(self.env.store.as_ref(), &dir.join("db"), LET_GO).await.map_err(StateError::from);
         // Clear the unconfirmed flag last: while it is set, the whole operation can be repeated.
         let forced = db.and_then(|db| {
-            Guard::note_force(&db, keys.epoch)?;
+            PolicyEnforcer::note_force(&db, keys.epoch)?;
             directory::set_unconfirmed(&db, false)
         });
         let mut loaded = self.loader.load(name).await?;
@@ -285,12 +285,12 @@ impl Restorer<'_> {
     }
 
     /// Reseals a restored share with this node's own seal key.
-    fn reseal(&self, share: &UnpackedShare) -> Result<(), HoldingError> {
+    fn reseal(&self, share: &UnpackedShare) -> Result<(), StateError> {
         let backup_key = share.seal_key();
         directory::adopt_share(&share.store, &backup_key, &self.options.files.seal_key())?;
         match std::fs::remove_file(&backup_key) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(HoldingError::Io { path: backup_key, error })
+                Err(StateError::Io { path: backup_key, error })
             }
             _ => Ok(()),
         }
@@ -314,7 +314,7 @@ impl Restorer<'_> {
         };
         // The other members cannot be asked to confirm the share before the next start.
         let marked = if request.force {
-            Guard::note_force(&share.db, share.keys.epoch).and_then(|()| directory::set_forced(&share.db))
+            PolicyEnforcer::note_force(&share.db, share.keys.epoch).and_then(|()| directory::set_forced(&share.db))
         } else {
             directory::set_unconfirmed(&share.db, true)
         };
@@ -347,8 +347,7 @@ impl Restorer<'_> {
         if self.member.allowed().contains(member) {
             return Err(RestoreError::MemberIsOtherNode { theirs });
         }
-        let is_active =
-            self.member.core().is_some_and(|core| !core.holdings().is_empty() || !core.sessions().is_empty());
+        let is_active = self.member.core().is_some_and(|core| !core.states().is_empty() || !core.sessions().is_empty());
         let names = directories(self.options.wallets_dir()).into_iter().chain(names::list(self.options.wallets_dir()));
         let mut dirs = names.map(|name| self.options.wallet_dir(&name));
         let is_bound = |dir: &PathBuf| {

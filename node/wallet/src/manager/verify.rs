@@ -43,16 +43,16 @@ impl BackupVerifier<'_> {
             Err(error) => return invalid(&error),
         };
         let epoch = share.keys.epoch;
-        let name = match directory::stored_facts(&share.db) {
+        let name = match directory::stored_invitation(&share.db) {
             Ok(stored) => stored.map(|(_, facts)| facts.name),
-            Err(state::HoldingError::Row(row)) => return invalid(&row),
+            Err(state::StateError::Row(row)) => return invalid(&row),
             Err(error) => return invalid(&error),
         };
         let staleness = async || {
             let core = self.member.core()?;
             // A stale local share is no evidence of the quorum's current epoch.
-            let here = core.holding(&share.keys.wallet).filter(|holding| holding.later().later_epoch().is_none());
-            let now = here.map(|holding| holding.epoch());
+            let here = core.state(&share.keys.wallet).filter(|share_state| share_state.later().later_epoch().is_none());
+            let now = here.map(|share_state| share_state.epoch());
             match now.filter(|now| *now >= epoch) {
                 Some(now) if now == epoch => None,
                 Some(now) => Some(format!("it is of epoch {epoch}, and the quorum is in epoch {now}")),

@@ -75,14 +75,14 @@ impl BackgroundPayments {
             Some(row) => batch.put(Family::Claims, key, postcard::to_allocvec(row).map_err(DatabaseError::from)?),
             None => batch.delete(Family::Claims, key),
         };
-        Ok(keys.holding.db().write(&batch, Sync::Yes).map_err(DatabaseError::from)?)
+        Ok(keys.share_state.db().write(&batch, Sync::Yes).map_err(DatabaseError::from)?)
     }
 
     /// Loads the stored background payments and marks unfinished ones as failed.
     pub(crate) fn load(&self) -> Result<(), BackgroundError> {
         let Some(keys) = self.quorum.keys() else { return Ok(()) };
         let mut rows: Vec<BackgroundPayment> =
-            rows::readable(keys.holding.db(), "the status of a background payment", PREFIX)
+            rows::readable(keys.share_state.db(), "the status of a background payment", PREFIX)
                 .map_err(DatabaseError::from)?;
         rows.sort_by_key(|row| row.started);
         let stopped = || {
@@ -151,7 +151,8 @@ impl BackgroundPayments {
         let core = keys.quorum.core();
         let is_match = |session: &SessionInfo| {
             let ids = [Some(session.id), session.payment];
-            session.wallet == Some(keys.holding.wallet()) && ids.iter().flatten().any(|other| other.to_string() == id)
+            session.wallet == Some(keys.share_state.wallet())
+                && ids.iter().flatten().any(|other| other.to_string() == id)
         };
         let matching: Vec<SessionInfo> = core.sessions().into_iter().filter(is_match).collect();
         // Abort every match, not only the first.

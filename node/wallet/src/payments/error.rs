@@ -87,6 +87,6 @@ impl PaymentError {
 
     /// Whether a required member has leased the idempotency key to another coordinator.
     pub(crate) fn is_key_leased_elsewhere(&self) -> bool {
-        matches!(self, Self::Signing(SigningError::Quorum(error)) if reports_refusal(error, &Refusal::NameHeld))
+        matches!(self, Self::Signing(SigningError::Quorum(error)) if reports_refusal(error, &Refusal::KeyHeld))
     }
 }

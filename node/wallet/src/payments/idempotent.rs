@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::protocol::idempotency::{self, NameLease};
+use keyless_cosigner::protocol::idempotency::{self, KeyLease};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::wire::idempotency::{Claim, unsigned_txid};
+use keyless_cosigner::wire::idempotency::{PaymentClaim, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::ledger::Ledger;
@@ -99,7 +99,7 @@ impl IdempotentPayment<'_> {
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let core = self.keys.quorum.core();
         let must_stop = || self.payer.background.must_stop(note.session);
-        let mut lease = idempotency::lease(core, &self.keys.holding, self.key, approval, &must_stop).await?;
+        let mut lease = idempotency::lease(core, &self.keys.share_state, self.key, approval, &must_stop).await?;
         let mut attempts = 0;
         loop {
             if let Some(txid) = self.find_payment(&lease).await? {
@@ -114,7 +114,7 @@ impl IdempotentPayment<'_> {
                     // A required member has leased the key to another coordinator, which holds too few leases to pay.
                     // Wait for that lease to end.
                     if attempts < MAX_ATTEMPTS && error.is_key_leased_elsewhere() {
-                        lease.outlast(&must_stop).await?;
+                        lease.wait_until_free(&must_stop).await?;
                         continue;
                     }
                     let has_new_claims =
@@ -132,7 +132,7 @@ impl IdempotentPayment<'_> {
     fn own_payment(&self) -> Result<Option<Txid>, SendError> {
         let payment = self
             .keys
-            .holding
+            .share_state
             .payments()
             .payment(self.key)
             .map_err(DatabaseError::from)?
@@ -147,8 +147,8 @@ impl IdempotentPayment<'_> {
 
     /// Returns the coins that gossiped idempotency records list for a key that currently has no first-hand witness.
     /// Fails if one of them has already funded the requested payment.
-    async fn gossiped_coins(&self, lease: &NameLease<'_>) -> Result<BTreeSet<OutPoint>, SendError> {
-        let coins = lease.heard_of();
+    async fn gossiped_coins(&self, lease: &KeyLease<'_>) -> Result<BTreeSet<OutPoint>, SendError> {
+        let coins = lease.gossiped_coins();
         if !coins.is_empty() {
             self.sync.wait_until_synced().await;
         }
@@ -169,14 +169,14 @@ impl IdempotentPayment<'_> {
     }
 
     /// Finds the payment made under an idempotency key, by this member or another.
-    async fn find_payment(&self, lease: &NameLease<'_>) -> Result<Option<Txid>, SendError> {
+    async fn find_payment(&self, lease: &KeyLease<'_>) -> Result<Option<Txid>, SendError> {
         if !lease.claims().is_empty() {
             self.sync.wait_until_synced().await;
         }
         if let Some(txid) = self.own_payment()? {
             return Ok(Some(txid));
         }
-        let needed = usize::from(self.keys.holding.threshold());
+        let needed = usize::from(self.keys.share_state.threshold());
         for claim in lease.claims().values() {
             let ours = |tx: &Transaction| {
                 let wallet = self.ledger.lock();
@@ -187,7 +187,7 @@ impl IdempotentPayment<'_> {
             match pays(&tx, self.request, self.max_fee) {
                 // This member signed the transaction. Had that been under this key, it would have recorded the key when
                 // it released its partial signature.
-                true if self.keys.holding.guard().has_signed(&claim.txid).map_err(DatabaseError::from)? => {
+                true if self.keys.share_state.enforcer().has_signed(&claim.txid).map_err(DatabaseError::from)? => {
                     return Err(SendError::TooFewWitnesses {
                         key: self.key.to_owned(),
                         txid: current.compute_txid(),
@@ -197,7 +197,7 @@ impl IdempotentPayment<'_> {
                 true if witnesses + silent >= needed => {
                     let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
                     self.keys
-                        .holding
+                        .share_state
                         .payments()
                         .remember_payment(self.key, claim.txid, &inputs)
                         .map_err(DatabaseError::from)?;
@@ -224,7 +224,7 @@ impl IdempotentPayment<'_> {
     /// coin that coin selection could choose anyway is taken.
     fn conflicting_coins(
         &self,
-        lease: &NameLease<'_>,
+        lease: &KeyLease<'_>,
         gossiped: &BTreeSet<OutPoint>,
     ) -> Result<Vec<OutPoint>, SendError> {
         if lease.claims().is_empty() && gossiped.is_empty() {
@@ -238,7 +238,7 @@ impl IdempotentPayment<'_> {
             ledger.spenders(coin).any(TxRecord::is_confirmed)
                 || ledger.get(&coin.txid).is_some_and(TxRecord::is_block_conflicted)
         };
-        let is_lost = |claim: &Claim| {
+        let is_lost = |claim: &PaymentClaim| {
             let spenders = claim.inputs.iter().flat_map(|coin| ledger.spenders(*coin));
             let mut impossible = spenders.filter(|record| record.is_block_conflicted());
             claim.inputs.iter().copied().all(is_gone)
@@ -251,8 +251,8 @@ impl IdempotentPayment<'_> {
         let offered: HashSet<OutPoint> =
             wallet.unspent(&params.coin_filter()).into_iter().map(|coin| coin.outpoint).collect();
         let mut coins: Vec<OutPoint> = Vec::new();
-        if let Some(Claim { inputs, .. }) =
-            self.keys.holding.payments().payment(self.key).map_err(DatabaseError::from)?
+        if let Some(PaymentClaim { inputs, .. }) =
+            self.keys.share_state.payments().payment(self.key).map_err(DatabaseError::from)?
         {
             let coin = inputs.into_iter().min_by_key(|coin| (is_gone(*coin), !offered.contains(coin)));
             if let Some(other) = coin.and_then(|coin| ledger.spenders(coin).find(|record| record.in_mempool())) {
@@ -272,7 +272,7 @@ impl IdempotentPayment<'_> {
 
 /// Finds the wallet transaction that a claim refers to. Returns it with its current version, which may be a
 /// replacement.
-pub(crate) fn find_claimed(ledger: &SharedLedger, claim: &Claim) -> Option<(Transaction, Transaction)> {
+pub(crate) fn find_claimed(ledger: &SharedLedger, claim: &PaymentClaim) -> Option<(Transaction, Transaction)> {
     let wallet = ledger.lock();
     let spenders = claim.inputs.iter().flat_map(|input| wallet.ledger().spenders(*input));
     let mut matching = spenders.filter(|record| unsigned_txid(&record.tx) == claim.txid);

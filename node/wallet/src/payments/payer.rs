@@ -93,7 +93,7 @@ impl Payer {
         let Some(keys) = self.quorum.keys() else { return };
         let core = keys.quorum.core();
         let awaits_approval = |session: &SessionInfo| {
-            session.wallet == Some(keys.holding.wallet())
+            session.wallet == Some(keys.share_state.wallet())
                 && session.coordinator == core.me()
                 && session.state == FOR_APPROVAL
         };

@@ -23,9 +23,9 @@ use crate::rpc::views::pending_approval;
 impl Guarded for Handle {
     fn signing_policy(&self) -> Result<PolicyInfo> {
         let keys = self.wallet.quorum.signing_keys()?;
-        let set = keys.holding.guard().policy();
-        let members = u8::try_from(keys.holding.members().len()).unwrap_or(u8::MAX);
-        Ok(PolicyInfo { version: set.version, policy: set.policy, members, threshold: keys.holding.threshold() })
+        let set = keys.share_state.enforcer().policy();
+        let members = u8::try_from(keys.share_state.members().len()).unwrap_or(u8::MAX);
+        Ok(PolicyInfo { version: set.version, policy: set.policy, members, threshold: keys.share_state.threshold() })
     }
 
     async fn set_signing_policy(&self, policy: Policy) -> Result<u64> {
@@ -40,8 +40,8 @@ impl Guarded for Handle {
         let keys = self.wallet.quorum.signing_keys()?;
         let now = self.node.chain.now();
         let mut rows = Vec::new();
-        for (core, holding) in local_cosigners(&keys) {
-            let open = holding.guard().open_questions(now);
+        for (core, share_state) in local_cosigners(&keys) {
+            let open = share_state.enforcer().pending_approvals(now);
             rows.extend(open.iter().map(|(id, approval)| pending_approval(&core.me(), id, approval)));
         }
         rows.sort_by(|one, other| (one.asked, &one.id).cmp(&(other.asked, &other.id)));
@@ -64,10 +64,10 @@ impl Guarded for Handle {
 
     fn blames(&self, count: u64, skip: u64) -> Result<Vec<Blame>> {
         let keys = self.wallet.quorum.signing_keys()?;
-        let holding = &keys.holding;
-        let bans = holding.bans();
-        let banned = |member: &MemberId| holding.index_of(member).is_some_and(|party| bans.contains(&party));
-        let mut all = blame::accusations(holding).map_err(DatabaseError::from)?;
+        let share_state = &keys.share_state;
+        let bans = share_state.bans();
+        let banned = |member: &MemberId| share_state.index_of(member).is_some_and(|party| bans.contains(&party));
+        let mut all = blame::accusations(share_state).map_err(DatabaseError::from)?;
         let before = |end: usize, number: u64| end.saturating_sub(usize::try_from(number).unwrap_or(usize::MAX));
         let end = before(all.len(), skip);
         let shown = all.drain(before(end, count)..end).map(|row| Blame {

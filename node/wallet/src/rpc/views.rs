@@ -27,11 +27,11 @@ fn last_seen(status: &PeerStatus) -> Option<u64> {
 /// `getquoruminfo`.
 pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
     let core = keys.quorum.core();
-    let public = keys.holding.public();
+    let public = keys.share_state.public();
     let peers: BTreeMap<PeerId, PeerStatus> =
         core.carrier().peers().into_iter().map(|status| (status.peer, status)).collect();
     let tip = chain.tip().height;
-    let suspended = keys.holding.suspended();
+    let suspended = keys.share_state.suspended();
     let members = public
         .roster
         .members()
@@ -44,7 +44,7 @@ pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
                 peerid: peer_name(member),
                 index,
                 is_self,
-                has_share: has_share(&keys.holding, member),
+                has_share: has_share(&keys.share_state, member),
                 online: is_self || status.is_some_and(|status| status.online),
                 blocks: if is_self || matches!(keys.quorum, Quorum::Embedded(_)) {
                     Some(tip)
@@ -52,7 +52,7 @@ pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
                     status.and_then(|status| status.blocks)
                 },
                 suspended: suspended.contains(member),
-                suspended_by: keys.holding.suspended_by(member).iter().map(peer_name).collect(),
+                suspended_by: keys.share_state.suspended_by(member).iter().map(peer_name).collect(),
                 last_seen: if is_self { Some(chain.now()) } else { status.and_then(last_seen) },
             }
         })
@@ -70,13 +70,13 @@ pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
 
 /// `listsigningsessions` for this wallet.
 pub(crate) fn sessions(keys: &Keys) -> Vec<SigningSession> {
-    let wallet = keys.holding.wallet();
+    let wallet = keys.share_state.wallet();
     keys.quorum.core().sessions().into_iter().filter(|row| row.wallet == Some(wallet)).map(session_view).collect()
 }
 
 /// Lists the ceremonies for wallets of which this node holds no share.
 pub(crate) fn ceremonies(core: &Cosigner) -> Vec<SigningSession> {
-    let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| core.holding(&wallet).is_none());
+    let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| core.state(&wallet).is_none());
     core.sessions().into_iter().filter(|row| row.kind.is_ceremony() && is_new(row)).map(session_view).collect()
 }
 
@@ -98,19 +98,22 @@ fn session_view(row: SessionInfo) -> SigningSession {
 
 /// `enumeratecosigners`.
 pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
-    let holdings = core.holdings();
+    let share_states = core.states();
     core.carrier()
         .peers()
         .into_iter()
         .map(|status| {
             let member = keyless_p2p::cosigners::public_key_of(&status.peer).map(MemberId);
-            let shared =
-                holdings.iter().filter(|holding| member.is_some_and(|member| holding.index_of(&member).is_some()));
-            let banned = holdings.iter().any(|holding| {
-                member.and_then(|member| holding.index_of(&member)).is_some_and(|party| holding.bans().contains(&party))
+            let shared = share_states
+                .iter()
+                .filter(|share_state| member.is_some_and(|member| share_state.index_of(&member).is_some()));
+            let banned = share_states.iter().any(|share_state| {
+                member
+                    .and_then(|member| share_state.index_of(&member))
+                    .is_some_and(|party| share_state.bans().contains(&party))
             });
-            let suspended =
-                member.is_some_and(|member| holdings.iter().any(|holding| holding.suspended().contains(&member)));
+            let suspended = member
+                .is_some_and(|member| share_states.iter().any(|share_state| share_state.suspended().contains(&member)));
             CosignerRow {
                 peerid: status.peer.to_string(),
                 fingerprint: status.fingerprint,
@@ -122,7 +125,7 @@ pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
                 blocks: status.blocks,
                 suspended,
                 banned,
-                wallets: shared.map(|holding| holding.name().to_owned()).collect(),
+                wallets: shared.map(|share_state| share_state.name().to_owned()).collect(),
             }
         })
         .collect()

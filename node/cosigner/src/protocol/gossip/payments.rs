@@ -17,75 +17,84 @@ use parking_lot::MutexGuard;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
-use crate::context::Core;
-use crate::error::state::HoldingError;
+use crate::context::Context;
+use crate::error::state::StateError;
 use crate::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
 use crate::schema::rows;
-use crate::share::epoch::Holding;
-use crate::share::gossiped::{Hearsay, MAX_PAYMENTS, first_of};
-use crate::wire::idempotency::NamedPayment;
-use crate::wire::{Message, Topic};
+use crate::share::epoch::EpochState;
+use crate::share::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
+use crate::wire::idempotency::GossipedPayment;
+use crate::wire::{Message, SessionHeader};
 
 /// Maximum records in a gossip message that are the sender's own payments.
 const MAX_OWN: usize = MAX_PAYMENTS / 2;
 
-fn told(holding: &Holding) -> MutexGuard<'_, Hearsay> {
-    holding.hearsay().lock()
+fn table(share_state: &EpochState) -> MutexGuard<'_, GossipedPayments> {
+    share_state.gossiped_payments().lock()
 }
 
 /// Sends `members` the latest idempotent payments known to this member.
-pub(crate) fn tell(core: &Core, holding: &Holding, members: impl IntoIterator<Item = MemberId>) {
-    let known = holding.payments().named_payments(MAX_OWN).map(|own| told(holding).to_pass_on(own));
+pub(crate) fn send(cx: &Context, share_state: &EpochState, members: impl IntoIterator<Item = MemberId>) {
+    let known = share_state.payments().latest_payments(MAX_OWN).map(|own| table(share_state).to_pass_on(own));
     let message = match known {
         Ok(payments) if payments.is_empty() => return,
-        Ok(payments) => Message::NamedPayments(payments),
-        Err(error) => return tracing::warn!(wallet = holding.name(), %error, "names of payments could not be read"),
+        Ok(payments) => Message::GossipedPayments(payments),
+        Err(error) => return tracing::warn!(wallet = share_state.name(), %error, "names of payments could not be read"),
     };
-    let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     for member in members {
-        core.peers.tell(&topic, member, &message);
+        cx.peers.notify(&header, member, &message);
     }
 }
 
 /// Handles records gossiped by another member. Its earlier records are retained after the new ones, because it may have
 /// lost its disk since.
-pub fn told_by(core: &Core, from: MemberId, topic: &Topic, payments: Vec<NamedPayment>) {
-    let known = core.shares.of_member(&topic.wallet, &from);
-    let Some(holding) = known.filter(|holding| !holding.suspended().contains(&from)) else { return };
-    let turn = core.limits.turn(from);
+pub fn on_payments(cx: &Context, from: MemberId, header: &SessionHeader, payments: Vec<GossipedPayment>) {
+    let known = cx.shares.of_member(&header.wallet, &from);
+    let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
+    let turn = cx.limits.peer_lock(from);
     let _turn = turn.lock();
-    if let Err(error) = keep(core, &holding, from, payments) {
-        tracing::warn!(wallet = holding.name(), %from, %error, "names of payments could not be stored");
+    if let Err(error) = keep(cx, &share_state, from, payments) {
+        tracing::warn!(wallet = share_state.name(), %from, %error, "names of payments could not be stored");
     }
 }
 
-fn keep(core: &Core, holding: &Holding, from: MemberId, payments: Vec<NamedPayment>) -> Result<(), HoldingError> {
-    let before = told(holding).0.get(&from).cloned().unwrap_or_default();
+fn keep(
+    cx: &Context,
+    share_state: &EpochState,
+    from: MemberId,
+    payments: Vec<GossipedPayment>,
+) -> Result<(), StateError> {
+    let before = table(share_state).0.get(&from).cloned().unwrap_or_default();
     let now = first_of(payments.into_iter().chain(before.iter().copied()));
     // A write is charged to the same rate limit as a request for state gossip.
-    if now == before || !core.limits.may_ask_news(from) {
+    if now == before || !cx.limits.may_ask_gossip(from) {
         return Ok(());
     }
-    store(holding, from, now)
+    store(share_state, from, now)
 }
 
 /// Replaces the records that one member has gossiped, on disk and in memory.
-pub(crate) fn store(holding: &Holding, from: MemberId, payments: Vec<NamedPayment>) -> Result<(), HoldingError> {
+pub(crate) fn store(
+    share_state: &EpochState,
+    from: MemberId,
+    payments: Vec<GossipedPayment>,
+) -> Result<(), StateError> {
     let mut batch = Batch::new();
     batch.put(
         Family::Claims,
         [GOSSIPED_PAYMENTS_PREFIX, from.as_bytes().as_slice()].concat(),
-        rows::encoded(holding.db(), &payments)?,
+        rows::encoded(share_state.db(), &payments)?,
     );
-    holding.db().write(&batch, Sync::Yes)?;
-    told(holding).0.insert(from, payments);
+    share_state.db().write(&batch, Sync::Yes)?;
+    table(share_state).0.insert(from, payments);
     Ok(())
 }
 
 /// The coins that the payment under an idempotency key allegedly spends, taking each sender's latest record.
-pub fn coins_of(holding: &Holding, name: &[u8; 32]) -> BTreeSet<OutPoint> {
-    let coin = |list: &Vec<NamedPayment>| Some(list.iter().find(|payment| payment.name == *name)?.input);
-    told(holding).0.values().filter_map(coin).collect()
+pub fn coins_of(share_state: &EpochState, name: &[u8; 32]) -> BTreeSet<OutPoint> {
+    let coin = |list: &Vec<GossipedPayment>| Some(list.iter().find(|payment| payment.name == *name)?.input);
+    table(share_state).0.values().filter_map(coin).collect()
 }
 
 #[cfg(test)]
@@ -97,13 +106,13 @@ mod tests {
 
     use super::*;
 
-    fn of_two(one: Vec<NamedPayment>, other: Vec<NamedPayment>) -> Hearsay {
-        Hearsay([(MemberId([1; 32]), one), (MemberId([2; 32]), other)].into())
+    fn of_two(one: Vec<GossipedPayment>, other: Vec<GossipedPayment>) -> GossipedPayments {
+        GossipedPayments([(MemberId([1; 32]), one), (MemberId([2; 32]), other)].into())
     }
 
-    fn payments(teller: &str, count: usize) -> Vec<NamedPayment> {
+    fn payments(teller: &str, count: usize) -> Vec<GossipedPayment> {
         let names = (0..count).map(|number| digest(&format!("{teller} {number}")));
-        names.map(|name| NamedPayment { name, input: OutPoint::new(Hash::from_byte_array(name), 0) }).collect()
+        names.map(|name| GossipedPayment { name, input: OutPoint::new(Hash::from_byte_array(name), 0) }).collect()
     }
 
     #[test]
@@ -117,7 +126,7 @@ mod tests {
     #[test]
     fn a_coin_is_passed_on_once_under_the_name_that_this_member_knows() {
         let own = payments("own", 3);
-        let renamed = own.iter().map(|payment| NamedPayment { name: [0; 32], ..*payment }).collect();
+        let renamed = own.iter().map(|payment| GossipedPayment { name: [0; 32], ..*payment }).collect();
         assert_eq!(of_two(renamed, own.clone()).to_pass_on(own.clone()), own);
     }
 
@@ -130,7 +139,7 @@ mod tests {
             let mut batch = Batch::new();
             batch.put(Family::Claims, [GOSSIPED_PAYMENTS_PREFIX, teller.as_bytes().as_slice()].concat(), row);
             db.write(&batch, Sync::No).unwrap();
-            Hearsay::open(&db).unwrap().map(|hearsay| hearsay.0)
+            GossipedPayments::open(&db).unwrap().map(|gossiped| gossiped.0)
         };
         let row = postcard::to_allocvec(&said).unwrap();
         assert_eq!(opened(&row), Some([(teller, said)].into()));

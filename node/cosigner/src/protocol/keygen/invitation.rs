@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::protocol::keygen::{is_safe_name, pending};
 use crate::protocol::reshare;
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Invitation, PROTOCOL_VERSION, Topic};
+use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader};
 
 pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {
     let split = if invitation.split { Split::Accepted } else { Split::Refused };
@@ -20,45 +20,48 @@ pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {
 
 /// Validates an invitation. One that matches this member's configuration needs no operator approval, unless its sender
 /// has created many wallets recently. On regtest none needs approval.
-pub(crate) fn judge(core: &Core, from: &MemberId, topic: &Topic, invitation: &Invitation) -> Result<Roster, Refusal> {
+pub(crate) fn validate(
+    cx: &Context,
+    from: &MemberId,
+    header: &SessionHeader,
+    invitation: &Invitation,
+) -> Result<Roster, Refusal> {
     if invitation.version != PROTOCOL_VERSION {
         return Err(Refusal::OtherVersion(PROTOCOL_VERSION));
     }
-    if invitation.network != core.network().magic().to_bytes() || invitation.genesis != core.genesis() {
+    if invitation.network != cx.network().magic().to_bytes() || invitation.genesis != cx.genesis() {
         return Err(Refusal::OtherNetwork);
     }
     let roster = roster_of(invitation)?;
-    if roster.index_of(&core.me()).is_none() || roster.index_of(from).is_none() {
+    if roster.index_of(&cx.me()).is_none() || roster.index_of(from).is_none() {
         return Err(Refusal::OtherMembers);
     }
     // An embedded co-signer chooses its own directory name, so the wallet name need not be safe.
     let is_safe = is_safe_name(&invitation.name) && !invitation.name.contains(tss_wallet::text::is_display_control);
-    if !core.policy().accepts_any && !is_safe {
+    if !cx.membership().accepts_any && !is_safe {
         return Err(Refusal::UnsafeName(invitation.name.escape_debug().to_string()));
     }
-    let id = DkgParams::wallet_id(&invitation.name, core.network(), &roster, &topic.session);
-    if id != topic.wallet || topic.epoch != Epoch(0) {
+    let id = DkgParams::wallet_id(&invitation.name, cx.network(), &roster, &header.session);
+    if id != header.wallet || header.epoch != Epoch(0) {
         return Err(Refusal::Malformed("the wallet's id does not fit the invitation".to_owned()));
     }
-    if core.host().is_some_and(|host| !host.name_is_free(&invitation.name))
-        || pending::is_pending(core, &invitation.name)
-    {
+    if cx.host().is_some_and(|host| !host.name_is_free(&invitation.name)) || pending::is_pending(cx, &invitation.name) {
         return Err(Refusal::NameTaken(invitation.name.clone()));
     }
-    if let Some(why) = doubt(core, from, &roster) {
-        let (request, question) = question(core, from, &invitation.name, &roster, why);
-        core.ask_about_join(&invitation.name, request, question)?;
+    if let Some(why) = approval_reason(cx, from, &roster) {
+        let (request, question) = question(cx, from, &invitation.name, &roster, why);
+        cx.ask_about_join(&invitation.name, request, question)?;
     }
     Ok(roster)
 }
 
 /// Returns the reason why operator approval is needed, if it is.
-fn doubt(core: &Core, from: &MemberId, roster: &Roster) -> Option<&'static str> {
-    if reshare::asks_nobody(core) {
+fn approval_reason(cx: &Context, from: &MemberId, roster: &Roster) -> Option<&'static str> {
+    if reshare::asks_nobody(cx) {
         None
-    } else if !is_configured(core, roster) {
+    } else if !is_configured(cx, roster) {
         Some("This node's configuration says otherwise")
-    } else if !core.limits.may_make_wallet(*from) {
+    } else if !cx.limits.may_make_wallet(*from) {
         Some("The member that asks has made many wallets lately")
     } else {
         None
@@ -66,9 +69,9 @@ fn doubt(core: &Core, from: &MemberId, roster: &Roster) -> Option<&'static str> 
 }
 
 /// Whether the members and the threshold match this member's configuration.
-fn is_configured(core: &Core, roster: &Roster) -> bool {
-    let policy = core.policy();
-    let mine: BTreeSet<MemberId> = policy.cosigners.iter().copied().chain([core.me()]).collect();
+fn is_configured(cx: &Context, roster: &Roster) -> bool {
+    let policy = cx.membership();
+    let mine: BTreeSet<MemberId> = policy.cosigners.iter().copied().chain([cx.me()]).collect();
     let theirs: BTreeSet<MemberId> = roster.members().iter().copied().collect();
     let threshold = policy.threshold.unwrap_or_else(|| Roster::default_threshold(theirs.len()));
     let split = 2 * usize::from(roster.threshold()) <= theirs.len();
@@ -76,8 +79,8 @@ fn is_configured(core: &Core, roster: &Roster) -> bool {
 }
 
 /// Builds the approval request shown to the operator, and the hash to which the answer is bound.
-fn question(core: &Core, from: &MemberId, name: &str, roster: &Roster, why: &str) -> ([u8; 32], Approval) {
-    let known: BTreeSet<MemberId> = core.policy().cosigners.into_iter().chain([core.me()]).collect();
+fn question(cx: &Context, from: &MemberId, name: &str, roster: &Roster, why: &str) -> ([u8; 32], Approval) {
+    let known: BTreeSet<MemberId> = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
     let shown = |member: &MemberId| {
         let stranger = if known.contains(member) { "" } else { " (not on this node's list)" };
         format!("{}{stranger}", peer_name(member))
@@ -91,6 +94,6 @@ fn question(core: &Core, from: &MemberId, name: &str, roster: &Roster, why: &str
     engine.input(b"keyless/invitation/v1");
     engine.input(from.as_bytes());
     engine.input(text.as_bytes());
-    let approval = Approval { text, ..Approval::new(*from, "join", core.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Approval { text, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

@@ -12,64 +12,64 @@ use std::collections::BTreeSet;
 
 use tss_wallet::{MemberId, PublicKeys, RedealParams};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::survey::{self, Field};
+use crate::protocol::reshare::survey::{self, Survey};
 use crate::schema::rows;
-use crate::session::channel::Link;
+use crate::session::channel::Session;
 use crate::session::table::SessionKind;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::{ABSENTEE_PROPOSAL_REPLY, ABSENTEE_STATUS_REPLY};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, Proposal};
 
 /// Refuses a proposal that leaves out available members.
 pub(crate) async fn check(
-    core: &Core,
+    cx: &Context,
     from: &MemberId,
-    holding: &Holding,
+    share_state: &EpochState,
     proposal: &Proposal,
     params: &RedealParams,
 ) -> Result<(), Refusal> {
-    let (old, suspended, banned) = (&params.old, holding.suspended(), holding.bans());
+    let (old, suspended, banned) = (&params.old, share_state.suspended(), share_state.bans());
     let is_doubtful = |member: &&MemberId| {
         let party = old.roster.index_of(member).filter(|party| !old.absent.contains(party) && !banned.contains(party));
-        party.is_some() && !suspended.contains(*member) && core.peers.is_online(member)
+        party.is_some() && !suspended.contains(*member) && cx.peers.is_online(member)
     };
     let doubtful: BTreeSet<MemberId> = params.absent.iter().filter(is_doubtful).copied().collect();
     if doubtful.is_empty() {
         return Ok(());
     }
-    core.limits.may_survey_for(*from)?;
-    let there = would_take_part(core, holding, proposal, &doubtful).await?;
+    cx.limits.may_survey_for(*from)?;
+    let there = would_take_part(cx, share_state, proposal, &doubtful).await?;
     if there.is_empty() { Ok(()) } else { Err(Refusal::NotAbsent(there)) }
 }
 
 async fn would_take_part(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     proposal: &Proposal,
     doubtful: &BTreeSet<MemberId>,
 ) -> Result<Vec<MemberId>, Refusal> {
-    let topic = || core.peers.fresh_topic(holding.wallet(), holding.epoch());
-    let field =
-        survey::ask(core, topic(), doubtful, doubtful, ABSENTEE_STATUS_REPLY).await.map_err(|_| Refusal::Busy)?;
-    let fit: BTreeSet<MemberId> = field.ready.keys().copied().collect();
+    let header = || cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+    let surveyed =
+        survey::ask(cx, header(), doubtful, doubtful, ABSENTEE_STATUS_REPLY).await.map_err(|_| Refusal::Busy)?;
+    let fit: BTreeSet<MemberId> = surveyed.ready.keys().copied().collect();
     if fit.is_empty() {
         return Ok(Vec::new());
     }
-    let topic = topic();
-    let info = core.session_info(&topic, SessionKind::Probe, core.me());
-    let inbox = core.sessions.open(info).map_err(Refusal::from)?;
-    let link = Link::new(&core.peers, topic, inbox, fit);
-    let said = link
-        .ask_all(&Message::Redeal(Box::new(proposal.clone())), "asking who is left out", ABSENTEE_PROPOSAL_REPLY)
+    let header = header();
+    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let inbox = cx.sessions.open(info).map_err(Refusal::from)?;
+    let channel = Session::new(&cx.peers, header, inbox, fit);
+    let said = channel
+        .ask_all(&Message::Reshare(Box::new(proposal.clone())), "asking who is left out", ABSENTEE_PROPOSAL_REPLY)
         .await;
     let said = said.map_err(|_| Refusal::Busy)?.refusals;
     let is_there = |(member, refusal): &(MemberId, Refusal)| match refusal {
         Refusal::NotAbsent(_) | Refusal::Busy | Refusal::UnderWay => true,
-        Refusal::NeedsApproval | Refusal::TooManyQuestions => true,
-        Refusal::OtherEpoch(_) => has_gone_ahead(holding, &field, member),
+        Refusal::NeedsApproval | Refusal::TooManyApprovals => true,
+        Refusal::OtherEpoch(_) => has_gone_ahead(share_state, &surveyed, member),
         _ => false,
     };
     Ok(said.into_iter().filter(is_there).map(|(member, _)| member).collect())
@@ -77,26 +77,26 @@ async fn would_take_part(
 
 /// Whether the member shows the certificate of a later epoch that this member has signed for. If so, this member is the
 /// one that is behind.
-fn has_gone_ahead(holding: &Holding, field: &Field, member: &MemberId) -> bool {
-    let promised = rows::or_warn(holding.db(), holding.store().promised()).unwrap_or_default();
+fn has_gone_ahead(share_state: &EpochState, surveyed: &Survey, member: &MemberId) -> bool {
+    let promised = rows::or_warn(share_state.db(), share_state.store().promised()).unwrap_or_default();
     let is_promised = |keys: &PublicKeys| promised.iter().any(|mine| mine.statement() == keys.statement());
-    field.shown.iter().any(|(from, keys)| from == member && keys.epoch > holding.epoch() && is_promised(keys))
+    surveyed.shown.iter().any(|(from, keys)| from == member && keys.epoch > share_state.epoch() && is_promised(keys))
 }
 
 /// Answers a proposal that leaves this member out: either why it would not take part, or that it would.
-pub(crate) fn left_out(core: &Core, from: &MemberId, proposal: &Proposal, params: &RedealParams) -> Refusal {
-    let (old, me) = (&params.old, core.me());
-    let Some(holding) = core.shares.holding(&old.wallet) else { return Refusal::UnknownWallet };
-    if holding.public().statement() != old.statement() {
-        return Refusal::OtherEpoch(holding.epoch().0);
+pub(crate) fn left_out(cx: &Context, from: &MemberId, proposal: &Proposal, params: &RedealParams) -> Refusal {
+    let (old, me) = (&params.old, cx.me());
+    let Some(share_state) = cx.shares.get(&old.wallet) else { return Refusal::UnknownWallet };
+    if share_state.public().statement() != old.statement() {
+        return Refusal::OtherEpoch(share_state.epoch().0);
     }
-    let locked = holding.share().is_none().then_some(Refusal::Locked);
-    if let Some(refusal) = locked.or_else(|| holding.own_refusal(&me)) {
+    let locked = share_state.share().is_none().then_some(Refusal::Locked);
+    if let Some(refusal) = locked.or_else(|| share_state.own_refusal(&me)) {
         return refusal;
     }
-    let mut change = Change::of(proposal.kind, params, &holding);
+    let mut change = Change::of(proposal.kind, params, &share_state);
     change.left_out.remove(&me);
-    match consent::consents(core, from, &change, &holding) {
+    match consent::consents(cx, from, &change, &share_state) {
         Ok(()) => Refusal::NotAbsent(vec![me]),
         Err(refusal) => refusal,
     }

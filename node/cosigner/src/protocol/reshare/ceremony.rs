@@ -7,17 +7,17 @@ use std::time::Duration;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{DkgError, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, entropy};
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
 use crate::protocol::gossip::payments;
 use crate::protocol::reshare::{bans, failed, join, note, reconcile};
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
-use crate::session::channel::{Heard, Link};
-use crate::session::early_messages::Early;
-use crate::share::epoch::Holding;
+use crate::session::channel::{Received, Session};
+use crate::session::early_messages::EarlyMessages;
+use crate::share::epoch::EpochState;
 use crate::share::joins::Join;
 use crate::share::sealed::nonce;
 use crate::share::{blame, directory};
@@ -38,12 +38,12 @@ const MAX_LOOKED_AT: usize = 128;
 
 /// One participant's context for a reshare.
 pub(crate) struct Ceremony<'a> {
-    pub core: &'a Arc<Core>,
-    pub link: &'a Link<'a>,
+    pub cx: &'a Arc<Context>,
+    pub channel: &'a Session<'a>,
     pub params: RedealParams,
     pub proposal: &'a Proposal,
     /// `None` for a member that is new or has lost all its state.
-    pub holding: Option<&'a Arc<Holding>>,
+    pub share_state: Option<&'a Arc<EpochState>>,
 }
 
 /// Where the new share is stored.
@@ -88,7 +88,7 @@ const fn step_of(round: u8) -> &'static str {
     }
 }
 
-fn storage(error: impl Into<HoldingError>) -> QuorumError {
+fn storage(error: impl Into<StateError>) -> QuorumError {
     error.into().into()
 }
 
@@ -96,10 +96,13 @@ impl Ceremony<'_> {
     /// Runs the reshare to completion. On success the new epoch is active on this member, and the old share is erased
     /// if enough other members have announced their switch. The caller must open a wallet that is new to this node,
     /// after releasing everything else.
-    pub async fn run(self, early: Early) -> Result<Dealt, QuorumError> {
-        let key = self.holding.map(|holding| holding.secret().seal_key()).transpose().map_err(storage)?.flatten();
+    pub async fn run(self, early: EarlyMessages) -> Result<Dealt, QuorumError> {
+        let key =
+            self.share_state.map(|share_state| share_state.secret().seal_key()).transpose().map_err(storage)?.flatten();
         // Gossip the idempotency records first: a signer set of the next epoch need not overlap with one of this epoch.
-        self.holding.iter().for_each(|holding| payments::tell(self.core, holding, self.link.others().iter().copied()));
+        self.share_state
+            .iter()
+            .for_each(|share_state| payments::send(self.cx, share_state, self.channel.others().iter().copied()));
         let mut written = Written { key, ..Written::default() };
         let (machine, mut switched) = self.drive(early, &mut written).await?;
         let keys = machine
@@ -110,27 +113,27 @@ impl Ceremony<'_> {
             Some(place) => self.switch(&keys, place)?,
             None => tracing::info!(epoch = %keys.epoch, "the quorum goes on without this member"),
         }
-        self.link.send_all(0, &Message::Stored);
+        self.channel.send_all(0, &Message::Stored);
         self.await_others(&machine, &mut switched).await;
         let join = written.place.as_ref().and_then(|place| place.join.as_ref());
-        join.iter().for_each(|join| self.core.shares.end_join(join));
+        join.iter().for_each(|join| self.cx.shares.end_join(join));
         self.clean_up(&machine, &switched).await?;
         Ok(Dealt { keys, joined: join.is_some() })
     }
 
     async fn drive(
         &self,
-        mut early: Early,
+        mut early: EarlyMessages,
         written: &mut Written,
     ) -> Result<(Redeal, BTreeSet<MemberId>), QuorumError> {
         let began = Instant::now();
-        let share = self.holding.and_then(|holding| holding.share());
-        let identity = self.core.identity().clone();
+        let share = self.share_state.and_then(|share_state| share_state.share());
+        let identity = self.cx.identity().clone();
         let started = Redeal::start(self.params.clone(), identity, share.as_deref(), entropy::bytes());
         let (mut machine, outgoing) = started.map_err(failed)?;
         drop(share);
         self.post(&machine, &outgoing).await;
-        let count = u32::try_from(self.link.others().len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(self.channel.others().len()).unwrap_or(u32::MAX);
         let pause = CEREMONY_SILENCE + CEREMONY_SILENCE_PER_MEMBER * count;
         let mut since = Instant::now();
         let mut computed = since - began;
@@ -138,12 +141,12 @@ impl Ceremony<'_> {
         let mut is_new = true;
         // A departing member does no pairwise setup, so it cannot estimate how long that takes. The others can, and
         // report a timeout.
-        let leaves = self.params.roster.index_of(&self.core.me()).is_none();
+        let leaves = self.params.roster.index_of(&self.cx.me()).is_none();
         while machine.finished().is_none() {
-            self.link.note(step_of(machine.round()), machine.waiting_for());
+            self.channel.set_state(step_of(machine.round()), machine.waiting_for());
             let unsigned = machine.round() <= UNSIGNED;
             let ending = if unsigned { self.ending(&machine, &mut early).await } else { None };
-            let said = || early.pop().map(|(from, message)| Heard::Message(from, message));
+            let said = || early.pop().map(|(from, message)| Received::Message(from, message));
             let heard = match ending.or_else(said) {
                 Some(heard) => heard,
                 None => {
@@ -154,15 +157,17 @@ impl Ceremony<'_> {
                     };
                     let deadline = since + (pause + computing).min(pause * MAX_PAUSES);
                     if !is_new && Instant::now() >= deadline {
-                        Heard::Deadline
+                        Received::Deadline
                     } else {
-                        self.link.next_of_all(deadline, &machine.waiting_for(), |member| machine.index_of(member)).await
+                        self.channel
+                            .next_retransmitting(deadline, &machine.waiting_for(), |member| machine.index_of(member))
+                            .await
                     }
                 }
             };
             is_new = false;
             match heard {
-                Heard::Message(from, Message::Protocol(bodies)) => {
+                Received::Message(from, Message::Protocol(bodies)) => {
                     let begun = Instant::now();
                     // Retransmissions do not count as progress, so that a stuck session ends.
                     is_new = self.feed(&mut machine, from, &bodies, written).await?;
@@ -171,20 +176,22 @@ impl Ceremony<'_> {
                     }
                     computed += begun.elapsed();
                 }
-                Heard::Message(from, Message::Complaint(shown)) => {
+                Received::Message(from, Message::Complaint(shown)) => {
                     let error = machine.index_of(&from).and_then(|index| machine.judge(index, &shown.0));
                     if let Some(error) = error {
                         return Err(self.void(&machine, &error));
                     }
                 }
-                Heard::Message(from, Message::Refuse(refusal)) => return Err(failed(Missing::refused(from, &refusal))),
-                Heard::Message(from, Message::Stored) => {
+                Received::Message(from, Message::Refuse(refusal)) => {
+                    return Err(failed(Missing::refused(from, &refusal)));
+                }
+                Received::Message(from, Message::Stored) => {
                     switched.insert(from);
                 }
-                Heard::Message(..) => {}
-                Heard::Down(member) => return Err(failed(self.core.peers.unreachable(member))),
-                Heard::Stop => return Err(self.suspension().unwrap_or(QuorumError::Stopped)),
-                Heard::Deadline => return Err(failed(self.link.missing(&machine.waiting_for()))),
+                Received::Message(..) => {}
+                Received::Down(member) => return Err(failed(self.cx.peers.unreachable(member))),
+                Received::Stop => return Err(self.suspension().unwrap_or(QuorumError::Stopped)),
+                Received::Deadline => return Err(failed(self.channel.missing(&machine.waiting_for()))),
             }
         }
         Ok((machine, switched))
@@ -192,18 +199,18 @@ impl Ceremony<'_> {
 
     /// Scans the queue for an event that ends the session, while the session still needs all participants. Processing
     /// the messages ahead of such an event would waste computation and block other operations on the wallet.
-    async fn ending(&self, machine: &Redeal, early: &mut Early) -> Option<Heard> {
+    async fn ending(&self, machine: &Redeal, early: &mut EarlyMessages) -> Option<Received> {
         // Read only what is already queued, up to a limit, so that a flooding peer cannot stall this member.
         for _ in 0..MAX_LOOKED_AT {
-            match self.link.next_of_all(Instant::now(), &[], |member| machine.index_of(member)).await {
-                Heard::Deadline => return None,
-                Heard::Message(from, message @ (Message::Protocol(_) | Message::Stored)) => {
+            match self.channel.next_retransmitting(Instant::now(), &[], |member| machine.index_of(member)).await {
+                Received::Deadline => return None,
+                Received::Message(from, message @ (Message::Protocol(_) | Message::Stored)) => {
                     early.keep(from, message);
                 }
-                ending @ (Heard::Message(_, Message::Refuse(_) | Message::Complaint(_))
-                | Heard::Down(_)
-                | Heard::Stop) => return Some(ending),
-                Heard::Message(..) => {}
+                ending @ (Received::Message(_, Message::Refuse(_) | Message::Complaint(_))
+                | Received::Down(_)
+                | Received::Stop) => return Some(ending),
+                Received::Message(..) => {}
             }
         }
         None
@@ -211,9 +218,9 @@ impl Ceremony<'_> {
 
     /// Returns the error to abort with, if the operator has suspended a participant since the session began.
     fn suspension(&self) -> Option<QuorumError> {
-        let suspended = self.holding?.suspended();
+        let suspended = self.share_state?.suspended();
         let member = self.params.participants().into_iter().find(|member| suspended.contains(member))?;
-        Some(failed(Missing::refused(self.core.me(), &Refusal::Suspended(peer_name(&member)))))
+        Some(failed(Missing::refused(self.cx.me(), &Refusal::Suspended(peer_name(&member)))))
     }
 
     /// Feeds a peer's messages to the state machine. Returns true if any was new.
@@ -244,9 +251,11 @@ impl Ceremony<'_> {
                 Err(error) if error.is_fatal() => return Err(self.void(machine, &error)),
                 // The peer is retransmitting, so resend this member's messages in case they were lost.
                 Err(DkgError::Duplicate { .. } | DkgError::Late { .. }) => {
-                    self.link.repeat_for(from, |member| machine.index_of(member));
+                    self.channel.retransmit_for(from, |member| machine.index_of(member));
                 }
-                Err(error) => tracing::warn!(session = %self.link.topic().session, %from, %error, "message dropped"),
+                Err(error) => {
+                    tracing::warn!(session = %self.channel.header().session, %from, %error, "message dropped")
+                }
             }
         }
         Ok(is_new)
@@ -255,16 +264,16 @@ impl Ceremony<'_> {
     /// Builds an error that names the culprit, and records an accusation if the fault is provable. A member that is new
     /// to the wallet has nowhere to record one.
     fn void(&self, machine: &Redeal, error: &DkgError) -> QuorumError {
-        let (session, culprit) = (self.link.topic().session, machine.culprit(error));
+        let (session, culprit) = (self.channel.header().session, machine.culprit(error));
         tracing::warn!(%session, culprit = ?culprit.as_ref().map(peer_name), %error, "ceremony void");
-        self.link.show(machine.round(), error);
-        if let (Some(holding), Some(member)) = (self.holding, culprit)
+        self.channel.send_complaint(machine.round(), error);
+        if let (Some(share_state), Some(member)) = (self.share_state, culprit)
             && let Some(kind) = blame::kind_in_ceremony(error)
             && let Some(evidence) = self.evidence(machine, error, &member)
         {
-            let (kind, reason, time) = (kind.to_owned(), error.to_string(), self.core.chain().now());
+            let (kind, reason, time) = (kind.to_owned(), error.to_string(), self.cx.chain().now());
             let accusation = Accusation { member, kind, session, time, reason, evidence };
-            if let Err(error) = blame::accuse(self.core.env().observer.as_ref(), holding, &accusation) {
+            if let Err(error) = blame::accuse(self.cx.env().observer.as_ref(), share_state, &accusation) {
                 tracing::error!(%session, %error, "an accusation could not be stored");
             }
         }
@@ -279,28 +288,28 @@ impl Ceremony<'_> {
             }
             DkgError::WrongFragment { shown, .. } => Some(vec![shown.clone()]),
             // The complaint itself is the evidence.
-            DkgError::FalseComplaint { .. } => self.link.last_of(member),
+            DkgError::FalseComplaint { .. } => self.channel.last_of(member),
             // Until all members have shown their parameters, an invalid message may be valid in another session with
             // the same id.
-            _ if machine.round() > 1 => self.link.evidence_against(member),
+            _ if machine.round() > 1 => self.channel.evidence_against(member),
             _ => None,
         }
     }
 
     async fn post(&self, machine: &Redeal, outgoing: &[Outgoing]) {
-        self.link.post_to_all(outgoing, |member| machine.index_of(member)).await;
+        self.channel.post_to_all(outgoing, |member| machine.index_of(member)).await;
     }
 
     /// Stores the new share, or a record that this member is leaving, before its signature on the certificate is sent.
     fn write_down(&self, machine: &Redeal, written: &mut Written) -> Result<(), QuorumError> {
         let Some(keys) = machine.certifying().or_else(|| machine.finished()) else { return Ok(()) };
         // The state machine may already have finished, if all other signatures arrived before this member made its own.
-        match (machine.pending().or_else(|| machine.share()), self.holding) {
+        match (machine.pending().or_else(|| machine.share()), self.share_state) {
             (Some(share), _) if written.place.is_none() => {
                 written.place = Some(self.store_pending(share, written.key.take())?);
             }
-            (None, Some(holding)) if !written.leaving => {
-                holding.store().put_leaving(keys).map_err(storage)?;
+            (None, Some(share_state)) if !written.leaving => {
+                share_state.store().put_leaving(keys).map_err(storage)?;
                 written.leaving = true;
             }
             _ => {}
@@ -309,11 +318,11 @@ impl Ceremony<'_> {
     }
 
     fn store_pending(&self, share: &KeyShare, key: Option<SealKey>) -> Result<Place, QuorumError> {
-        let place = match self.holding {
-            Some(holding) => {
-                let of_now = || holding.secret().seal_key().map_err(storage)?.ok_or(QuorumError::Locked);
+        let place = match self.share_state {
+            Some(share_state) => {
+                let of_now = || share_state.secret().seal_key().map_err(storage)?.ok_or(QuorumError::Locked);
                 let key = key.map_or_else(of_now, Ok)?;
-                Place { store: holding.store().clone(), key, join: None }
+                Place { store: share_state.store().clone(), key, join: None }
             }
             None => self.new_place(share.public())?,
         };
@@ -323,33 +332,34 @@ impl Ceremony<'_> {
 
     /// Creates the directory of a wallet that is new to this node.
     fn new_place(&self, keys: &PublicKeys) -> Result<Place, QuorumError> {
-        let join = join::place(self.core, &self.proposal.facts.name, self.params.old.wallet)?;
-        directory::store_facts(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts).map_err(storage)?;
+        let join = join::place(self.cx, &self.proposal.facts.name, self.params.old.wallet)?;
+        directory::store_invitation(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts)
+            .map_err(storage)?;
         join.note_dealers(keys, &self.params).map_err(storage)?;
-        let key = SealKey::load_or_create(&self.core.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
-        Ok(Place { store: join.store(self.core.me()), key, join: Some(join) })
+        let key = SealKey::load_or_create(&self.cx.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
+        Ok(Place { store: join.store(self.cx.me()), key, join: Some(join) })
     }
 
     /// Switches to the new epoch: stores it durably, then activates it.
     fn switch(&self, keys: &PublicKeys, place: &Place) -> Result<(), QuorumError> {
         // Log first, so that a crash cannot leave an active epoch missing from the audit log.
-        if let Some(holding) = self.holding {
+        if let Some(share_state) = self.share_state {
             let (kind, roster) = (self.proposal.kind, &keys.roster);
             let detail = format!("{kind:?}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
-            note(self.core, holding, "dealt", detail);
+            note(self.cx, share_state, "dealt", detail);
         }
         let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
-        match (self.holding, &place.join) {
-            (Some(holding), _) => self.core.hold(Arc::new(holding.renewed(share).map_err(storage)?)),
+        match (self.share_state, &place.join) {
+            (Some(share_state), _) => self.cx.install_epoch(Arc::new(share_state.renewed(share).map_err(storage)?)),
             (None, Some(join)) => {
-                join::live(&join, self.core).map_err(storage)?;
+                join::activate(join, self.cx).map_err(storage)?;
             }
             (None, None) => return Err(failed(CeremonyFailure::Internal("the share has no place"))),
         }
         tracing::info!(wallet = self.proposal.facts.name, epoch = %keys.epoch, "new epoch in force");
-        if let Some(holding) = self.core.shares.holding(&keys.wallet) {
-            rollback::settle(self.core, &holding);
-            bans::settle(self.core, &holding);
+        if let Some(share_state) = self.cx.shares.get(&keys.wallet) {
+            rollback::clear_after_repair(self.cx, &share_state);
+            bans::review(self.cx, &share_state);
         }
         Ok(())
     }
@@ -358,23 +368,24 @@ impl Ceremony<'_> {
     async fn await_others(&self, machine: &Redeal, switched: &mut BTreeSet<MemberId>) {
         let deadline = Instant::now() + EPOCH_SWITCH_ACKNOWLEDGEMENT;
         loop {
-            let waiting: Vec<MemberId> = self.link.others().difference(switched).copied().collect();
+            let waiting: Vec<MemberId> = self.channel.others().difference(switched).copied().collect();
             if waiting.is_empty() {
                 return;
             }
-            self.link.note("switching", waiting.iter().copied());
+            self.channel.set_state("switching", waiting.iter().copied());
             let index_of = |member: &MemberId| machine.index_of(member);
-            match self.link.next_at_the_end(deadline, &waiting, &Message::Stored, index_of).await {
-                Heard::Message(from, Message::Stored) => {
+            match self.channel.next_acknowledgement(deadline, &waiting, &Message::Stored, index_of).await {
+                Received::Message(from, Message::Stored) => {
                     switched.insert(from);
                 }
-                Heard::Message(..) => {}
-                Heard::Down(member) if switched.contains(&member) => {}
-                Heard::Down(_) | Heard::Stop | Heard::Deadline => {
+                Received::Message(..) => {}
+                Received::Down(member) if switched.contains(&member) => {}
+                Received::Down(_) | Received::Stop | Received::Deadline => {
                     let names: Vec<String> = waiting.iter().map(peer_name).collect();
                     tracing::warn!(waiting = ?names, "these have not said that they have the new epoch");
                     // A member that reconnects then queries the outcome instead of waiting for this member.
-                    self.link.leave_behind(waiting, Refusal::Failed("it has the new epoch, and is done".to_owned()));
+                    self.channel
+                        .record_abort_for(waiting, Refusal::Failed("it has the new epoch, and is done".to_owned()));
                     return;
                 }
             }
@@ -383,13 +394,13 @@ impl Ceremony<'_> {
 
     /// Erases the old share if enough members have switched. A departing member leaves the wallet once all have.
     async fn clean_up(&self, machine: &Redeal, switched: &BTreeSet<MemberId>) -> Result<(), QuorumError> {
-        let Some(holding) = self.holding else { return Ok(()) };
+        let Some(share_state) = self.share_state else { return Ok(()) };
         if let Some(share) = machine.share() {
-            let can_sign = reconcile::can_sign(share.public(), &self.core.me(), |member| switched.contains(member));
-            return if can_sign { holding.store().erase_previous().map_err(storage) } else { Ok(()) };
+            let can_sign = reconcile::can_sign(share.public(), &self.cx.me(), |member| switched.contains(member));
+            return if can_sign { share_state.store().erase_previous().map_err(storage) } else { Ok(()) };
         }
-        if self.link.others().is_subset(switched) {
-            reconcile::leave(self.core, holding, self.params.epoch).await;
+        if self.channel.others().is_subset(switched) {
+            reconcile::leave(self.cx, share_state, self.params.epoch).await;
         }
         Ok(())
     }

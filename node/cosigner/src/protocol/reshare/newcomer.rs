@@ -10,39 +10,44 @@ use std::sync::Arc;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::protocol::keygen::is_safe_name;
 use crate::protocol::reshare::{consent, join};
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::wire::Proposal;
 use crate::wire::refusal::{Refusal, peer_name};
 
-pub(crate) fn judge(core: &Core, from: &MemberId, proposal: &Proposal, params: &RedealParams) -> Result<(), Refusal> {
+pub(crate) fn validate(
+    cx: &Context,
+    from: &MemberId,
+    proposal: &Proposal,
+    params: &RedealParams,
+) -> Result<(), Refusal> {
     let (name, old) = (&proposal.facts.name, &params.old);
-    if params.dealers.contains(&core.me()) {
+    if params.dealers.contains(&cx.me()) {
         return Err(Refusal::UnknownWallet);
     }
     if !is_safe_name(name) {
         return Err(Refusal::UnsafeName(name.escape_debug().to_string()));
     }
-    let left = join::begun(core, name);
-    let begun = left.as_ref().map(|db| ShareStore::new(Arc::clone(db), core.me()));
-    let is_free = core.host().is_none_or(|host| host.name_is_free(name));
-    if !is_free && !begun.as_ref().is_some_and(|store| join::is_resumable(core, name, store, old)) {
+    let left = join::begun(cx, name);
+    let begun = left.as_ref().map(|db| ShareStore::new(Arc::clone(db), cx.me()));
+    let is_free = cx.host().is_none_or(|host| host.name_is_free(name));
+    if !is_free && !begun.as_ref().is_some_and(|store| join::is_resumable(cx, name, store, old)) {
         return Err(Refusal::NameTaken(name.clone()));
     }
     if let Some(store) = begun {
         unsettled(&store, proposal, params)?;
     }
     // Otherwise this node would hold a share of a wallet that it can never open.
-    if core.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
+    if cx.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
         return Err(Refusal::Pruned);
     }
-    if consent::asks_nobody(core) {
+    if consent::asks_nobody(cx) {
         return Ok(());
     }
-    let (request, question) = question(core, from, name, old, &params.roster);
-    core.ask_about_join(name, request, question)
+    let (request, question) = question(cx, from, name, old, &params.roster);
+    cx.ask_about_join(name, request, question)
 }
 
 /// Epochs that a joining node signed for in earlier attempts bind it just as they bind members that hold a share.
@@ -56,7 +61,7 @@ fn unsettled(store: &ShareStore, proposal: &Proposal, params: &RedealParams) -> 
 
 /// The approval request shown to the operator, and the id that binds the answer to this wallet, this epoch and the next
 /// roster.
-fn question(core: &Core, from: &MemberId, name: &str, old: &PublicKeys, next: &Roster) -> ([u8; 32], Approval) {
+fn question(cx: &Context, from: &MemberId, name: &str, old: &PublicKeys, next: &Roster) -> ([u8; 32], Approval) {
     let shown = |roster: &Roster| {
         let members = roster.members().iter().map(peer_name).collect::<Vec<_>>().join(", ");
         format!("{} of {members}", roster.threshold())
@@ -72,6 +77,6 @@ fn question(core: &Core, from: &MemberId, name: &str, old: &PublicKeys, next: &R
     engine.input(b"keyless/join/v1");
     engine.input(&old.statement());
     engine.input(text.as_bytes());
-    let approval = Approval { text, ..Approval::new(*from, "join", core.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Approval { text, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

@@ -8,30 +8,31 @@ use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
 
-use crate::context::Core;
-use crate::error::state::HoldingError;
+use crate::context::Context;
+use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
-use crate::protocol::reshare::survey::{self, Field};
+use crate::protocol::reshare::survey::{self, Survey};
 use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
 use crate::share::directory;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, RedealKind, Status, Topic};
+use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, Status};
 
 /// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
-pub(crate) async fn probe(core: &Core, members: &BTreeSet<MemberId>) -> Result<Field, QuorumError> {
-    survey::ask(core, core.peers.fresh_topic(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
+pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {
+    survey::ask(cx, cx.peers.fresh_header(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
 }
 
 /// Asks the members of both rosters for their status, and every member that may know of another epoch for its public
 /// keys.
-pub(crate) async fn survey(core: &Core, holding: &Holding, next: &Roster) -> Result<Field, QuorumError> {
-    let concerned: BTreeSet<MemberId> = holding.members().iter().chain(next.members()).copied().collect();
-    let mut all = reconcile::known_members(core, holding);
+pub(crate) async fn survey(cx: &Context, share_state: &EpochState, next: &Roster) -> Result<Survey, QuorumError> {
+    let concerned: BTreeSet<MemberId> = share_state.members().iter().chain(next.members()).copied().collect();
+    let mut all = reconcile::known_members(cx, share_state);
     all.extend(&concerned);
-    survey::ask(core, core.peers.fresh_topic(holding.wallet(), holding.epoch()), &concerned, &all, SURVEY_REPLY).await
+    survey::ask(cx, cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), &concerned, &all, SURVEY_REPLY)
+        .await
 }
 
 /// The role that a responding member can take in a ceremony.
@@ -43,15 +44,23 @@ enum Part {
     None(Absence),
 }
 
-fn part_of(core: &Core, holding: &Holding, kind: RedealKind, field: &Field, member: &MemberId, said: &Status) -> Part {
-    let old = holding.public();
+fn part_of(
+    cx: &Context,
+    share_state: &EpochState,
+    kind: ReshareKind,
+    surveyed: &Survey,
+    member: &MemberId,
+    said: &Status,
+) -> Part {
+    let old = share_state.public();
     let holds = old.roster.index_of(member).is_some_and(|party| !old.absent.contains(&party));
     let row = said.wallets.iter().find(|row| row.wallet == old.wallet);
-    let shown = field.shown.iter().find(|(from, keys)| from == member && keys.same_wallet(old)).map(|(_, keys)| keys);
+    let shown =
+        surveyed.shown.iter().find(|(from, keys)| from == member && keys.same_wallet(old)).map(|(_, keys)| keys);
     let epoch = row.map(|row| row.epoch).max(shown.map(|keys| keys.epoch));
     if let Some(epoch) = epoch.filter(|epoch| *epoch > old.epoch) {
         // If enough members had reported that epoch, this member would already know that its own share is stale.
-        let count = shown.map_or(0, |keys| survey::witnesses(&field.shown, keys, &old.roster));
+        let count = shown.map_or(0, |keys| survey::witnesses(&surveyed.shown, keys, &old.roster));
         let needed = old.roster.threshold();
         return Part::None(Absence::UnprovenEpoch { epoch, count, needed });
     }
@@ -61,7 +70,7 @@ fn part_of(core: &Core, holding: &Holding, kind: RedealKind, field: &Field, memb
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed && row.fenced => Part::Fenced,
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed => Part::Deals,
         // The member has lost its share or missed an epoch. Dealing it a share is a repair, which needs consent.
-        _ if old.roster.index_of(member).is_some() && !repairs(core, kind, member) => Part::None(Absence::NeedsRepair),
+        _ if old.roster.index_of(member).is_some() && !repairs(cx, kind, member) => Part::None(Absence::NeedsRepair),
         _ => Part::Receives,
     }
 }
@@ -69,26 +78,26 @@ fn part_of(core: &Core, holding: &Holding, kind: RedealKind, field: &Field, memb
 /// Chooses the dealers, the receivers and the absent members, or reports why the ceremony is impossible and which
 /// members are missing. Members in `unwilling` count as absent.
 pub(crate) fn plan(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     request: &Request,
-    field: &Field,
+    surveyed: &Survey,
     unwilling: &BTreeMap<MemberId, Missing>,
 ) -> Result<Proposal, QuorumError> {
-    let old = holding.public();
-    let suspended = holding.suspended();
+    let old = share_state.public();
+    let suspended = share_state.suspended();
     let (mut dealers, mut fenced) = (BTreeSet::new(), Vec::new());
-    if holding.is_fenced() {
-        fenced.push(core.me());
+    if share_state.is_rolled_back() {
+        fenced.push(cx.me());
     } else {
-        dealers.insert(core.me());
+        dealers.insert(cx.me());
     }
-    let mut missing = field.missing.clone();
-    for (member, status) in &field.ready {
+    let mut missing = surveyed.missing.clone();
+    for (member, status) in &surveyed.ready {
         let part = match unwilling.get(member) {
             _ if suspended.contains(member) => Part::None(Absence::Suspended),
             Some(refused) => Part::None(refused.why.clone()),
-            None => part_of(core, holding, request.kind, field, member, status),
+            None => part_of(cx, share_state, request.kind, surveyed, member, status),
         };
         match part {
             Part::Deals => {
@@ -105,28 +114,29 @@ pub(crate) fn plan(
         // Rolled-back members deal only in a repair or replacement, and only if there are too few other dealers.
         if request.kind.for_whom().is_some() && dealers.len() < enough(&old.roster) {
             dealers.insert(member);
-        } else if member == core.me() {
-            return Err(QuorumError::OwnRefusal(Refusal::Fenced));
-        } else if !repairs(core, request.kind, &member) {
-            missing.insert(member, Missing::refused(member, &Refusal::Fenced));
+        } else if member == cx.me() {
+            return Err(QuorumError::OwnRefusal(Refusal::RolledBack));
+        } else if !repairs(cx, request.kind, &member) {
+            missing.insert(member, Missing::refused(member, &Refusal::RolledBack));
         }
     }
-    let proposal = propose(holding, request, next_epoch(holding, field)?, dealers, &missing)?;
-    match objection(core, holding, request, &proposal, &missing) {
+    let proposal = propose(share_state, request, next_epoch(share_state, surveyed)?, dealers, &missing)?;
+    match objection(cx, share_state, request, &proposal, &missing) {
         None => Ok(proposal),
-        Some(why) => Err(QuorumError::CannotRedeal { why, missing: MissingList(missing.into_values().collect()) }),
+        Some(why) => Err(QuorumError::CannotReshare { why, missing: MissingList(missing.into_values().collect()) }),
     }
 }
 
 /// An epoch higher than any that a member has signed for.
-fn next_epoch(holding: &Holding, field: &Field) -> Result<Epoch, QuorumError> {
-    let present = holding.epoch().0;
-    let taken = reconcile::taken(holding).map_err(QuorumError::from)?;
+fn next_epoch(share_state: &EpochState, surveyed: &Survey) -> Result<Epoch, QuorumError> {
+    let present = share_state.epoch().0;
+    let taken = reconcile::taken(share_state).map_err(QuorumError::from)?;
     let mut highest = present.max(taken.map_or(0, |epoch| epoch.0));
-    let suspended = holding.suspended();
-    for (member, status) in field.ready.iter().filter(|(member, _)| !suspended.contains(member)) {
-        let row = status.wallets.iter().find(|row| row.wallet == holding.wallet());
-        let joining = status.joining.iter().find(|(wallet, _)| *wallet == holding.wallet()).map(|(_, epoch)| *epoch);
+    let suspended = share_state.suspended();
+    for (member, status) in surveyed.ready.iter().filter(|(member, _)| !suspended.contains(member)) {
+        let row = status.wallets.iter().find(|row| row.wallet == share_state.wallet());
+        let joining =
+            status.joining.iter().find(|(wallet, _)| *wallet == share_state.wallet()).map(|(_, epoch)| *epoch);
         let said = row.and_then(|row| row.promised).max(joining).map_or(0, |epoch| epoch.0);
         // Allow only half the maximum jump: other members may be a few epochs behind and would reject the same number
         // as too large a jump.
@@ -140,20 +150,20 @@ fn next_epoch(holding: &Holding, field: &Field) -> Result<Epoch, QuorumError> {
 }
 
 fn propose(
-    holding: &Holding,
+    share_state: &EpochState,
     request: &Request,
     epoch: Epoch,
     dealers: BTreeSet<MemberId>,
     missing: &BTreeMap<MemberId, Missing>,
 ) -> Result<Proposal, QuorumError> {
-    let (old, next) = (holding.public(), &request.roster);
-    let mut facts = holding.facts().clone();
+    let (old, next) = (share_state.public(), &request.roster);
+    let mut facts = share_state.invitation().clone();
     facts.version = PROTOCOL_VERSION;
     facts.threshold = next.threshold();
     facts.members = next.members().to_vec();
     facts.split = 2 * usize::from(next.threshold()) <= usize::from(next.count());
-    let (made_by, _) = directory::stored_facts(holding.db())?
-        .ok_or_else(|| HoldingError::Damaged(holding.dir().to_owned(), "it has no description"))?;
+    let (made_by, _) = directory::stored_invitation(share_state.db())?
+        .ok_or_else(|| StateError::Damaged(share_state.dir().to_owned(), "it has no description"))?;
     let stays = |member: &&MemberId| next.index_of(member).is_some() && old.roster.index_of(member).is_some();
     Ok(Proposal {
         version: PROTOCOL_VERSION,
@@ -169,14 +179,14 @@ fn propose(
 
 /// The reason why the proposal cannot be made, if there is one.
 fn objection(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     request: &Request,
     proposal: &Proposal,
     missing: &BTreeMap<MemberId, Missing>,
 ) -> Option<Obstacle> {
-    let old = holding.public();
-    let params = match params_of(&core.peers.fresh_topic(old.wallet, old.epoch), proposal) {
+    let old = share_state.public();
+    let params = match params_of(&cx.peers.fresh_header(old.wallet, old.epoch), proposal) {
         Ok(params) => params,
         Err(refusal) => return Some(Obstacle::Invalid(refusal)),
     };
@@ -201,12 +211,12 @@ pub(crate) fn enough(roster: &Roster) -> usize {
 }
 
 /// Whether this ceremony may deal a share to a member that has none in the current epoch.
-pub(crate) fn repairs(core: &Core, kind: RedealKind, member: &MemberId) -> bool {
-    kind.for_whom() == Some(*member) || core.network() == Network::Regtest
+pub(crate) fn repairs(cx: &Context, kind: ReshareKind, member: &MemberId) -> bool {
+    kind.for_whom() == Some(*member) || cx.network() == Network::Regtest
 }
 
 /// Converts a proposal into the parameters of the reshare state machine.
-pub(crate) fn params_of(topic: &Topic, proposal: &Proposal) -> Result<RedealParams, Refusal> {
+pub(crate) fn params_of(header: &SessionHeader, proposal: &Proposal) -> Result<RedealParams, Refusal> {
     let malformed = |why: &str| Refusal::Malformed(why.to_owned());
     let old = decode_keys(&proposal.keys).ok_or_else(|| malformed("the public keys"))?;
     let split = if proposal.facts.split { Split::Accepted } else { Split::Refused };
@@ -218,7 +228,7 @@ pub(crate) fn params_of(topic: &Topic, proposal: &Proposal) -> Result<RedealPara
         roster: roster.map_err(|error| Refusal::Malformed(error.to_string()))?,
         dealers: proposal.dealers.iter().copied().collect(),
         absent: proposal.absent.iter().copied().collect(),
-        session: topic.session,
+        session: header.session,
         context: sha256::Hash::hash(&encoded).to_byte_array(),
     })
 }

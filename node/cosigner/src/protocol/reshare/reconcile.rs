@@ -14,30 +14,30 @@ use std::sync::Arc;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::context::locks::LockKey;
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::protocol::keygen::outcomes;
 use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
-use crate::protocol::reshare::survey::{self, believed};
+use crate::protocol::reshare::survey::{self, proven};
 use crate::protocol::reshare::{bans, encode_keys, join, note, note_once, plan, repair, restore, schedule};
 use crate::protocol::rollback;
 use crate::schema::rows;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::sealed::nonce;
 use crate::timeouts::SURVEY_REPLY;
-use crate::wire::{Message, Outcome, Status, Topic};
+use crate::wire::{Message, Outcome, SessionHeader, Status};
 
 /// The number of epochs that other members may have advanced between a backup and its forced restore. A jump twice as
 /// large is still accepted.
 const FORCED_JUMP: u32 = MAX_EPOCH_JUMP / 4;
 
 /// The highest epoch whose certificate this member has signed but does not hold complete.
-pub fn promised(holding: &Holding) -> Result<Option<Epoch>, HoldingError> {
-    let pending = holding.pending_epochs()?;
-    let epochs = pending.holding.iter().chain(&pending.leaving).map(|keys| keys.epoch);
-    Ok(epochs.max().filter(|epoch| *epoch > holding.epoch()))
+pub fn promised(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
+    let pending = share_state.pending_epochs()?;
+    let epochs = pending.share_state.iter().chain(&pending.leaving).map(|keys| keys.epoch);
+    Ok(epochs.max().filter(|epoch| *epoch > share_state.epoch()))
 }
 
 /// The highest epoch that other members may have reached since `epoch`, which was restored by force.
@@ -47,53 +47,55 @@ pub(crate) fn reached_since(epoch: Epoch) -> Epoch {
 
 /// The highest epoch number that may be in use, as far as this member knows. After a forced restore, other members may
 /// have advanced since the backup, and the next epoch must be later than that of any member that returns.
-pub fn taken(holding: &Holding) -> Result<Option<Epoch>, HoldingError> {
-    let (guard, epoch) = (holding.guard(), holding.epoch());
+pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
+    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
     let forced = guard.is_forced(epoch).then(|| reached_since(epoch));
-    Ok(promised(holding)?.max(forced).max(guard.outlives(epoch)))
+    Ok(promised(share_state)?.max(forced).max(guard.outlives(epoch)))
 }
 
 /// Answers a request for the public keys that this member holds. Former members are answered too, so that they can
 /// learn that they have left.
-pub fn asked_for_keys(core: &Arc<Core>, from: MemberId, topic: Topic) {
-    let known = core.shares.holding(&topic.wallet).filter(|holding| {
+pub fn on_ask_keys(cx: &Arc<Context>, from: MemberId, header: SessionHeader) {
+    let known = cx.shares.get(&header.wallet).filter(|share_state| {
         let former = || {
-            rows::or_warn(holding.db(), holding.store().is_former(&from)) == Some(true)
-                || joins::was_dealt_by(holding.db(), &from)
+            rows::or_warn(share_state.db(), share_state.store().is_former(&from)) == Some(true)
+                || joins::was_dealt_by(share_state.db(), &from)
         };
-        holding.index_of(&from).is_some() || former()
+        share_state.index_of(&from).is_some() || former()
     });
-    let history = |holding: &Arc<Holding>| rows::or_warn(holding.db(), holding.store().history_since(topic.epoch));
+    let history = |share_state: &Arc<EpochState>| {
+        rows::or_warn(share_state.db(), share_state.store().history_since(header.epoch))
+    };
     let earlier = known.as_ref().and_then(history).unwrap_or_default();
     if !earlier.is_empty() {
-        core.peers.send(&topic, 0, from, &Message::Earlier(earlier.iter().filter_map(encode_keys).collect()));
+        cx.peers.send(&header, 0, from, &Message::Earlier(earlier.iter().filter_map(encode_keys).collect()));
     }
-    let keys = known.and_then(|holding| encode_keys(holding.public()));
-    core.peers.send(&topic, 0, from, &Message::Keys(keys));
+    let keys = known.and_then(|share_state| encode_keys(share_state.public()));
+    cx.peers.send(&header, 0, from, &Message::Keys(keys));
 }
 
 /// Answers a member that signed for an epoch and asks for its outcome.
-pub fn asked_for_epoch(core: &Arc<Core>, from: MemberId, topic: Topic, statement: &[u8; 32]) {
+pub fn on_ask_epoch(cx: &Arc<Context>, from: MemberId, header: SessionHeader, statement: &[u8; 32]) {
     // While a ceremony finishes, the signed epoch is briefly neither pending nor active. A member that has left may
     // also have signed for it. Both cases answer `Running`.
-    let outcome = match core.locks.try_lock(LockKey::Ceremony(topic.wallet)) {
+    let outcome = match cx.locks.try_lock(LockKey::Ceremony(header.wallet)) {
         Some(_alone) => {
-            core.shares.holding(&topic.wallet).map_or(Outcome::Running, |holding| outcome_of(&holding, statement))
+            cx.shares.get(&header.wallet).map_or(Outcome::Running, |share_state| outcome_of(&share_state, statement))
         }
         None => Outcome::Running,
     };
-    core.peers.send(&topic, 0, from, &Message::Outcome(outcome));
+    cx.peers.send(&header, 0, from, &Message::Outcome(outcome));
 }
 
 /// `Unknown` is a commitment: this member has not signed for that epoch and never will, or has moved on to a later one.
-fn outcome_of(holding: &Holding, statement: &[u8; 32]) -> Outcome {
-    let Some(pending) = rows::or_warn(holding.db(), holding.pending_epochs()) else { return Outcome::Running };
+fn outcome_of(share_state: &EpochState, statement: &[u8; 32]) -> Outcome {
+    let Some(pending) = rows::or_warn(share_state.db(), share_state.pending_epochs()) else { return Outcome::Running };
     let is_it = |keys: &PublicKeys| keys.statement() == *statement;
     // A rolled-back or restored disk may have no record of an epoch that this member signed for.
-    let forgetful = holding.is_fenced() || holding.is_unconfirmed();
-    if is_it(holding.public()) {
+    let forgetful = share_state.is_rolled_back() || share_state.is_unconfirmed();
+    if is_it(share_state.public()) {
         Outcome::Live
-    } else if pending.holding.iter().chain(&pending.leaving).any(is_it) {
+    } else if pending.share_state.iter().chain(&pending.leaving).any(is_it) {
         Outcome::Stored
     } else if forgetful {
         Outcome::Running
@@ -114,69 +116,69 @@ pub(crate) enum Left {
 }
 
 /// Reconciles every wallet that has unfinished work. Runs periodically and whenever a member connects.
-pub async fn tend(core: &Arc<Core>) {
-    for join in core.shares.joins() {
-        if !core.is_stopping() {
-            settle_join(core, join).await;
+pub async fn reconcile_all(cx: &Arc<Context>) {
+    for join in cx.shares.joins() {
+        if !cx.is_stopping() {
+            reconcile_join(cx, join).await;
         }
     }
-    for holding in core.shares.take_unloaded(|member| core.peers.is_online(member)) {
-        core.spawn(async move |core| join::open(core, holding.public()).await);
+    for share_state in cx.shares.take_unloaded(|member| cx.peers.is_online(member)) {
+        cx.spawn(async move |cx| join::open(cx, share_state.public()).await);
     }
-    for holding in core.shares.holdings() {
-        if core.is_stopping() {
+    for share_state in cx.shares.all() {
+        if cx.is_stopping() {
             return;
         }
-        restore::lift(core, &holding).await;
+        restore::lift(cx, &share_state).await;
         // The member that reported the later epoch may be offline again by the time the operator answers.
-        let (guard, epoch) = (holding.guard(), holding.epoch());
+        let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
         if let Some(later) = guard.signed_later(epoch).filter(|_| guard.is_forced(epoch)) {
-            restore::has_word(core, &holding, later);
+            restore::operator_allows_resume(cx, &share_state, later);
         }
-        bans::settle(core, &holding);
-        rollback::settle(core, &holding);
-        rollback::remind(core, &holding);
-        holding.secret().scrub();
-        match settle(core, &holding).await {
+        bans::review(cx, &share_state);
+        rollback::clear_after_repair(cx, &share_state);
+        rollback::remind(cx, &share_state);
+        share_state.secret().scrub();
+        match reconcile(cx, &share_state).await {
             Left::Stale(epoch) => {
-                repair::catch_up(core, &holding, &format!("its share is stale: the quorum is in epoch {epoch}"));
+                repair::catch_up(cx, &share_state, &format!("its share is stale: the quorum is in epoch {epoch}"));
             }
             Left::Out(epoch) => {
-                tracing::debug!(wallet = holding.name(), %epoch, "the quorum goes on without this member")
+                tracing::debug!(wallet = share_state.name(), %epoch, "the quorum goes on without this member")
             }
             Left::Asked => {}
-            Left::Nothing if holding.is_fenced() => repair::catch_up(core, &holding, "it was rolled back"),
-            Left::Nothing if rollback::is_unknown(core, &holding).await => {
-                repair::catch_up(core, &holding, "the others know its share from a later epoch alone");
+            Left::Nothing if share_state.is_rolled_back() => repair::catch_up(cx, &share_state, "it was rolled back"),
+            Left::Nothing if rollback::is_unknown(cx, &share_state).await => {
+                repair::catch_up(cx, &share_state, "the others know its share from a later epoch alone");
             }
-            Left::Nothing => schedule::refresh_when_due(core, &holding).await,
+            Left::Nothing => schedule::refresh_when_due(cx, &share_state).await,
         }
     }
 }
 
 /// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
 /// needed.
-pub async fn is_left_behind(core: &Core, holding: &Holding) -> bool {
-    let mine = holding.public();
-    let shown = ask(core, holding.wallet(), holding.epoch(), &known_members(core, holding)).await;
+pub async fn is_left_behind(cx: &Context, share_state: &EpochState) -> bool {
+    let mine = share_state.public();
+    let shown = ask(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
     let later = later(&shown, mine, Some(mine.epoch));
-    survey::later_epoch(core, mine, &later, &shown).is_some_and(|keys| {
+    survey::later_epoch(cx, mine, &later, &shown).is_some_and(|keys| {
         let alive = survey::witnesses(&shown, keys, &keys.roster);
-        keys.roster.index_of(&core.me()).is_none() && alive >= usize::from(keys.roster.threshold())
+        keys.roster.index_of(&cx.me()).is_none() && alive >= usize::from(keys.roster.threshold())
     })
 }
 
 /// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a
 /// second.
-pub async fn others_can_sign(core: &Core, holding: &Holding) -> bool {
-    let (keys, wallet) = (holding.public(), holding.wallet());
-    let dealt = keys.holders().filter(|party| *party != holding.me());
+pub async fn others_can_sign(cx: &Context, share_state: &EpochState) -> bool {
+    let (keys, wallet) = (share_state.public(), share_state.wallet());
+    let dealt = keys.holders().filter(|party| *party != share_state.me());
     let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
     let has_none = |status: &&Status| {
         status.wallets.iter().all(|row| row.wallet != wallet) && status.joining.iter().all(|(of, _)| *of != wallet)
     };
-    let lost = plan::probe(core, &dealt).await.map_or(0, |field| field.ready.values().filter(has_none).count());
-    dealt.len() - lost >= usize::from(holding.threshold())
+    let lost = plan::probe(cx, &dealt).await.map_or(0, |surveyed| surveyed.ready.values().filter(has_none).count());
+    dealt.len() - lost >= usize::from(share_state.threshold())
 }
 
 /// The reported keys of the same wallet as `known` with an epoch after `than`, in ascending epoch order.
@@ -191,8 +193,8 @@ pub(crate) fn later<'a>(
     later
 }
 
-async fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
-    let promised = || match join.store(core.me()).promised() {
+async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
+    let promised = || match join.store(cx.me()).promised() {
         Ok(promised) => Some(promised),
         Err(error) => {
             tracing::error!(wallet = join.name, %error, "a share that was dealt cannot be read");
@@ -201,13 +203,13 @@ async fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
     };
     // A running ceremony has created the directory and is about to store its share. The lock is dropped again at once,
     // so that no ceremony waits while other members are queried.
-    if core.locks.try_lock(LockKey::Ceremony(join.wallet)).is_none() {
+    if cx.locks.try_lock(LockKey::Ceremony(join.wallet)).is_none() {
         return;
     }
     let Some(asked) = promised() else { return };
     let members = asked.iter().flat_map(|keys| keys.roster.members().iter().copied()).collect();
     let shown = match asked.first() {
-        Some(known) => ask(core, known.wallet, known.epoch, &members).await,
+        Some(known) => ask(cx, known.wallet, known.epoch, &members).await,
         None => Vec::new(),
     };
     let is_asked = |keys: &&PublicKeys| asked.iter().any(|mine| mine.statement() == keys.statement());
@@ -215,26 +217,26 @@ async fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
     let certified = later.iter().copied().find(is_asked);
     let mut is_over = certified.is_none();
     for keys in &asked {
-        is_over = is_over && is_void(core, &join, keys).await;
+        is_over = is_over && is_void(cx, &join, keys).await;
     }
-    let Some(_one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(join.wallet)) else { return };
+    let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(join.wallet)) else { return };
     let statements = |all: &[PublicKeys]| all.iter().map(PublicKeys::statement).collect::<Vec<_>>();
     // A ceremony may have ended this join while other members were queried, about this wallet or another.
-    let is_open = core.shares.join(&join.name).is_some_and(|now| Arc::ptr_eq(&now, &join));
+    let is_open = cx.shares.join(&join.name).is_some_and(|now| Arc::ptr_eq(&now, &join));
     if !is_open || promised().is_none_or(|now| statements(&now) != statements(&asked)) {
         return;
     }
     let lives = match certified {
-        Some(keys) => join::come_true(&join, core, keys),
+        Some(keys) => join::activate_with_certificate(&join, cx, keys),
         None if !is_over => return,
         // The share was activated, but this member's disk failed before the wallet was marked complete.
-        None if rows::or_warn(&join.db, join.store(core.me()).has_share()).unwrap_or(true) => join::live(&join, core),
-        None => return join::give_up(core, join),
+        None if rows::or_warn(&join.db, join.store(cx.me()).has_share()).unwrap_or(true) => join::activate(&join, cx),
+        None => return join::give_up(cx, join),
     };
     match lives {
-        Ok(holding) => {
-            core.shares.end_join(&join);
-            core.shares.note_unloaded(holding.wallet());
+        Ok(share_state) => {
+            cx.shares.end_join(&join);
+            cx.shares.note_unloaded(share_state.wallet());
         }
         Err(error) => tracing::error!(wallet = join.name, %error, "a share could not be put in force"),
     }
@@ -243,89 +245,93 @@ async fn settle_join(core: &Arc<Core>, join: Arc<Join>) {
 /// Whether an epoch that this member has signed for can no longer become active. That is the case when t of the dealers
 /// report that they have not signed for it or have moved past it. At least one of them is honest. Without its signature
 /// no member's ceremony can have finished, and if it has moved on, too few members stayed behind to form a quorum.
-async fn is_void(core: &Core, join: &Join, keys: &PublicKeys) -> bool {
+async fn is_void(cx: &Context, join: &Join, keys: &PublicKeys) -> bool {
     let Some(dealers) = join.dealers(keys) else { return false };
-    let topic = core.peers.fresh_topic(keys.wallet, keys.epoch);
+    let header = cx.peers.fresh_header(keys.wallet, keys.epoch);
     let is_enough = |said: &[Outcome]| {
         said.iter().filter(|outcome| **outcome == Outcome::Unknown).count() >= usize::from(dealers.threshold)
     };
-    is_enough(&outcomes(core, topic, &dealers.members, &Message::AskEpoch(keys.statement()), is_enough).await)
+    is_enough(&outcomes(cx, header, &dealers.members, &Message::AskEpoch(keys.statement()), is_enough).await)
 }
 
 /// All members that may know the outcome of an epoch that this member is in, was in or has signed for, or of a later
 /// one.
-pub(crate) fn known_members(core: &Core, holding: &Holding) -> BTreeSet<MemberId> {
-    let pending = rows::or_warn(holding.db(), holding.pending_epochs()).into_iter();
-    let signed = pending.flat_map(|pending| pending.holding.into_iter().chain(pending.leaving));
-    let known = signed.chain(previous(holding));
-    let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(holding.members().iter().copied());
-    known.chain(core.policy().cosigners).collect()
+pub(crate) fn known_members(cx: &Context, share_state: &EpochState) -> BTreeSet<MemberId> {
+    let pending = rows::or_warn(share_state.db(), share_state.pending_epochs()).into_iter();
+    let signed = pending.flat_map(|pending| pending.share_state.into_iter().chain(pending.leaving));
+    let known = signed.chain(previous(share_state));
+    let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(share_state.members().iter().copied());
+    known.chain(cx.membership().cosigners).collect()
 }
 
 /// The keys of the previous epoch, while its share is kept. If they are unreadable, the next reshare replaces that share.
-fn previous(holding: &Holding) -> Option<PublicKeys> {
-    rows::or_warn(holding.db(), holding.store().previous())?
+fn previous(share_state: &EpochState) -> Option<PublicKeys> {
+    rows::or_warn(share_state.db(), share_state.store().previous())?
 }
 
 /// Queries the other members about shares that lack a certificate, old shares that can be erased, and later epochs.
-async fn settle(core: &Arc<Core>, holding: &Arc<Holding>) -> Left {
-    let Some(promised) = rows::or_warn(holding.db(), promised(holding)) else { return Left::Nothing };
-    if previous(holding).is_none() && promised.is_none() && holding.later().later_epoch().is_none() {
+async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) -> Left {
+    let Some(promised) = rows::or_warn(share_state.db(), promised(share_state)) else { return Left::Nothing };
+    if previous(share_state).is_none() && promised.is_none() && share_state.later().later_epoch().is_none() {
         return Left::Nothing;
     }
     // A running ceremony reconciles its own result. The lock is not held during the query, so that no ceremony waits
     // for it; the reported keys stay valid regardless.
-    if core.locks.try_lock(LockKey::Ceremony(holding.wallet())).is_none() {
+    if cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).is_none() {
         return Left::Nothing;
     }
-    let shown = ask(core, holding.wallet(), holding.epoch(), &known_members(core, holding)).await;
-    let Some(_one_at_a_time) = core.locks.try_lock(LockKey::Ceremony(holding.wallet())) else { return Left::Nothing };
-    let Some(holding) = core.shares.holding(&holding.wallet()) else { return Left::Nothing };
-    settle_by(core, &holding, &shown).await
+    let shown = ask(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
+    let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())) else { return Left::Nothing };
+    let Some(share_state) = cx.shares.get(&share_state.wallet()) else { return Left::Nothing };
+    reconcile_with(cx, &share_state, &shown).await
 }
 
 /// Reconciles a wallet against keys that other members have already reported. The caller holds the wallet's ceremony
 /// lock.
-pub(crate) async fn settle_by(core: &Arc<Core>, holding: &Arc<Holding>, shown: &[(MemberId, PublicKeys)]) -> Left {
-    let (store, mine) = (holding.store(), holding.public());
+pub(crate) async fn reconcile_with(
+    cx: &Arc<Context>,
+    share_state: &Arc<EpochState>,
+    shown: &[(MemberId, PublicKeys)],
+) -> Left {
+    let (store, mine) = (share_state.store(), share_state.public());
     // No share is switched or erased while it is unknown which epochs this member has signed for.
-    let Some(pending) = rows::or_warn(holding.db(), holding.pending_epochs()) else { return Left::Nothing };
-    let promised = pending.holding;
+    let Some(pending) = rows::or_warn(share_state.db(), share_state.pending_epochs()) else { return Left::Nothing };
+    let promised = pending.share_state;
     let later = later(shown, mine, Some(mine.epoch));
     // This member has signed for these keys itself, so their certificate is enough.
     if let Some(keys) = later.iter().find(|keys| promised.iter().any(|mine| mine.statement() == keys.statement())) {
-        if let Err(error) = take_up(core, holding, keys) {
-            tracing::error!(wallet = holding.name(), %error, "a share could not be put in force");
+        if let Err(error) = take_up(cx, share_state, keys) {
+            tracing::error!(wallet = share_state.name(), %error, "a share could not be put in force");
         }
         return Left::Nothing;
     }
     let leaving = pending.leaving.into_iter().filter(|keys| keys.epoch > mine.epoch);
-    let without = leaving.filter_map(|leaving| goes_on_without(&core.me(), mine, &leaving, &later, shown)).max();
+    let without = leaving.filter_map(|leaving| goes_on_without(&cx.me(), mine, &leaving, &later, shown)).max();
     if let Some(epoch) = without.filter(|epoch| promised.iter().all(|keys| keys.epoch < *epoch)) {
-        leave(core, holding, epoch).await;
+        leave(cx, share_state, epoch).await;
         return Left::Out(epoch);
     }
-    if previous(holding).is_some()
-        && can_sign(mine, &core.me(), |member| shows(shown, mine, member))
+    if previous(share_state).is_some()
+        && can_sign(mine, &cx.me(), |member| shows(shown, mine, member))
         && let Err(error) = store.erase_previous()
     {
-        tracing::error!(wallet = holding.name(), %error, "an old share could not be erased");
+        tracing::error!(wallet = share_state.name(), %error, "an old share could not be erased");
     }
-    let keys = survey::later_epoch(core, mine, &later, shown);
-    holding.later().set_shown_later(keys.map(|keys| keys.epoch));
+    let keys = survey::later_epoch(cx, mine, &later, shown);
+    share_state.later().set_proven_later(keys.map(|keys| keys.epoch));
     let Some(keys) = keys else { return Left::Nothing };
-    if holding.guard().is_forced(mine.epoch) && !restore::lives(core, holding, keys, shown) {
-        return if restore::has_word(core, holding, keys.epoch) { Left::Nothing } else { Left::Asked };
+    if share_state.enforcer().is_forced(mine.epoch) && !restore::lives(cx, share_state, keys, shown) {
+        return if restore::operator_allows_resume(cx, share_state, keys.epoch) { Left::Nothing } else { Left::Asked };
     }
-    let out = keys.roster.index_of(&core.me()).is_none();
-    if holding.later().tells_later(keys.epoch) {
-        let is_locked = !out && holding.share().is_none();
+    let out = keys.roster.index_of(&cx.me()).is_none();
+    if share_state.later().should_log_later(keys.epoch) {
+        let is_locked = !out && share_state.share().is_none();
         let help = if is_locked { ", which this locked share misses until walletpassphrase opens it" } else { "" };
         let (mine, theirs) = (mine.epoch, keys.epoch);
-        tracing::warn!(wallet = holding.name(), %mine, %theirs, "the quorum is in a later epoch{help}");
+        tracing::warn!(wallet = share_state.name(), %mine, %theirs, "the quorum is in a later epoch{help}");
     }
-    holding.later().heard_of_epoch(keys.epoch);
-    holding.later().set_out(out);
+    share_state.later().note_claimed(keys.epoch);
+    share_state.later().set_out(out);
     if out { Left::Out(keys.epoch) } else { Left::Stale(keys.epoch) }
 }
 
@@ -341,8 +347,7 @@ fn goes_on_without(
     let complete = later.iter().find(|keys| keys.statement() == leaving.statement() && all_have(shown_by, keys, me));
     let without: Vec<&PublicKeys> = later.iter().copied().filter(|keys| keys.roster.index_of(me).is_none()).collect();
     let seen = || {
-        let shown =
-            believed(&without, shown_by, &mine.roster).or_else(|| believed(&without, shown_by, &leaving.roster));
+        let shown = proven(&without, shown_by, &mine.roster).or_else(|| proven(&without, shown_by, &leaving.roster));
         // The signers may still be waiting for the certificate, and a sole holder could withhold it. So the old shares
         // are needed until other members report it too.
         let can_go_on = |keys: &&PublicKeys| {
@@ -375,40 +380,40 @@ pub(crate) fn can_sign(keys: &PublicKeys, me: &MemberId, is_there: impl Fn(&Memb
 }
 
 /// Erases this member's share and drops the wallet, because the quorum continues without this member.
-pub(crate) async fn leave(core: &Arc<Core>, holding: &Arc<Holding>, epoch: Epoch) {
+pub(crate) async fn leave(cx: &Arc<Context>, share_state: &Arc<EpochState>, epoch: Epoch) {
     // Write the audit entry before the irreversible step.
     let detail = format!("the quorum goes on without this member in epoch {epoch}, and its share is erased");
-    if let Err(error) = note_once(core, holding, "left", detail).and_then(|()| holding.secret().erase()) {
-        tracing::error!(wallet = holding.name(), %error, "a share could not be erased");
+    if let Err(error) = note_once(cx, share_state, "left", detail).and_then(|()| share_state.secret().erase()) {
+        tracing::error!(wallet = share_state.name(), %error, "a share could not be erased");
         return;
     }
-    let wallet = holding.wallet();
-    core.shares.forget(&wallet);
-    if let Some(host) = core.host() {
+    let wallet = share_state.wallet();
+    cx.shares.forget(&wallet);
+    if let Some(host) = cx.host() {
         host.wallet_left(wallet).await;
     }
 }
 
-fn take_up(core: &Core, holding: &Holding, keys: &PublicKeys) -> Result<(), HoldingError> {
+fn take_up(cx: &Context, share_state: &EpochState, keys: &PublicKeys) -> Result<(), StateError> {
     // A locked share is activated later, once it is unlocked.
-    let Some(key) = holding.secret().seal_key()? else { return Ok(()) };
-    holding.store().take_up(keys)?;
-    note(core, holding, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
-    let share = holding.store().switch(keys.certificate.clone(), &key, &nonce())?;
-    let renewed = Arc::new(holding.renewed(share)?);
-    core.hold(Arc::clone(&renewed));
-    bans::settle(core, &renewed);
-    tracing::info!(wallet = holding.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
+    let Some(key) = share_state.secret().seal_key()? else { return Ok(()) };
+    share_state.store().take_up(keys)?;
+    note(cx, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
+    let share = share_state.store().switch(keys.certificate.clone(), &key, &nonce())?;
+    let renewed = Arc::new(share_state.renewed(share)?);
+    cx.install_epoch(Arc::clone(&renewed));
+    bans::review(cx, &renewed);
+    tracing::info!(wallet = share_state.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
     Ok(())
 }
 
 /// Asks members for their public keys of a wallet, and returns those whose certificates verify.
 pub(crate) async fn ask(
-    core: &Core,
+    cx: &Context,
     wallet: WalletId,
     epoch: Epoch,
     members: &BTreeSet<MemberId>,
 ) -> Vec<(MemberId, PublicKeys)> {
-    let asked = survey::ask(core, core.peers.fresh_topic(wallet, epoch), &BTreeSet::new(), members, SURVEY_REPLY).await;
-    asked.map(|field| field.shown).unwrap_or_default()
+    let asked = survey::ask(cx, cx.peers.fresh_header(wallet, epoch), &BTreeSet::new(), members, SURVEY_REPLY).await;
+    asked.map(|surveyed| surveyed.shown).unwrap_or_default()
 }

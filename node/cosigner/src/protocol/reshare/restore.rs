@@ -19,28 +19,28 @@ use std::sync::Arc;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::protocol::address_lease;
 use crate::protocol::reshare::{consent, plan, reconcile, survey};
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 
 /// Decides whether a share from a backup may be restored. Returns `true` if it must wait for confirmation. Takes at
 /// most a second.
 ///
 /// # Errors
 /// The reason for the refusal, worded for the operator.
-pub async fn admit(core: &Core, keys: &PublicKeys, name: &str, force: bool) -> Result<bool, String> {
+pub async fn admit(cx: &Context, keys: &PublicKeys, name: &str, force: bool) -> Result<bool, String> {
     let others: BTreeSet<MemberId> = keys
         .roster
         .members()
         .iter()
-        .chain(&core.policy().cosigners)
+        .chain(&cx.membership().cosigners)
         .copied()
-        .filter(|member| *member != core.me())
+        .filter(|member| *member != cx.me())
         .collect();
-    let answers = reconcile::ask(core, keys.wallet, keys.epoch, &others).await;
+    let answers = reconcile::ask(cx, keys.wallet, keys.epoch, &others).await;
     let later = reconcile::later(&answers, keys, Some(keys.epoch));
-    let Some(newest) = survey::later_epoch(core, keys, &later, &answers) else { return Ok(!force) };
+    let Some(newest) = survey::later_epoch(cx, keys, &later, &answers) else { return Ok(!force) };
     let holds = |member: &MemberId| {
         newest.roster.index_of(member).is_some_and(|party| newest.holders().any(|holder| holder == party))
     };
@@ -52,7 +52,7 @@ pub async fn admit(core: &Core, keys: &PublicKeys, name: &str, force: bool) -> R
     }
     let (mine, theirs) = (keys.epoch, newest.epoch);
     let alive = if force { format!(", and {alive} of its members are there") } else { String::new() };
-    let help = if newest.roster.index_of(&core.me()).is_some() {
+    let help = if newest.roster.index_of(&cx.me()).is_some() {
         format!("repairshare \"{name}\" gives this node a share of it")
     } else {
         format!(
@@ -64,18 +64,21 @@ pub async fn admit(core: &Core, keys: &PublicKeys, name: &str, force: bool) -> R
 
 /// Whether an epoch later than that of a force-restored share is active, meaning that a threshold of its members is
 /// reachable. If so, the share is treated like any other stale share.
-pub(crate) fn lives(core: &Arc<Core>, holding: &Holding, later: &PublicKeys, shown: &[(MemberId, PublicKeys)]) -> bool {
+pub(crate) fn lives(
+    cx: &Arc<Context>,
+    share_state: &EpochState,
+    later: &PublicKeys,
+    shown: &[(MemberId, PublicKeys)],
+) -> bool {
     if survey::witnesses(shown, later, &later.roster) < usize::from(later.roster.threshold()) {
         return false;
     }
-    if let Err(error) = holding.guard().forget_force() {
-        tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
+    if let Err(error) = share_state.enforcer().forget_force() {
+        tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
     }
     // The other members' records of this member's signing counter apply again, so fetch them now.
     let others: BTreeSet<MemberId> = shown.iter().map(|(from, _)| *from).collect();
-    others
-        .into_iter()
-        .for_each(|member| core.spawn(async move |core| address_lease::compare_marks(core, member).await));
+    others.into_iter().for_each(|member| cx.spawn(async move |cx| address_lease::exchange_status(cx, member).await));
     true
 }
 
@@ -83,54 +86,63 @@ pub(crate) fn lives(core: &Arc<Core>, holding: &Holding, later: &PublicKeys, sho
 /// approval, a restored share signs again and a rolled-back share may deal. While too few members of the later epoch
 /// are reachable to sign, only the operator can know whether the rest are gone. So the operator is asked on every
 /// network, once for all epochs of that period.
-pub(crate) fn has_word(core: &Core, holding: &Holding, later: Epoch) -> bool {
-    let (guard, epoch) = (holding.guard(), holding.epoch());
+pub(crate) fn operator_allows_resume(cx: &Context, share_state: &EpochState, later: Epoch) -> bool {
+    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
     if guard.outlives(epoch) >= Some(later) {
         return true;
     }
     // Two quorums could spend the same coins.
     if let Err(error) = guard.see_later(epoch, later) {
-        tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
+        tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
     }
     let outlives = reconcile::reached_since(epoch).max(later);
-    let forgets = if holding.is_fenced() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
+    let forgets = if share_state.is_rolled_back() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
     let text = format!(
         "go on with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}): say yes \
          only if all but the members seen now are gone for good, with their shares and backups. Otherwise two quorums \
          could spend the same coins{forgets}"
     );
-    let (request, question) = consent::bound(core, &core.me(), holding.public(), text);
-    let failed = |error| tracing::error!(wallet = holding.name(), %error, "the fence could not be stored");
-    consent::asked(core, holding, request, question).is_ok() && guard.go_on(epoch, outlives).map_err(failed).is_ok()
+    let (request, question) = consent::bound(cx, &cx.me(), share_state.public(), text);
+    let failed = |error| tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
+    consent::asked(cx, share_state, request, question).is_ok() && guard.resume(epoch, outlives).map_err(failed).is_ok()
 }
 
 /// Confirms a restored share once enough other members are in the same epoch, and adopts their address high-water
 /// marks. Takes at most a second.
-pub async fn lift(core: &Arc<Core>, holding: &Arc<Holding>) {
-    if !holding.is_unconfirmed() {
+pub async fn lift(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
+    if !share_state.is_unconfirmed() {
         return;
     }
-    let others: BTreeSet<MemberId> = holding.others().collect();
-    let Ok(field) = plan::probe(core, &others).await else { return };
-    let forced = holding.is_forced();
-    let rows: Vec<_> = field
+    let others: BTreeSet<MemberId> = share_state.others().collect();
+    let Ok(surveyed) = plan::probe(cx, &others).await else { return };
+    let forced = share_state.is_forced();
+    let rows: Vec<_> = surveyed
         .ready
         .iter()
-        .filter_map(|(from, status)| Some((*from, status.wallets.iter().find(|row| row.wallet == holding.wallet())?)))
-        .filter(|(_, row)| row.epoch == holding.epoch() && (forced || (!row.unconfirmed && !row.fenced)))
+        .filter_map(|(from, status)| {
+            Some((*from, status.wallets.iter().find(|row| row.wallet == share_state.wallet())?))
+        })
+        .filter(|(_, row)| row.epoch == share_state.epoch() && (forced || (!row.unconfirmed && !row.fenced)))
         .collect();
-    let needed = usize::from(holding.threshold()) - 1;
+    let needed = usize::from(share_state.threshold()) - 1;
     if rows.len() < needed {
-        tracing::info!(wallet = holding.name(), confirmed = rows.len(), needed, "the restored share waits for others");
+        tracing::info!(
+            wallet = share_state.name(),
+            confirmed = rows.len(),
+            needed,
+            "the restored share waits for others"
+        );
         return;
     }
-    if forced && let Err(why) = admit(core, holding.public(), holding.name(), true).await {
-        return tracing::info!(wallet = holding.name(), why, "the restored share is not taken by force");
+    if forced && let Err(why) = admit(cx, share_state.public(), share_state.name(), true).await {
+        return tracing::info!(wallet = share_state.name(), why, "the restored share is not taken by force");
     }
-    let raised = rows.iter().try_for_each(|(from, row)| address_lease::follow(core, holding, *from, &row.marks));
-    let raised = raised.and_then(|()| holding.confirm());
+    let raised = rows.iter().try_for_each(|(from, row)| address_lease::adopt_marks(cx, share_state, *from, &row.marks));
+    let raised = raised.and_then(|()| share_state.confirm());
     match raised {
-        Ok(()) => tracing::info!(wallet = holding.name(), epoch = %holding.epoch(), "the restored share is confirmed"),
-        Err(error) => tracing::error!(wallet = holding.name(), %error, "a fence could not be lifted"),
+        Ok(()) => {
+            tracing::info!(wallet = share_state.name(), epoch = %share_state.epoch(), "the restored share is confirmed")
+        }
+        Err(error) => tracing::error!(wallet = share_state.name(), %error, "a fence could not be lifted"),
     }
 }

@@ -8,36 +8,36 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::error::QuorumError;
 use crate::protocol::reshare::{Request, run};
-use crate::session::admission::limits::Unasked;
-use crate::share::epoch::Holding;
+use crate::session::admission::limits::Automatic;
+use crate::share::epoch::EpochState;
 use crate::timeouts::REFRESH_HEAD_START;
-use crate::wire::RedealKind;
+use crate::wire::ReshareKind;
 
 /// Refreshes the shares of a wallet if a refresh is due.
-pub(crate) async fn refresh_when_due(core: &Arc<Core>, holding: &Arc<Holding>) {
-    let Some(interval) = core.policy().refresh_interval else { return };
-    let since = match holding.dealt_at(core.chain().now()) {
+pub(crate) async fn refresh_when_due(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
+    let Some(interval) = cx.membership().refresh_interval else { return };
+    let since = match share_state.started_at(cx.chain().now()) {
         Ok(since) => since,
         Err(error) => {
-            return tracing::error!(wallet = holding.name(), %error, "the time of the last refresh is unknown");
+            return tracing::error!(wallet = share_state.name(), %error, "the time of the last refresh is unknown");
         }
     };
-    let Some(late) = core.chain().now().checked_sub(due(since, interval, holding.me().position())) else { return };
+    let Some(late) = cx.chain().now().checked_sub(due(since, interval, share_state.me().position())) else { return };
     let missed = late / interval.as_secs().max(1) + 1;
-    if holding.share().is_none() {
-        if holding.later().tells_missed(missed) {
+    if share_state.share().is_none() {
+        if share_state.later().should_log_missed(missed) {
             tracing::warn!(
-                wallet = holding.name(),
+                wallet = share_state.name(),
                 "it is time to refresh the shares (-refreshinterval), and this member's is locked: unlock it with walletpassphrase"
             );
         }
         return;
     }
-    if core.limits.may_try(holding.wallet(), Unasked::Refresh) {
-        refresh(core, holding, missed).await;
+    if cx.limits.may_try(share_state.wallet(), Automatic::Refresh) {
+        refresh(cx, share_state, missed).await;
     }
 }
 
@@ -48,21 +48,23 @@ fn due(since: u64, interval: Duration, position: usize) -> u64 {
 }
 
 /// `missed` is the number of refreshes that have come due in this epoch.
-async fn refresh(core: &Arc<Core>, holding: &Arc<Holding>, missed: u64) {
-    let request = Request { kind: RedealKind::Refresh, roster: holding.public().roster.clone(), unasked: true };
-    match run(core, holding, &request).await {
-        Ok(done) => tracing::info!(wallet = holding.name(), epoch = %done.keys.epoch, "shares refreshed as scheduled"),
-        Err(QuorumError::CannotRedeal { missing, .. }) if !missing.0.is_empty() => {
-            if holding.later().tells_missed(missed) {
+async fn refresh(cx: &Arc<Context>, share_state: &Arc<EpochState>, missed: u64) {
+    let request = Request { kind: ReshareKind::Refresh, roster: share_state.public().roster.clone(), unasked: true };
+    match run(cx, share_state, &request).await {
+        Ok(done) => {
+            tracing::info!(wallet = share_state.name(), epoch = %done.keys.epoch, "shares refreshed as scheduled")
+        }
+        Err(QuorumError::CannotReshare { missing, .. }) if !missing.0.is_empty() => {
+            if share_state.later().should_log_missed(missed) {
                 tracing::warn!(
-                    wallet = holding.name(),
+                    wallet = share_state.name(),
                     %missing,
                     "it is time to refresh the shares (-refreshinterval), which waits until all members take part; refreshshares leaves out who is away"
                 );
             }
         }
         Err(error) => {
-            tracing::warn!(wallet = holding.name(), %error, "the scheduled refresh failed; trying again later")
+            tracing::warn!(wallet = share_state.name(), %error, "the scheduled refresh failed; trying again later")
         }
     }
 }

@@ -12,14 +12,14 @@ use std::time::Duration;
 use bitcoin::Network;
 use tss_wallet::{MemberId, PublicKeys, Roster, Split};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::reshare::decode_keys;
-use crate::session::channel::{Heard, Link};
+use crate::session::channel::{Received, Session};
 use crate::session::table::SessionKind;
 use crate::wire::refusal::Refusal;
-use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, Status, Topic};
+use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, SessionHeader, Status};
 
 /// The maximum number of earlier epochs' public keys accepted from one member.
 const MAX_EARLIER: usize = 64;
@@ -28,7 +28,7 @@ const MAX_BEHIND: u32 = 6;
 
 /// The answers to a survey.
 #[derive(Default)]
-pub(crate) struct Field {
+pub(crate) struct Survey {
     /// The members that can take part in a ceremony, with their reported status.
     pub ready: BTreeMap<MemberId, Status>,
     /// The members that cannot take part, with the reason.
@@ -40,94 +40,94 @@ pub(crate) struct Field {
 /// Asks the members in `how` for their status, and those in `keys` for the wallet's public keys. Returns when all have
 /// answered or the timeout expires.
 pub(crate) async fn ask(
-    core: &Core,
-    topic: Topic,
+    cx: &Context,
+    header: SessionHeader,
     how: &BTreeSet<MemberId>,
     keys: &BTreeSet<MemberId>,
-    patience: Duration,
-) -> Result<Field, QuorumError> {
-    let info = core.session_info(&topic, SessionKind::Probe, core.me());
-    let inbox = core.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-    let link = Link::new(&core.peers, topic, inbox, how.union(keys).copied());
-    let deadline = Instant::now() + patience;
-    let mut field = Field::default();
-    let mut unheard: BTreeSet<MemberId> = how.intersection(link.others()).copied().collect();
-    let mut unshown: BTreeSet<MemberId> = keys.intersection(link.others()).copied().collect();
+    timeout: Duration,
+) -> Result<Survey, QuorumError> {
+    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let channel = Session::new(&cx.peers, header, inbox, how.union(keys).copied());
+    let deadline = Instant::now() + timeout;
+    let mut surveyed = Survey::default();
+    let mut unheard: BTreeSet<MemberId> = how.intersection(channel.others()).copied().collect();
+    let mut unshown: BTreeSet<MemberId> = keys.intersection(channel.others()).copied().collect();
     let mut told_earlier = BTreeSet::new();
-    for member in link.others() {
-        let reached = (!unheard.contains(member) || link.send(*member, 0, &Message::Probe))
-            && (!unshown.contains(member) || link.send(*member, 0, &Message::AskKeys));
+    for member in channel.others() {
+        let reached = (!unheard.contains(member) || channel.send(*member, 0, &Message::Probe))
+            && (!unshown.contains(member) || channel.send(*member, 0, &Message::AskKeys));
         if !reached {
             unshown.remove(member);
             if unheard.remove(member) {
-                field.missing.insert(*member, core.peers.unreachable(*member));
+                surveyed.missing.insert(*member, cx.peers.unreachable(*member));
             }
         }
     }
     while !unheard.is_empty() || !unshown.is_empty() {
-        match link.next(deadline).await {
-            Heard::Message(from, Message::Status(status)) if unheard.remove(&from) => match unfit(core, &status) {
+        match channel.next(deadline).await {
+            Received::Message(from, Message::Status(status)) if unheard.remove(&from) => match unfit(cx, &status) {
                 Some(why) => {
-                    field.missing.insert(from, Missing { member: from, why });
+                    surveyed.missing.insert(from, Missing { member: from, why });
                 }
                 None => {
-                    field.ready.insert(from, status);
+                    surveyed.ready.insert(from, status);
                 }
             },
-            Heard::Message(from, Message::Earlier(keys))
+            Received::Message(from, Message::Earlier(keys))
                 if unshown.contains(&from) && keys.len() <= MAX_EARLIER && told_earlier.insert(from) =>
             {
-                field.shown.extend(keys.iter().filter_map(decode_keys).map(|keys| (from, keys)));
+                surveyed.shown.extend(keys.iter().filter_map(decode_keys).map(|keys| (from, keys)));
             }
-            Heard::Message(from, Message::Keys(keys)) if unshown.remove(&from) => {
-                field.shown.extend(keys.as_ref().and_then(decode_keys).map(|keys| (from, keys)));
+            Received::Message(from, Message::Keys(keys)) if unshown.remove(&from) => {
+                surveyed.shown.extend(keys.as_ref().and_then(decode_keys).map(|keys| (from, keys)));
             }
-            Heard::Message(..) => {}
-            Heard::Down(member) => {
+            Received::Message(..) => {}
+            Received::Down(member) => {
                 unshown.remove(&member);
                 if unheard.remove(&member) {
-                    field.missing.insert(member, core.peers.unreachable(member));
+                    surveyed.missing.insert(member, cx.peers.unreachable(member));
                 }
             }
-            Heard::Stop => return Err(QuorumError::Stopped),
-            Heard::Deadline => break,
+            Received::Stop => return Err(QuorumError::Stopped),
+            Received::Deadline => break,
         }
     }
     // Put a member's current keys before its earlier ones.
-    field.shown.sort_by_key(|(_, keys)| std::cmp::Reverse(keys.epoch));
-    field.missing.extend(unheard.into_iter().map(|member| (member, Missing::silent(member))));
-    Ok(field)
+    surveyed.shown.sort_by_key(|(_, keys)| std::cmp::Reverse(keys.epoch));
+    surveyed.missing.extend(unheard.into_iter().map(|member| (member, Missing::silent(member))));
+    Ok(surveyed)
 }
 
 /// The reason why a member cannot take part in a ceremony now, judging by its reported status.
-fn unfit(core: &Core, status: &Status) -> Option<Absence> {
+fn unfit(cx: &Context, status: &Status) -> Option<Absence> {
     if status.version != PROTOCOL_VERSION {
         return Some(Absence::Refused(Refusal::OtherVersion(status.version)));
     }
-    if core.network() == Network::Regtest {
+    if cx.network() == Network::Regtest {
         return None;
     }
-    let (theirs, mine) = (status.tip_height, core.chain().tip().height);
+    let (theirs, mine) = (status.tip_height, cx.chain().tip().height);
     if theirs.saturating_add(MAX_BEHIND) < mine {
         return Some(Absence::ChainBehind { theirs, mine });
     }
     let buried = theirs.saturating_sub(MAX_FORK);
-    let known = core.chain().active_hash(buried)?;
+    let known = cx.chain().active_hash(buried)?;
     (known != status.buried).then_some(Absence::OtherChain { height: buried, hash: status.buried })
 }
 
 /// The latest believable epoch in `later`. It must be reported by t members of the roster of `known` or, because
 /// membership may have changed, of this node's configured co-signers; or be linked to `known` by threshold signatures.
 pub(crate) fn later_epoch<'a>(
-    core: &Core,
+    cx: &Context,
     known: &PublicKeys,
     later: &[&'a PublicKeys],
     shown: &[(MemberId, PublicKeys)],
 ) -> Option<&'a PublicKeys> {
-    let configured = core.policy().cosigners.into_iter().chain([core.me()]).collect();
+    let configured = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
     let configured = Roster::new(known.roster.threshold(), configured, Split::Accepted).ok();
     let rosters = [Some(&known.roster), configured.as_ref()].into_iter().flatten();
-    let shown = rosters.filter_map(|roster| believed(later, shown, roster));
+    let shown = rosters.filter_map(|roster| proven(later, shown, roster));
     shown.chain(signed_for(later, known)).max_by_key(|keys| keys.epoch)
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn witnesses(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, ros
 }
 
 /// The last of `keys` that a threshold of the roster's members report.
-pub(crate) fn believed<'a>(
+pub(crate) fn proven<'a>(
     keys: &[&'a PublicKeys],
     shown: &[(MemberId, PublicKeys)],
     roster: &Roster,

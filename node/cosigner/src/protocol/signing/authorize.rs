@@ -13,26 +13,26 @@ use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::wallet::signing::{GroupSignature, SigningItem, apply_signatures};
 use tss_wallet::{MemberId, SessionId, Signature};
 
-use crate::context::Core;
-use crate::env::chain::{Chain, PoolMark};
+use crate::context::Context;
+use crate::env::chain::PoolMark;
 use crate::error::QuorumError;
 use crate::protocol::signing::signer;
 use crate::protocol::{address_lease, gossip, idempotency, rollback};
-use crate::share::enforcer::{Decision, Guard};
-use crate::share::epoch::Holding;
-use crate::share::leases::MAX_HEARD;
-use crate::share::report::note;
+use crate::share::enforcer::{Decision, PolicyEnforcer};
+use crate::share::epoch::EpochState;
+use crate::share::leases::MAX_REPORTED;
+use crate::share::report::audit;
 use crate::validate::facts::facts;
-use crate::validate::mempool::{acceptable, objection, tested};
+use crate::validate::mempool::{acceptable, objection, test_with_parents};
 use crate::validate::request::Checked;
-use crate::validate::summary::{Asking, entry, question, unsigned};
+use crate::validate::summary::{Requester, approval_request, entry, unsigned};
 use crate::wire::refusal::Refusal;
 
 /// An authorized request and the facts behind the decision. Dropping it frees its policy reservation, unless a partial
 /// signature was released.
 #[derive(Debug)]
 pub struct Allowed {
-    guard: Arc<Guard>,
+    guard: Arc<PolicyEnforcer>,
     facts: Facts,
     /// The mempool state in which the transaction was found acceptable.
     acceptable_at: Option<PoolMark>,
@@ -48,46 +48,51 @@ pub struct Allowed {
 
 impl Drop for Allowed {
     fn drop(&mut self) {
-        self.guard.let_go(&self.facts.request);
+        self.guard.cancel_reservation(&self.facts.request);
     }
 }
 
 /// Runs the checks that precede the policy.
-async fn ready(core: &Core, holding: &Holding, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
-    holding.remembers()?;
-    rollback::confirmed(core, holding).await?;
-    if holding.guard().wants_acceptance() { acceptable(core, checked).await } else { Ok(None) }
+async fn ready(cx: &Context, share_state: &EpochState, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
+    share_state.check_not_rolled_back()?;
+    rollback::check_compared(cx, share_state).await?;
+    if share_state.enforcer().wants_acceptance() { acceptable(cx, checked).await } else { Ok(None) }
 }
 
 /// Authorizes or refuses a request. The outcome goes to the audit log; an authorization is durable once the policy
 /// enforcer has synced to disk.
-pub async fn decide(core: &Core, holding: &Holding, asking: &Asking, checked: &Checked) -> Result<Allowed, Refusal> {
-    let entry = entry(core, asking, checked);
-    let acceptable_at = match ready(core, holding, checked).await {
+pub async fn decide(
+    cx: &Context,
+    share_state: &EpochState,
+    asking: &Requester,
+    checked: &Checked,
+) -> Result<Allowed, Refusal> {
+    let entry = entry(cx, asking, checked);
+    let acceptable_at = match ready(cx, share_state, checked).await {
         Ok(mark) => mark,
         Err(refusal) => {
-            refused(holding, entry, &refusal);
+            refused(share_state, entry, &refusal);
             return Err(refusal);
         }
     };
-    let facts = facts(core, asking.coordinator, checked);
-    let question = question(core, holding, asking, checked);
-    match holding.guard().decide(&facts, entry.clone(), question) {
+    let facts = facts(cx, asking.coordinator, checked);
+    let question = approval_request(cx, share_state, asking, checked);
+    match share_state.enforcer().decide(&facts, entry.clone(), question) {
         Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
-            let guard = Arc::clone(holding.guard());
+            let guard = Arc::clone(share_state.enforcer());
             let count = guard.count();
             let (logged, is_news) = (decision != Decision::Sign { logged: false }, decision != Decision::Repeated);
             Ok(Allowed { guard, facts, acceptable_at, entry, logged, is_news, count })
         }
         Ok(Decision::Refuse(denial)) => Err(Refusal::Policy(denial)),
-        Ok(Decision::Crowded) => Err(Refusal::TooManyQuestions),
+        Ok(Decision::Crowded) => Err(Refusal::TooManyApprovals),
         Ok(Decision::Wait(asked)) => {
             // The request is retried every few moments, so announce it only when it is first opened.
             if asked.opened {
-                core.env().observer.decided("ask");
-                core.announce_approval(holding, &facts.request);
+                cx.env().observer.decided("ask");
+                cx.announce_approval(share_state, &facts.request);
                 tracing::info!(
-                    wallet = holding.name(), request = %SessionId(facts.request), coordinator = %asking.coordinator,
+                    wallet = share_state.name(), request = %SessionId(facts.request), coordinator = %asking.coordinator,
                     expires = asked.expires, "a request waits for this node's operator (listpendingapprovals)"
                 );
             }
@@ -100,66 +105,77 @@ pub async fn decide(core: &Core, holding: &Holding, asking: &Asking, checked: &C
 /// The final check before a partial signature is released: the mempool and the current policy must still accept the
 /// request. On success the release is in the audit log, the policy's accounting is on disk, and this member's signing
 /// counter has been sent to the other members.
-pub async fn release(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
-    let released = match watch_change(core, holding, allowed, checked) {
-        Ok(()) => look_again(core, holding, allowed, checked).await,
+pub async fn release(
+    cx: &Context,
+    share_state: &EpochState,
+    allowed: &Allowed,
+    checked: &Checked,
+) -> Result<(), Refusal> {
+    let released = match watch_change(cx, share_state, allowed, checked) {
+        Ok(()) => check_before_release(cx, share_state, allowed, checked).await,
         refused => refused,
     };
     match &released {
-        Ok(()) => rollback::announce(core, holding),
-        Err(refusal) => refused(holding, allowed.entry.clone(), refusal),
+        Ok(()) => rollback::announce(cx, share_state),
+        Err(refusal) => refused(share_state, allowed.entry.clone(), refusal),
     }
     released
 }
 
 /// Makes the wallet watch the transaction's change addresses, which may lie beyond the watched range, before a partial
 /// signature is released.
-fn watch_change(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+fn watch_change(cx: &Context, share_state: &EpochState, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
     if checked.reach.is_empty() {
         return Ok(());
     }
-    address_lease::follow(core, holding, allowed.facts.coordinator, &checked.reach)
+    address_lease::adopt_marks(cx, share_state, allowed.facts.coordinator, &checked.reach)
         .map_err(|error| Refusal::Storage(error.to_string()))?;
-    let marks = holding.leases().marks();
+    let marks = share_state.leases().high_water_marks();
     let is_watched = |(chain, end): &(ChainId, u32)| marks.iter().any(|(of, mark)| of == chain && mark >= end);
-    if checked.reach.iter().all(is_watched) { Ok(()) } else { Err(Refusal::UnusedAddresses(MAX_HEARD)) }
+    if checked.reach.iter().all(is_watched) { Ok(()) } else { Err(Refusal::UnusedAddresses(MAX_REPORTED)) }
 }
 
 /// Builds the audit log entry for the release of a partial signature. The request's details are included only if they
 /// were not logged with the decision.
-fn share_left(decision: &Entry, logged: bool, time: u64) -> Entry {
+fn release_entry(decision: &Entry, logged: bool, time: u64) -> Entry {
     let detail = if logged { String::new() } else { decision.detail.clone() };
     Entry { time, kind: Kind::Signed, outcome: "share".to_owned(), detail, ..decision.clone() }
 }
 
-async fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+async fn check_before_release(
+    cx: &Context,
+    share_state: &EpochState,
+    allowed: &Allowed,
+    checked: &Checked,
+) -> Result<(), Refusal> {
     // The operator may have suspended a member since the session began.
-    let (suspended, coordinator) = (holding.suspended(), allowed.facts.coordinator);
-    if let Some(member) = [core.me(), coordinator].iter().find(|member| suspended.contains(member)) {
+    let (suspended, coordinator) = (share_state.suspended(), allowed.facts.coordinator);
+    if let Some(member) = [cx.me(), coordinator].iter().find(|member| suspended.contains(member)) {
         return Err(Refusal::Suspended(crate::wire::refusal::peer_name(member)));
     }
     // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked. For other
     // coordinators, check the current share: it may belong to another epoch, in which the coordinator is not a member.
-    if coordinator != core.me() {
-        let now = core.shares.holding(&holding.wallet()).filter(|now| now.share().is_some()).ok_or(Refusal::Locked)?;
+    if coordinator != cx.me() {
+        let now = cx.shares.get(&share_state.wallet()).filter(|now| now.share().is_some()).ok_or(Refusal::Locked)?;
         if now.index_of(&coordinator).is_none() {
             return Err(Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)));
         }
     }
-    holding.remembers()?;
-    let unchanged = allowed.acceptable_at.is_some_and(|mark| core.chain().pool_mark() == Some(mark));
-    if holding.guard().wants_acceptance() && !unchanged {
-        acceptable(core, checked).await?;
+    share_state.check_not_rolled_back()?;
+    let unchanged = allowed.acceptable_at.is_some_and(|mark| cx.chain().pool_mark() == Some(mark));
+    if share_state.enforcer().wants_acceptance() && !unchanged {
+        acceptable(cx, checked).await?;
     }
-    idempotency::fits(holding, checked)?;
-    let entry = allowed.is_news.then(|| share_left(&allowed.entry, allowed.logged, core.chain().now()));
-    holding.guard().release(&facts(core, coordinator, checked), allowed.entry.time, entry.as_ref())?;
+    idempotency::check_consistent(share_state, checked)?;
+    let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, cx.chain().now()));
+    share_state.enforcer().release(&facts(cx, coordinator, checked), allowed.entry.time, entry.as_ref())?;
     // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
     // its only record and must be synced too.
-    let settled = if allowed.logged { holding.guard().settle_up_to(allowed.count) } else { holding.guard().settle() };
+    let settled =
+        if allowed.logged { share_state.enforcer().sync_up_to(allowed.count) } else { share_state.enforcer().sync() };
     settled.map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
-    match holding.payments().remember_payment(name, *txid, &checked.own) {
+    match share_state.payments().remember_payment(name, *txid, &checked.own) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Refusal::OtherTransaction),
         Err(error) => Err(Refusal::Storage(error.to_string())),
@@ -167,15 +183,15 @@ async fn look_again(core: &Core, holding: &Holding, allowed: &Allowed, checked: 
 }
 
 /// Logs a request that was refused before authorization, with its coordinator, its transaction and the reason.
-pub fn turned_away(
-    core: &Core,
-    holding: &Holding,
+pub fn log_early_refusal(
+    cx: &Context,
+    share_state: &EpochState,
     (coordinator, session): (MemberId, Option<SessionId>),
     txid: Option<Txid>,
     refusal: &Refusal,
 ) {
     let entry = Entry {
-        time: core.chain().now(),
+        time: cx.chain().now(),
         kind: Kind::Request,
         request: None,
         session,
@@ -184,112 +200,114 @@ pub fn turned_away(
         outcome: String::new(),
         detail: String::new(),
     };
-    refused(holding, entry, refusal);
+    refused(share_state, entry, refusal);
 }
 
 /// Logs the failure of a request that this member authorized and coordinated.
-pub fn failed(core: &Core, holding: &Holding, allowed: &Allowed, error: &QuorumError) {
-    let (time, outcome, detail) = (core.chain().now(), "failed".to_owned(), error.to_string());
-    if let Err(error) = holding.guard().log_now_and_then(Entry { time, outcome, detail, ..allowed.entry.clone() }) {
-        tracing::error!(wallet = holding.name(), %error, "the audit log could not be written");
+pub fn failed(cx: &Context, share_state: &EpochState, allowed: &Allowed, error: &QuorumError) {
+    let (time, outcome, detail) = (cx.chain().now(), "failed".to_owned(), error.to_string());
+    if let Err(error) =
+        share_state.enforcer().log_rate_limited(Entry { time, outcome, detail, ..allowed.entry.clone() })
+    {
+        tracing::error!(wallet = share_state.name(), %error, "the audit log could not be written");
     }
 }
 
-pub(crate) fn refused(holding: &Holding, entry: Entry, refusal: &Refusal) {
-    if let Err(error) = holding.guard().log_refusal(entry, refusal) {
-        tracing::error!(wallet = holding.name(), %error, "the audit log could not be written");
+pub(crate) fn refused(share_state: &EpochState, entry: Entry, refusal: &Refusal) {
+    if let Err(error) = share_state.enforcer().log_refusal(entry, refusal) {
+        tracing::error!(wallet = share_state.name(), %error, "the audit log could not be written");
     }
 }
 
 /// Dry run that writes nothing. Returns the policy's verdict, or the refusal from a check that precedes the policy.
-pub async fn would(
-    core: &Core,
-    holding: &Holding,
+pub async fn dry_run(
+    cx: &Context,
+    share_state: &EpochState,
     coordinator: MemberId,
     checked: &Checked,
 ) -> Result<Verdict, Refusal> {
-    let party = holding
+    let party = share_state
         .index_of(&coordinator)
         .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
-    signer::ready_share(holding, &[core.me(), coordinator])?;
-    signer::bans_beside(holding, &[party], &signer::sign_items(checked))?;
-    ready(core, holding, checked).await?;
-    Ok(holding.guard().would(&facts(core, coordinator, checked), core.chain().now()))
+    signer::ready_share(share_state, &[cx.me(), coordinator])?;
+    signer::bans_beside(share_state, &[party], &signer::sign_items(checked))?;
+    ready(cx, share_state, checked).await?;
+    Ok(share_state.enforcer().dry_run(&facts(cx, coordinator, checked), cx.chain().now()))
 }
 
 /// Waits until the decisions are on disk. Releasing a partial signature waits for this too; a caller with idle time can
 /// do it earlier.
-pub fn settle(holding: &Holding) -> Result<(), Refusal> {
-    holding.guard().settle().map_err(|error| Refusal::Storage(error.to_string()))
+pub fn sync(share_state: &EpochState) -> Result<(), Refusal> {
+    share_state.enforcer().sync().map_err(|error| Refusal::Storage(error.to_string()))
 }
 
 /// Lists the peer IDs of the signers of a locally open session.
-fn signers(core: &Core, session: Option<SessionId>) -> String {
-    let signers = session.map(|id| core.sessions.signers(&id)).unwrap_or_default();
+fn signers(cx: &Context, session: Option<SessionId>) -> String {
+    let signers = session.map(|id| cx.sessions.signers(&id)).unwrap_or_default();
     signers.iter().map(crate::wire::refusal::peer_name).collect::<Vec<_>>().join(", ")
 }
 
 /// Logs a completed signing session: what was signed, by whom, and whether the local mempool accepts the finished
 /// transaction. The coordinator also sends the transaction to the other members to test.
 pub fn signed(
-    core: &Core,
-    holding: &Holding,
-    asking: &Asking,
+    cx: &Context,
+    share_state: &EpochState,
+    asking: &Requester,
     allowed: &Allowed,
     checked: &Checked,
     signatures: &[Signature],
 ) {
     let tx = finished(checked, signatures);
     let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
-    let mut detail = format!("{} signatures by {}", signatures.len(), signers(core, asking.session));
+    let mut detail = format!("{} signatures by {}", signatures.len(), signers(cx, asking.session));
     // A participant knows of the other signers only through the coordinator.
-    if asking.coordinator != core.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
+    if asking.coordinator != cx.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
         detail.push_str(", as its coordinator says");
     }
     if let Some(tx) = &tx {
-        match objection(core.chain().test_accept(tx)) {
+        match objection(cx.chain().test_accept(tx)) {
             None => detail.push_str("; acceptable to the mempool"),
             Some(objection) => {
-                tracing::info!(wallet = holding.name(), objection, "a finished transaction is not acceptable");
+                tracing::info!(wallet = share_state.name(), objection, "a finished transaction is not acceptable");
                 detail.push_str(&format!("; {objection}"));
             }
         }
-        if asking.coordinator == core.me() {
-            gossip::finished(core, holding, tx);
+        if asking.coordinator == cx.me() {
+            gossip::finished(cx, share_state, tx);
         }
     }
     if allowed.is_news {
         let outcome = "signed".to_owned();
-        note(holding, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(core, asking, checked) });
+        audit(share_state, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(cx, asking, checked) });
     }
 }
 
 /// Tests a transaction that was signed in several sessions, and sends it to the other members to test. Each session is
 /// already in the audit log.
-pub async fn finished_in_parts(core: &Core, holding: &Holding, checked: &Checked, signatures: &[Signature]) {
+pub async fn finished_in_parts(cx: &Context, share_state: &EpochState, checked: &Checked, signatures: &[Signature]) {
     if let Some(tx) = finished(checked, signatures) {
-        try_finished(core, holding, core.me(), &tx).await;
-        gossip::finished(core, holding, &tx);
+        try_finished(cx, share_state, cx.me(), &tx).await;
+        gossip::finished(cx, share_state, &tx);
     }
 }
 
 /// Tests a finished transaction against the local mempool, unless its coordinator is suspended. A rejection goes to
 /// both the node's log and the audit log.
-pub async fn try_finished(core: &Core, holding: &Holding, coordinator: MemberId, transaction: &Transaction) {
-    if holding.suspended().contains(&coordinator) {
+pub async fn try_finished(cx: &Context, share_state: &EpochState, coordinator: MemberId, transaction: &Transaction) {
+    if share_state.suspended().contains(&coordinator) {
         return;
     }
-    let Some(objection) = objection(tested(core, transaction).await) else {
+    let Some(objection) = objection(test_with_parents(cx, transaction).await) else {
         // An open approval request for this transaction is now obsolete.
-        if let Err(error) = holding.guard().end_question(&unsigned(transaction, &[])) {
-            tracing::error!(wallet = holding.name(), %error, "a question that is over could not be removed");
+        if let Err(error) = share_state.enforcer().close_approval(&unsigned(transaction, &[])) {
+            tracing::error!(wallet = share_state.name(), %error, "a question that is over could not be removed");
         }
         return;
     };
     let txid = transaction.compute_txid();
-    tracing::warn!(wallet = holding.name(), %coordinator, %txid, objection, "a finished transaction is not acceptable");
+    tracing::warn!(wallet = share_state.name(), %coordinator, %txid, objection, "a finished transaction is not acceptable");
     let entry = Entry {
-        time: core.chain().now(),
+        time: cx.chain().now(),
         kind: Kind::Signed,
         request: None,
         session: None,
@@ -298,7 +316,7 @@ pub async fn try_finished(core: &Core, holding: &Holding, coordinator: MemberId,
         outcome: String::new(),
         detail: "finished".to_owned(),
     };
-    refused(holding, entry, &Refusal::Mempool(objection));
+    refused(share_state, entry, &Refusal::Mempool(objection));
 }
 
 /// Assembles the final transaction, if this session produced all the signatures it needs.
@@ -334,7 +352,7 @@ mod tests {
             outcome: "sign".to_owned(),
             detail: "pays".to_owned(),
         };
-        let left = |logged: bool| share_left(&decision, logged, 2);
+        let left = |logged: bool| release_entry(&decision, logged, 2);
         assert_eq!((left(true).outcome.as_str(), left(true).detail.as_str(), left(true).time), ("share", "", 2));
         assert_eq!((left(false).detail.as_str(), left(false).request), ("pays", decision.request));
     }

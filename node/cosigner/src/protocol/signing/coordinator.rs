@@ -25,24 +25,24 @@ use keyless_p2p::cosigners::peer_id_of;
 use tss_wallet::sign::MAX_ECDSA_ITEMS;
 use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, Signature};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
 use crate::protocol::signing::authorize::{self, Allowed};
-use crate::protocol::signing::coordinator::selection::{Candidate, Field};
+use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
 use crate::protocol::signing::signer::{members_of, needs_ecdsa, sign_items};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::table::{SessionInfo, SessionKind};
-use crate::share::epoch::Holding;
-use crate::share::reservations::coins::TakenCoins;
+use crate::share::epoch::EpochState;
+use crate::share::reservations::coins::ReservedCoins;
 use crate::timeouts::{BUSY_BACKOFF, PROMPT_REFUSAL};
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
-use crate::validate::summary::Asking;
+use crate::validate::summary::Requester;
 use crate::wire::refusal::Refusal;
-use crate::wire::{CoinChoice, SignRequest, Subject, Topic};
+use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject};
 
 /// The maximum number of ECDSA inputs in one signing chunk, which keeps the largest message below a few megabytes.
 const CHUNK: usize = if MAX_ECDSA_ITEMS < 100 { MAX_ECDSA_ITEMS } else { 100 };
@@ -74,13 +74,13 @@ impl Default for Terms<'_> {
 
 /// Signs a subject with the quorum. Returns one signature for each item of the subject, in the same order.
 pub async fn sign(
-    core: &Core,
-    holding: &Arc<Holding>,
+    cx: &Context,
+    share_state: &Arc<EpochState>,
     subject: &Subject,
     terms: Terms<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
     let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
-    let result = coordinate(core, holding, subject, terms, &waited, &released).await;
+    let result = coordinate(cx, share_state, subject, terms, &waited, &released).await;
     let what = match &result {
         Ok(_) => "signed",
         // The caller selects other coins.
@@ -90,42 +90,48 @@ pub async fn sign(
         Err(QuorumError::TimedOut { .. } | QuorumError::NotApproved { .. }) => "timed out",
         Err(_) => "failed",
     };
-    core.env().observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
+    cx.env().observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
     result.map_err(|error| if released.get() { QuorumError::HalfSigned(Box::new(error)) } else { error })
 }
 
 async fn coordinate(
-    core: &Core,
-    holding: &Arc<Holding>,
+    cx: &Context,
+    share_state: &Arc<EpochState>,
     subject: &Subject,
     terms: Terms<'_>,
     waited: &Cell<Duration>,
     released: &Cell<bool>,
 ) -> Result<Vec<Signature>, QuorumError> {
-    if let Some(refusal) = holding.own_refusal(&core.me()) {
+    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
         return Err(QuorumError::OwnRefusal(refusal));
     }
     let started = Instant::now();
     let mut signatures = Vec::new();
-    let parts = parts(subject);
+    let parts = chunks(subject);
     let several = parts.len() > 1;
     let opened = RefCell::new(None);
     for part in parts {
-        let marks = holding.leases().marks();
-        let checked = request::check(facts::own(core, holding, &marks), &part, terms.idempotency_key);
+        let marks = share_state.leases().high_water_marks();
+        let checked = request::check(facts::own(cx, share_state, &marks), &part, terms.idempotency_key);
         let checked = checked.map_err(|refusal| {
-            authorize::turned_away(core, holding, (core.me(), None), request::txid_of(&part, core.network()), &refusal);
+            authorize::log_early_refusal(
+                cx,
+                share_state,
+                (cx.me(), None),
+                request::txid_of(&part, cx.network()),
+                &refusal,
+            );
             QuorumError::OwnRefusal(refusal)
         })?;
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
         signatures.extend(
-            epoch_retry::across(core, holding, async |holding, other_epoch| {
-                let time = core.signing_timeout + rounds::allowance(&sign_items(&checked), holding.threshold());
+            epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
+                let time = cx.signing_timeout + rounds::extra_time(&sign_items(&checked), share_state.threshold());
                 let request = Request {
-                    core,
-                    holding,
+                    cx,
+                    share_state,
                     opened: &opened,
                     subject: part.clone(),
                     checked: checked.clone(),
@@ -147,18 +153,21 @@ async fn coordinate(
         );
     }
     if several
-        && let Ok(whole) =
-            request::check(facts::own(core, holding, &holding.leases().marks()), subject, terms.idempotency_key)
+        && let Ok(whole) = request::check(
+            facts::own(cx, share_state, &share_state.leases().high_water_marks()),
+            subject,
+            terms.idempotency_key,
+        )
     {
-        authorize::finished_in_parts(core, holding, &whole, &signatures).await;
+        authorize::finished_in_parts(cx, share_state, &whole, &signatures).await;
     }
-    let wallet = holding.name();
+    let wallet = share_state.name();
     tracing::info!(wallet, signatures = signatures.len(), ms = started.elapsed().as_millis(), "signed by the quorum");
     Ok(signatures)
 }
 
 /// Splits a transaction with very many inputs into chunks that are signed separately.
-fn parts(subject: &Subject) -> Vec<Subject> {
+fn chunks(subject: &Subject) -> Vec<Subject> {
     match subject {
         Subject::Transaction { psbt, inputs, change, .. } if inputs.len() > CHUNK => (0..inputs.len())
             .step_by(CHUNK)
@@ -176,8 +185,8 @@ fn parts(subject: &Subject) -> Vec<Subject> {
 }
 
 struct Request<'a> {
-    core: &'a Core,
-    holding: &'a Holding,
+    cx: &'a Context,
+    share_state: &'a EpochState,
     /// The unlocked share that the request started with.
     opened: &'a RefCell<Option<Arc<KeyShare>>>,
     subject: Subject,
@@ -208,7 +217,7 @@ impl Request<'_> {
     async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
         let mut coins = match (self.terms.coins, self.checked.txid) {
             (CoinChoice::Wallet, Some(txid)) => {
-                let taken = self.holding.take_coins(self.core.me(), txid, &self.checked.inputs);
+                let taken = self.share_state.reserve_coins(self.cx.me(), txid, &self.checked.inputs);
                 let failed = |refusal: Refusal| match self.coin_of(&refusal) {
                     Some(coin) => QuorumError::CoinTaken(coin),
                     None => QuorumError::OwnRefusal(refusal),
@@ -217,19 +226,19 @@ impl Request<'_> {
             }
             _ => None,
         };
-        idempotency::admit(self.holding, &self.core.me(), &self.checked)
+        idempotency::admit(self.share_state, &self.cx.me(), &self.checked)
             .map_err(|refusal| self.turned_away(refusal))?;
         self.spare_operator()?;
         let allowed = self.own_decision().await?;
-        self.agreed.borrow_mut().insert(self.holding.me());
-        let mut field = Field::after(self.holding.failures().lately(Instant::now()));
-        let result = self.rounds(&mut field, &allowed).await;
+        self.agreed.borrow_mut().insert(self.share_state.me());
+        let mut selection = Selection::after(self.share_state.failures().recent(Instant::now()));
+        let result = self.rounds(&mut selection, &allowed).await;
         match &result {
-            Ok(_) => coins.iter_mut().for_each(TakenCoins::signed),
+            Ok(_) => coins.iter_mut().for_each(ReservedCoins::signed),
             Err(error) => {
-                authorize::failed(self.core, self.holding, &allowed, error);
+                authorize::failed(self.cx, self.share_state, &allowed, error);
                 if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {
-                    self.withdraw_questions(&field);
+                    self.withdraw_questions(&selection);
                 }
             }
         }
@@ -237,18 +246,25 @@ impl Request<'_> {
     }
 
     /// Makes attempts with one signer set after another.
-    async fn rounds(&self, field: &mut Field, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
+    async fn rounds(&self, selection: &mut Selection, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
         let one_round = !needs_ecdsa(&sign_items(&self.checked));
         loop {
-            let tried =
-                if one_round { self.roast(field, allowed).await.map(Some) } else { self.one_set(field, allowed).await };
+            let tried = if one_round {
+                self.roast(selection, allowed).await.map(Some)
+            } else {
+                self.one_set(selection, allowed).await
+            };
             match tried {
                 Ok(Some(signatures)) => return Ok(signatures),
                 Ok(None) => {}
-                Err(QuorumError::NotEnough { .. }) if Instant::now() < self.deadline.get() && self.are_back(field) => {
+                Err(QuorumError::NotEnough { .. })
+                    if Instant::now() < self.deadline.get() && self.are_back(selection) =>
+                {
                     sleep(BUSY_BACKOFF).await;
                 }
-                Err(error) if field.asks() && self.may_suffice(field) => self.wait_for_answers(field, error).await?,
+                Err(error) if selection.asks() && self.may_suffice(selection) => {
+                    self.wait_for_answers(selection, error).await?
+                }
                 // The other payment that spends these coins will soon finish or have to release them.
                 Err(error @ QuorumError::NotEnough { .. }) => {
                     let taken = self.last_taken.get().filter(|_| !self.released.get());
@@ -263,28 +279,28 @@ impl Request<'_> {
     /// the wallet is locked between its chunks.
     fn share(&self) -> Result<Arc<KeyShare>, QuorumError> {
         let mut opened = self.opened.borrow_mut();
-        let of_epoch = opened.take().filter(|share| share.public().epoch == self.holding.epoch());
-        let share = of_epoch.or_else(|| self.holding.share()).ok_or(QuorumError::Locked)?;
+        let of_epoch = opened.take().filter(|share| share.public().epoch == self.share_state.epoch());
+        let share = of_epoch.or_else(|| self.share_state.share()).ok_or(QuorumError::Locked)?;
         *opened = Some(Arc::clone(&share));
         Ok(share)
     }
 
     /// Makes members that disconnected and have since reconnected eligible again. Returns whether there were any.
-    fn are_back(&self, field: &mut Field) -> bool {
-        field.take_back(|member| self.core.peers.is_online(member))
+    fn are_back(&self, selection: &mut Selection) -> bool {
+        selection.take_back(|member| self.cx.peers.is_online(member))
     }
 
     /// Whether enough members remain that have not refused.
-    fn may_suffice(&self, field: &Field) -> bool {
-        let (public, suspended) = (self.holding.public(), self.holding.suspended());
-        let holders = public.holders().filter(|party| *party != self.holding.me());
+    fn may_suffice(&self, selection: &Selection) -> bool {
+        let (public, suspended) = (self.share_state.public(), self.share_state.suspended());
+        let holders = public.holders().filter(|party| *party != self.share_state.me());
         let others = holders.filter_map(|party| public.roster.member(party));
-        let left = others.filter(|member| !suspended.contains(member) && !field.has_refused(member)).count();
-        left + 1 >= usize::from(self.holding.threshold())
+        let left = others.filter(|member| !suspended.contains(member) && !selection.has_refused(member)).count();
+        left + 1 >= usize::from(self.share_state.threshold())
     }
 
     fn turned_away(&self, refusal: Refusal) -> QuorumError {
-        authorize::turned_away(self.core, self.holding, (self.core.me(), None), self.checked.txid, &refusal);
+        authorize::log_early_refusal(self.cx, self.share_state, (self.cx.me(), None), self.checked.txid, &refusal);
         QuorumError::OwnRefusal(refusal)
     }
 
@@ -300,19 +316,19 @@ impl Request<'_> {
     /// selected. The report may be false, so it does not end the last coin selection, and a member that was slow to
     /// report is asked last next time. While other members' operators are being waited for, the coin must also be seen
     /// spent here, because those operators would have to be asked again.
-    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, field: &Field) -> Option<QuorumError> {
-        if *refusal == Refusal::NameHeld && self.checked.named.is_some() {
+    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, selection: &Selection) -> Option<QuorumError> {
+        if *refusal == Refusal::KeyHeld && self.checked.named.is_some() {
             self.later.set(true);
         }
         let coin = self.coin_of(refusal)?;
-        let is_spent = || self.core.host().is_some_and(|host| host.spender(self.holding.wallet(), &coin).is_some());
-        if self.terms.last_draw || field.asks() && !self.waited.get().is_zero() && !is_spent() {
+        let is_spent = || self.cx.host().is_some_and(|host| host.spender(self.share_state.wallet(), &coin).is_some());
+        if self.terms.last_draw || selection.asks() && !self.waited.get().is_zero() && !is_spent() {
             self.last_taken.set(Some(coin));
             self.later.set(true);
             return None;
         }
         if asked.elapsed() > PROMPT_REFUSAL {
-            self.core.peers.suspect(from);
+            self.cx.peers.suspect(from);
         }
         Some(QuorumError::CoinTaken(coin))
     }
@@ -331,13 +347,13 @@ impl Request<'_> {
         if self.terms.coins != CoinChoice::Wallet || self.terms.last_draw {
             return Ok(());
         }
-        let facts = facts::facts(self.core, self.core.me(), &self.checked);
-        self.holding.guard().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
+        let facts = facts::facts(self.cx, self.cx.me(), &self.checked);
+        self.share_state.enforcer().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }
 
-    fn asking(&self, session: Option<SessionId>) -> Asking {
-        Asking {
-            coordinator: self.core.me(),
+    fn asking(&self, session: Option<SessionId>) -> Requester {
+        Requester {
+            coordinator: self.cx.me(),
             session,
             agreed: self.agreed.borrow().iter().copied().collect(),
             approval_seconds: self.answers_by.saturating_duration_since(Instant::now()).as_secs(),
@@ -345,28 +361,28 @@ impl Request<'_> {
     }
 
     /// The `listsigningsessions` row for a session of this request.
-    fn session_info(&self, topic: &Topic) -> SessionInfo {
+    fn session_info(&self, header: &SessionHeader) -> SessionInfo {
         let kind = match self.subject {
             Subject::Transaction { .. } => SessionKind::Transaction,
             Subject::Message { .. } => SessionKind::Message,
         };
-        let mut info = self.core.session_info(topic, kind, self.core.me());
+        let mut info = self.cx.session_info(header, kind, self.cx.me());
         (info.txid, info.payment) = (self.checked.txid, self.terms.payment);
         info.expires = info.started.saturating_add(self.time.as_secs());
         info
     }
 
-    fn timed_out(&self, field: &Field) -> QuorumError {
-        let missing = MissingList(field.out.values().map(|(missing, _)| missing.clone()).collect());
+    fn timed_out(&self, selection: &Selection) -> QuorumError {
+        let missing = MissingList(selection.out.values().map(|(missing, _)| missing.clone()).collect());
         QuorumError::TimedOut { seconds: (self.time + self.lost.get()).as_secs(), missing }
     }
 
     /// The members that may be asked to sign, and those that may not, with the reason.
-    fn candidates(&self, field: &Field, banned: &[MemberId]) -> (Vec<Candidate>, Vec<Missing>) {
+    fn candidates(&self, selection: &Selection, banned: &[MemberId]) -> (Vec<Candidate>, Vec<Missing>) {
         let mut candidates: Vec<Candidate> = Vec::new();
         let mut missing = Vec::new();
-        let public = self.holding.public();
-        for member in self.holding.others() {
+        let public = self.share_state.public();
+        for member in self.share_state.others() {
             if public.roster.index_of(&member).is_some_and(|party| public.absent.contains(&party)) {
                 missing.push(Missing { member, why: Absence::NoShare });
                 continue;
@@ -375,35 +391,35 @@ impl Request<'_> {
                 missing.push(Missing { member, why: Absence::Banned });
                 continue;
             }
-            if self.holding.suspended().contains(&member) {
+            if self.share_state.suspended().contains(&member) {
                 missing.push(Missing { member, why: Absence::Suspended });
                 continue;
             }
-            let status = self.core.peers.carrier().peer(&peer_id_of(member.0));
-            if !self.core.peers.is_online(&member) {
-                missing.push(self.core.peers.unreachable(member));
+            let status = self.cx.peers.carrier().peer(&peer_id_of(member.0));
+            if !self.cx.peers.is_online(&member) {
+                missing.push(self.cx.peers.unreachable(member));
                 continue;
             }
-            if let Some(known) = field.why_not(&member, self.later.get()) {
+            if let Some(known) = selection.why_not(&member, self.later.get()) {
                 missing.push(known.clone());
                 continue;
             }
             let latency = status.and_then(|status| status.latency).unwrap_or(Duration::MAX);
-            candidates.push(Candidate { member, suspect: self.core.peers.suspect_since(&member), latency });
+            candidates.push(Candidate { member, suspect: self.cx.peers.suspect_since(&member), latency });
         }
         (candidates, missing)
     }
 
     /// The fastest t−1 members that are ready, in roster order.
-    fn choose(&self, field: &Field) -> Result<Vec<MemberId>, QuorumError> {
-        let banned = members_of(self.holding, &Vec::from_iter(self.holding.bans()));
-        let needed = usize::from(self.holding.threshold()) - 1;
-        let (candidates, mut missing) = self.candidates(field, &banned);
-        if let Some(set) = field.next(candidates.clone(), needed, &self.core.me()) {
+    fn choose(&self, selection: &Selection) -> Result<Vec<MemberId>, QuorumError> {
+        let banned = members_of(self.share_state, &Vec::from_iter(self.share_state.bans()));
+        let needed = usize::from(self.share_state.threshold()) - 1;
+        let (candidates, mut missing) = self.candidates(selection, &banned);
+        if let Some(set) = selection.next(candidates.clone(), needed, &self.cx.me()) {
             return Ok(set);
         }
         if candidates.len() >= needed {
-            missing.extend(candidates.iter().map(|candidate| match field.out.get(&candidate.member) {
+            missing.extend(candidates.iter().map(|candidate| match selection.out.get(&candidate.member) {
                 Some((known, _)) => known.clone(),
                 None => Missing { member: candidate.member, why: Absence::InFailedSet },
             }));
@@ -413,17 +429,17 @@ impl Request<'_> {
     }
 
     /// The error for when fewer than t−1 other members remain.
-    fn not_enough(&self, field: &Field) -> QuorumError {
-        let needed = usize::from(self.holding.threshold()) - 1;
-        let (candidates, mut missing) = self.candidates(field, &[]);
-        let known = candidates.iter().filter_map(|candidate| field.out.get(&candidate.member));
+    fn not_enough(&self, selection: &Selection) -> QuorumError {
+        let needed = usize::from(self.share_state.threshold()) - 1;
+        let (candidates, mut missing) = self.candidates(selection, &[]);
+        let known = candidates.iter().filter_map(|candidate| selection.out.get(&candidate.member));
         missing.extend(known.map(|(missing, _)| missing.clone()));
         let ready = candidates.len().min(needed);
         QuorumError::NotEnough { what: "sign", needed, ready, missing: MissingList(missing) }
     }
 
     /// The request sent to the signers of an attempt, without the nonces.
-    fn sign_request(&self, session: SessionId, signers: &[PartyIndex], patience: Duration) -> SignRequest {
+    fn sign_request(&self, session: SessionId, signers: &[PartyIndex], timeout: Duration) -> SignRequest {
         let asking = self.asking(Some(session));
         SignRequest {
             approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
@@ -433,7 +449,7 @@ impl Request<'_> {
             signers: signers.iter().map(|party| party.get()).collect(),
             nonces: Vec::new(),
             subject: self.subject.clone(),
-            patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
+            patience_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         }
     }
 }

@@ -12,11 +12,11 @@ use parking_lot::MutexGuard;
 use tss_wallet::sign::Verdict;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SignParams, SigningSession};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::protocol::signing::signer::needs_ecdsa;
-use crate::session::channel::Link;
+use crate::session::channel::Session;
 use crate::share::bans::PairLock;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::wire::Message;
 
 /// The members that this one must not run DKLs23 with.
@@ -28,27 +28,27 @@ pub(crate) trait BanList {
 
 /// A wallet's bans. A new one is also reported to the banned member and to the pair's open sessions.
 pub(crate) struct WalletBans<'a> {
-    core: &'a Core,
-    holding: &'a Holding,
+    cx: &'a Context,
+    share_state: &'a EpochState,
 }
 
 impl BanList for WalletBans<'_> {
     fn banned(&self) -> BTreeSet<PartyIndex> {
-        self.holding.bans()
+        self.share_state.bans()
     }
 
     fn ban(&self, party: PartyIndex, failure: &SignError) {
-        let Self { core, holding } = self;
-        if let Err(error) = holding.ban(party, failure.to_string(), core.chain().now()) {
-            let wallet = holding.name();
+        let Self { cx, share_state } = self;
+        if let Err(error) = share_state.ban(party, failure.to_string(), cx.chain().now()) {
+            let wallet = share_state.name();
             tracing::error!(wallet, %party, %error, "a ban could not be stored; it holds until restart alone");
         }
-        if let Some(member) = holding.public().roster.member(party) {
-            core.sessions.pair_banned(holding.wallet(), *member);
-            core.peers.tell(
-                &core.peers.fresh_topic(holding.wallet(), holding.epoch()),
+        if let Some(member) = share_state.public().roster.member(party) {
+            cx.sessions.pair_banned(share_state.wallet(), *member);
+            cx.peers.notify(
+                &cx.peers.fresh_header(share_state.wallet(), share_state.epoch()),
                 *member,
-                &Message::Apart(holding.epoch()),
+                &Message::PairBanned(share_state.epoch()),
             );
         }
     }
@@ -63,17 +63,17 @@ pub(crate) struct Pairs<B> {
 
 impl<'a> Pairs<WalletBans<'a>> {
     /// Also subscribes the session to bans of its pairs.
-    pub fn of(core: &'a Core, holding: &'a Holding, link: &Link<'_>, params: &SignParams) -> Self {
+    pub fn of(cx: &'a Context, share_state: &'a EpochState, channel: &Session<'_>, params: &SignParams) -> Self {
         let mut locks = BTreeMap::new();
         if needs_ecdsa(&params.items) {
-            link.use_pairs();
-            for party in params.signers.iter().filter(|party| **party != holding.me()) {
-                if let Some(member) = holding.public().roster.member(*party) {
-                    locks.insert(*member, (*party, holding.pair_bans().pair_locks().of(*member)));
+            channel.use_pairs();
+            for party in params.signers.iter().filter(|party| **party != share_state.me()) {
+                if let Some(member) = share_state.public().roster.member(*party) {
+                    locks.insert(*member, (*party, share_state.pair_bans().pair_locks().of(*member)));
                 }
             }
         }
-        Self { bans: WalletBans { core, holding }, locks }
+        Self { bans: WalletBans { cx, share_state }, locks }
     }
 }
 

@@ -16,24 +16,24 @@ use tss_wallet::{
     KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SignItem, SignParams, SigningSession,
 };
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, entropy};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::pairs::Pairs;
 use crate::protocol::{gossip, idempotency, rollback};
 use crate::schema::accusation::Accusation;
-use crate::session::admission::Opening;
-use crate::session::admission::rate::{Parcel, SPARE_BYTES};
-use crate::session::channel::{Heard, Link};
+use crate::session::admission::RequestSlot;
+use crate::session::admission::rate::{CountedBytes, SPARE_BYTES};
+use crate::session::channel::{Received, Session};
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::blame;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::timeouts::{MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNER_STUCK, SIGNER_STUCK_PER_ITEM};
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
-use crate::validate::summary::Asking;
+use crate::validate::summary::Requester;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{CoinChoice, Message, SignRequest, Subject, Topic};
+use crate::wire::{CoinChoice, Message, SessionHeader, SignRequest, Subject};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
 /// retry.
@@ -48,52 +48,52 @@ pub(crate) fn sign_items(checked: &Checked) -> Vec<SignItem> {
 }
 
 /// Sends a state machine's output. Returns the unreachable peers.
-pub(crate) fn post(link: &Link<'_>, holding: &Holding, outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
-    link.post(&outgoing, |member| holding.index_of(member))
+pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
+    channel.post(&outgoing, |member| share_state.index_of(member))
 }
 
 /// A signing request as received.
-pub(crate) struct Asked {
+pub(crate) struct Incoming {
     pub request: SignRequest,
     /// The envelope signed by the coordinator.
-    pub envelope: Parcel,
-    pub slot: Opening,
+    pub envelope: CountedBytes,
+    pub slot: RequestSlot,
 }
 
 /// Handles a signing request from another member.
-pub(crate) async fn asked(core: &Arc<Core>, from: MemberId, topic: Topic, asked: Asked) {
-    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
-        return core.peers.refuse(&topic, from, Refusal::UnknownWallet);
+pub(crate) async fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, asked: Incoming) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
+        return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
-    let txid = request::txid_of(&asked.request.subject, core.network());
+    let txid = request::txid_of(&asked.request.subject, cx.network());
     let mut judged = false;
-    let result = take_part(core, &holding, from, topic, asked, &mut judged).await;
+    let result = take_part(cx, &share_state, from, header, asked, &mut judged).await;
     match &result {
-        Ok(()) => core.env().observer.decided("sign"),
+        Ok(()) => cx.env().observer.decided("sign"),
         // Counted once when the operator was notified, because the request is retried every few moments.
         Err(Refusal::NeedsApproval) => {}
-        Err(_) => core.env().observer.decided("refuse"),
+        Err(_) => cx.env().observer.decided("refuse"),
     }
     if let Err(refusal) = result {
         if !judged {
-            authorize::turned_away(core, &holding, (from, Some(topic.session)), txid, &refusal);
+            authorize::log_early_refusal(cx, &share_state, (from, Some(header.session)), txid, &refusal);
         }
-        core.peers.refuse(&topic, from, refusal);
+        cx.peers.refuse(&header, from, refusal);
     }
 }
 
-fn signers_of(holding: &Holding, from: &MemberId, raw: &[u8]) -> Result<Vec<PartyIndex>, Refusal> {
+fn signers_of(share_state: &EpochState, from: &MemberId, raw: &[u8]) -> Result<Vec<PartyIndex>, Refusal> {
     let signers = raw
         .iter()
-        .map(|index| PartyIndex::new(*index).ok().filter(|party| holding.public().roster.contains(*party)))
+        .map(|index| PartyIndex::new(*index).ok().filter(|party| share_state.public().roster.contains(*party)))
         .collect::<Option<Vec<PartyIndex>>>()
         .ok_or_else(|| Refusal::Malformed("a signer outside the roster".to_owned()))?;
     let ascending = signers.windows(2).all(|pair| pair[0] < pair[1]);
-    if !ascending || signers.len() != usize::from(holding.threshold()) {
+    if !ascending || signers.len() != usize::from(share_state.threshold()) {
         return Err(Refusal::Malformed("the set of signers".to_owned()));
     }
-    let coordinator = holding.index_of(from);
-    if !signers.contains(&holding.me()) || !coordinator.is_some_and(|index| signers.contains(&index)) {
+    let coordinator = share_state.index_of(from);
+    if !signers.contains(&share_state.me()) || !coordinator.is_some_and(|index| signers.contains(&index)) {
         return Err(Refusal::NotASigner);
     }
     Ok(signers)
@@ -101,19 +101,19 @@ fn signers_of(holding: &Holding, from: &MemberId, raw: &[u8]) -> Result<Vec<Part
 
 /// Requires the session's epoch to be this member's. Different epochs have different shares, and possibly different
 /// members.
-fn in_epoch(holding: &Holding, topic: &Topic) -> Result<(), Refusal> {
-    let epoch = holding.epoch();
-    if epoch == topic.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
+fn in_epoch(share_state: &EpochState, header: &SessionHeader) -> Result<(), Refusal> {
+    let epoch = share_state.epoch();
+    if epoch == header.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
 }
 
 /// Returns the key share, if it is usable and none of these members is suspended.
-pub(crate) fn ready_share(holding: &Holding, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
-    let share = holding.share().ok_or(Refusal::Locked)?;
-    if holding.is_unconfirmed() {
+pub(crate) fn ready_share(share_state: &EpochState, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
+    let share = share_state.share().ok_or(Refusal::Locked)?;
+    if share_state.is_unconfirmed() {
         return Err(Refusal::Restored);
     }
-    holding.remembers()?;
-    let suspended = holding.suspended();
+    share_state.check_not_rolled_back()?;
+    let suspended = share_state.suspended();
     match members.iter().find(|member| suspended.contains(member)) {
         Some(member) => Err(Refusal::Suspended(peer_name(member))),
         None => Ok(share),
@@ -122,11 +122,11 @@ pub(crate) fn ready_share(holding: &Holding, members: &[MemberId]) -> Result<Arc
 
 /// Returns all parties that this member has banned. Refuses if one of them is a signer and the items need ECDSA.
 pub(crate) fn bans_beside(
-    holding: &Holding,
+    share_state: &EpochState,
     signers: &[PartyIndex],
     items: &[SignItem],
 ) -> Result<BTreeSet<PartyIndex>, Refusal> {
-    let banned = holding.bans();
+    let banned = share_state.bans();
     match signers.iter().find(|party| banned.contains(party)) {
         Some(party) if needs_ecdsa(items) => Err(Refusal::Excluded(u16::from(party.get()))),
         _ => Ok(banned),
@@ -136,27 +136,27 @@ pub(crate) fn bans_beside(
 /// Validates, authorizes and signs a request. Sets `judged` once the authorization step has taken over logging the
 /// outcome.
 async fn take_part(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     from: MemberId,
-    topic: Topic,
-    asked: Asked,
+    header: SessionHeader,
+    asked: Incoming,
     judged: &mut bool,
 ) -> Result<(), Refusal> {
-    let Asked { request, envelope, slot } = asked;
-    in_epoch(holding, &topic)?;
-    let signers = signers_of(holding, &from, &request.signers)?;
-    ready_share(holding, &members_of(holding, &signers))?;
+    let Incoming { request, envelope, slot } = asked;
+    in_epoch(share_state, &header)?;
+    let signers = signers_of(share_state, &from, &request.signers)?;
+    ready_share(share_state, &members_of(share_state, &signers))?;
     if request.agreed.len() > MAX_MEMBERS {
         return Err(Refusal::Malformed("more have agreed than there can be members".to_owned()));
     }
     let key = request.idempotency_key.as_deref();
-    let marks = holding.leases().marks();
+    let marks = share_state.leases().high_water_marks();
     let checked = {
         // Validation can be slow and still end in a refusal, so run one at a time per peer.
-        let turn = core.limits.turn(from);
+        let turn = cx.limits.peer_lock(from);
         let _turn = turn.lock();
-        request::check(facts::own(core, holding, &marks), &request.subject, key)?
+        request::check(facts::own(cx, share_state, &marks), &request.subject, key)?
     };
     let items = sign_items(&checked);
     let kind = match request.subject {
@@ -167,46 +167,46 @@ async fn take_part(
     // one-round request's envelope until its nonces are consumed, because it may be needed as evidence.
     drop(request.subject);
     let envelope = Some(envelope).filter(|_| !request.nonces.is_empty());
-    let _held = core.sessions.room().take(from, weight(&checked, &items), SPARE_BYTES).ok_or(Refusal::Busy)?;
-    let banned = bans_beside(holding, &signers, &items)?;
+    let _held = cx.sessions.byte_quota().take(from, weight(&checked, &items), SPARE_BYTES).ok_or(Refusal::Busy)?;
+    let banned = bans_beside(share_state, &signers, &items)?;
     let mut coins = match (request.coins, checked.txid) {
         (CoinChoice::Wallet, Some(txid)) => {
-            if let Some(refusal) = gossip::refuse_spent(core, holding, from, &checked.inputs) {
+            if let Some(refusal) = gossip::refuse_spent(cx, share_state, from, &checked.inputs) {
                 return Err(refusal);
             }
-            Some(holding.take_coins(from, txid, &checked.inputs)?)
+            Some(share_state.reserve_coins(from, txid, &checked.inputs)?)
         }
         _ => None,
     };
-    idempotency::admit(holding, &from, &checked)?;
+    idempotency::admit(share_state, &from, &checked)?;
     let members: Vec<MemberId> =
-        signers.iter().filter_map(|party| holding.public().roster.member(*party).copied()).collect();
-    let mut info = core.session_info(&topic, kind, from);
+        signers.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect();
+    let mut info = cx.session_info(&header, kind, from);
     info.signers.clone_from(&members);
     info.txid = checked.txid;
-    let patience = Duration::from_millis(u64::from(request.patience_ms)).min(MAX_SIGNING_TIMEOUT);
-    info.expires = info.started.saturating_add(patience.as_secs());
-    let inbox = match core.sessions.open(info) {
+    let timeout = Duration::from_millis(u64::from(request.patience_ms)).min(MAX_SIGNING_TIMEOUT);
+    info.expires = info.started.saturating_add(timeout.as_secs());
+    let inbox = match cx.sessions.open(info) {
         Ok(inbox) => inbox,
         // The transport delivered the same request twice.
         Err(OpenError::Twice) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
     drop(slot);
-    let link = Link::new(&core.peers, topic, inbox, members);
-    let asking = Asking {
+    let channel = Session::new(&cx.peers, header, inbox, members);
+    let asking = Requester {
         coordinator: from,
-        session: Some(topic.session),
+        session: Some(header.session),
         agreed: request.agreed.iter().filter_map(|index| PartyIndex::new(*index).ok()).collect(),
         approval_seconds: u64::from(request.approval_seconds).max(LEAST_OPEN_SECONDS),
     };
     *judged = true;
-    let allowed = authorize::decide(core, holding, &asking, &checked).await?;
-    let params = SignParams { session: topic.session, signers, items, banned };
-    let part = Part { core, holding, link: &link, asking: &asking, allowed: &allowed, checked: &checked };
+    let allowed = authorize::decide(cx, share_state, &asking, &checked).await?;
+    let params = SignParams { session: header.session, signers, items, banned };
+    let part = Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked };
     let signed = match envelope {
-        None => run(part, &params, patience).await?,
-        Some(envelope) => one_round::give(part, &params, &request.nonces, envelope, patience).await?,
+        None => run(part, &params, timeout).await?,
+        Some(envelope) => one_round::sign(part, &params, &request.nonces, envelope, timeout).await?,
     };
     if let Some(coins) = coins.as_mut().filter(|_| signed) {
         coins.signed();
@@ -224,62 +224,63 @@ fn weight(checked: &Checked, items: &[SignItem]) -> usize {
 /// The context of one member's part in one signing attempt.
 #[derive(Clone, Copy)]
 struct Part<'a> {
-    core: &'a Core,
-    holding: &'a Holding,
-    link: &'a Link<'a>,
-    asking: &'a Asking,
+    cx: &'a Context,
+    share_state: &'a EpochState,
+    channel: &'a Session<'a>,
+    asking: &'a Requester,
     allowed: &'a Allowed,
     checked: &'a Checked,
 }
 
 /// Runs the signing protocol. Returns true if this member completed its part.
-async fn run(part: Part<'_>, params: &SignParams, patience: Duration) -> Result<bool, Refusal> {
-    let Part { core, holding, link, asking, allowed, checked } = part;
+async fn run(part: Part<'_>, params: &SignParams, timeout: Duration) -> Result<bool, Refusal> {
+    let Part { cx, share_state, channel, asking, allowed, checked } = part;
     let coordinator = asking.coordinator;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
-    let stuck_after = SIGNER_STUCK + SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * link.others_at_work();
-    let share = holding.share().ok_or(Refusal::Locked)?;
-    let pairs = Pairs::of(core, holding, link, params);
+    let stuck_after =
+        SIGNER_STUCK + SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions();
+    let share = share_state.share().ok_or(Refusal::Locked)?;
+    let pairs = Pairs::of(cx, share_state, channel, params);
     let started = pairs.check().and_then(|()| SigningSession::start(share, params, &entropy::bytes()));
-    let (mut session, outgoing) = started.map_err(|error| failed(core, holding, link, &error))?;
-    post(link, holding, outgoing);
-    authorize::settle(holding)?;
+    let (mut session, outgoing) = started.map_err(|error| failed(cx, share_state, channel, &error))?;
+    post(channel, share_state, outgoing);
+    authorize::sync(share_state)?;
     let mut told = false;
     let mut next_deadline = (Instant::now() + stuck_after).min(deadline);
     let signatures = loop {
         if let Some(signatures) = session.finished() {
             break signatures;
         }
-        let waiting: Vec<MemberId> = members_of(holding, &session.waiting_for());
-        link.note("signing", waiting.iter().copied());
-        let heard = link.next(next_deadline).await;
+        let waiting: Vec<MemberId> = members_of(share_state, &session.waiting_for());
+        channel.set_state("signing", waiting.iter().copied());
+        let heard = channel.next(next_deadline).await;
         // Another session may have banned one of the pairs meanwhile.
-        pairs.check().map_err(|error| failed(core, holding, link, &error))?;
+        pairs.check().map_err(|error| failed(cx, share_state, channel, &error))?;
         match heard {
-            Heard::Message(from, Message::Protocol(bodies)) => {
-                let Some(index) = holding.index_of(&from) else { continue };
+            Received::Message(from, Message::Protocol(bodies)) => {
+                let Some(index) = share_state.index_of(&from) else { continue };
                 let mut moved = false;
                 for body in bodies {
                     match pairs.receive(&mut session, index, &body.0) {
                         Ok(outgoing) => {
                             if session.gives_share() {
-                                authorize::release(core, holding, allowed, checked).await?;
+                                authorize::release(cx, share_state, allowed, checked).await?;
                             }
                             if !outgoing.is_empty() {
-                                pairs.check().map_err(|error| failed(core, holding, link, &error))?;
+                                pairs.check().map_err(|error| failed(cx, share_state, channel, &error))?;
                             }
                             moved = true;
-                            link.progressed();
-                            post(link, holding, outgoing);
+                            channel.progressed();
+                            post(channel, share_state, outgoing);
                         }
                         Err(error) if error.verdict() == Verdict::Dropped => {
-                            tracing::warn!(session = %link.topic().session, %from, %error, "message dropped");
+                            tracing::warn!(session = %channel.header().session, %from, %error, "message dropped");
                             // Skip the rest of the batch: an honest peer sends nothing more along with a dropped
                             // message.
                             break;
                         }
-                        Err(error) => return Err(failed(core, holding, link, &error)),
+                        Err(error) => return Err(failed(cx, share_state, channel, &error)),
                     }
                 }
                 if moved {
@@ -288,41 +289,41 @@ async fn run(part: Part<'_>, params: &SignParams, patience: Duration) -> Result<
                 }
             }
             // Only the coordinator ends an attempt. It receives the other signers' refusals directly.
-            Heard::Message(from, Message::Refuse(reason)) if from == coordinator => {
-                tracing::info!(session = %link.topic().session, %reason, "the coordinator ended the attempt");
+            Received::Message(from, Message::Refuse(reason)) if from == coordinator => {
+                tracing::info!(session = %channel.header().session, %reason, "the coordinator ended the attempt");
                 return Ok(false);
             }
-            Heard::Message(..) => {}
-            Heard::Down(member) if member == coordinator => {
-                tracing::info!(session = %link.topic().session, "the coordinator is gone; attempt dropped");
+            Received::Message(..) => {}
+            Received::Down(member) if member == coordinator => {
+                tracing::info!(session = %channel.header().session, "the coordinator is gone; attempt dropped");
                 return Ok(false);
             }
-            Heard::Down(member) => {
-                link.send(coordinator, 0, &Message::Stuck(vec![member]));
+            Received::Down(member) => {
+                channel.send(coordinator, 0, &Message::Stuck(vec![member]));
             }
-            Heard::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
-            Heard::Deadline if Instant::now() >= deadline => return Ok(false),
-            Heard::Deadline => {
+            Received::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
+            Received::Deadline if Instant::now() >= deadline => return Ok(false),
+            Received::Deadline => {
                 if !told {
-                    link.send(coordinator, 0, &Message::Stuck(waiting));
+                    channel.send(coordinator, 0, &Message::Stuck(waiting));
                     told = true;
                 }
                 next_deadline = deadline;
             }
         }
     };
-    authorize::signed(core, holding, asking, allowed, checked, &signatures);
-    tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
+    authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
+    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
     Ok(true)
 }
 
-pub(crate) fn members_of(holding: &Holding, parties: &[PartyIndex]) -> Vec<MemberId> {
-    parties.iter().filter_map(|party| holding.public().roster.member(*party).copied()).collect()
+pub(crate) fn members_of(share_state: &EpochState, parties: &[PartyIndex]) -> Vec<MemberId> {
+    parties.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect()
 }
 
 /// Logs a signing failure and converts it to a refusal for the coordinator.
-fn failed(core: &Core, holding: &Holding, link: &Link<'_>, error: &SignError) -> Refusal {
-    note_failure(core, holding, link.topic().session, error, || link.evidence());
+fn failed(cx: &Context, share_state: &EpochState, channel: &Session<'_>, error: &SignError) -> Refusal {
+    note_failure(cx, share_state, channel.header().session, error, || channel.evidence());
     match error {
         // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
         SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),
@@ -332,22 +333,22 @@ fn failed(core: &Core, holding: &Holding, link: &Link<'_>, error: &SignError) ->
 
 /// Logs a failure with its culprit. Any ban was already stored when the message was processed.
 pub(crate) fn note_failure(
-    core: &Core,
-    holding: &Holding,
+    cx: &Context,
+    share_state: &EpochState,
     session: SessionId,
     error: &SignError,
     evidence: impl FnOnce() -> Vec<Vec<u8>>,
 ) {
-    tracing::warn!(%session, wallet = holding.name(), culprit = ?error.culprit(), %error, "signing failed");
+    tracing::warn!(%session, wallet = share_state.name(), culprit = ?error.culprit(), %error, "signing failed");
     if error.verdict() == Verdict::Ban {
-        rollback::announce(core, holding);
+        rollback::announce(cx, share_state);
     }
-    let member = error.culprit().and_then(|party| holding.public().roster.member(party).copied());
+    let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
     let Some((kind, member)) = blame::kind_of(error).zip(member) else { return };
     let evidence = if error.verdict() == Verdict::Ban { Vec::new() } else { evidence() };
-    let (reason, time) = (error.to_string(), core.chain.now());
+    let (reason, time) = (error.to_string(), cx.chain.now());
     let accusation = Accusation { member, kind: kind.to_owned(), session, time, reason, evidence };
-    if let Err(error) = blame::accuse(core.env().observer.as_ref(), holding, &accusation) {
+    if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
         tracing::error!(%session, %error, "an accusation could not be stored");
     }
 }

@@ -15,17 +15,17 @@ use crate::wire::refusal::Refusal;
 
 const TRY_AGAIN_DOUBLINGS: u32 = 6;
 /// Burst limit on one member's requests for state gossip. A member sends one for each wallet that it opens.
-const NEWS_AT_ONCE: u32 = 256;
-const NEWS_PER_SECOND: u32 = 1;
+const GOSSIP_BURST: u32 = 256;
+const GOSSIP_PER_SECOND: u32 = 1;
 /// Burst limit on the status surveys that one member can make this one run before a reshare that it requests.
 const SURVEYS_AT_ONCE: u32 = 32;
 const SURVEYS_PER_SECOND: u32 = 1;
 /// Maximum aborted reshares started by one member. Each leaves a stored share behind.
-const MAX_UNENDED: usize = 16;
+const MAX_ABORTED_RESHARES: usize = 16;
 
 /// An operation that a member starts automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Unasked {
+pub(crate) enum Automatic {
     Repair,
     Refresh,
 }
@@ -33,7 +33,7 @@ pub(crate) enum Unasked {
 #[derive(Default)]
 pub(crate) struct Limits {
     /// The earliest time of the next repair or refresh attempt, and the number of attempts so far.
-    tries: Mutex<HashMap<(WalletId, Unasked), (Instant, u32)>>,
+    tries: Mutex<HashMap<(WalletId, Automatic), (Instant, u32)>>,
     /// Per wallet and coordinator, the reshares in this epoch that were aborted after this member had signed for them.
     unended: Mutex<HashMap<(WalletId, MemberId), usize>>,
     news: Mutex<HashMap<MemberId, Bucket>>,
@@ -55,7 +55,7 @@ fn take(of_all: &Mutex<HashMap<MemberId, Bucket>>, member: MemberId, at_once: u3
 
 impl Limits {
     /// Whether an automatic operation may be attempted now. If so, increases the backoff for the next attempt.
-    pub fn may_try(&self, wallet: WalletId, what: Unasked) -> bool {
+    pub fn may_try(&self, wallet: WalletId, what: Automatic) -> bool {
         let now = Instant::now();
         let mut tries = self.tries.lock();
         let (next, count) = tries.get(&(wallet, what)).copied().unwrap_or((now, 0));
@@ -70,22 +70,22 @@ impl Limits {
     /// Resets a wallet's counters when this member gets a share of a new epoch.
     pub fn begin_epoch(&self, wallet: WalletId) {
         self.tries.lock().retain(|(of, _), _| *of != wallet);
-        self.forgive(wallet);
+        self.reset_aborted_reshares(wallet);
     }
 
     /// Counts a reshare by `coordinator` that was aborted after this member had signed for it.
-    pub fn note_unended(&self, wallet: WalletId, coordinator: MemberId) {
+    pub fn note_aborted_reshare(&self, wallet: WalletId, coordinator: MemberId) {
         *self.unended().entry((wallet, coordinator)).or_default() += 1;
     }
 
     /// Refuses a further reshare from a coordinator with too many aborted ones.
-    pub fn ends_what_it_begins(&self, wallet: WalletId, coordinator: MemberId) -> Result<(), Refusal> {
+    pub fn check_aborted_reshare_limit(&self, wallet: WalletId, coordinator: MemberId) -> Result<(), Refusal> {
         let count = self.unended().get(&(wallet, coordinator)).copied().unwrap_or(0);
-        if count < MAX_UNENDED { Ok(()) } else { Err(Refusal::Unended(count)) }
+        if count < MAX_ABORTED_RESHARES { Ok(()) } else { Err(Refusal::TooManyAborted(count)) }
     }
 
     /// Resets a wallet's counts of aborted reshares: the operator has suspended a member, which may have caused them.
-    pub fn forgive(&self, wallet: WalletId) {
+    pub fn reset_aborted_reshares(&self, wallet: WalletId) {
         self.unended().retain(|(of, _), _| *of != wallet);
     }
 
@@ -94,8 +94,8 @@ impl Limits {
     }
 
     /// Whether a member may request a wallet's state gossip now.
-    pub fn may_ask_news(&self, member: MemberId) -> bool {
-        take(&self.news, member, NEWS_AT_ONCE, NEWS_PER_SECOND)
+    pub fn may_ask_gossip(&self, member: MemberId) -> bool {
+        take(&self.news, member, GOSSIP_BURST, GOSSIP_PER_SECOND)
     }
 
     /// Whether a member may create another wallet with this one without operator approval.
@@ -106,7 +106,7 @@ impl Limits {
     }
 
     /// The per-peer lock, which serializes work done on behalf of a member.
-    pub fn turn(&self, member: MemberId) -> Arc<Mutex<()>> {
+    pub fn peer_lock(&self, member: MemberId) -> Arc<Mutex<()>> {
         Arc::clone(self.turns.lock().entry(member).or_default())
     }
 
@@ -126,14 +126,17 @@ mod tests {
     fn whoever_ends_nothing_that_it_begins_is_refused_until_the_operator_has_looked() {
         let (limits, wallet) = (Limits::default(), WalletId([1; 32]));
         let [liar, honest] = [2, 3].map(|id| MemberId([id; 32]));
-        for _ in 0..MAX_UNENDED {
-            assert_eq!(limits.ends_what_it_begins(wallet, liar), Ok(()));
-            limits.note_unended(wallet, liar);
+        for _ in 0..MAX_ABORTED_RESHARES {
+            assert_eq!(limits.check_aborted_reshare_limit(wallet, liar), Ok(()));
+            limits.note_aborted_reshare(wallet, liar);
         }
-        assert_eq!(limits.ends_what_it_begins(wallet, liar), Err(Refusal::Unended(MAX_UNENDED)));
-        assert_eq!(limits.ends_what_it_begins(wallet, honest), Ok(()));
-        limits.forgive(wallet);
-        assert_eq!(limits.ends_what_it_begins(wallet, liar), Ok(()));
+        assert_eq!(
+            limits.check_aborted_reshare_limit(wallet, liar),
+            Err(Refusal::TooManyAborted(MAX_ABORTED_RESHARES))
+        );
+        assert_eq!(limits.check_aborted_reshare_limit(wallet, honest), Ok(()));
+        limits.reset_aborted_reshares(wallet);
+        assert_eq!(limits.check_aborted_reshare_limit(wallet, liar), Ok(()));
     }
 
     #[test]
@@ -147,7 +150,7 @@ mod tests {
     #[test]
     fn news_that_is_asked_for_again_and_again_is_told_now_and_then() {
         let (limits, member) = (Limits::default(), MemberId([2; 32]));
-        let told = (0..2 * NEWS_AT_ONCE).filter(|_| limits.may_ask_news(member)).count();
-        assert!((NEWS_AT_ONCE as usize..NEWS_AT_ONCE as usize + 2).contains(&told), "{told}");
+        let told = (0..2 * GOSSIP_BURST).filter(|_| limits.may_ask_gossip(member)).count();
+        assert!((GOSSIP_BURST as usize..GOSSIP_BURST as usize + 2).contains(&told), "{told}");
     }
 }

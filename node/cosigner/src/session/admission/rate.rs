@@ -71,12 +71,12 @@ impl Bucket {
 }
 
 /// One peer's rate limits on frames and requests.
-pub struct Allowance {
+pub struct RateLimit {
     read: Bucket,
     requests: Bucket,
 }
 
-impl Allowance {
+impl RateLimit {
     pub fn full(now: Instant) -> Self {
         let of = |times| Bucket::of(times * BURST, times * PER_SECOND, now);
         Self { read: of(READ), requests: of(1) }
@@ -95,9 +95,9 @@ impl Allowance {
 
 /// The per-peer byte quota: tracks the bytes held for each member. Clones share the state.
 #[derive(Debug, Clone, Default)]
-pub struct Room(Arc<Mutex<HashMap<MemberId, usize>>>);
+pub struct ByteQuota(Arc<Mutex<HashMap<MemberId, usize>>>);
 
-impl Room {
+impl ByteQuota {
     fn taken(&self) -> MutexGuard<'_, HashMap<MemberId, usize>> {
         self.0.lock()
     }
@@ -108,29 +108,29 @@ impl Room {
     }
 
     /// Reserves bytes in a member's quota; `None` if its total would exceed `limit`.
-    pub fn take(&self, by: MemberId, bytes: usize, limit: usize) -> Option<Taken> {
+    pub fn take(&self, by: MemberId, bytes: usize, limit: usize) -> Option<QuotaGuard> {
         let mut taken = self.taken();
         let sum = taken.get(&by).copied().unwrap_or(0).checked_add(bytes).filter(|sum| *sum <= limit)?;
         taken.insert(by, sum);
-        Some(Taken { room: self.clone(), by, bytes })
+        Some(QuotaGuard { room: self.clone(), by, bytes })
     }
 
     /// Charges a member's data to its quota; `None` if its total would exceed `limit`.
-    pub fn admit(&self, from: MemberId, bytes: Vec<u8>, limit: usize) -> Option<Parcel> {
+    pub fn admit(&self, from: MemberId, bytes: Vec<u8>, limit: usize) -> Option<CountedBytes> {
         let taken = self.take(from, bytes.len(), limit)?;
-        Some(Parcel { bytes, taken })
+        Some(CountedBytes { bytes, taken })
     }
 }
 
 /// A reservation in a member's byte quota, released on drop.
 #[derive(Debug)]
-pub struct Taken {
-    room: Room,
+pub struct QuotaGuard {
+    room: ByteQuota,
     by: MemberId,
     bytes: usize,
 }
 
-impl Drop for Taken {
+impl Drop for QuotaGuard {
     fn drop(&mut self) {
         let mut taken = self.room.taken();
         if let Some(sum) = taken.get_mut(&self.by) {
@@ -144,14 +144,14 @@ impl Drop for Taken {
 
 /// Data from a member, with its quota reservation.
 #[derive(Debug)]
-pub struct Parcel {
+pub struct CountedBytes {
     bytes: Vec<u8>,
-    taken: Taken,
+    taken: QuotaGuard,
 }
 
-impl Parcel {
+impl CountedBytes {
     /// Wraps data for which quota is already reserved.
-    pub fn new(bytes: Vec<u8>, taken: Taken) -> Self {
+    pub fn new(bytes: Vec<u8>, taken: QuotaGuard) -> Self {
         Self { bytes, taken }
     }
 
@@ -161,7 +161,7 @@ impl Parcel {
     }
 }
 
-impl Deref for Parcel {
+impl Deref for CountedBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -176,11 +176,12 @@ mod tests {
 
     #[test]
     fn bytes_of_a_member_have_a_limit_of_their_own_and_are_given_back() {
-        let (room, liar, honest) = (Room::default(), MemberId([2; 32]), MemberId([3; 32]));
+        let (room, liar, honest) = (ByteQuota::default(), MemberId([2; 32]), MemberId([3; 32]));
         let large = || vec![0; 16 << 20];
-        let mut held: Vec<Parcel> = std::iter::from_fn(|| room.admit(liar, large(), MEMBER_BYTES)).take(100).collect();
+        let mut held: Vec<CountedBytes> =
+            std::iter::from_fn(|| room.admit(liar, large(), MEMBER_BYTES)).take(100).collect();
         assert_eq!((held.len(), room.of(&liar)), (6, MEMBER_BYTES));
-        assert!(room.admit(liar, vec![0], MEMBER_BYTES).is_none() && held.iter().all(Parcel::is_scarce));
+        assert!(room.admit(liar, vec![0], MEMBER_BYTES).is_none() && held.iter().all(CountedBytes::is_scarce));
         assert!(room.admit(honest, large(), SPARE_BYTES).is_some_and(|parcel| !parcel.is_scarce()));
         held.truncate(2);
         assert!(room.take(liar, 17 << 20, SPARE_BYTES).is_none() && room.take(liar, 16 << 20, SPARE_BYTES).is_some());
@@ -205,7 +206,7 @@ mod tests {
     #[test]
     fn what_is_no_request_leaves_all_requests_and_what_is_one_too_many_is_read() {
         let start = Instant::now();
-        let mut allowance = Allowance::full(start);
+        let mut allowance = RateLimit::full(start);
         assert!((0..4 * BURST).all(|_| allowance.read(start)));
         assert!((0..BURST).all(|_| allowance.read(start) && allowance.request(start)));
         assert!(allowance.read(start) && !allowance.request(start));

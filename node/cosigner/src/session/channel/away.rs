@@ -13,7 +13,7 @@ use crate::session::messenger::Messenger;
 use crate::timeouts::{RECONNECT_GRACE, RECONNECT_POLL};
 
 #[derive(Debug, Default)]
-pub(crate) struct Away {
+pub(crate) struct Disconnected {
     /// The process instance of each participant, to detect restarts.
     runs: BTreeMap<MemberId, u64>,
     since: BTreeMap<MemberId, Instant>,
@@ -23,10 +23,10 @@ fn status(peers: &Messenger, member: &MemberId) -> Option<PeerStatus> {
     peers.carrier().peer(&peer_id_of(member.0))
 }
 
-impl Away {
+impl Disconnected {
     /// Records each member's process instance on first sight, and marks members that have restarted since as
     /// disconnected.
-    pub fn meet(&mut self, peers: &Messenger, others: &BTreeSet<MemberId>) {
+    pub fn note_runs(&mut self, peers: &Messenger, others: &BTreeSet<MemberId>) {
         for member in others {
             let Some(run) = status(peers, member).and_then(|status| status.run) else { continue };
             if *self.runs.entry(*member).or_insert(run) != run {
@@ -40,7 +40,7 @@ impl Away {
     }
 
     /// Returns the members that have reconnected, and at most one that is lost for good.
-    pub fn look(&mut self, peers: &Messenger) -> (Vec<MemberId>, Option<MemberId>) {
+    pub fn poll(&mut self, peers: &Messenger) -> (Vec<MemberId>, Option<MemberId>) {
         let (mut back, mut gone) = (Vec::new(), None);
         for (member, since) in &self.since {
             let status = status(peers, member);

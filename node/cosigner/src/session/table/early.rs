@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
-use crate::session::admission::rate::Parcel;
+use crate::session::admission::rate::CountedBytes;
 use crate::session::table::MAX_SESSIONS_PER_PEER;
 use crate::timeouts::EARLY_FRAME_TTL;
 
@@ -21,16 +21,16 @@ pub(crate) const BYTES_PER_PEER: usize = 16 << 20;
 
 struct Frame {
     session: SessionId,
-    envelope: Parcel,
+    envelope: CountedBytes,
     at: Instant,
 }
 
 #[derive(Default)]
-pub(crate) struct Early(HashMap<MemberId, VecDeque<Frame>>);
+pub(crate) struct EarlyFrames(HashMap<MemberId, VecDeque<Frame>>);
 
-impl Early {
+impl EarlyFrames {
     /// Buffers a frame if its sender is within its limits.
-    pub fn keep(&mut self, session: SessionId, from: MemberId, envelope: Parcel, now: Instant) {
+    pub fn keep(&mut self, session: SessionId, from: MemberId, envelope: CountedBytes, now: Instant) {
         let frames = self.0.entry(from).or_default();
         while frames.front().is_some_and(|oldest| now.duration_since(oldest.at) >= EARLY_FRAME_TTL) {
             frames.pop_front();
@@ -44,7 +44,7 @@ impl Early {
     }
 
     /// Removes and returns the frames buffered for a session that is opening.
-    pub fn take(&mut self, session: &SessionId, now: Instant) -> Vec<(MemberId, Parcel)> {
+    pub fn take(&mut self, session: &SessionId, now: Instant) -> Vec<(MemberId, CountedBytes)> {
         let mut taken = Vec::new();
         self.0.retain(|from, frames| {
             for frame in std::mem::take(frames) {

@@ -12,12 +12,12 @@ use crate::timeouts::ENDED_SESSION_TTL;
 const MAX_KEPT: usize = 500_000;
 
 #[derive(Default)]
-pub(crate) struct Ended {
+pub(crate) struct EndedSessions {
     names: HashSet<SessionId>,
     order: VecDeque<(Instant, SessionId)>,
 }
 
-impl Ended {
+impl EndedSessions {
     pub fn add(&mut self, id: SessionId, now: Instant) {
         while let Some((ended, oldest)) = self.order.front().copied()
             && (self.order.len() >= MAX_KEPT || now.saturating_duration_since(ended) >= ENDED_SESSION_TTL)
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn a_name_is_kept_for_its_time() {
-        let (mut ended, now) = (Ended::default(), Instant::now());
+        let (mut ended, now) = (EndedSessions::default(), Instant::now());
         let [one, two, three] = [1, 2, 3].map(|id| SessionId([id; 32]));
         ended.add(one, now);
         ended.add(two, now + ENDED_SESSION_TTL / 2);

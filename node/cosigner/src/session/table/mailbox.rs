@@ -11,7 +11,7 @@ use tokio::time::timeout_at;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
-use crate::session::admission::rate::Parcel;
+use crate::session::admission::rate::CountedBytes;
 
 /// The maximum number of frames from one member queued for one session. No protocol has more than two in flight, plus a
 /// few control messages.
@@ -21,7 +21,7 @@ pub const FRAMES_PER_MEMBER: usize = 64;
 #[derive(Debug)]
 pub enum Inbound {
     /// An envelope that has not been verified yet.
-    Frame { session: SessionId, from: MemberId, envelope: Parcel },
+    Frame { session: SessionId, from: MemberId, envelope: CountedBytes },
     /// The connection to a member ended and messages may have been lost, or the pair with that member was banned.
     Down(MemberId),
     /// The operator or a shutdown asks the session to stop.
@@ -47,7 +47,7 @@ impl Mailbox {
     }
 
     /// Queues a frame. Returns `false` if its sender already has too many queued.
-    pub fn put(&self, session: SessionId, from: MemberId, envelope: Parcel) -> bool {
+    pub fn put(&self, session: SessionId, from: MemberId, envelope: CountedBytes) -> bool {
         let mut waiting = self.waiting();
         let frames = waiting.frames.entry(from).or_default();
         if *frames >= FRAMES_PER_MEMBER {

@@ -61,7 +61,7 @@ fn early_frames_of_a_peer_are_bounded() {
     sessions.deliver(session(1), honest, vec![0; 10]);
     assert_eq!([liar, honest].map(|from| sessions.table().early.of(&from)), [early::FRAMES_PER_PEER, 1]);
     sessions.peer_down(liar);
-    assert_eq!((sessions.table().early.of(&liar), sessions.room().of(&liar)), (0, 0));
+    assert_eq!((sessions.table().early.of(&liar), sessions.byte_quota().of(&liar)), (0, 0));
     for id in 0..3 {
         sessions.deliver(session(id), liar, vec![0; early::BYTES_PER_PEER / 2]);
     }
@@ -91,16 +91,16 @@ fn frames_of_a_member_take_no_more_bytes_than_it_has_here() {
     let (sessions, liar) = (Sessions::default(), MemberId([2; 32]));
     let inbox = sessions.open(info(1, 9)).unwrap();
     let sent = (0..FRAMES_PER_MEMBER).filter(|_| sessions.deliver(session(1), liar, vec![0; 8 << 20])).count();
-    assert_eq!((sent, sessions.room().of(&liar)), (MEMBER_BYTES / (8 << 20), MEMBER_BYTES));
+    assert_eq!((sent, sessions.byte_quota().of(&liar)), (MEMBER_BYTES / (8 << 20), MEMBER_BYTES));
     assert!(sessions.deliver(session(1), MemberId([3; 32]), vec![0; 8 << 20]));
     drop(inbox);
-    assert_eq!(sessions.room().of(&liar), 0);
+    assert_eq!(sessions.byte_quota().of(&liar), 0);
 }
 
 #[test]
 fn no_members_together_take_the_places_of_another() {
     let (sessions, me, others) = (Sessions::default(), MemberId([0; 32]), 14);
-    sessions.share_among(me, others);
+    sessions.divide_slots(me, others);
     let (mut held, mut next) = (Vec::new(), 0);
     let mut fill = |coordinator: u8| {
         let before = held.len();
@@ -114,29 +114,29 @@ fn no_members_together_take_the_places_of_another() {
     assert!(places.iter().all(|count| *count == places[0] && *count > 64), "{places:?}");
     assert_eq!(fill(0), MAX_SESSIONS_PER_PEER);
     assert!(held.len() <= MAX_SESSIONS);
-    sessions.share_among(me, 3);
-    assert_eq!(sessions.places(&MemberId([1; 32])), MAX_SESSIONS_PER_PEER);
+    sessions.divide_slots(me, 3);
+    assert_eq!(sessions.slots(&MemberId([1; 32])), MAX_SESSIONS_PER_PEER);
 }
 
 #[test]
 fn only_sessions_that_do_something_lengthen_the_waits_of_others() {
     let sessions = Sessions::default();
-    sessions.share_among(MemberId([0; 32]), 2);
+    sessions.divide_slots(MemberId([0; 32]), 2);
     let open: Vec<Inbox> = (0..300).map(|id| sessions.open(info(id, 9)).unwrap()).collect();
     let own = sessions.open(info(1_000, 0)).unwrap();
     let nobody = |_: &MemberId| false;
-    assert_eq!(own.others_at_work(nobody), 0);
+    assert_eq!(own.other_active_sessions(nobody), 0);
     own.progressed(&session(1_000));
     open.iter().zip(0..20).for_each(|(inbox, id)| inbox.progressed(&session(id)));
-    assert_eq!([&own, &open[0], &open[30]].map(|inbox| inbox.others_at_work(nobody)), [20, 20, 21]);
-    let later = |millis| sessions.table().at_work(&[], nobody, Instant::now() + Duration::from_millis(millis));
+    assert_eq!([&own, &open[0], &open[30]].map(|inbox| inbox.other_active_sessions(nobody)), [20, 20, 21]);
+    let later = |millis| sessions.table().count_active(&[], nobody, Instant::now() + Duration::from_millis(millis));
     assert_eq!([0, 1_100, 3_100].map(later), [21, 1, 0], "this member's own count for longer");
 }
 
 #[test]
 fn no_member_buys_another_one_much_time_with_its_sessions() {
     let sessions = Sessions::default();
-    sessions.share_among(MemberId([0; 32]), 2);
+    sessions.divide_slots(MemberId([0; 32]), 2);
     let waits = sessions.open(info(1_000, 0)).unwrap();
     let mut open = Vec::new();
     for (by, ids, counted) in
@@ -147,20 +147,20 @@ fn no_member_buys_another_one_much_time_with_its_sessions() {
             open.push(sessions.open(info(id, by)).unwrap());
         }
         sessions.table().open.values_mut().for_each(|entry| entry.at_work_until = Some(began + PEER_SESSION_ACTIVE));
-        assert_eq!(sessions.table().at_work(&waits.ids, |_| false, began) as usize, counted);
+        assert_eq!(sessions.table().count_active(&waits.ids, |_| false, began) as usize, counted);
     }
 }
 
 #[test]
 fn sessions_that_are_over_or_of_whom_is_waited_for_lengthen_no_wait() {
     let sessions = Sessions::default();
-    sessions.share_among(MemberId([0; 32]), 2);
+    sessions.divide_slots(MemberId([0; 32]), 2);
     let [waits, own, theirs] = [(1, 0), (2, 0), (3, 9)].map(|(id, by)| sessions.open(info(id, by)).unwrap());
     own.progressed(&session(2));
     theirs.progressed(&session(3));
-    assert_eq!([8, 9].map(|id| waits.others_at_work(|member| *member == MemberId([id; 32]))), [2, 1]);
+    assert_eq!([8, 9].map(|id| waits.other_active_sessions(|member| *member == MemberId([id; 32]))), [2, 1]);
     drop(own);
-    assert_eq!(waits.others_at_work(|_| false), 1);
+    assert_eq!(waits.other_active_sessions(|_| false), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -45,7 +45,7 @@ impl JoinApprovals {
                 }
                 Err(Refusal::NeedsApproval)
             }
-            Ok(None) => Err(Refusal::TooManyQuestions),
+            Ok(None) => Err(Refusal::TooManyApprovals),
             Err(error) => Err(Refusal::Storage(error.to_string())),
         }
     }

@@ -5,22 +5,22 @@ use tss_wallet::audit::{self, Entry};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
-use crate::error::state::HoldingError;
+use crate::error::state::StateError;
 use crate::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use crate::schema::rows::encode;
-use crate::share::approvals::{AnswerError, Asked, Said, row_key};
-use crate::share::enforcer::{Guard, State};
+use crate::share::approvals::{AnswerError, Asked, OperatorReply, row_key};
+use crate::share::enforcer::{PolicyEnforcer, State};
 
-impl Guard {
+impl PolicyEnforcer {
     /// Returns the operator's answer to a roster request. Opens and logs the request if it does not exist yet.
-    pub(crate) fn ask_operator(&self, request: [u8; 32], ask: Approval) -> Result<Said, HoldingError> {
+    pub(crate) fn ask_operator(&self, request: [u8; 32], ask: Approval) -> Result<OperatorReply, StateError> {
         let mut state = self.state();
         if let Some(answer) = state.approvals.answer(&request, ask.asked) {
-            return Ok(Said::Answered(answer));
+            return Ok(OperatorReply::Answered(answer));
         }
         let known = state.approvals.all.get(&request).filter(|known| known.expires > ask.asked);
         if let Some(known) = known {
-            return Ok(Said::Waits(Asked { expires: known.expires, opened: false }));
+            return Ok(OperatorReply::Waits(Asked { expires: known.expires, opened: false }));
         }
         let entry = Entry {
             time: ask.asked,
@@ -34,10 +34,10 @@ impl Guard {
         };
         let mut batch = Batch::new();
         let asked = state.approvals.ask(&mut batch, request, ask);
-        let asked = asked.map_err(|error| HoldingError::Guard(self.db.path().to_owned(), error))?;
-        let Some(asked) = asked else { return Ok(Said::Crowded) };
+        let asked = asked.map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
+        let Some(asked) = asked else { return Ok(OperatorReply::Crowded) };
         self.write_answer(&mut state, batch, &entry)?;
-        Ok(Said::Waits(asked))
+        Ok(OperatorReply::Waits(asked))
     }
 
     /// Returns a request if it is still unanswered.
@@ -47,13 +47,13 @@ impl Guard {
     }
 
     /// The approval requests that are open at `now`.
-    pub fn open_questions(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+    pub fn pending_approvals(&self, now: u64) -> Vec<([u8; 32], Approval)> {
         self.state().approvals.unanswered(now)
     }
 
     /// Removes the request for a transaction that was signed without this operator's approval. `transaction` is
     /// unsigned.
-    pub(crate) fn end_question(&self, transaction: &[u8]) -> Result<(), HoldingError> {
+    pub(crate) fn close_approval(&self, transaction: &[u8]) -> Result<(), StateError> {
         let mut state = self.state();
         let is_it = |(_, row): &(&[u8; 32], &Approval)| row.answer.is_none() && row.transaction == transaction;
         let Some(request) = state.approvals.all.iter().find(is_it).map(|(request, _)| *request) else { return Ok(()) };
@@ -67,23 +67,23 @@ impl Guard {
 
     /// Records that a member has withdrawn its request. The request still counts toward the quota, so that withdrawing
     /// cannot be used to flood the operator with notifications.
-    pub(crate) fn withdraw_question(&self, request: &[u8; 32], by: &MemberId) {
+    pub(crate) fn withdraw_approval(&self, request: &[u8; 32], by: &MemberId) {
         if let Some(heard) = self.state().approvals.heard.get_mut(request) {
             heard.askers.remove(by);
         }
     }
 
     /// Whether this member has released its partial signature for a request since the request was opened.
-    pub fn has_given(&self, request: &[u8; 32], question: &Approval) -> Result<bool, HoldingError> {
+    pub fn has_released(&self, request: &[u8; 32], question: &Approval) -> Result<bool, StateError> {
         self.has_signed_since(question.asked, |entry| entry.request.as_ref() == Some(request))
     }
 
     /// Whether this member released a partial signature for the transaction with this unsigned txid.
-    pub fn has_signed(&self, txid: &Txid) -> Result<bool, HoldingError> {
+    pub fn has_signed(&self, txid: &Txid) -> Result<bool, StateError> {
         self.has_signed_since(0, |entry| entry.outcome == "share" && entry.txid == Some(*txid))
     }
 
-    pub(crate) fn has_signed_since(&self, time: u64, is_it: impl Fn(&Entry) -> bool) -> Result<bool, HoldingError> {
+    pub(crate) fn has_signed_since(&self, time: u64, is_it: impl Fn(&Entry) -> bool) -> Result<bool, StateError> {
         const PAGE: u64 = 100;
         for page in 0.. {
             let entries = self.entries(PAGE, page * PAGE)?;
@@ -104,7 +104,7 @@ impl Guard {
         // Extend the expiry, so that a requester that retries shortly afterwards still gets the answer.
         let expires = row.expires.max(now.saturating_add(OPEN_SECONDS));
         let answered = Approval { answer: Some(answer), expires, ..row.clone() };
-        self.write_down(&mut state, request, &answered, now)?;
+        self.store_answer(&mut state, request, &answered, now)?;
         Ok(answered)
     }
 
@@ -114,10 +114,10 @@ impl Guard {
         let mut state = self.state();
         let known = state.approvals.all.get(request).filter(|known| known.answer == answered.answer);
         let rule = known.map_or_else(|| answered.rule.clone(), |known| format!("{}; {}", known.rule, answered.rule));
-        self.write_down(&mut state, request, &Approval { rule, ..answered.clone() }, now)
+        self.store_answer(&mut state, request, &Approval { rule, ..answered.clone() }, now)
     }
 
-    pub(crate) fn write_down(
+    pub(crate) fn store_answer(
         &self,
         state: &mut State,
         request: &[u8; 32],

@@ -4,124 +4,124 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 
 use crate::env::entropy;
-use crate::error::state::{GuardError, HoldingError};
-use crate::schema::counter::Fence;
+use crate::error::state::{GuardError, StateError};
+use crate::schema::counter::OwnCounter;
 use crate::schema::keys::{OWN_COUNTER, PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows::{self, encode};
-use crate::share::enforcer::{Guard, State};
-use crate::wire::counter::Mark;
+use crate::share::enforcer::{PolicyEnforcer, State};
+use crate::wire::counter::SignedCounter;
 
 pub(crate) const PEER_COUNTER: &str = "another member's signing counter";
 
-impl Guard {
-    pub(crate) fn open_fence(db: &tss_wallet::WalletDb) -> Result<Fence, HoldingError> {
+impl PolicyEnforcer {
+    pub(crate) fn open_counter(db: &tss_wallet::WalletDb) -> Result<OwnCounter, StateError> {
         // Other members rely on this one to notice their rollbacks.
         for prefix in [PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX] {
-            rows::all::<Mark>(db, PEER_COUNTER, prefix)?;
+            rows::all::<SignedCounter>(db, PEER_COUNTER, prefix)?;
         }
         let stored = db.get(Family::Claims, OWN_COUNTER)?.map(|stored| postcard::from_bytes(&stored)).transpose();
-        let stored = stored.map_err(|_| HoldingError::Guard(db.path().to_owned(), GuardError::Fence))?;
-        Ok(Fence { run: entropy::number(), ..stored.unwrap_or_default() })
+        let stored = stored.map_err(|_| StateError::Guard(db.path().to_owned(), GuardError::Fence))?;
+        Ok(OwnCounter { run: entropy::number(), ..stored.unwrap_or_default() })
     }
 
     /// Records in a restored share's database that the restore was forced.
-    pub fn note_force(db: &tss_wallet::WalletDb, epoch: Epoch) -> Result<(), HoldingError> {
-        let fence = Fence { forced: Some(epoch), outlives: None, ..Self::open_fence(db)? };
+    pub fn note_force(db: &tss_wallet::WalletDb, epoch: Epoch) -> Result<(), StateError> {
+        let counter = OwnCounter { forced: Some(epoch), outlives: None, ..Self::open_counter(db)? };
         let mut batch = Batch::new();
-        let stored = encode(&fence).map_err(|error| HoldingError::Guard(db.path().to_owned(), error))?;
+        let stored = encode(&counter).map_err(|error| StateError::Guard(db.path().to_owned(), error))?;
         batch.put(Family::Claims, OWN_COUNTER, stored);
         Ok(db.write(&batch, Sync::Yes)?)
     }
 
     /// Whether the share of `epoch` was force-restored.
     pub fn is_forced(&self, epoch: Epoch) -> bool {
-        self.state().fence.forced == Some(epoch)
+        self.state().counter.forced == Some(epoch)
     }
 
     /// Whether the share of `epoch` was force-restored and the operator has not yet approved continuing with it.
     pub(crate) fn is_restored(&self, epoch: Epoch) -> bool {
-        self.state().fence.is_restored(epoch)
+        self.state().counter.is_restored(epoch)
     }
 
     /// The last of the later epochs despite which the operator approved continuing with the share of `epoch`.
     pub(crate) fn outlives(&self, epoch: Epoch) -> Option<Epoch> {
         let state = self.state();
-        state.fence.outlives.filter(|_| state.fence.forced == Some(epoch))
+        state.counter.outlives.filter(|_| state.counter.forced == Some(epoch))
     }
 
     /// Disables a force-restored share until the operator approves continuing despite the epoch `later`.
-    pub(crate) fn see_later(&self, epoch: Epoch, later: Epoch) -> Result<(), HoldingError> {
-        self.change_fence(|fence| fence.see_later(epoch, later))
+    pub(crate) fn see_later(&self, epoch: Epoch, later: Epoch) -> Result<(), StateError> {
+        self.change_counter(|counter| counter.see_later(epoch, later))
     }
 
     /// Records the operator's approval to continue despite later epochs. Peers must then report this member's counter
     /// again, because a counter from a later epoch may have masked one from its own.
-    pub(crate) fn go_on(&self, epoch: Epoch, outlives: Epoch) -> Result<(), HoldingError> {
-        self.change_fence(|fence| fence.go_on(epoch, outlives))?;
+    pub(crate) fn resume(&self, epoch: Epoch, outlives: Epoch) -> Result<(), StateError> {
+        self.change_counter(|counter| counter.resume(epoch, outlives))?;
         self.state().told.clear();
         Ok(())
     }
 
     /// Clears the forced state because the later quorum is active after all. The share is then an ordinary stale share.
-    pub(crate) fn forget_force(&self) -> Result<(), HoldingError> {
-        self.change_fence(|fence| (fence.forced, fence.outlives) = (None, None))
+    pub(crate) fn forget_force(&self) -> Result<(), StateError> {
+        self.change_counter(|counter| (counter.forced, counter.outlives) = (None, None))
     }
 
     /// The later epoch in which this member has signed, according to the counters that peers store. `None` if the share
     /// was restored and approved to continue despite that epoch.
     pub(crate) fn signed_later(&self, epoch: Epoch) -> Option<Epoch> {
-        self.state().fence.behind.map(|known| known.epoch).filter(|later| *later > epoch)
+        self.state().counter.behind.map(|known| known.epoch).filter(|later| *later > epoch)
     }
 
     /// Whether a force-restored share awaits operator approval. Until then it is not repaired, because a new share
     /// would bypass the approval.
-    pub(crate) fn waits_for_word(&self, epoch: Epoch) -> bool {
+    pub(crate) fn awaits_operator(&self, epoch: Epoch) -> bool {
         self.is_forced(epoch) && self.signed_later(epoch) > self.outlives(epoch)
     }
 
     /// Whether this member was rolled back and therefore must not use its share of `epoch`.
-    pub fn is_fenced(&self, epoch: Epoch) -> bool {
-        self.state().fence.is_shut(epoch)
+    pub fn is_rolled_back(&self, epoch: Epoch) -> bool {
+        self.state().counter.is_rolled_back(epoch)
     }
 
     /// Durably writes state that this member must not forget and increments the signing counter, so that a rollback to
     /// an earlier snapshot is detectable.
-    pub(crate) fn write_counted(&self, batch: Batch) -> Result<(), HoldingError> {
+    pub(crate) fn write_counted(&self, batch: Batch) -> Result<(), StateError> {
         self.write_counted_in(&mut self.state(), batch)
     }
 
-    pub(crate) fn write_counted_in(&self, state: &mut State, mut batch: Batch) -> Result<(), HoldingError> {
-        let fence = state.fence.next();
-        let stored = encode(&fence).map_err(|error| HoldingError::Guard(self.db.path().to_owned(), error))?;
+    pub(crate) fn write_counted_in(&self, state: &mut State, mut batch: Batch) -> Result<(), StateError> {
+        let counter = state.counter.next();
+        let stored = encode(&counter).map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
         batch.put(Family::Claims, OWN_COUNTER, stored);
         self.db.write(&batch, Sync::Yes)?;
-        state.settled = fence.count();
-        state.fence = fence;
+        state.settled = counter.count();
+        state.counter = counter;
         Ok(())
     }
 
     /// Runs `act` while the counter and the audit log cannot change. A backup taken in `act` thus contains every
     /// commitment that its count covers. Anything missing from it has a higher count, which peers know about.
-    pub fn hold_still<T>(&self, act: impl FnOnce() -> T) -> T {
+    pub fn with_writes_paused<T>(&self, act: impl FnOnce() -> T) -> T {
         let _state = self.state();
         act()
     }
 
     /// How many peers have reported this member's counter since startup, not counting reports from later epochs.
-    pub(crate) fn told(&self) -> usize {
+    pub(crate) fn comparisons(&self) -> usize {
         self.state().told.values().filter(|is_of_epoch| **is_of_epoch).count()
     }
 
-    pub(crate) fn change_fence<T>(&self, change: impl FnOnce(&mut Fence) -> T) -> Result<T, HoldingError> {
+    pub(crate) fn change_counter<T>(&self, change: impl FnOnce(&mut OwnCounter) -> T) -> Result<T, StateError> {
         let mut state = self.state();
-        let mut fence = state.fence.clone();
-        let result = change(&mut fence);
-        if fence != state.fence {
+        let mut counter = state.counter.clone();
+        let result = change(&mut counter);
+        if counter != state.counter {
             let mut batch = Batch::new();
-            let stored = encode(&fence).map_err(|error| HoldingError::Guard(self.db.path().to_owned(), error))?;
+            let stored = encode(&counter).map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
             batch.put(Family::Claims, OWN_COUNTER, stored);
             self.db.write(&batch, Sync::Yes)?;
-            state.fence = fence;
+            state.counter = counter;
         }
         Ok(result)
     }

@@ -47,14 +47,14 @@ struct Account {
 }
 
 #[derive(Default)]
-pub(crate) struct Refusals {
+pub(crate) struct LogLimits {
     accounts: HashMap<(Option<MemberId>, Decided), Account>,
     /// The last refusal logged per member and transaction, and when. A coordinator that awaits approval repeats its
     /// request every few seconds.
     lately: HashMap<(Option<MemberId>, Option<Txid>), (Entry, Instant)>,
 }
 
-impl Refusals {
+impl LogLimits {
     /// Whether an entry may be logged. If so, appends to it how many entries were omitted before it and whether the
     /// next may be omitted, because that count is in memory only.
     pub(crate) fn admit(&mut self, decided: Decided, entry: &mut Entry, now: Instant) -> bool {
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
-        let (now, mut refusals) = (Instant::now(), Refusals::default());
+        let (now, mut refusals) = (Instant::now(), LogLimits::default());
         let mut admit = |member: u8, seconds: u32| {
             let mut entry = Entry { request: Some(rand::random()), ..entry(member, &"x".repeat(2 * MAX_REFUSAL_TEXT)) };
             let is_written = refusals.admit(Decided::Refused, &mut entry, now + Duration::from_secs(seconds.into()));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn what_is_refused_again_and_again_while_a_payment_waits_is_written_down_once_a_minute() {
-        let (now, mut refusals) = (Instant::now(), Refusals::default());
+        let (now, mut refusals) = (Instant::now(), LogLimits::default());
         let mut admit = |decided, (member, txid, why): (u8, u8, &str), seconds| {
             let mut entry = Entry { txid: Some(Txid::from_byte_array([txid; 32])), ..entry(member, why) };
             refusals.admit(decided, &mut entry, now + Duration::from_secs(seconds))

@@ -35,12 +35,12 @@ struct Taken {
 
 /// The coin reservations of one wallet.
 #[derive(Default)]
-pub struct CoinClaims {
+pub struct CoinReservations {
     taken: HashMap<OutPoint, Taken>,
     waits: HashMap<MemberId, Wait>,
 }
 
-impl CoinClaims {
+impl CoinReservations {
     /// Reserves all coins of a payment or none. The error is the position of the first coin that another coordinator
     /// has reserved.
     pub fn take(&mut self, by: MemberId, txid: Txid, coins: &[OutPoint], now: Instant) -> Result<(), usize> {
@@ -49,10 +49,10 @@ impl CoinClaims {
         let others = |coin: &OutPoint| self.taken.get(coin).filter(|taken| taken.by != by);
         if let Some(position) = coins.iter().position(|coin| others(coin).is_some()) {
             let payments: HashSet<Txid> = coins.iter().filter_map(others).map(|taken| taken.txid).collect();
-            let patience = self.patience(&payments);
+            let timeout = self.wait_limit(&payments);
             let wait = self.waits.entry(by).or_insert(Wait { since: now, last: now });
             wait.last = now;
-            if now.saturating_duration_since(wait.since) < patience {
+            if now.saturating_duration_since(wait.since) < timeout {
                 return Err(position);
             }
         }
@@ -75,14 +75,14 @@ impl CoinClaims {
     }
 
     /// How long other coordinators must wait for the slowest of these payments.
-    fn patience(&self, payments: &HashSet<Txid>) -> Duration {
+    fn wait_limit(&self, payments: &HashSet<Txid>) -> Duration {
         let mut of_each: HashMap<Txid, (Duration, bool)> = HashMap::new();
         for taken in self.taken.values().filter(|taken| payments.contains(&taken.txid)) {
-            let (patience, signed) = of_each.entry(taken.txid).or_insert((COIN_WAIT, false));
-            *patience = (*patience + COIN_WAIT_PER_COIN).min(MAX_COIN_WAIT);
+            let (timeout, signed) = of_each.entry(taken.txid).or_insert((COIN_WAIT, false));
+            *timeout = (*timeout + COIN_WAIT_PER_COIN).min(MAX_COIN_WAIT);
             *signed |= taken.signed;
         }
-        let in_all = |(patience, signed)| if signed { patience + COIN_WAIT } else { patience };
+        let in_all = |(timeout, signed)| if signed { timeout + COIN_WAIT } else { timeout };
         of_each.into_values().map(in_all).max().unwrap_or_default()
     }
 
@@ -108,15 +108,20 @@ impl CoinClaims {
 }
 
 /// The coin reservation of a payment being signed. Released on drop, unless the payment was signed.
-pub struct TakenCoins {
-    coins: Arc<Mutex<CoinClaims>>,
+pub struct ReservedCoins {
+    coins: Arc<Mutex<CoinReservations>>,
     txid: Txid,
     signed: bool,
 }
 
-impl TakenCoins {
+impl ReservedCoins {
     /// Reserves all coins or none. The error is the position of the first coin that another coordinator has reserved.
-    pub fn take(coins: &Arc<Mutex<CoinClaims>>, by: MemberId, txid: Txid, inputs: &[OutPoint]) -> Result<Self, usize> {
+    pub fn take(
+        coins: &Arc<Mutex<CoinReservations>>,
+        by: MemberId,
+        txid: Txid,
+        inputs: &[OutPoint],
+    ) -> Result<Self, usize> {
         coins.lock().take(by, txid, inputs, Instant::now())?;
         Ok(Self { coins: Arc::clone(coins), txid, signed: false })
     }
@@ -126,7 +131,7 @@ impl TakenCoins {
     }
 }
 
-impl Drop for TakenCoins {
+impl Drop for ReservedCoins {
     fn drop(&mut self) {
         let mut coins = self.coins.lock();
         if self.signed { coins.signed(&self.txid, Instant::now()) } else { coins.free(&self.txid) }
@@ -154,7 +159,7 @@ mod tests {
     #[test]
     fn a_coin_is_taken_by_one_coordinator_at_a_time() {
         let now = Instant::now();
-        let mut coins = CoinClaims::default();
+        let mut coins = CoinReservations::default();
         coins.take(ONE, txid(10), &[coin(1), coin(2)], now).unwrap();
         assert_eq!(coins.take(TWO, txid(11), &[coin(3), coin(2)], now), Err(1));
         coins.take(TWO, txid(11), &[coin(3)], now).unwrap();
@@ -168,7 +173,7 @@ mod tests {
     #[test]
     fn an_attempt_that_fails_beside_one_that_signed_frees_nothing() {
         let now = Instant::now();
-        let mut coins = CoinClaims::default();
+        let mut coins = CoinReservations::default();
         for _ in 0..3 {
             coins.take(ONE, txid(10), &[coin(1)], now).unwrap();
         }
@@ -183,7 +188,7 @@ mod tests {
     #[test]
     fn a_coin_is_free_again_after_a_failure_or_a_while() {
         let now = Instant::now();
-        let mut coins = CoinClaims::default();
+        let mut coins = CoinReservations::default();
         coins.take(ONE, txid(10), &[coin(1)], now).unwrap();
         coins.free(&txid(10));
         coins.take(TWO, txid(11), &[coin(1)], now).unwrap();
@@ -197,31 +202,31 @@ mod tests {
     #[test]
     fn a_payment_that_is_signed_again_and_again_has_time_to_be_sent_and_no_more() {
         let start = Instant::now();
-        let mut coins = CoinClaims::default();
-        let patience = 2 * COIN_WAIT + COIN_WAIT_PER_COIN;
-        for waited in [Duration::ZERO, COIN_WAIT, patience - Duration::from_millis(1)] {
+        let mut coins = CoinReservations::default();
+        let timeout = 2 * COIN_WAIT + COIN_WAIT_PER_COIN;
+        for waited in [Duration::ZERO, COIN_WAIT, timeout - Duration::from_millis(1)] {
             coins.take(ONE, txid(10), &[coin(1)], start + waited).unwrap();
             coins.signed(&txid(10), start + waited);
             assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + waited), Err(0), "{waited:?}");
         }
-        coins.take(TWO, txid(11), &[coin(1)], start + patience).unwrap();
+        coins.take(TWO, txid(11), &[coin(1)], start + timeout).unwrap();
     }
 
     #[test]
     fn whoever_takes_coins_again_and_again_and_pays_nothing_keeps_them_from_nobody() {
         let start = Instant::now();
-        let mut coins = CoinClaims::default();
-        let patience = COIN_WAIT + 2 * COIN_WAIT_PER_COIN;
+        let mut coins = CoinReservations::default();
+        let timeout = COIN_WAIT + 2 * COIN_WAIT_PER_COIN;
         for second in 0..2 {
             let now = start + Duration::from_secs(second);
             coins.take(ONE, txid(10), &[coin(1), coin(2)], now).unwrap();
             assert_eq!(coins.take(TWO, txid(11), &[coin(1 + second as u8)], now), Err(0), "{second}");
         }
-        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + patience - Duration::from_millis(1)), Err(0));
-        coins.take(TWO, txid(11), &[coin(1)], start + patience).unwrap();
-        assert_eq!(coins.take(ONE, txid(10), &[coin(1)], start + patience), Err(0), "now it is the other one's turn");
+        assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + timeout - Duration::from_millis(1)), Err(0));
+        coins.take(TWO, txid(11), &[coin(1)], start + timeout).unwrap();
+        assert_eq!(coins.take(ONE, txid(10), &[coin(1)], start + timeout), Err(0), "now it is the other one's turn");
         // A coordinator that stopped retrying starts its wait again.
-        let later = start + patience + COIN_WAITER_TTL;
+        let later = start + timeout + COIN_WAITER_TTL;
         assert_eq!(coins.take(ONE, txid(10), &[coin(1)], later), Err(0));
     }
 }

@@ -10,7 +10,7 @@ use crate::env::Instant;
 use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::share::reservations::Wait;
 use crate::timeouts::KEY_WAITER_TTL;
-use crate::wire::idempotency::NameRequest;
+use crate::wire::idempotency::KeyRequest;
 
 /// Maximum number of keys that one member may hold, and separately wait for. Further leases are granted but not
 /// recorded.
@@ -29,22 +29,22 @@ pub(crate) struct Hold {
 
 /// The leased idempotency keys of one wallet.
 #[derive(Default)]
-pub struct Holds {
+pub struct KeyReservations {
     pub(crate) held: HashMap<[u8; 32], Hold>,
     pub(crate) waits: HashMap<([u8; 32], MemberId), Wait>,
 }
 
-impl Holds {
+impl KeyReservations {
     /// Leases a key; returns false if another request holds it. Another member's lease is preempted once the requester
     /// has waited for the given timeout.
-    pub(crate) fn take(&mut self, request: &NameRequest, by: MemberId, now: Instant, patience: Duration) -> bool {
+    pub(crate) fn take(&mut self, request: &KeyRequest, by: MemberId, now: Instant, timeout: Duration) -> bool {
         self.held.retain(|_, hold| hold.until > now);
         self.waits.retain(|_, wait| now.saturating_duration_since(wait.last) < KEY_WAITER_TTL);
         if let Some(known) = self.held.get(&request.name) {
             if known.by == by {
                 return known.token == request.token;
             }
-            if !self.has_waited(request.name, by, now, patience) {
+            if !self.has_waited(request.name, by, now, timeout) {
                 return false;
             }
         }
@@ -59,10 +59,10 @@ impl Holds {
         true
     }
 
-    pub(crate) fn has_waited(&mut self, name: [u8; 32], by: MemberId, now: Instant, patience: Duration) -> bool {
+    pub(crate) fn has_waited(&mut self, name: [u8; 32], by: MemberId, now: Instant, timeout: Duration) -> bool {
         if let Some(wait) = self.waits.get_mut(&(name, by)) {
             wait.last = now;
-            return now.saturating_duration_since(wait.since) >= patience;
+            return now.saturating_duration_since(wait.since) >= timeout;
         }
         if self.waits.keys().filter(|(_, member)| *member == by).count() < MAX_HELD_PER_MEMBER {
             self.waits.insert((name, by), Wait { since: now, last: now });
@@ -89,7 +89,7 @@ impl Holds {
         self.held.get(name)?.payment
     }
 
-    pub(crate) fn free(&mut self, request: &NameRequest, by: &MemberId) {
+    pub(crate) fn free(&mut self, request: &KeyRequest, by: &MemberId) {
         let of_it = |hold: &Hold| hold.by == *by && hold.token == request.token;
         if self.held.get(&request.name).is_some_and(of_it) {
             self.held.remove(&request.name);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::protocol::address_lease;
-use keyless_cosigner::share::leases::{Grant, MAX_HEARD, MAX_UNUSED};
+use keyless_cosigner::share::leases::{Grant, MAX_REPORTED, MAX_UNUSED};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
 use keyless_rpc::wallet::backend::Wallets;
@@ -22,7 +22,7 @@ fn range(chain: ChainId, first: u32, count: u32) -> Vec<LeaseRange> {
 async fn lease_all(asker: &mut Requester, chain: ChainId) -> (u32, Message) {
     let mut last = 0;
     loop {
-        let marks = asker.holding().leases().marks();
+        let marks = asker.share_state().leases().high_water_marks();
         let first = marks.iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
         match asker.raw.ask(asker.victim, &Message::Lease(range(chain, first, 50))).await {
             Message::Granted { .. } => last = first + 49,
@@ -34,29 +34,29 @@ async fn lease_all(asker: &mut Requester, chain: ChainId) -> (u32, Message) {
 #[keyless_sim::test]
 async fn leases_over_the_quota_are_refused_until_an_address_is_used() {
     let mut asker = Requester::new(AddressType::Bech32).await;
-    let holding = asker.holding();
+    let share_state = asker.share_state();
     let (chain, unused) = (asker.key.chain, ChainId::new(AddressType::Legacy, Branch::Change));
     // Use up most of the member's quota without the cost of deriving each address.
     let most = range(unused, 1_000, MAX_UNUSED - 1_000);
-    assert_eq!(holding.leases().grant(asker.raw.me, &most, Instant::now()).unwrap(), Grant::Yes);
+    assert_eq!(share_state.leases().grant(asker.raw.me, &most, Instant::now()).unwrap(), Grant::Yes);
     let full = Message::Refuse(Refusal::UnusedAddresses(MAX_UNUSED));
     let (last, refused) = lease_all(&mut asker, chain).await;
     assert_eq!(refused, full);
     assert!(last > 0);
-    let far = Message::Lease(range(chain, last + MAX_HEARD + 2, 1));
+    let far = Message::Lease(range(chain, last + MAX_REPORTED + 2, 1));
     let answer = asker.raw.ask(asker.victim, &far).await;
     assert!(matches!(answer, Message::Refuse(Refusal::UnusedAddresses(_))), "{answer:?}");
     // Each member has its own quota.
-    let third = holding.others().find(|member| *member != asker.raw.me).unwrap();
-    assert_eq!(holding.leases().grant(third, &range(chain, last + 1, 10), Instant::now()).unwrap(), Grant::Yes);
+    let third = share_state.others().find(|member| *member != asker.raw.me).unwrap();
+    assert_eq!(share_state.leases().grant(third, &range(chain, last + 1, 10), Instant::now()).unwrap(), Grant::Yes);
     assert_eq!(lease_all(&mut asker, chain).await, (0, full.clone()));
 
-    let paid = holding.keys().derive(KeyId { chain, index: last }).unwrap();
+    let paid = share_state.keys().derive(KeyId { chain, index: last }).unwrap();
     asker.cluster.chain.mine(&paid.script);
     asker.wallet().synced().await.unwrap();
     let (further, refused) = lease_all(&mut asker, chain).await;
     assert!(further > last && refused == full, "{further} after {last}, {refused:?}");
-    drop(holding);
+    drop(share_state);
     asker.cluster.shutdown().await;
 }
 
@@ -70,7 +70,7 @@ async fn unconfirmed_lease_does_not_consume_addresses() {
         until("it has the wallet", || node.manager.list() == ["w"]).await;
         node.wallet("w").keypool_refill(None).await.unwrap();
     }
-    let marks = || cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap().leases().marks();
+    let marks = || cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap().leases().high_water_marks();
     let before = marks();
     let peers: Vec<_> = cluster.nodes[1..].iter().map(|node| node.options.identity.peer_id()).collect();
     peers.iter().for_each(|peer| cluster.hub.detach(peer));
@@ -118,18 +118,21 @@ async fn funding_without_signing_does_not_exhaust_change_addresses() {
 #[keyless_sim::test]
 async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let cluster = Cluster::with_wallet(3).await;
-    let holding = |index: usize| cluster.nodes[index].manager.core().unwrap().holding_named("w");
-    until("all have the wallet", || (0..3).all(|index| holding(index).is_some())).await;
+    let share_state = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w");
+    until("all have the wallet", || (0..3).all(|index| share_state(index).is_some())).await;
     let liar = cluster.nodes[2].options.identity.clone();
-    let are_level = || holding(0).unwrap().leases().marks() == holding(1).unwrap().leases().marks();
+    let are_level =
+        || share_state(0).unwrap().leases().high_water_marks() == share_state(1).unwrap().leases().high_water_marks();
     until("both know of all leases", are_level).await;
     cluster.hub.detach(&liar.peer_id());
-    let (first, second) = (holding(0).unwrap(), holding(1).unwrap());
+    let (first, second) = (share_state(0).unwrap(), share_state(1).unwrap());
     let (me, liar) = (cluster.nodes[0].manager.core().unwrap().me(), tss_wallet::MemberId(liar.public_key()));
     let chain = ChainId::new(AddressType::Bech32, Branch::External);
-    let mark = |of: &keyless_cosigner::Holding| of.leases().marks().iter().find(|(of, _)| *of == chain).unwrap().1;
+    let mark = |of: &keyless_cosigner::EpochState| {
+        of.leases().high_water_marks().iter().find(|(of, _)| *of == chain).unwrap().1
+    };
     // Raise the high-water mark as far as the second member accepts on the first member's claim.
-    second.leases().raise_marks(me, &[(chain, mark(&second) + 2 * MAX_HEARD)]).unwrap();
+    second.leases().raise_marks(me, &[(chain, mark(&second) + 2 * MAX_REPORTED)]).unwrap();
     let far = range(chain, mark(&second) - 10, 10);
     assert_eq!(first.leases().grant(liar, &far, Instant::now()).unwrap(), Grant::Yes);
     assert_eq!(mark(&first), mark(&second));

@@ -12,7 +12,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
 use crate::reshare::forged_epochs::{forged_epoch_keys, forged_epoch_status, spawn_multi_responder, spawn_responder};
 use crate::reshare::missed_membership_change::name;
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 use crate::signing::request_refusals::Requester;
 use crate::support::scripted_member::ScriptedMember;
 
@@ -41,7 +41,7 @@ async fn member_that_derives_different_addresses_cannot_confirm_lease() {
 async fn next_epoch_number_ignores_implausible_epoch_claimed_by_peer() {
     let mut cluster = Cluster::with_wallet(3).await;
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
-    let (liar, wallet) = (raw.me, raw.holding.wallet());
+    let (liar, wallet) = (raw.me, raw.share_state.wallet());
     let joining = vec![(wallet, Epoch(1_000_000))];
     let status = Status { wallets: Vec::new(), joining, ..forged_epoch_status(&cluster, wallet) };
     spawn_responder(raw, move |message| match message {
@@ -63,8 +63,8 @@ const MAX_EARLIER: usize = 64;
 async fn earlier_key_sets_are_accepted_once_and_limited_in_number() {
     let mut cluster = Cluster::with_wallet(3).await;
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
-    let keys = Blob(postcard::to_allocvec(&forged_epoch_keys(&raw.holding, &raw.identity)).unwrap());
-    let (liar, status) = (raw.me, forged_epoch_status(&cluster, raw.holding.wallet()));
+    let keys = Blob(postcard::to_allocvec(&forged_epoch_keys(&raw.share_state, &raw.identity)).unwrap());
+    let (liar, status) = (raw.me, forged_epoch_status(&cluster, raw.share_state.wallet()));
     let earlier = |count: usize| Message::Earlier(vec![keys.clone(); count]);
     let shown: Arc<Mutex<Vec<Message>>> = Arc::default();
     let shows = Arc::clone(&shown);
@@ -93,17 +93,23 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
     let (liar, core) = (raw.me, cluster.nodes[0].manager.core().unwrap().clone());
     let chain = ChainId::new(AddressType::Legacy, Branch::External);
-    let mark =
-        || holding(&cluster, 0).leases().marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, mark)| *mark);
+    let mark = || {
+        share_state(&cluster, 0)
+            .leases()
+            .high_water_marks()
+            .iter()
+            .find(|(of, _)| *of == chain)
+            .map_or(0, |(_, mark)| *mark)
+    };
     let told = mark() + 1_000;
-    let mut status = forged_epoch_status(&cluster, raw.holding.wallet());
+    let mut status = forged_epoch_status(&cluster, raw.share_state.wallet());
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);
     spawn_responder(raw, move |message| matches!(message, Message::Probe).then(|| Message::Status(status.clone())));
     until("the liar is there", || core.is_member_online(&liar)).await;
-    address_lease::compare_marks(&core, liar).await;
+    address_lease::exchange_status(&core, liar).await;
     assert!(mark() < told);
     wallet.suspend(&suspended, None).await.unwrap();
-    address_lease::compare_marks(&core, liar).await;
+    address_lease::exchange_status(&core, liar).await;
     assert_eq!(mark(), told);
     drop((wallet, core));
     cluster.shutdown().await;
@@ -117,7 +123,7 @@ fn label_of(asker: &Requester, script: &ScriptBuf) -> Option<String> {
 
 /// Sends address labels to the node. Returns the label of the funded address once the node has processed them.
 async fn tell(asker: &mut Requester, labels: Vec<AddressLabel>) -> Option<String> {
-    asker.raw.send(asker.victim, &asker.raw.topic(), &Message::Labels { fill: false, labels });
+    asker.raw.send(asker.victim, &asker.raw.header(), &Message::Labels { fill: false, labels });
     // The probe is dispatched after the labels.
     asker.raw.ask(asker.victim, &Message::Probe).await;
     until("they were looked at", || asker.core().bytes_of(&asker.raw.me) == 0).await;

@@ -8,7 +8,7 @@ use bitcoin::OutPoint;
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::session::table::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER, SessionKind};
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Frame, Message, Topic};
+use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event};
 use keyless_rpc::wallet::backend::PsbtOptions;
@@ -78,7 +78,7 @@ async fn promised_number_of_signatures_run_concurrently() {
 async fn request_over_the_session_limit_is_refused_as_busy() {
     let mut cluster = Cluster::with_wallet(3).await;
     let core = cluster.nodes[0].manager.core().unwrap().clone();
-    let holding = core.holding_named("w").unwrap();
+    let share_state = core.state_by_name("w").unwrap();
     let liar = cluster.nodes.remove(1);
     liar.manager.shutdown().await;
     let identity = SigningIdentity::from_seed(liar.options.identity.seed());
@@ -86,9 +86,9 @@ async fn request_over_the_session_limit_is_refused_as_busy() {
     let node = cluster.nodes[0].options.identity.peer_id();
     let ask = |number: u32, message: &Message| {
         let session = SessionId::opened_by(&identity.member_id(), u128::from(number).to_be_bytes());
-        let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session };
-        carrier.send(&node, wire::seal(&identity, &topic, 0, core.me(), message).unwrap()).unwrap();
-        topic
+        let header = SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session };
+        carrier.send(&node, wire::seal(&identity, &header, 0, core.me(), message).unwrap()).unwrap();
+        header
     };
     // Each repair occupies a session for a while and cannot finish, because the requester never responds.
     for number in 0..2 * MAX_SESSIONS_PER_PEER as u32 {

@@ -10,9 +10,9 @@ use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND};
 use keyless_cosigner::session::table::FRAMES_PER_MEMBER;
-use keyless_cosigner::wire::counter::{Mark, Reached};
+use keyless_cosigner::wire::counter::{CounterValue, SignedCounter};
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Blob, Message, Topic};
+use keyless_cosigner::wire::{self, Blob, Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, peer_id_of};
 use keyless_sim::chain::FakeChain;
@@ -30,18 +30,18 @@ use crate::support::scripted_member::{message, spend};
 #[keyless_sim::test]
 async fn frame_flood_does_not_abort_a_session() {
     let mut asker = asker().await;
-    let (topic, first) = open(&asker, "a text");
-    assert!(matches!(asker.raw.next_in_session(&topic).await, Message::Protocol(_)));
+    let (header, first) = open(&asker, "a text");
+    assert!(matches!(asker.raw.next_in_session(&header).await, Message::Protocol(_)));
     // Seal the frame in advance, so that frames arrive faster than they are read.
     let nothing = Message::Stuck(Vec::new());
-    let frame = wire::seal(&asker.raw.identity, &topic, 0, asker.victim, &nothing).unwrap();
+    let frame = wire::seal(&asker.raw.identity, &header, 0, asker.victim, &nothing).unwrap();
     for _ in 0..12 * FRAMES_PER_MEMBER {
         let _ = asker.raw.carrier.send(&peer_id_of(asker.victim.0), frame.clone());
     }
     tokio::time::sleep(Duration::from_millis(300)).await;
-    asker.raw.send(asker.victim, &topic, &Message::Protocol(vec![Blob(first)]));
+    asker.raw.send(asker.victim, &header, &Message::Protocol(vec![Blob(first)]));
     let answer = loop {
-        match asker.raw.next_in_session(&topic).await {
+        match asker.raw.next_in_session(&header).await {
             Message::Stuck(_) => {}
             other => break other,
         }
@@ -59,9 +59,9 @@ pub struct Answers {
 
 impl Answers {
     /// Starts counting the responses, and drops them instead of delivering them.
-    pub fn count(asker: &Requester, topic: &Topic) -> Arc<Self> {
+    pub fn count(asker: &Requester, header: &SessionHeader) -> Arc<Self> {
         let answers = Arc::new(Self::default());
-        let (counted, victim, session) = (Arc::clone(&answers), peer_id_of(asker.victim.0), topic.session);
+        let (counted, victim, session) = (Arc::clone(&answers), peer_id_of(asker.victim.0), header.session);
         asker.cluster.hub.set_rule(move |from, to, bytes| {
             // The first byte marks the frame as part of a session, and the session id follows.
             if *from != victim || bytes.get(1..33) != Some(session.as_bytes().as_slice()) {
@@ -97,8 +97,8 @@ impl Answers {
 }
 
 /// Sends the same message `times` times.
-pub async fn repeat(asker: &Requester, topic: &Topic, message: &Message, times: u32) {
-    let frame = wire::seal(&asker.raw.identity, topic, 0, asker.victim, message).unwrap();
+pub async fn repeat(asker: &Requester, header: &SessionHeader, message: &Message, times: u32) {
+    let frame = wire::seal(&asker.raw.identity, header, 0, asker.victim, message).unwrap();
     let (victim, mut sent) = (peer_id_of(asker.victim.0), 0);
     while sent < times {
         match asker.raw.carrier.send(&victim, frame.clone()) {
@@ -115,10 +115,10 @@ pub const REQUESTS: u32 = 4 * BURST;
 #[keyless_sim::test]
 async fn requests_over_the_rate_limit_are_refused_and_others_are_served() {
     let asker = Requester::new(AddressType::Bech32).await;
-    let topic = asker.raw.topic();
-    let answers = Answers::count(&asker, &topic);
+    let header = asker.raw.header();
+    let answers = Answers::count(&asker, &header);
     let started = Instant::now();
-    repeat(&asker, &topic, &Message::Probe, REQUESTS).await;
+    repeat(&asker, &header, &Message::Probe, REQUESTS).await;
     let honest = asker.cluster.nodes[1].wallet("w");
     honest.synced().await.unwrap();
     send(&honest, Amount::ONE_BTC).await.unwrap();
@@ -139,14 +139,15 @@ const TIMES: u32 = 2 * BURST / AT_ONCE;
 #[keyless_sim::test]
 async fn gossip_does_not_use_the_request_quota_and_excess_requests_get_busy() {
     let asker = Requester::new(AddressType::Bech32).await;
-    let (core, topic) = (asker.core(), asker.raw.topic());
-    let answers = Answers::count(&asker, &topic);
-    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 0, run: 0 }, signature: Blob(Vec::new()) };
+    let (core, header) = (asker.core(), asker.raw.header());
+    let answers = Answers::count(&asker, &header);
+    let mark =
+        SignedCounter { reached: CounterValue { epoch: Epoch(0), count: 0, run: 0 }, signature: Blob(Vec::new()) };
     let mut asked = 0;
     for (news, requests) in [(AT_ONCE, 1), (0, AT_ONCE)] {
         for _ in 0..TIMES {
-            repeat(&asker, &topic, &Message::Mark(mark.clone()), news).await;
-            repeat(&asker, &topic, &Message::Probe, requests).await;
+            repeat(&asker, &header, &Message::Counter(mark.clone()), news).await;
+            repeat(&asker, &header, &Message::Probe, requests).await;
             asked += requests;
             let all = || answers.granted() + answers.refused() == asked && core.bytes_of(&asker.raw.me) == 0;
             until("each request is answered", all).await;
@@ -164,11 +165,16 @@ const REPAIRS: usize = 100;
 #[keyless_sim::test]
 async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let mut asker = Requester::over(FakeChain::on(Network::Signet), AddressType::Bech32).await;
-    let (core, holding) = (asker.core(), asker.holding());
-    rollback::compare(&core, &holding, asker.raw.me, Some(&counter_proving_rollback(&holding, core.identity())));
-    let topics: Vec<Topic> = (0..REPAIRS).map(|_| asker.raw.topic()).collect();
+    let (core, share_state) = (asker.core(), asker.share_state());
+    rollback::compare(
+        &core,
+        &share_state,
+        asker.raw.me,
+        Some(&counter_proving_rollback(&share_state, core.identity())),
+    );
+    let topics: Vec<SessionHeader> = (0..REPAIRS).map(|_| asker.raw.header()).collect();
     let question = Message::AskRepair { name: "w".to_owned(), lost: None };
-    topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &question));
+    topics.iter().for_each(|header| asker.raw.send(asker.victim, header, &question));
     let mut answers = Vec::new();
     wait_for("each is answered", async || {
         answers.extend(asker.raw.heard(&topics).await);
@@ -178,7 +184,7 @@ async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let refused = answers.iter().filter(|answer| matches!(answer, Message::Refuse(Refusal::Busy))).count();
     let looked = answers.len() - refused;
     assert!(looked > 0 && looked < refused, "{looked} looked into, {refused} refused");
-    drop((core, holding));
+    drop((core, share_state));
     asker.cluster.shutdown().await;
 }
 
@@ -190,16 +196,16 @@ const IDLE: usize = 250;
 async fn idle_byzantine_sessions_do_not_extend_timeouts() {
     let mut asker = asker().await;
     for number in 0..IDLE {
-        let (topic, _) = open(&asker, &number.to_string());
-        assert!(matches!(asker.raw.next_in_session(&topic).await, Message::Protocol(_)));
+        let (header, _) = open(&asker, &number.to_string());
+        assert!(matches!(asker.raw.next_in_session(&header).await, Message::Protocol(_)));
     }
     assert!(asker.core().sessions().len() >= IDLE);
     // The Byzantine member is the only available signer and stays silent. Then another member comes online.
     let other = asker.cluster.nodes[1].options.identity.peer_id();
     asker.cluster.hub.detach(&other);
-    let (core, holding, subject) = (asker.core(), asker.holding(), text(&asker, "a text"));
+    let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, "a text"));
     let signature =
-        keyless_sim::spawn(async move || coordinator::sign(&core, &holding, &subject, Terms::default()).await);
+        keyless_sim::spawn(async move || coordinator::sign(&core, &share_state, &subject, Terms::default()).await);
     asked(&mut asker).await;
     let started = Instant::now();
     asker.cluster.hub.attach(&other);

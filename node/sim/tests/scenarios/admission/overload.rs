@@ -8,7 +8,7 @@ use std::time::Duration;
 use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND, SPARE_BYTES};
 use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Frame, Message, Topic};
+use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event, peer_id_of};
 use keyless_sim::cluster::{WAIT_TIMEOUT, until};
@@ -30,8 +30,8 @@ async fn large_requests_are_limited_by_per_peer_byte_quota() {
     let (core, liar, request) = (asker.core(), asker.raw.me, padded(&asker));
     asker.raw.reply_timeout = WAIT_TIMEOUT;
     asker.cluster.chain.hold_lookups(true);
-    let topics: Vec<Topic> = (0..LARGE_REQUESTS).map(|_| asker.raw.topic()).collect();
-    topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &request));
+    let topics: Vec<SessionHeader> = (0..LARGE_REQUESTS).map(|_| asker.raw.header()).collect();
+    topics.iter().for_each(|header| asker.raw.send(asker.victim, header, &request));
     let refused = asker.raw.next_in_session(topics.last().unwrap()).await;
     assert_eq!(refused, Message::Refuse(Refusal::Busy));
     let held = core.bytes_of(&liar);
@@ -56,15 +56,15 @@ async fn busy_refusals_are_rate_limited_per_peer() {
     asker.cluster.chain.hold_lookups(true);
     let (started, unknown) = (Instant::now(), Message::Sign(unknown));
     let last = (0..EXCESS_REQUESTS).map(|_| {
-        let topic = asker.raw.topic();
-        asker.raw.send(asker.victim, &topic, &unknown);
-        topic
+        let header = asker.raw.header();
+        asker.raw.send(asker.victim, &header, &unknown);
+        header
     });
     let last = last.last().unwrap();
     assert_eq!(asker.raw.next_in_session(&last).await, Message::Refuse(Refusal::Busy), "there is no room");
-    let topic = asker.raw.topic();
-    let answers = Answers::count(&asker, &topic);
-    repeat(&asker, &topic, &Message::Probe, REQUESTS).await;
+    let header = asker.raw.header();
+    let answers = Answers::count(&asker, &header);
+    repeat(&asker, &header, &Message::Probe, REQUESTS).await;
     asker.cluster.chain.hold_lookups(false);
     let (answered, took) = (answers.final_count().await, started.elapsed());
     println!("{answered} of {REQUESTS} were answered within {took:?}");
@@ -80,16 +80,16 @@ const TRIES: usize = 20;
 #[keyless_sim::test]
 async fn junk_flood_causes_senders_frames_to_be_dropped_unread() {
     let asker = Requester::new(AddressType::Bech32).await;
-    let (core, topic) = (asker.core(), asker.raw.topic());
-    let answers = Answers::count(&asker, &topic);
+    let (core, header) = (asker.core(), asker.raw.header());
+    let answers = Answers::count(&asker, &header);
     // Use a session id that belongs to another member.
-    let junk = Topic { session: SessionId::opened_by(&asker.victim, rand::random()), ..topic };
+    let junk = SessionHeader { session: SessionId::opened_by(&asker.victim, rand::random()), ..header };
     let (mut asked, mut answered) = (0, 0);
     for _ in 0..TRIES {
         repeat(&asker, &junk, &Message::Probe, JUNK).await;
         // Once idle, the node answers every request that it reads.
         until("all is looked at", || core.bytes_of(&asker.raw.me) == 0).await;
-        repeat(&asker, &topic, &Message::Probe, REQUESTS_AFTER_JUNK).await;
+        repeat(&asker, &header, &Message::Probe, REQUESTS_AFTER_JUNK).await;
         asked += REQUESTS_AFTER_JUNK;
         answered = answers.final_count().await;
         if answered < asked {
@@ -117,7 +117,7 @@ async fn state_gossip_replies_are_rate_limited() {
         Fate::Deliver
     });
     for _ in 0..GOSSIP_REQUESTS {
-        asker.raw.send(asker.victim, &asker.raw.topic(), &Message::AskNews);
+        asker.raw.send(asker.victim, &asker.raw.header(), &Message::AskGossip);
     }
     until("it is told", || told.load(Ordering::Relaxed) > 0).await;
     until("all is looked at", || asker.core().bytes_of(&asker.raw.me) == 0).await;
@@ -138,15 +138,15 @@ async fn flooding_a_session_does_not_extend_its_timeout() {
     let wallet = asker.wallet();
     let refill = tokio::spawn(async move { wallet.keypool_refill(Some(60)).await });
     let (me, victim) = (asker.raw.me, asker.victim);
-    let topic = loop {
+    let header = loop {
         let Some(Event::Frame { bytes, .. }) = asker.raw.events.recv().await else { continue };
         let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, me, victim).ok());
-        if let Some((topic, Message::Lease(_))) = opened {
-            break topic;
+        if let Some((header, Message::Lease(_))) = opened {
+            break header;
         }
     };
     let (started, ended) = (Instant::now(), Arc::new(AtomicBool::new(false)));
-    let nothing = wire::seal(&asker.raw.identity, &topic, 0, victim, &Message::Stuck(Vec::new())).unwrap();
+    let nothing = wire::seal(&asker.raw.identity, &header, 0, victim, &Message::Stuck(Vec::new())).unwrap();
     let floods = [0; 2].map(|_| {
         let (carrier, is_over, nothing) = (asker.raw.carrier.clone(), Arc::clone(&ended), nothing.clone());
         tokio::task::spawn_blocking(move || {

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::counter::{Mark, Reached};
-use keyless_cosigner::wire::idempotency::{NameAnswer, NameRequest, NamedPayment};
+use keyless_cosigner::wire::counter::{CounterValue, SignedCounter};
+use keyless_cosigner::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
-    self, AddressLabel, Blob, CoinChoice, Frame, Making, Message, Outcome, SignRequest, Subject, Topic,
+    self, AddressLabel, Blob, CoinChoice, Frame, KeygenProgress, Message, Outcome, SessionHeader, SignRequest, Subject,
 };
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, PeerId, peer_id_of, public_key_of};
@@ -71,20 +71,20 @@ impl Recorded {
         Envelope::open(&frame.envelope, &expected).unwrap().into_envelope()
     }
 
-    fn topic(&self) -> Topic {
+    fn header(&self) -> SessionHeader {
         let Envelope { wallet, epoch, session, .. } = self.envelope();
-        Topic { wallet, epoch, session }
+        SessionHeader { wallet, epoch, session }
     }
 
     /// Whether a member accepts this frame as authentic for the given session header.
-    fn believed(&self, frame: Vec<u8>, me: MemberId, from: MemberId, topic: &Topic) -> bool {
+    fn believed(&self, frame: Vec<u8>, me: MemberId, from: MemberId, header: &SessionHeader) -> bool {
         let Ok(frame) = Frame::parse(frame) else { return false };
         if frame.opens {
             // An opening frame takes its session header from the envelope, so a different header is a different
             // request.
-            return wire::open_first(&frame, me, from).is_ok_and(|(theirs, _)| theirs == *topic);
+            return wire::open_first(&frame, me, from).is_ok_and(|(theirs, _)| theirs == *header);
         }
-        frame.session == topic.session && wire::open(&frame.envelope, me, from, topic).is_ok()
+        frame.session == header.session && wire::open(&frame.envelope, me, from, header).is_ok()
     }
 }
 
@@ -167,10 +167,10 @@ async fn every_recorded_frame_is_rejected_when_replayed_in_another_context() {
     let members: Vec<MemberId> = cluster.nodes.iter().map(|node| member(&node.options.identity.peer_id())).collect();
     let (mut tried, mut accepted) = (0, 0);
     for (number, recorded) in frames.iter().enumerate() {
-        let (topic, bytes) = (recorded.topic(), &recorded.frame);
-        assert!(recorded.believed(bytes.clone(), recorded.to, recorded.from, &topic), "as it was sent");
-        let other = frames[(number * 31 + 7) % frames.len()].topic();
-        let session = if other.session == topic.session { SessionId([9; 32]) } else { other.session };
+        let (header, bytes) = (recorded.header(), &recorded.frame);
+        assert!(recorded.believed(bytes.clone(), recorded.to, recorded.from, &header), "as it was sent");
+        let other = frames[(number * 31 + 7) % frames.len()].header();
+        let session = if other.session == header.session { SessionId([9; 32]) } else { other.session };
         let mut moved = bytes.clone();
         moved[1..33].copy_from_slice(session.as_bytes());
         let mut turned = bytes.clone();
@@ -178,28 +178,28 @@ async fn every_recorded_frame_is_rejected_when_replayed_in_another_context() {
         let mut later = bytes.clone();
         later[ROUND_OFFSET + 1] ^= 1;
         let third = *members.iter().find(|one| **one != recorded.from && **one != recorded.to).unwrap();
-        let of = |topic: Topic| (bytes.clone(), recorded.to, recorded.from, topic);
+        let of = |header: SessionHeader| (bytes.clone(), recorded.to, recorded.from, header);
         let replays = [
             // Another session id, in the frame, at the receiver, or both.
-            (moved.clone(), recorded.to, recorded.from, Topic { session, ..topic }),
-            (moved, recorded.to, recorded.from, topic),
-            of(Topic { session, ..topic }),
+            (moved.clone(), recorded.to, recorded.from, SessionHeader { session, ..header }),
+            (moved, recorded.to, recorded.from, header),
+            of(SessionHeader { session, ..header }),
             // A later epoch, an earlier epoch, and another wallet.
-            of(Topic { epoch: Epoch(topic.epoch.0 + 1), ..topic }),
-            of(Topic { epoch: Epoch(topic.epoch.0.wrapping_sub(1)), ..topic }),
-            of(Topic { wallet: WalletId([7; 32]), ..topic }),
+            of(SessionHeader { epoch: Epoch(header.epoch.0 + 1), ..header }),
+            of(SessionHeader { epoch: Epoch(header.epoch.0.wrapping_sub(1)), ..header }),
+            of(SessionHeader { wallet: WalletId([7; 32]), ..header }),
             // Another receiver, another sender, and reflected back to the sender.
-            (bytes.clone(), third, recorded.from, topic),
-            (bytes.clone(), recorded.to, third, topic),
-            (bytes.clone(), recorded.from, recorded.to, topic),
+            (bytes.clone(), third, recorded.from, header),
+            (bytes.clone(), recorded.to, third, header),
+            (bytes.clone(), recorded.from, recorded.to, header),
             // An opening frame presented as an in-session frame, or the reverse.
-            (turned, recorded.to, recorded.from, topic),
+            (turned, recorded.to, recorded.from, header),
             // Another round.
-            (later, recorded.to, recorded.from, topic),
+            (later, recorded.to, recorded.from, header),
         ];
-        for (frame, me, from, topic) in replays {
+        for (frame, me, from, header) in replays {
             tried += 1;
-            accepted += usize::from(recorded.believed(frame, me, from, &topic));
+            accepted += usize::from(recorded.believed(frame, me, from, &header));
         }
     }
     println!("{} frames recorded, {tried} replays, {accepted} accepted", frames.len());
@@ -221,8 +221,8 @@ async fn every_recorded_frame_is_rejected_when_replayed_in_another_context() {
     let new: Vec<&str> = new.iter().map(|entry| entry.outcome.as_str()).filter(|word| *word != "refuse").collect();
     assert!(new.len() <= 3, "one payment of its own: a yes, a share, a signature: {new:?}");
     for node in &cluster.nodes {
-        let holding = node.manager.core().unwrap().holding_named("w").unwrap();
-        assert!(accusations(&holding).unwrap().is_empty());
+        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        assert!(accusations(&share_state).unwrap().is_empty());
     }
     cluster.shutdown().await;
 }
@@ -260,21 +260,21 @@ fn kind(message: &Message) -> String {
 fn rare() -> Vec<Message> {
     let bytes = || Blob((0..200).collect());
     let key = KeyId { chain: ChainId { address_type: AddressType::Bech32, branch: Branch::External }, index: 3 };
-    let name = NameRequest { name: [1; 32], token: SessionId([2; 32]), seconds: 30 };
-    let mark = Mark { reached: Reached { epoch: Epoch(0), count: 9, run: 1 }, signature: bytes() };
+    let name = KeyRequest { name: [1; 32], token: SessionId([2; 32]), seconds: 30 };
+    let mark = SignedCounter { reached: CounterValue { epoch: Epoch(0), count: 9, run: 1 }, signature: bytes() };
     vec![
         Message::AskOutcome(SessionId([3; 32])),
         Message::Sent(vec![bytes()]),
-        Message::AskNews,
+        Message::AskGossip,
         Message::Labels { fill: true, labels: vec![AddressLabel { key, label: "rent".to_owned() }] },
         Message::AskRepair { name: "w".to_owned(), lost: None },
-        Message::Apart(Epoch(0)),
+        Message::PairBanned(Epoch(0)),
         Message::AskEpoch([4; 32]),
         Message::AskNonces { count: 2, stock: 0 },
-        Message::Mark(mark),
-        Message::Name(name),
-        Message::NameDone(name),
-        Message::NamedPayments(vec![NamedPayment { name: name.name, input: OutPoint::null() }]),
+        Message::Counter(mark),
+        Message::LeaseKey(name),
+        Message::ReleaseKey(name),
+        Message::GossipedPayments(vec![GossipedPayment { name: name.name, input: OutPoint::null() }]),
         Message::Accept,
         Message::Refuse(Refusal::Busy),
         Message::Nonces(bytes()),
@@ -282,13 +282,13 @@ fn rare() -> Vec<Message> {
         Message::Signatures(bytes()),
         Message::Stuck(vec![MemberId([5; 32])]),
         Message::Answered,
-        Message::Kept(bytes()),
+        Message::Acknowledged(bytes()),
         Message::Live,
         Message::Behind(vec![(key.chain, 40)]),
-        Message::Making(Making::Signed),
+        Message::KeygenProgress(KeygenProgress::Signed),
         Message::Outcome(Outcome::Stored),
         Message::Earlier(vec![bytes()]),
-        Message::Named(NameAnswer {
+        Message::KeyLease(KeyAnswer {
             held: true,
             asks: false,
             known: None,
@@ -312,7 +312,7 @@ fn changed(
     let (mut unsigned, mut read, mut refused, mut some) = (0, 0, 0, Vec::new());
     for number in 0..each {
         let sample = recorded[random.gen_range(0..recorded.len())];
-        let topic = sample.topic();
+        let header = sample.header();
         // Mutated in transit: the signature no longer verifies.
         let mut frame = sample.frame.clone();
         mutate(&mut frame, number, random);
@@ -321,7 +321,7 @@ fn changed(
             // The first bytes are used only for routing.
             opened.get_mut(..33).into_iter().for_each(|prefix| prefix.copy_from_slice(&sample.frame[..33]));
             assert!(
-                opened == sample.frame || !sample.believed(opened, sample.to, sample.from, &topic),
+                opened == sample.frame || !sample.believed(opened, sample.to, sample.from, &header),
                 "{name}: believed though changed"
             );
             unsigned += 1;
@@ -335,7 +335,7 @@ fn changed(
         let said = if frame.opens {
             wire::open_first(&frame, sample.to, sample.from).map(|(_, message)| message)
         } else {
-            wire::open(&frame.envelope, sample.to, sample.from, &topic)
+            wire::open(&frame.envelope, sample.to, sample.from, &header)
         };
         match said {
             Ok(message) => {
@@ -357,7 +357,7 @@ fn changed(
 /// A message-signing request, which makes the node open a session with the Byzantine member.
 fn request(liar: &ScriptedMember, victim: &MemberId) -> Message {
     let chain = ChainId { address_type: AddressType::Legacy, branch: Branch::External };
-    let mut signers = [liar.holding.me(), liar.holding.index_of(victim).unwrap()].map(|party| party.get());
+    let mut signers = [liar.share_state.me(), liar.share_state.index_of(victim).unwrap()].map(|party| party.get());
     signers.sort_unstable();
     Message::Sign(SignRequest {
         idempotency_key: None,
@@ -372,7 +372,7 @@ fn request(liar: &ScriptedMember, victim: &MemberId) -> Message {
 }
 
 fn statements(cluster: &Cluster) -> Vec<[u8; 32]> {
-    let keys = |node: &Node| node.manager.core().unwrap().holding_named("w").unwrap().public().statement();
+    let keys = |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap().public().statement();
     cluster.nodes.iter().map(keys).collect()
 }
 
@@ -384,18 +384,18 @@ async fn say(cluster: &mut Cluster, mut messages: Vec<Message>) {
     let mut liar = ScriptedMember::replace(cluster, 2).await;
     let (victim, before) = (cluster.nodes[0].manager.core().unwrap().me(), statements(cluster));
     let opens = |liar: &ScriptedMember, message: &Message| {
-        let frame = wire::seal(&liar.identity, &liar.topic(), 0, victim, message).unwrap();
+        let frame = wire::seal(&liar.identity, &liar.header(), 0, victim, message).unwrap();
         Frame::parse(frame).unwrap().opens
     };
     // A node notified of a failed check opens no more sessions with the sender, so such notices are sent last.
     messages.sort_by_cached_key(|message| opens(&liar, message));
     for message in &messages {
-        let topic = liar.topic();
+        let header = liar.header();
         if !opens(&liar, message) {
             let request = request(&liar, &victim);
-            liar.ask_in(&topic, victim, &request).await;
+            liar.ask_in(&header, victim, &request).await;
         }
-        liar.send(victim, &topic, message);
+        liar.send(victim, &header, message);
     }
     assert!(matches!(liar.ask(victim, &Message::Probe).await, Message::Status(_)));
     cluster.hub.detach(&peer_id_of(liar.me.0));
@@ -404,8 +404,8 @@ async fn say(cluster: &mut Cluster, mut messages: Vec<Message>) {
     wait_for(&messages.len(), "it pays after so many messages", Duration::from_secs(20), pays).await;
     assert_eq!(statements(cluster), before);
     for node in &cluster.nodes {
-        let holding = node.manager.core().unwrap().holding_named("w").unwrap();
-        assert!(accusations(&holding).unwrap().iter().all(|one| one.member == liar.me));
+        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        assert!(accusations(&share_state).unwrap().iter().all(|one| one.member == liar.me));
     }
 }
 
@@ -420,8 +420,9 @@ async fn mutated_messages_of_every_kind_round_trip_or_are_rejected() {
         .map(|identity| (identity.member_id(), identity))
         .collect();
     let [from, to] = [0, 1].map(|index| member(&cluster.nodes[index].options.identity.peer_id()));
-    let topic = Topic { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId::opened_by(&from, [2; 16]) };
-    let seal = |message: &Message| wire::seal(&identities[&from], &topic, 0, to, message).unwrap();
+    let header =
+        SessionHeader { wallet: WalletId([1; 32]), epoch: Epoch(0), session: SessionId::opened_by(&from, [2; 16]) };
+    let seal = |message: &Message| wire::seal(&identities[&from], &header, 0, to, message).unwrap();
     frames.extend(rare().iter().map(|message| Recorded { from, to, frame: seal(message) }));
     let mut samples: BTreeMap<String, Vec<&Recorded>> = BTreeMap::new();
     for recorded in &frames {

@@ -9,7 +9,7 @@ use bitcoin::hex::FromHex;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
-use keyless_cosigner::share::reservations::coins::TakenCoins;
+use keyless_cosigner::share::reservations::coins::ReservedCoins;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{
@@ -23,7 +23,7 @@ use tss_wallet::wallet::keychain::AddressType;
 
 use crate::policy::enforcement::{funded, rule, strict, wait_for_approval_request};
 use crate::reshare::forged_epochs::spawn_responder;
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 use crate::signing::request_refusals::Requester;
 use crate::signing::taproot_one_round::{sign, with_coins};
 use crate::support::scripted_member::{ScriptedMember, spend, spend_all};
@@ -275,10 +275,10 @@ async fn silent_member_exhausting_signing_timeout_does_not_shorten_approval_time
 }
 
 /// Reserves the coins at the third member for a payment of its own, until the returned value is dropped.
-async fn reserve_at_third_member(cluster: &Cluster, coins: &[OutPoint]) -> TakenCoins {
+async fn reserve_at_third_member(cluster: &Cluster, coins: &[OutPoint]) -> ReservedCoins {
     let (third, mut taken) = (cluster.nodes[2].manager.core().unwrap().me(), None);
     until("no attempt has them", || {
-        taken = holding(cluster, 2).take_coins(third, Txid::all_zeros(), coins).ok();
+        taken = share_state(cluster, 2).reserve_coins(third, Txid::all_zeros(), coins).ok();
         taken.is_some()
     })
     .await;
@@ -298,8 +298,8 @@ async fn peer_claiming_coin_is_reserved_does_not_cause_new_approval_request() {
     let question = wait_for_approval_request(&wallets[1]).await;
     wait_for_approval_request(&wallets[2]).await;
     let taken = reserve_at_third_member(&cluster, &coins_of(&question)).await;
-    let log = holding(&cluster, 2);
-    until("it has said so", || log.guard().entries(1, 0).unwrap()[0].2.outcome == "refuse").await;
+    let log = share_state(&cluster, 2);
+    until("it has said so", || log.enforcer().entries(1, 0).unwrap()[0].2.outcome == "refuse").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     wallets[1].answer_approval(&question.id, None).await.unwrap();
     let paid = tokio::time::timeout(SOON, task).await.expect("nothing else is asked").unwrap().unwrap();
@@ -361,7 +361,7 @@ async fn withdrawal_cannot_cancel_another_members_approval_request_or_free_quota
     let (asked, honest) = (asker.wallet(), asker.cluster.nodes[1].wallet("w"));
     asked.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
     let withdraw = |asker: &Requester, id: &str| {
-        asker.raw.send(asker.victim, &asker.raw.topic(), &Message::Withdrawn(FromHex::from_hex(id).unwrap()));
+        asker.raw.send(asker.victim, &asker.raw.header(), &Message::Withdrawn(FromHex::from_hex(id).unwrap()));
     };
     for number in 0..MAX_OPEN_PER_ASKER {
         let key = Some(number.to_string()).filter(|_| number > 0);
@@ -370,7 +370,7 @@ async fn withdrawal_cannot_cancel_another_members_approval_request_or_free_quota
         until("it is not listed", || asked.pending_approvals().unwrap().is_empty()).await;
     }
     let another = asker.refused(|request| request.idempotency_key = Some("another".to_owned())).await;
-    assert_eq!(another, Refusal::TooManyQuestions);
+    assert_eq!(another, Refusal::TooManyApprovals);
 
     until("nothing of it is left", || asker.core().bytes_of(&asker.raw.me) == 0).await;
     honest.synced().await.unwrap();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bitcoin::secp256k1::Secp256k1;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, CompressedPublicKey, OutPoint, ScriptBuf, Transaction, TxOut, XOnlyPublicKey, ecdsa, taproot};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::Message;
@@ -25,7 +25,7 @@ use tss_wallet::{Epoch, MemberId, ShareStore};
 
 use crate::reshare::epoch_switch::read;
 use crate::reshare::missed_membership_change::name;
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 use crate::support::scripted_member::spend_all;
 
 const PAYMENT_AMOUNT: Amount = Amount::from_sat(100_000);
@@ -69,7 +69,8 @@ async fn lose_all(cluster: &mut Cluster) {
 /// Waits until node `index` holds the signing counter of node `of` for epoch 1, the first epoch after a refresh.
 async fn wait_for_signing_counter(cluster: &Cluster, index: usize, of: usize) {
     let member = MemberId(cluster.nodes[of].options.identity.public_key());
-    let reached = || rollback::of(&holding(cluster, index), &member).unwrap().map(|mark| mark.reached.epoch);
+    let reached =
+        || rollback::peer_counter(&share_state(cluster, index), &member).unwrap().map(|mark| mark.reached.epoch);
     until("it has heard how much the other one has signed", || reached() == Some(Epoch(1))).await;
 }
 
@@ -234,7 +235,7 @@ async fn force_restored_members_resume_despite_later_epoch_after_operator_approv
         let wallet = cluster.nodes[index].wallet("w");
         wait_for("its operator is asked", async || !wallet.pending_approvals().unwrap().is_empty()).await;
         for error in [send(&wallet, PAYMENT_AMOUNT).await.unwrap_err(), wallet.refresh_shares().await.unwrap_err()] {
-            assert!(error.message.contains(&Refusal::NeedsWord.to_string()), "{error}");
+            assert!(error.message.contains(&Refusal::NeedsOperator.to_string()), "{error}");
             assert!(!error.message.contains("repairshare"), "{error}");
         }
         let asked = wallet.pending_approvals().unwrap();
@@ -271,7 +272,7 @@ async fn force_restored_members_stop_signing_when_later_epoch_appears() {
         let asked = wallet.pending_approvals().unwrap();
         let refused = async || {
             let error = send(&wallet, PAYMENT_AMOUNT).await.unwrap_err();
-            assert!(error.message.contains(&Refusal::NeedsWord.to_string()), "{error}");
+            assert!(error.message.contains(&Refusal::NeedsOperator.to_string()), "{error}");
         };
         refused().await;
         wallet.answer_approval(&asked[0].id, Some("they may be alive")).await.unwrap();
@@ -336,7 +337,7 @@ async fn force_restored_share_that_no_peer_can_confirm_is_repaired() {
     let refused = async || send(&wallet, PAYMENT_AMOUNT).await.unwrap_err().message;
     wait_for("it says what helps", async || refused().await.contains(&Refusal::NotComparable.to_string())).await;
     let core = node.manager.core().unwrap();
-    core.set_policy(Policy { repairs_itself: true, ..core.policy() });
+    core.set_membership(MembershipConfig { repairs_itself: true, ..core.membership() });
     wait_for("it has a new share, and pays", async || send(&wallet, PAYMENT_AMOUNT).await.is_ok()).await;
     drop(wallet);
     cluster.nodes.push(node);
@@ -468,7 +469,7 @@ async fn forcing_unconfirmed_share_requires_correct_passphrase() {
         let (name, file, passphrase) = ("w".to_owned(), file.clone(), Some(passphrase.to_owned()));
         let request = RestoreWallet { name, file, passphrase, force: true, ..RestoreWallet::default() };
         assert_eq!(cluster.nodes[0].manager.restore(request).await.err().map(|error| error.code), refused);
-        assert_eq!(holding(&cluster, 0).is_unconfirmed(), refused.is_some());
+        assert_eq!(share_state(&cluster, 0).is_unconfirmed(), refused.is_some());
     }
     cluster.shutdown().await;
 }
@@ -484,9 +485,9 @@ async fn backup_contains_only_current_share() {
     });
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     let previous = |node: &Node| {
-        let holding = node.manager.core().unwrap().holding_named("w").unwrap();
+        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
         let me = MemberId(node.options.identity.public_key());
-        ShareStore::new(Arc::clone(holding.db()), me).previous().unwrap().map(|keys| keys.epoch)
+        ShareStore::new(Arc::clone(share_state.db()), me).previous().unwrap().map(|keys| keys.epoch)
     };
     assert_eq!(previous(&cluster.nodes[0]), Some(Epoch(0)));
     let kept = tempfile::tempdir().unwrap();

@@ -9,7 +9,7 @@ use bitcoin::hashes::Hash;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::Event;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
@@ -34,7 +34,7 @@ pub fn text(asker: &Requester, text: &str) -> Subject {
 }
 
 fn signers(asker: &Requester) -> Vec<PartyIndex> {
-    let mut signers = vec![asker.raw.holding.me(), asker.raw.holding.index_of(&asker.victim).unwrap()];
+    let mut signers = vec![asker.raw.share_state.me(), asker.raw.share_state.index_of(&asker.victim).unwrap()];
     signers.sort_unstable();
     signers
 }
@@ -44,13 +44,13 @@ fn first_message(asker: &Requester, session: SessionId, text: &str) -> Vec<u8> {
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
     let items = vec![SignItem { key: asker.key, message }];
     let params = SignParams { session, signers: signers(asker), items, banned: Default::default() };
-    let share = asker.raw.holding.share().unwrap();
+    let share = asker.raw.share_state.share().unwrap();
     SigningSession::start(share, &params, &rand::random()).unwrap().1.remove(0).body
 }
 
 /// Sends a signing request. Returns the Byzantine member's first protocol message without sending it.
-pub fn open(asker: &Requester, text: &str) -> (Topic, Vec<u8>) {
-    let topic = asker.raw.topic();
+pub fn open(asker: &Requester, text: &str) -> (SessionHeader, Vec<u8>) {
+    let header = asker.raw.header();
     let request = SignRequest {
         idempotency_key: None,
         signers: signers(asker).iter().map(|party| party.get()).collect(),
@@ -61,8 +61,8 @@ pub fn open(asker: &Requester, text: &str) -> (Topic, Vec<u8>) {
         approval_seconds: 60,
         agreed: Vec::new(),
     };
-    asker.raw.send(asker.victim, &topic, &Message::Sign(request));
-    (topic, first_message(asker, topic.session, text))
+    asker.raw.send(asker.victim, &header, &Message::Sign(request));
+    (header, first_message(asker, header.session, text))
 }
 
 /// Flips one bit in the last row of the oblivious transfer.
@@ -84,50 +84,52 @@ async fn frame(asker: &mut Requester) -> Frame {
 }
 
 /// The next message in any session that the Byzantine member has opened.
-async fn hear(asker: &mut Requester, sessions: &BTreeMap<SessionId, (Topic, Vec<u8>)>) -> Message {
+async fn hear(asker: &mut Requester, sessions: &BTreeMap<SessionId, (SessionHeader, Vec<u8>)>) -> Message {
     loop {
         let frame = frame(asker).await;
-        let Some((topic, _)) = sessions.get(&frame.session).filter(|_| !frame.opens) else { continue };
-        if let Ok(message) = wire::open(&frame.envelope, asker.raw.me, asker.victim, topic) {
+        let Some((header, _)) = sessions.get(&frame.session).filter(|_| !frame.opens) else { continue };
+        if let Ok(message) = wire::open(&frame.envelope, asker.raw.me, asker.victim, header) {
             return message;
         }
     }
 }
 
 /// The next signing request, with its session header.
-pub async fn asked(asker: &mut Requester) -> (Topic, SignRequest) {
+pub async fn asked(asker: &mut Requester) -> (SessionHeader, SignRequest) {
     loop {
         let frame = frame(asker).await;
-        if let Ok((topic, Message::Sign(request))) = wire::open_first(&frame, asker.raw.me, asker.victim) {
-            return (topic, request);
+        if let Ok((header, Message::Sign(request))) = wire::open_first(&frame, asker.raw.me, asker.victim) {
+            return (header, request);
         }
     }
 }
 
 /// Waits until the victim announces a pair ban against the Byzantine member.
 async fn wait_for_pair_ban(asker: &mut Requester) {
-    while !matches!(wire::open_first(&frame(asker).await, asker.raw.me, asker.victim), Ok((_, Message::Apart(_)))) {}
+    while !matches!(wire::open_first(&frame(asker).await, asker.raw.me, asker.victim), Ok((_, Message::PairBanned(_))))
+    {
+    }
 }
 
 /// Counts the consistency checks that failed at the victim. Each one records an accusation.
 fn failed_checks(asker: &Requester) -> usize {
-    accusations(&asker.holding()).unwrap().iter().filter(|row| row.kind == "failed check").count()
+    accusations(&asker.share_state()).unwrap().iter().filter(|row| row.kind == "failed check").count()
 }
 
 #[keyless_sim::test(threads)]
 async fn signer_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     let (mut asker, count) = (asker().await, concurrent_session_count());
     let opened = (0..count).map(|number| open(&asker, &number.to_string()));
-    let sessions: BTreeMap<SessionId, _> = opened.map(|(topic, body)| (topic.session, (topic, body))).collect();
+    let sessions: BTreeMap<SessionId, _> = opened.map(|(header, body)| (header.session, (header, body))).collect();
     let mut begun = 0;
     while begun < count {
         begun += usize::from(matches!(hear(&mut asker, &sessions).await, Message::Protocol(_)));
     }
     // Every second message is valid and would pass the check.
-    for (number, (topic, body)) in sessions.values().enumerate() {
+    for (number, (header, body)) in sessions.values().enumerate() {
         let honest = Message::Protocol(vec![Blob(body.clone())]);
         let message = if number % 2 == 0 { corrupt_ot_message(body.clone()) } else { honest };
-        asker.raw.send(asker.victim, topic, &message);
+        asker.raw.send(asker.victim, header, &message);
     }
     let (mut ended, mut answers_after) = (0, 0);
     while ended < count {
@@ -140,7 +142,7 @@ async fn signer_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     }
     // One reply may already have been on its way to the transport when the check failed.
     assert!(answers_after <= 1, "{answers_after} passed checks were told after the first failure");
-    assert_eq!((failed_checks(&asker), asker.holding().bans().len()), (1, 1));
+    assert_eq!((failed_checks(&asker), asker.share_state().bans().len()), (1, 1));
     asker.cluster.shutdown().await;
 }
 
@@ -151,25 +153,25 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     asker.cluster.hub.detach(&asker.cluster.nodes[1].options.identity.peer_id());
     let signatures: Vec<_> = (0..count)
         .map(|number| {
-            let (core, holding, subject) = (asker.core(), asker.holding(), text(&asker, &number.to_string()));
-            keyless_sim::spawn(async move || coordinator::sign(&core, &holding, &subject, Terms::default()).await)
+            let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, &number.to_string()));
+            keyless_sim::spawn(async move || coordinator::sign(&core, &share_state, &subject, Terms::default()).await)
         })
         .collect();
     let mut answers = Vec::new();
     while answers.len() < count {
-        let (topic, request) = asked(&mut asker).await;
+        let (header, request) = asked(&mut asker).await;
         let Subject::Message { text, .. } = &request.subject else { panic!("{request:?}") };
-        answers.push((topic, corrupt_ot_message(first_message(&asker, topic.session, text))));
+        answers.push((header, corrupt_ot_message(first_message(&asker, header.session, text))));
     }
-    for (topic, message) in &answers {
-        asker.raw.send(asker.victim, topic, message);
+    for (header, message) in &answers {
+        asker.raw.send(asker.victim, header, message);
     }
     for signature in signatures {
         let error = signature.await.unwrap().unwrap_err().to_string();
         assert!(error.contains("after a failed check"), "{error}");
     }
     wait_for_pair_ban(&mut asker).await;
-    assert_eq!((failed_checks(&asker), asker.holding().bans().len()), (1, 1));
+    assert_eq!((failed_checks(&asker), asker.share_state().bans().len()), (1, 1));
     asker.cluster.shutdown().await;
 }
 
@@ -178,8 +180,8 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
 async fn concurrent_honest_sessions_of_three_signers_all_finish() {
     let cluster =
         Cluster::with_wallet_over(FakeChain::new(), 4, |options| options.signing_timeout = WAIT_TIMEOUT).await;
-    let holding = |index: usize| cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap();
-    assert_eq!(holding(0).threshold(), 3);
+    let share_state = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap();
+    assert_eq!(share_state(0).threshold(), 3);
     let mut keys = Vec::new();
     for node in &cluster.nodes {
         keys.push(node.wallet("w").new_address("", AddressType::Legacy).await.unwrap().script_pubkey());
@@ -192,6 +194,6 @@ async fn concurrent_honest_sessions_of_three_signers_all_finish() {
     for signature in signatures {
         signature.await.unwrap().unwrap();
     }
-    assert!((0..4).all(|index| holding(index).bans().is_empty()));
+    assert!((0..4).all(|index| share_state(index).bans().is_empty()));
     cluster.shutdown().await;
 }

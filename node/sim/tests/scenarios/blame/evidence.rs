@@ -9,9 +9,9 @@ use bitcoin::hex::FromHex;
 use keyless_cosigner::schema::accusation::Accusation;
 use keyless_cosigner::session::evidence::EVIDENCE_BYTES;
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::contributions::{self, Parts};
+use keyless_cosigner::wire::contributions::{self, Contributions};
 use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::wire::{self, Blob, Message, Proposal, Topic};
+use keyless_cosigner::wire::{self, Blob, Message, Proposal, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_sim::chain::FakeChain;
@@ -40,17 +40,17 @@ fn only(mut rows: Vec<Accusation>, culprit: MemberId) -> Accusation {
 #[keyless_sim::test]
 async fn oversized_message_is_evidenced_by_its_signed_header() {
     let mut asker = asker().await;
-    let (topic, first) = open(&asker, "a text");
-    assert!(matches!(asker.raw.next_in_session(&topic).await, Message::Protocol(_)));
+    let (header, first) = open(&asker, "a text");
+    assert!(matches!(asker.raw.next_in_session(&header).await, Message::Protocol(_)));
     // Keep the round and binding valid.
     let mut body = first[..33].to_vec();
     body.resize(EVIDENCE_BYTES + 1, 7);
-    asker.raw.send(asker.victim, &topic, &Message::Protocol(vec![Blob(body)]));
-    let answer = asker.raw.next_in_session(&topic).await;
+    asker.raw.send(asker.victim, &header, &Message::Protocol(vec![Blob(body)]));
+    let answer = asker.raw.next_in_session(&header).await;
     assert!(matches!(answer, Message::Refuse(_)), "{answer:?}");
-    let row = only(accusations(&asker.holding()).unwrap(), asker.raw.me);
+    let row = only(accusations(&asker.share_state()).unwrap(), asker.raw.me);
     let head = Head::open(row.evidence.last().unwrap()).unwrap();
-    assert_eq!((head.envelope.sender, head.envelope.session), (asker.raw.me, topic.session));
+    assert_eq!((head.envelope.sender, head.envelope.session), (asker.raw.me, header.session));
     assert!(head.body_bytes > EVIDENCE_BYTES);
     asker.cluster.shutdown().await;
 }
@@ -69,9 +69,9 @@ async fn malformed_nonces_are_kept_verbatim_as_evidence() {
         loop {
             let Some(Event::Frame { bytes, .. }) = raw.events.recv().await else { continue };
             let Ok(frame) = wire::Frame::parse(bytes) else { continue };
-            if let Ok((topic, Message::AskNonces { .. })) = wire::open_first(&frame, raw.me, victim) {
+            if let Ok((header, Message::AskNonces { .. })) = wire::open_first(&frame, raw.me, victim) {
                 hub.attach(&other);
-                raw.send(victim, &topic, &Message::Nonces(Blob(vec![2; 65])));
+                raw.send(victim, &header, &Message::Nonces(Blob(vec![2; 65])));
                 return raw;
             }
         }
@@ -80,7 +80,7 @@ async fn malformed_nonces_are_kept_verbatim_as_evidence() {
     until("the coordinator sees the liar", || core.is_member_online(&liar)).await;
     sign(&cluster.nodes[0].wallet("w"), spend(coins[0])).await.unwrap();
     drop(lie.await.unwrap());
-    let row = only(accusations(&core.holding_named("w").unwrap()).unwrap(), liar);
+    let row = only(accusations(&core.state_by_name("w").unwrap()).unwrap(), liar);
     let expected =
         Expected { me: victim, sender: liar, wallet: None, epoch: None, session: None, attempt: None, round: None };
     let shown = Envelope::open(&row.evidence[0], &expected).unwrap().into_envelope();
@@ -91,18 +91,18 @@ async fn malformed_nonces_are_kept_verbatim_as_evidence() {
 }
 
 /// Starts the proposer's honest state machine for a refresh, and returns it with its first messages.
-fn part(one: &Proposer, topic: &Topic, told: &Proposal, parts: &Parts) -> (Redeal, Vec<Outgoing>) {
+fn part(one: &Proposer, header: &SessionHeader, told: &Proposal, parts: &Contributions) -> (Redeal, Vec<Outgoing>) {
     let (keys, raw) = (one.keys(), &one.asker.raw);
     let params = RedealParams {
         epoch: told.epoch,
         roster: keys.roster.clone(),
         dealers: told.dealers.iter().copied().collect(),
         absent: BTreeSet::new(),
-        session: topic.session,
+        session: header.session,
         context: contributions::bind(sha256::Hash::hash(&postcard::to_allocvec(told).unwrap()).to_byte_array(), parts),
         old: Arc::new(keys),
     };
-    let share = raw.holding.share();
+    let share = raw.share_state.share();
     Redeal::start(params, raw.identity.clone(), share.as_deref(), rand::random()).unwrap()
 }
 
@@ -114,37 +114,37 @@ fn heard(machine: &Redeal, said: Vec<Outgoing>, by: MemberId) -> Message {
 }
 
 /// Sends each other member its proposal, then starts the ceremony with the session-id contributions they return.
-async fn begin(one: &mut Proposer, told: [(MemberId, &Proposal); 2]) -> (Topic, Parts) {
-    let topic = one.asker.raw.topic();
-    let mut parts = Parts::from([(one.asker.raw.me, [7; 32])]);
+async fn begin(one: &mut Proposer, told: [(MemberId, &Proposal); 2]) -> (SessionHeader, Contributions) {
+    let header = one.asker.raw.header();
+    let mut parts = Contributions::from([(one.asker.raw.me, [7; 32])]);
     for (member, proposal) in told {
-        let proposed = Message::Redeal(Box::new(proposal.clone()));
-        let answer = one.asker.raw.ask_in(&topic, member, &proposed).await;
+        let proposed = Message::Reshare(Box::new(proposal.clone()));
+        let answer = one.asker.raw.ask_in(&header, member, &proposed).await;
         let Message::Join(part) = answer else { panic!("{answer:?}") };
         parts.insert(member, part);
     }
-    told.iter().for_each(|(member, _)| one.asker.raw.send(*member, &topic, &Message::Begin(parts.clone())));
-    (topic, parts)
+    told.iter().for_each(|(member, _)| one.asker.raw.send(*member, &header, &Message::Begin(parts.clone())));
+    (header, parts)
 }
 
 /// Starts the ceremony and sends the first round.
-async fn begin_dealing(one: &mut Proposer, told: [(MemberId, &Proposal); 2]) -> Topic {
-    let (topic, parts) = begin(one, told).await;
+async fn begin_dealing(one: &mut Proposer, told: [(MemberId, &Proposal); 2]) -> SessionHeader {
+    let (header, parts) = begin(one, told).await;
     for (member, proposal) in told {
-        let (machine, said) = part(one, &topic, proposal, &parts);
-        one.asker.raw.send(member, &topic, &heard(&machine, said, member));
+        let (machine, said) = part(one, &header, proposal, &parts);
+        one.asker.raw.send(member, &header, &heard(&machine, said, member));
     }
-    topic
+    header
 }
 
 /// Returns the next message of a session and its sender.
-async fn next(one: &mut Proposer, topic: &Topic) -> (MemberId, Message) {
+async fn next(one: &mut Proposer, header: &SessionHeader) -> (MemberId, Message) {
     let raw = &mut one.asker.raw;
     let wait = async {
         loop {
             let Some(Event::Frame { from, bytes }) = raw.events.recv().await else { continue };
             let (from, frame) = (MemberId(public_key_of(&from).unwrap()), wire::Frame::parse(bytes).unwrap());
-            if let Ok(message) = wire::open(&frame.envelope, raw.me, from, topic) {
+            if let Ok(message) = wire::open(&frame.envelope, raw.me, from, header) {
                 return (from, message);
             }
         }
@@ -157,32 +157,32 @@ async fn next(one: &mut Proposer, topic: &Topic) -> (MemberId, Message) {
 async fn ceremony_requires_every_members_session_id_contribution() {
     let mut one = Proposer::over(FakeChain::new()).await;
     let (refresh, victim) = (one.refresh(), one.asker.victim);
-    let topic = one.asker.raw.topic();
-    let answer = one.asker.raw.ask_in(&topic, victim, &Message::Redeal(Box::new(refresh))).await;
+    let header = one.asker.raw.header();
+    let answer = one.asker.raw.ask_in(&header, victim, &Message::Reshare(Box::new(refresh))).await;
     assert!(matches!(answer, Message::Join(_)), "{answer:?}");
-    let parts: Parts = one.keys().roster.members().iter().map(|member| (*member, [7; 32])).collect();
-    one.asker.raw.send(victim, &topic, &Message::Begin(parts));
-    let why = one.asker.raw.wait_for_refusal(&topic).await;
+    let parts: Contributions = one.keys().roster.members().iter().map(|member| (*member, [7; 32])).collect();
+    one.asker.raw.send(victim, &header, &Message::Begin(parts));
+    let why = one.asker.raw.wait_for_refusal(&header).await;
     assert!(why.contains("has not taken over what this member added"), "{why}");
     one.asker.cluster.shutdown().await;
 }
 
 fn third_member_accusations(one: &Proposer) -> Vec<Accusation> {
-    accusations(&one.asker.cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap()).unwrap()
+    accusations(&one.asker.cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap()).unwrap()
 }
 
 #[keyless_sim::test]
 async fn malformed_refresh_message_is_blamed_with_the_senders_envelopes() {
     let mut one = Proposer::over(FakeChain::new()).await;
     let (refresh, victim, third, liar) = (one.refresh(), one.asker.victim, one.third, one.asker.raw.me);
-    let topic = begin_dealing(&mut one, [(victim, &refresh), (third, &refresh)]).await;
+    let header = begin_dealing(&mut one, [(victim, &refresh), (third, &refresh)]).await;
     let lie = Message::Protocol(vec![Blob(vec![2, 0, 7]), Blob(vec![2, 1, 7])]);
-    one.asker.raw.send(victim, &topic, &lie);
+    one.asker.raw.send(victim, &header, &lie);
     for _ in [victim, third] {
-        one.asker.raw.wait_for_refusal(&topic).await;
+        one.asker.raw.wait_for_refusal(&header).await;
     }
-    let row = only(accusations(&one.asker.holding()).unwrap(), liar);
-    let (wallet, epoch, session) = (Some(topic.wallet), Some(topic.epoch), Some(topic.session));
+    let row = only(accusations(&one.asker.share_state()).unwrap(), liar);
+    let (wallet, epoch, session) = (Some(header.wallet), Some(header.epoch), Some(header.session));
     let expected = Expected { me: victim, sender: liar, wallet, epoch, session, attempt: None, round: None };
     // The evidence excludes the third member's envelopes, which contain fragments of its share.
     let shown = row.evidence.iter().map(|bytes| Envelope::open(bytes, &expected).unwrap().into_envelope().body);
@@ -198,11 +198,11 @@ async fn members_given_different_proposals_accuse_nobody() {
     let refresh = one.refresh();
     let other = Proposal { made_by: SessionId([1; 32]), ..refresh.clone() };
     let told = [(one.asker.victim, &refresh), (one.third, &other)];
-    let topic = begin_dealing(&mut one, told).await;
-    let why = one.asker.raw.wait_for_refusal(&topic).await;
+    let header = begin_dealing(&mut one, told).await;
+    let why = one.asker.raw.wait_for_refusal(&header).await;
     assert!(why.contains("with other parameters"), "{why}");
-    one.asker.raw.wait_for_refusal(&topic).await;
-    assert!(accusations(&one.asker.holding()).unwrap().is_empty());
+    one.asker.raw.wait_for_refusal(&header).await;
+    assert!(accusations(&one.asker.share_state()).unwrap().is_empty());
     assert!(third_member_accusations(&one).is_empty());
     one.asker.cluster.shutdown().await;
 }
@@ -211,17 +211,17 @@ async fn members_given_different_proposals_accuse_nobody() {
 async fn equivocation_is_blamed_by_all_with_both_broadcasts() {
     let mut one = Proposer::over(FakeChain::new()).await;
     let (refresh, others) = (one.refresh(), [one.asker.victim, one.third]);
-    let (topic, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
+    let (header, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
     // The proposer runs the protocol twice with different randomness, once for each other member.
     let mut faces = Vec::new();
     for other in others {
-        let (machine, said) = part(&one, &topic, &refresh, &parts);
-        one.asker.raw.send(other, &topic, &heard(&machine, said, other));
+        let (machine, said) = part(&one, &header, &refresh, &parts);
+        one.asker.raw.send(other, &header, &heard(&machine, said, other));
         faces.push((other, machine));
     }
     let mut ended = BTreeSet::new();
     while ended.len() < others.len() {
-        let (from, message) = next(&mut one, &topic).await;
+        let (from, message) = next(&mut one, &header).await;
         match message {
             Message::Refuse(_) => {
                 ended.insert(from);
@@ -233,7 +233,7 @@ async fn equivocation_is_blamed_by_all_with_both_broadcasts() {
                     let said = bodies.iter().flat_map(|body| machine.receive(index, &body.0).unwrap_or_default());
                     let said: Vec<Outgoing> = said.collect();
                     if !said.is_empty() {
-                        one.asker.raw.send(*other, &topic, &heard(machine, said, *other));
+                        one.asker.raw.send(*other, &header, &heard(machine, said, *other));
                     }
                 }
             }
@@ -274,17 +274,17 @@ fn with_wrong_fragment(message: Message, dealer: &SigningIdentity) -> Message {
 async fn dealer_of_a_wrong_fragment_is_blamed_by_all() {
     let mut one = Proposer::over(FakeChain::new()).await;
     let (refresh, others) = (one.refresh(), [one.asker.victim, one.third]);
-    let (topic, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
-    let (mut machine, mut said) = part(&one, &topic, &refresh, &parts);
+    let (header, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
+    let (mut machine, mut said) = part(&one, &header, &refresh, &parts);
     let mut ended = BTreeSet::new();
     while ended.len() < others.len() {
         if !said.is_empty() {
             let [to_victim, to_third] = others.map(|other| heard(&machine, said.clone(), other));
-            one.asker.raw.send(one.asker.victim, &topic, &with_wrong_fragment(to_victim, &one.asker.raw.identity));
-            one.asker.raw.send(one.third, &topic, &to_third);
+            one.asker.raw.send(one.asker.victim, &header, &with_wrong_fragment(to_victim, &one.asker.raw.identity));
+            one.asker.raw.send(one.third, &header, &to_third);
             said.clear();
         }
-        let (from, message) = next(&mut one, &topic).await;
+        let (from, message) = next(&mut one, &header).await;
         match message {
             Message::Refuse(_) => {
                 ended.insert(from);
@@ -316,11 +316,11 @@ async fn false_complaint_is_blamed_with_the_complaint_as_evidence() {
         let ends = is_between_them && matches!(read(from, to, bytes), Some((_, Message::Refuse(_))));
         if ends { Fate::Drop } else { Fate::Deliver }
     });
-    let (topic, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
-    let (machine, said) = part(&one, &topic, &refresh, &parts);
-    others.iter().for_each(|other| one.asker.raw.send(*other, &topic, &heard(&machine, said.clone(), *other)));
+    let (header, parts) = begin(&mut one, others.map(|other| (other, &refresh))).await;
+    let (machine, said) = part(&one, &header, &refresh, &parts);
+    others.iter().for_each(|other| one.asker.raw.send(*other, &header, &heard(&machine, said.clone(), *other)));
     let complaint = loop {
-        let (from, Message::Protocol(bodies)) = next(&mut one, &topic).await else { continue };
+        let (from, Message::Protocol(bodies)) = next(&mut one, &header).await else { continue };
         let [Blob(told), Blob(dealt)] = &bodies[..] else { continue };
         if told.starts_with(&[2, 0]) {
             let (fragment, _) = postcard::take_from_bytes::<Vec<u8>>(&dealt[FRAGMENT_OFFSET..]).unwrap();
@@ -330,17 +330,17 @@ async fn false_complaint_is_blamed_with_the_complaint_as_evidence() {
         }
     };
     let complaint = Message::Complaint(Blob(complaint));
-    others.iter().for_each(|other| one.asker.raw.send(*other, &topic, &complaint));
+    others.iter().for_each(|other| one.asker.raw.send(*other, &header, &complaint));
     for _ in others {
-        let why = one.asker.raw.wait_for_refusal(&topic).await;
+        let why = one.asker.raw.wait_for_refusal(&header).await;
         assert!(why.contains("complained of what is nobody's fault"), "{why}");
     }
     for node in &one.asker.cluster.nodes {
         let core = node.manager.core().unwrap();
-        let rows = accusations(&core.holding_named("w").unwrap()).unwrap();
+        let rows = accusations(&core.state_by_name("w").unwrap()).unwrap();
         assert_eq!(rows.len(), 1, "{rows:?}");
         assert_eq!((rows[0].member, rows[0].kind.as_str()), (liar, "false complaint"));
-        let (me, session) = (core.me(), Some(topic.session));
+        let (me, session) = (core.me(), Some(header.session));
         let expected = Expected { me, sender: liar, wallet: None, epoch: None, session, attempt: None, round: None };
         let shown = Envelope::open(&rows[0].evidence[0], &expected).unwrap().into_envelope().body;
         assert_eq!(postcard::from_bytes::<Message>(&shown).unwrap(), complaint);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::ScriptBuf;
-use keyless_cosigner::Holding;
-use keyless_cosigner::wire::{Message, Topic};
+use keyless_cosigner::EpochState;
+use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{PendingApproval, WalletHandle};
 use keyless_sim::chain::FakeChain;
@@ -15,14 +15,14 @@ use tss_wallet::{Epoch, SessionId};
 
 use crate::policy::enforcement::funded;
 
-fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
-    cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
+fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
+    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
 }
 
 /// Records that member `one` saw member `other` fail a check.
 fn ban(cluster: &Cluster, one: usize, other: usize) {
-    let (holding, other) = (holding(cluster, one), cluster.nodes[other].manager.core().unwrap().me());
-    holding.ban(holding.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
+    let (share_state, other) = (share_state(cluster, one), cluster.nodes[other].manager.core().unwrap().me());
+    share_state.ban(share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
 }
 
 async fn legacy(wallet: &Arc<dyn WalletHandle>) -> ScriptBuf {
@@ -49,8 +49,8 @@ async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
     assert!(error.message.contains("the signature failed with it"), "{error}");
     for epoch in [1, 2] {
         assert_eq!(wallets[0].refresh_shares().await.unwrap().epoch, epoch);
-        until("the other is in the new epoch too", || u64::from(holding(&cluster, 1).epoch().0) == epoch).await;
-        assert_eq!(holding(&cluster, 1).bans().len(), 1);
+        until("the other is in the new epoch too", || u64::from(share_state(&cluster, 1).epoch().0) == epoch).await;
+        assert_eq!(share_state(&cluster, 1).bans().len(), 1);
         let error = sign(&wallets[0], &key).await.unwrap_err();
         assert!(error.message.contains("the signature failed with it"), "{error}");
     }
@@ -59,20 +59,20 @@ async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
     let hub = cluster.hub.clone();
     let node = cluster.nodes.remove(1).restart(&cluster.chain, Some(&hub)).await;
     cluster.nodes.insert(1, node);
-    assert_eq!(holding(&cluster, 1).bans().len(), 1);
-    until("the banned member learns of the ban on reconnecting", || holding(&cluster, 0).bans().len() == 1).await;
+    assert_eq!(share_state(&cluster, 1).bans().len(), 1);
+    until("the banned member learns of the ban on reconnecting", || share_state(&cluster, 0).bans().len() == 1).await;
 
     let wallet = cluster.nodes[1].wallet("w");
     let asked = next_approval_request(&wallet).await;
     assert_eq!(asked.rule, "ban");
     assert!(asked.text.as_ref().unwrap().contains("a failed check"), "{asked:?}");
     wallet.answer_approval(&asked.id, None).await.unwrap();
-    until("the ban ends", || holding(&cluster, 1).bans().is_empty()).await;
+    until("the ban ends", || share_state(&cluster, 1).bans().is_empty()).await;
     // The banned member's operator must also approve.
     let wallet = cluster.nodes[0].wallet("w");
     let asked = next_approval_request(&wallet).await;
     wallet.answer_approval(&asked.id, None).await.unwrap();
-    until("it ends there, too", || holding(&cluster, 0).bans().is_empty()).await;
+    until("it ends there, too", || share_state(&cluster, 0).bans().is_empty()).await;
     sign(&wallet, &key).await.unwrap();
     drop(wallet);
     cluster.shutdown().await;
@@ -87,25 +87,25 @@ async fn lifting_a_ban_needs_both_operators() {
     let accused = cluster.nodes[0].options.identity.peer_id();
     cluster.hub.detach(&accused);
     cluster.hub.attach(&accused);
-    until("the accused knows", || holding(&cluster, 0).bans().len() == 1).await;
+    until("the accused knows", || share_state(&cluster, 0).bans().len() == 1).await;
     wallets[2].refresh_shares().await.unwrap();
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
     for index in [1, 0] {
         sign(&wallets[0], &key).await.unwrap_err();
         let asked = next_approval_request(&wallets[index]).await;
         wallets[index].answer_approval(&asked.id, None).await.unwrap();
-        until("its operator agrees", || holding(&cluster, index).bans().is_empty()).await;
+        until("its operator agrees", || share_state(&cluster, index).bans().is_empty()).await;
     }
     sign(&wallets[0], &key).await.unwrap();
     // A lifted ban does not return on reconnection, or when its announcement is replayed.
     let (accuser, accused) = (cluster.nodes[1].manager.core().unwrap(), cluster.nodes[0].manager.core().unwrap().me());
     let session = SessionId::opened_by(&accuser.me(), rand::random());
-    let topic = Topic { wallet: holding(&cluster, 0).wallet(), epoch: Epoch(1), session };
+    let header = SessionHeader { wallet: share_state(&cluster, 0).wallet(), epoch: Epoch(1), session };
     // A ban announced for a future epoch is also ignored, because no new pair setup would lift it.
     for epoch in [0, 9] {
-        accuser.tell(&topic, accused, &Message::Apart(Epoch(epoch)));
+        accuser.send(&header, accused, &Message::PairBanned(Epoch(epoch)));
         sign(&wallets[0], &key).await.unwrap();
-        assert!(holding(&cluster, 0).bans().is_empty());
+        assert!(share_state(&cluster, 0).bans().is_empty());
     }
     drop(wallets);
     cluster.shutdown().await;
@@ -123,7 +123,7 @@ async fn ban_stays_if_lifting_is_rejected_or_the_pair_is_not_renewed() {
     wallets[1].answer_approval(&asked.id, Some("not yet")).await.unwrap();
     wallets[2].refresh_shares().await.unwrap();
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!(holding(&cluster, 1).bans().len(), 1);
+    assert_eq!(share_state(&cluster, 1).bans().len(), 1);
     // The banned pair is avoided when signers are selected.
     sign(&wallets[0], &key).await.unwrap();
     cluster.shutdown().await;
@@ -138,10 +138,10 @@ async fn embedded_cosigners_lift_a_ban_on_refresh() {
     let key = legacy(&wallet).await;
     let keys = node.manager.loaded("w").unwrap().keys().unwrap();
     let core = keys.quorum.core().clone();
-    let other = keys.holding.others().next().unwrap();
-    keys.holding.ban(keys.holding.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
+    let other = keys.share_state.others().next().unwrap();
+    keys.share_state.ban(keys.share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
     wallet.refresh_shares().await.unwrap();
-    assert!(core.holding_named("w").unwrap().bans().is_empty());
+    assert!(core.state_by_name("w").unwrap().bans().is_empty());
     sign(&wallet, &key).await.unwrap();
     node.manager.shutdown().await;
 }

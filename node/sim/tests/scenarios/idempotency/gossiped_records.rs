@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Txid};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::gossip::payments;
 use keyless_cosigner::protocol::idempotency;
-use keyless_cosigner::wire::idempotency::NamedPayment;
-use keyless_cosigner::wire::{Message, Topic};
+use keyless_cosigner::wire::idempotency::GossipedPayment;
+use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
@@ -24,7 +24,7 @@ use crate::idempotency::idempotent_payments::{grant_all_idempotency_keys, pay};
 use crate::policy::enforcement::funded;
 use crate::reshare::missed_membership_change::{name, three_of_four};
 use crate::reshare::share_lifecycle::lose_a_disk;
-use crate::rollback::detection::{holding, stopped};
+use crate::rollback::detection::{share_state, stopped};
 use crate::support::scripted_member::{ScriptedMember, message};
 
 const IDEMPOTENCY_KEY: &str = "invoice 7";
@@ -33,22 +33,22 @@ const IDEMPOTENCY_KEY: &str = "invoice 7";
 async fn paid_without_the_second(cluster: &Cluster) -> Txid {
     let second = cluster.nodes[1].options.identity.peer_id();
     cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
-        Some((_, Message::Sign(_) | Message::NamedPayments(_))) if *to == second => Fate::Drop,
+        Some((_, Message::Sign(_) | Message::GossipedPayments(_))) if *to == second => Fate::Drop,
         _ => Fate::Deliver,
     });
     let txid = pay(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap();
     cluster.hub.clear_rule();
-    assert_eq!(holding(cluster, 1).payments().payment(IDEMPOTENCY_KEY).unwrap(), None);
+    assert_eq!(share_state(cluster, 1).payments().payment(IDEMPOTENCY_KEY).unwrap(), None);
     txid
 }
 
 async fn wait_for_gossip(cluster: &Cluster, node: usize, name: &str) {
     until("it has the wallet", || cluster.nodes[node].manager.list() == ["w"]).await;
-    until("it has heard of the name", || !coins_of(&holding(cluster, node), name).is_empty()).await;
+    until("it has heard of the name", || !coins_of(&share_state(cluster, node), name).is_empty()).await;
 }
 
-fn coins_of(holding: &Holding, name: &str) -> BTreeSet<OutPoint> {
-    payments::coins_of(holding, &digest(name))
+fn coins_of(share_state: &EpochState, name: &str) -> BTreeSet<OutPoint> {
+    payments::coins_of(share_state, &digest(name))
 }
 
 fn coin(vout: u32) -> OutPoint {
@@ -74,7 +74,7 @@ async fn key_pays_once_when_one_signer_lost_its_disk_and_the_other_is_offline() 
     // The repaired member attempts the payment before it has received any gossip.
     let third = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
-        Some((_, Message::NamedPayments(_))) if *to == third => Fate::Drop,
+        Some((_, Message::GossipedPayments(_))) if *to == third => Fate::Drop,
         _ => Fate::Deliver,
     });
     let node = lose_a_disk(&mut cluster).await;
@@ -83,7 +83,7 @@ async fn key_pays_once_when_one_signer_lost_its_disk_and_the_other_is_offline() 
     wait_for_gossip(&cluster, 1, IDEMPOTENCY_KEY).await;
     cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
     until("it has the wallet", || cluster.nodes[2].manager.list() == ["w"]).await;
-    assert_eq!(coins_of(&holding(&cluster, 2), IDEMPOTENCY_KEY), [].into());
+    assert_eq!(coins_of(&share_state(&cluster, 2), IDEMPOTENCY_KEY), [].into());
     for node in [1, 2] {
         assert_not_paid_again(&cluster, node, txid).await;
     }
@@ -113,14 +113,14 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
         .read(&mut |wallet| coins = wallet.unspent(&Default::default()).iter().map(|coin| coin.outpoint).collect());
     drop(wallets);
     let raw = ScriptedMember::replace(&mut cluster, 2).await;
-    let told = |name: &str, input| NamedPayment { name: digest(name), input };
+    let told = |name: &str, input| GossipedPayment { name: digest(name), input };
     let to = cluster.nodes[0].manager.core().unwrap().me();
     // Later gossip from the same member does not retract earlier records.
     for (name, coins) in [(IDEMPOTENCY_KEY, &coins[..2]), ("another", &coins[2..])] {
-        raw.send(to, &raw.topic(), &Message::NamedPayments(coins.iter().map(|coin| told(name, *coin)).collect()));
+        raw.send(to, &raw.header(), &Message::GossipedPayments(coins.iter().map(|coin| told(name, *coin)).collect()));
         wait_for_gossip(&cluster, 0, name).await;
     }
-    assert_eq!(coins_of(&holding(&cluster, 0), IDEMPOTENCY_KEY), [coins[0]].into());
+    assert_eq!(coins_of(&share_state(&cluster, 0), IDEMPOTENCY_KEY), [coins[0]].into());
     let txid = pay(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
     assert_eq!(made.input.iter().map(|input| input.previous_output).collect::<Vec<_>>(), coins[..1]);
@@ -129,11 +129,12 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
 
 /// Returns whether the first node stores a gossiped record for the payment with this number.
 fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
-    let (holding, name) = (holding(cluster, 0), number.to_string());
-    let topic = Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId([0; 32]) };
-    let payments = vec![NamedPayment { name: digest(&name), input: coin(number) }];
-    payments::told_by(cluster.nodes[0].manager.core().unwrap(), teller, &topic, payments);
-    !coins_of(&holding, &name).is_empty()
+    let (share_state, name) = (share_state(cluster, 0), number.to_string());
+    let header =
+        SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session: SessionId([0; 32]) };
+    let payments = vec![GossipedPayment { name: digest(&name), input: coin(number) }];
+    payments::on_payments(cluster.nodes[0].manager.core().unwrap(), teller, &header, payments);
+    !coins_of(&share_state, &name).is_empty()
 }
 
 #[keyless_sim::test]
@@ -166,10 +167,10 @@ async fn response_with_more_gossiped_coins_than_max_members_is_ignored() {
         grant_all_idempotency_keys(raw, (0..said).map(coin).collect());
         until("the liar is there", || core.is_member_online(&liar)).await;
         let lease = async || {
-            idempotency::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+            idempotency::lease(core, &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
                 .await
                 .unwrap()
-                .heard_of()
+                .gossiped_coins()
         };
         assert_eq!(lease().await.len(), counted);
         cluster.shutdown().await;
@@ -182,23 +183,23 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let mut cluster = Cluster::with_wallet(2).await;
     let mut batch = Batch::new();
     for teller in 0..20_u8 {
-        let told = vec![NamedPayment { name: digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
+        let told = vec![GossipedPayment { name: digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
         batch.put(Family::Claims, [b"hearsay/", &[teller; 32][..]].concat(), postcard::to_allocvec(&told).unwrap());
     }
     let first = cluster.nodes[0].options.identity.peer_id();
     cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
-        Some((_, Message::NamedPayments(_))) if *to == first => Fate::Drop,
+        Some((_, Message::GossipedPayments(_))) if *to == first => Fate::Drop,
         _ => Fate::Deliver,
     });
-    holding(&cluster, 1).db().write(&batch, Sync::Yes).unwrap();
+    share_state(&cluster, 1).db().write(&batch, Sync::Yes).unwrap();
     stopped(&mut cluster, 1, true, |_| {}).await;
     let [core, other] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("it is back", || core.is_member_online(&other.me())).await;
     let lease = async || {
-        idempotency::lease(core, &holding(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+        idempotency::lease(core, &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
             .await
             .unwrap()
-            .heard_of()
+            .gossiped_coins()
     };
     assert_eq!(lease().await.len(), MAX_MEMBERS);
     cluster.shutdown().await;

@@ -10,7 +10,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::idempotency;
-use keyless_cosigner::wire::idempotency::{NameAnswer, NameRequest};
+use keyless_cosigner::wire::idempotency::{KeyAnswer, KeyRequest};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, SignRequest};
 use keyless_p2p::cosigners::memory::Fate;
@@ -78,17 +78,17 @@ async fn key_is_not_bound_to_coins_reserved_by_another_payment() {
         let wallet = loaded.wallet();
         wallet.ledger().open_coins().map(|(coin, _)| coin).collect()
     };
-    let holding = |node: usize| cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
+    let share_state = |node: usize| cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
     let members: Vec<_> = cluster.nodes.iter().map(|node| MemberId(node.options.identity.public_key())).collect();
     let unknown_outpoint = Txid::from_byte_array([7; 32]);
     let taken: Vec<_> = [(1, 2), (2, 1)]
-        .map(|(node, by)| holding(node).take_coins(members[by], unknown_outpoint, &coins[1..]).unwrap())
+        .map(|(node, by)| share_state(node).reserve_coins(members[by], unknown_outpoint, &coins[1..]).unwrap())
         .into_iter()
         .collect();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
     assert_eq!(made.input.iter().map(|input| input.previous_output).collect::<Vec<_>>(), coins[..1]);
-    assert_eq!(holding(0).payments().payment("invoice 7").unwrap().unwrap().inputs, coins[..1]);
+    assert_eq!(share_state(0).payments().payment("invoice 7").unwrap().unwrap().inputs, coins[..1]);
     drop(taken);
     assert_eq!(pay(&wallets[1], ONE).await.unwrap(), txid);
     cluster.shutdown().await;
@@ -123,7 +123,7 @@ async fn refused_payment_leaves_no_idempotency_record() {
     pay(&wallets[0], ONE).await.unwrap_err();
     for node in &cluster.nodes {
         assert_eq!(
-            node.manager.core().unwrap().holding_named("w").unwrap().payments().payment("invoice 7").unwrap(),
+            node.manager.core().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap(),
             None
         );
     }
@@ -148,7 +148,7 @@ async fn retry_at_another_member_conflicts_with_the_incomplete_attempt() {
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     cluster.hub.clear_rule();
     let known =
-        |node: &Node| node.manager.core().unwrap().holding_named("w").unwrap().payments().payment("invoice 7").unwrap();
+        |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap();
     let tried: Vec<_> = cluster.nodes.iter().filter_map(known).collect();
     assert!(!tried.is_empty() && known(&cluster.nodes[0]).is_none(), "{error}; those whose shares left: {tried:?}");
     let txid = pay(&wallets[2], ONE).await.unwrap();
@@ -168,13 +168,13 @@ async fn retry_at_another_member_conflicts_with_the_incomplete_attempt() {
 #[keyless_sim::test]
 async fn byzantine_member_cannot_poison_an_idempotency_key() {
     let mut asker = Requester::new(AddressType::Bech32).await;
-    let (holding, output) = (asker.holding(), asker.output.clone());
+    let (share_state, output) = (asker.share_state(), asker.output.clone());
     let under = |request: &mut SignRequest| request.idempotency_key = Some("invoice 7".to_owned());
     // While the honest coordinator holds the key, requests from other coordinators are refused.
     let core = Arc::clone(asker.cluster.nodes[1].manager.core().unwrap());
-    let share = core.holding_named("w").unwrap();
+    let share = core.state_by_name("w").unwrap();
     let lease = idempotency::lease(&core, &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
-    assert_eq!(asker.refused(under).await, Refusal::NameHeld);
+    assert_eq!(asker.refused(under).await, Refusal::KeyHeld);
     drop(lease);
     // Afterwards, a foreign coin that the Byzantine member includes in every request does not bind the key to anything.
     let with_nobodys = |request: &mut SignRequest| {
@@ -189,16 +189,16 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
         });
     };
     let freed = async {
-        while asker.refused_or_not(with_nobodys).await == Some(Refusal::NameHeld) {
+        while asker.refused_or_not(with_nobodys).await == Some(Refusal::KeyHeld) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(10), freed).await.unwrap();
-    assert_eq!(holding.payments().payment("invoice 7").unwrap(), None, "no share has left");
+    assert_eq!(share_state.payments().payment("invoice 7").unwrap(), None, "no share has left");
     let known = Txid::from_byte_array([1; 32]);
-    assert!(holding.payments().remember_payment("invoice 7", known, &[unknown_outpoint()]).unwrap());
+    assert!(share_state.payments().remember_payment("invoice 7", known, &[unknown_outpoint()]).unwrap());
     assert_eq!(asker.refused(with_nobodys).await, Refusal::OtherTransaction);
-    drop(holding);
+    drop(share_state);
     asker.cluster.shutdown().await;
 }
 
@@ -206,8 +206,8 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
 async fn key_held_by_a_member_delays_but_does_not_block_payment() {
     let (cluster, wallets) = funded().await;
     let core = cluster.nodes[1].manager.core().unwrap().clone();
-    let holding = core.holding_named("w").unwrap();
-    let lease = idempotency::lease(&core, &holding, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let share_state = core.state_by_name("w").unwrap();
+    let lease = idempotency::lease(&core, &share_state, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
     let started = Instant::now();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     assert!(started.elapsed() >= cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
@@ -236,12 +236,12 @@ async fn uncorroborated_record_is_neither_trusted_nor_paid_again() {
     let other = wallets[0].send(&payment(script, ONE), &SendNote::default()).await.unwrap().txid;
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
-    let holding = cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap();
-    holding.payments().remember_payment("invoice 7", unsigned_txid(&made), &inputs).unwrap();
+    let share_state = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
+    share_state.payments().remember_payment("invoice 7", unsigned_txid(&made), &inputs).unwrap();
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     assert!(error.message.contains(&format!("1 of the co-signers take {other} for the payment")), "{error}");
     assert_eq!(cluster.chain.mempool_len(), 1);
-    drop(holding);
+    drop(share_state);
     // The offline member may have been a signer. But this member signed the transaction itself, and so would know the
     // idempotency key.
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
@@ -258,11 +258,11 @@ async fn single_record_is_trusted_when_the_other_signer_is_offline() {
     let other = wallets[0].send(&payment(script, ONE), &SendNote::default()).await.unwrap().txid;
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
-    let holding = |node: usize| cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
+    let share_state = |node: usize| cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
     let unsigned = unsigned_txid(&made);
-    let (signer, third) = if holding(1).guard().has_signed(&unsigned).unwrap() { (1, 2) } else { (2, 1) };
-    assert!(holding(signer).guard().has_signed(&unsigned).unwrap());
-    holding(signer).payments().remember_payment("invoice 7", unsigned, &inputs).unwrap();
+    let (signer, third) = if share_state(1).enforcer().has_signed(&unsigned).unwrap() { (1, 2) } else { (2, 1) };
+    assert!(share_state(signer).enforcer().has_signed(&unsigned).unwrap());
+    share_state(signer).payments().remember_payment("invoice 7", unsigned, &inputs).unwrap();
     cluster.hub.detach(&cluster.nodes[0].options.identity.peer_id());
     assert_eq!(pay(&wallets[third], ONE).await.unwrap(), other);
     drop(wallets);
@@ -272,14 +272,14 @@ async fn single_record_is_trusted_when_the_other_signer_is_offline() {
 /// Runs a Byzantine member that grants every idempotency key, reports the given coins as gossiped, and ignores all
 /// other requests.
 pub fn grant_all_idempotency_keys(mut raw: ScriptedMember, heard_of: Vec<OutPoint>) {
-    let granted = Message::Named(NameAnswer { held: false, asks: false, known: None, transaction: None, heard_of });
+    let granted = Message::KeyLease(KeyAnswer { held: false, asks: false, known: None, transaction: None, heard_of });
     tokio::spawn(async move {
         while let Some(event) = raw.events.recv().await {
             let Event::Frame { from, bytes } = event else { continue };
             let from = MemberId(public_key_of(&from).unwrap());
             let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, raw.me, from).ok());
-            if let Some((topic, Message::Name(_))) = opened {
-                raw.send(from, &topic, &granted);
+            if let Some((header, Message::LeaseKey(_))) = opened {
+                raw.send(from, &header, &granted);
             }
         }
     });
@@ -290,9 +290,9 @@ pub fn grant_all_idempotency_keys(mut raw: ScriptedMember, heard_of: Vec<OutPoin
 #[keyless_sim::test]
 async fn key_held_by_a_byzantine_member_at_a_required_signer_expires() {
     let Requester { cluster, mut raw, victim, .. } = Requester::new(AddressType::Bech32).await;
-    let request = NameRequest { name: digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
-    let taken = raw.ask(victim, &Message::Name(request)).await;
-    assert!(matches!(taken, Message::Named(NameAnswer { held: false, .. })), "{taken:?}");
+    let request = KeyRequest { name: digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
+    let taken = raw.ask(victim, &Message::LeaseKey(request)).await;
+    assert!(matches!(taken, Message::KeyLease(KeyAnswer { held: false, .. })), "{taken:?}");
     grant_all_idempotency_keys(raw, Vec::new());
     let (wallet, started) = (cluster.nodes[1].wallet("w"), Instant::now());
     wallet.synced().await.unwrap();
@@ -315,7 +315,7 @@ async fn single_members_record_cannot_force_spending_an_unsafe_coin() {
     cluster.chain.submit(&sent, true).unwrap();
     wallets[0].synced().await.unwrap();
     let coin = OutPoint::new(sent.compute_txid(), 0);
-    let liar = cluster.nodes[2].manager.core().unwrap().holding_named("w").unwrap();
+    let liar = cluster.nodes[2].manager.core().unwrap().state_by_name("w").unwrap();
     liar.payments().remember_payment("invoice 7", Txid::from_byte_array([1; 32]), &[coin]).unwrap();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
@@ -349,8 +349,8 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     // The key is also used up by a payment that was signed but never seen, if too many members report it for all to be
     // lying.
     let says = |node: usize, name: &str| {
-        let holding = cluster.nodes[node].manager.core().unwrap().holding_named("w").unwrap();
-        holding.payments().remember_payment(name, Txid::from_byte_array([1; 32]), &[gone]).unwrap();
+        let share_state = cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
+        share_state.payments().remember_payment(name, Txid::from_byte_array([1; 32]), &[gone]).unwrap();
     };
     says(1, "invoice 9");
     pay_with_key("invoice 9", &wallets[0], ONE).await.unwrap();
@@ -360,11 +360,11 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     // While another payment spends the same coin, either one may still confirm.
     let other = pay_with_key("invoice 11", &wallets[0], ONE).await.unwrap();
     let coin = cluster.chain.mempool_transaction(&other).unwrap().input[0].previous_output;
-    let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
-    holding.payments().remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
+    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    share_state.payments().remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
     let error = pay_with_key("invoice 12", &wallets[0], ONE).await.unwrap_err();
     assert!(error.message.contains(&format!("{other} spends its coin now")), "{error}");
-    drop(holding);
+    drop(share_state);
     cluster.shutdown().await;
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use keyless_cosigner::wire::acknowledgement::Kept;
+use keyless_cosigner::wire::acknowledgement::Acknowledgements;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Frame, Making, Message};
+use keyless_cosigner::wire::{self, Frame, KeygenProgress, Message};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
@@ -32,16 +32,16 @@ fn lie(mut liar: ScriptedMember, first: MemberId, tells: Arc<AtomicBool>) -> Arc
             let Event::Frame { from, bytes } = event else { continue };
             let from = MemberId(public_key_of(&from).unwrap());
             let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, liar.me, from).ok());
-            let Some((topic, Message::AskOutcome(_))) = opened else { continue };
-            let keys = (**liar.holding.public()).clone();
+            let Some((header, Message::AskOutcome(_))) = opened else { continue };
+            let keys = (**liar.share_state.public()).clone();
             let answer = if from == first {
-                Making::Unknown
+                KeygenProgress::Unknown
             } else if tells.load(Ordering::Relaxed) {
-                Making::Kept(Box::new(Kept::new(keys, &liar.identity)))
+                KeygenProgress::Acknowledged(Box::new(Acknowledgements::new(keys, &liar.identity)))
             } else {
-                Making::Running
+                KeygenProgress::Running
             };
-            liar.send(from, &topic, &Message::Making(answer));
+            liar.send(from, &header, &Message::KeygenProgress(answer));
             *counted.lock().unwrap().entry(from).or_default() += 1;
         }
     });
@@ -54,7 +54,7 @@ async fn byzantine_keygen_outcome_leaves_no_member_without_its_share() {
     let liar = cluster.nodes[2].options.identity.peer_id();
     // The Byzantine member withholds its commit acknowledgement.
     cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
-        Some((_, Message::Kept(_))) if *from == liar => Fate::Drop,
+        Some((_, Message::Acknowledged(_))) if *from == liar => Fate::Drop,
         _ => Fate::Deliver,
     });
     let manager = Arc::clone(&cluster.nodes[0].manager);
@@ -88,7 +88,7 @@ async fn unfinished_keygens_are_limited_and_can_be_abandoned() {
     let cluster = Cluster::new(3).await;
     // No member receives another member's commit acknowledgement.
     cluster.hub.set_rule(|from, to, bytes| match read(from, to, bytes) {
-        Some((_, Message::Kept(_) | Message::Making(_))) => Fate::Drop,
+        Some((_, Message::Acknowledged(_) | Message::KeygenProgress(_))) => Fate::Drop,
         _ => Fate::Deliver,
     });
     let names: Vec<String> = (0..MAX_UNFINISHED_KEYGENS).map(|number| format!("v{number}")).collect();

@@ -4,7 +4,7 @@
 use bitcoin::Network;
 use bitcoin::hashes::Hash;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Blob, Invitation, Message, PROTOCOL_VERSION, Topic};
+use keyless_cosigner::wire::{Blob, Invitation, Message, PROTOCOL_VERSION, SessionHeader};
 use keyless_sim::chain::FakeChain;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, SessionId, Split, WalletId};
@@ -20,7 +20,7 @@ fn invitation(asker: &Requester, name: &str) -> Invitation {
         network: core.network().magic().to_bytes(),
         genesis: core.genesis(),
         threshold: 2,
-        members: asker.raw.holding.members().to_vec(),
+        members: asker.raw.share_state.members().to_vec(),
         split: false,
         birth_time: 0,
         birth_height: 0,
@@ -28,18 +28,18 @@ fn invitation(asker: &Requester, name: &str) -> Invitation {
     }
 }
 
-fn topic(asker: &Requester, invitation: &Invitation) -> Topic {
+fn header(asker: &Requester, invitation: &Invitation) -> SessionHeader {
     let split = if invitation.split { Split::Accepted } else { Split::Refused };
     let roster = Roster::new(invitation.threshold, invitation.members.clone(), split).unwrap();
     let session: SessionId = asker.raw.fresh();
     let wallet = DkgParams::wallet_id(&invitation.name, asker.core().network(), &roster, &session);
-    Topic { wallet, epoch: Epoch(0), session }
+    SessionHeader { wallet, epoch: Epoch(0), session }
 }
 
 #[keyless_sim::test]
 async fn invalid_invitation_is_refused_with_a_specific_reason() {
     let mut asker = Requester::new(AddressType::Bech32).await;
-    let members = asker.raw.holding.members().to_vec();
+    let members = asker.raw.share_state.members().to_vec();
     let base = invitation(&asker, "x");
     let without: Vec<MemberId> = members.iter().copied().filter(|member| *member != asker.victim).collect();
     let name = |name: &str| Invitation { name: name.to_owned(), ..base.clone() };
@@ -52,26 +52,26 @@ async fn invalid_invitation_is_refused_with_a_specific_reason() {
         (name("w"), Refusal::NameTaken("w".to_owned())),
     ];
     for (invitation, refusal) in cases {
-        let topic = topic(&asker, &invitation);
-        let answer = asker.raw.ask_in(&topic, asker.victim, &Message::Invite(invitation)).await;
+        let header = header(&asker, &invitation);
+        let answer = asker.raw.ask_in(&header, asker.victim, &Message::Invite(invitation)).await;
         assert_eq!(answer, Message::Refuse(refusal));
     }
-    let lie = Topic { wallet: WalletId([3; 32]), ..topic(&asker, &base) };
+    let lie = SessionHeader { wallet: WalletId([3; 32]), ..header(&asker, &base) };
     let answer = asker.raw.ask_in(&lie, asker.victim, &Message::Invite(base.clone())).await;
     assert!(matches!(answer, Message::Refuse(Refusal::Malformed(_))), "{answer:?}");
     let roster = Invitation { threshold: 9, ..base.clone() };
-    let known = topic(&asker, &base);
+    let known = header(&asker, &base);
     let answer = asker.raw.ask_in(&known, asker.victim, &Message::Invite(roster)).await;
     assert!(matches!(answer, Message::Refuse(Refusal::Malformed(_))), "{answer:?}");
     let spoilt = name("y");
-    let other = topic(&asker, &spoilt);
+    let other = header(&asker, &spoilt);
     let answer = asker.raw.ask_in(&other, asker.victim, &Message::Invite(spoilt)).await;
     assert!(matches!(answer, Message::Join(_)), "{answer:?}");
     let parts = base.members.iter().map(|member| (*member, [7; 32])).collect();
     asker.raw.send(asker.victim, &other, &Message::Begin(parts));
     let refusal = asker.raw.wait_for_refusal(&other).await;
     assert!(refusal.contains("has not taken over what this member added"), "{refusal}");
-    let made = topic(&asker, &base);
+    let made = header(&asker, &base);
     let answer = asker.raw.ask_in(&made, asker.victim, &Message::Invite(base.clone())).await;
     let Message::Join(part) = answer else { panic!("{answer:?}") };
     let parts = base.members.iter().map(|member| (*member, part)).collect();
@@ -91,15 +91,15 @@ async fn creating_many_wallets_requires_operator_approval() {
     let mut asker = Requester::over(FakeChain::on(Network::Signet), AddressType::Bech32).await;
     for number in 0..=WALLETS_WITHOUT_APPROVAL {
         let invitation = invitation(&asker, &number.to_string());
-        let topic = topic(&asker, &invitation);
-        let answer = asker.raw.ask_in(&topic, asker.victim, &Message::Invite(invitation)).await;
+        let header = header(&asker, &invitation);
+        let answer = asker.raw.ask_in(&header, asker.victim, &Message::Invite(invitation)).await;
         if number == WALLETS_WITHOUT_APPROVAL {
             assert_eq!(answer, Message::Refuse(Refusal::NeedsApproval));
             break;
         }
         assert!(matches!(answer, Message::Join(_)), "{number}: {answer:?}");
-        asker.raw.send(asker.victim, &topic, &Message::Refuse(Refusal::Aborted("a test".to_owned())));
-        asker.raw.wait_for_refusal(&topic).await;
+        asker.raw.send(asker.victim, &header, &Message::Refuse(Refusal::Aborted("a test".to_owned())));
+        asker.raw.wait_for_refusal(&header).await;
     }
     asker.cluster.shutdown().await;
 }

@@ -14,13 +14,13 @@ use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
 use keyless_cosigner::schema::approval::{Approval, Payment};
-use keyless_cosigner::share::leases::MAX_HEARD;
+use keyless_cosigner::share::leases::MAX_REPORTED;
 use keyless_cosigner::validate::facts;
 use keyless_cosigner::validate::request::{Checked, check};
-use keyless_cosigner::validate::summary::Asking;
+use keyless_cosigner::validate::summary::Requester;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
-use keyless_cosigner::{Cosigner, Holding, QuorumError};
+use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
 use keyless_sim::cluster::{Cluster, wait_for};
 use tss_wallet::audit::Kind;
@@ -39,7 +39,7 @@ const CHANGE: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::C
 struct Member {
     cluster: Cluster,
     core: Arc<Cosigner>,
-    holding: Arc<Holding>,
+    share_state: Arc<EpochState>,
     wallet: Arc<dyn WalletHandle>,
 }
 
@@ -47,13 +47,13 @@ impl Member {
     async fn new() -> Self {
         let (cluster, mut wallets) = funded().await;
         let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-        let holding = core.holding_named("w").unwrap();
-        Self { cluster, core, holding, wallet: wallets.remove(0) }
+        let share_state = core.state_by_name("w").unwrap();
+        Self { cluster, core, share_state, wallet: wallets.remove(0) }
     }
 
     /// Mines a new coin to the test key.
     fn coin(&self) -> OutPoint {
-        let script = self.holding.keys().derive(KEY).unwrap().script;
+        let script = self.share_state.keys().derive(KEY).unwrap().script;
         OutPoint::new(self.cluster.chain.mine(&script)[0].compute_txid(), 0)
     }
 
@@ -62,8 +62,8 @@ impl Member {
     }
 
     fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
-        let marks = self.holding.leases().marks();
-        check(facts::own(&self.core, &self.holding, &marks), subject, name).unwrap()
+        let marks = self.share_state.leases().high_water_marks();
+        check(facts::own(&self.core, &self.share_state, &marks), subject, name).unwrap()
     }
 
     /// Validates a request to sign the first input.
@@ -74,14 +74,14 @@ impl Member {
     }
 
     async fn decide(&self, checked: &Checked) -> Result<Allowed, Refusal> {
-        let (coordinator, agreed) = (self.core.me(), vec![self.holding.me()]);
-        let asking = Asking { coordinator, session: None, agreed, approval_seconds: 60 };
-        authorize::decide(&self.core, &self.holding, &asking, checked).await
+        let (coordinator, agreed) = (self.core.me(), vec![self.share_state.me()]);
+        let asking = Requester { coordinator, session: None, agreed, approval_seconds: 60 };
+        authorize::decide(&self.core, &self.share_state, &asking, checked).await
     }
 
     /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
     async fn left_out(&self, checked: &Checked) -> Allowed {
-        let guard = self.holding.guard();
+        let guard = self.share_state.enforcer();
         for _ in 0..10_000 {
             let before = guard.head();
             let allowed = self.decide(checked).await.unwrap();
@@ -94,12 +94,12 @@ impl Member {
 
     /// Returns the outcome and detail of the latest audit log entry.
     fn logged(&self) -> (String, String) {
-        let (_, _, entry) = self.holding.guard().entries(1, 0).unwrap().remove(0);
+        let (_, _, entry) = self.share_state.enforcer().entries(1, 0).unwrap().remove(0);
         (entry.outcome, entry.detail)
     }
 
     fn question(&self, checked: &Checked) -> Approval {
-        let open = self.holding.guard().open_questions(self.core.chain().now());
+        let open = self.share_state.enforcer().pending_approvals(self.core.chain().now());
         open.into_iter().find(|(request, _)| *request == checked.request).unwrap().1
     }
 }
@@ -107,24 +107,25 @@ impl Member {
 #[keyless_sim::test]
 async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     let member = Member::new().await;
-    let Member { cluster, core, holding, wallet } = &member;
+    let Member { cluster, core, share_state, wallet } = &member;
     let open = strict(vec![rule("all", None, Action::Sign)]);
     member.follow(&open).await;
     let coin = member.coin();
     let checked = member.checked(&spend(coin), &[], Some("rent"));
-    let settled = holding.guard().settled_count();
+    let settled = share_state.enforcer().synced_count();
     let allowed = member.decide(&checked).await.unwrap();
-    assert_eq!(holding.guard().settled_count(), settled);
-    authorize::settle(holding).unwrap();
-    assert_eq!(holding.guard().settled_count(), settled + 1);
+    assert_eq!(share_state.enforcer().synced_count(), settled);
+    authorize::sync(share_state).unwrap();
+    assert_eq!(share_state.enforcer().synced_count(), settled + 1);
 
-    let release = async |checked: &Checked| authorize::release(core, holding, &allowed, checked).await;
+    let release = async |checked: &Checked| authorize::release(core, share_state, &allowed, checked).await;
     assert_eq!(release(&checked).await, Ok(()));
     // One block advances the clock by ten minutes.
     member.coin();
     assert_eq!(release(&checked).await, Ok(()));
-    authorize::failed(core, holding, &allowed, &QuorumError::Stopped);
-    let times: Vec<u64> = holding.guard().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
+    authorize::failed(core, share_state, &allowed, &QuorumError::Stopped);
+    let times: Vec<u64> =
+        share_state.enforcer().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
     assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
     let other = member.checked(&spend(member.coin()), &[], Some("rent"));
     assert_eq!(release(&other).await, Err(Refusal::OtherTransaction));
@@ -146,16 +147,16 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     assert_eq!(release(&checked).await, Err(Refusal::Suspended(me.clone())));
     wallet.suspend(&me, None).await.unwrap();
     // The member detects that it was rolled back.
-    rollback::compare(core, holding, core.me(), Some(&counter_proving_rollback(holding, core.identity())));
-    assert_eq!(release(&checked).await, Err(Refusal::Fenced));
-    assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::Fenced);
+    rollback::compare(core, share_state, core.me(), Some(&counter_proving_rollback(share_state, core.identity())));
+    assert_eq!(release(&checked).await, Err(Refusal::RolledBack));
+    assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::RolledBack);
     member.cluster.shutdown().await;
 }
 
 #[keyless_sim::test]
 async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let member = Member::new().await;
-    let Member { cluster, core, holding, wallet } = &member;
+    let Member { cluster, core, share_state, wallet } = &member;
     let all = |action| Policy {
         max_fee: None,
         max_fee_rate_sat_kvb: None,
@@ -201,7 +202,7 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     // spends.
     member.follow(&Policy { test_acceptance: true, ..all(Action::Sign) }).await;
     let mut parent = spend_to(coin, ONE).unsigned_tx;
-    parent.output[0].script_pubkey = holding.keys().derive(KEY).unwrap().script;
+    parent.output[0].script_pubkey = share_state.keys().derive(KEY).unwrap().script;
     parent.input[0].witness.push([1_u8]);
     let mut child = spend_to(OutPoint::new(parent.compute_txid(), 0), ONE / 2);
     child.inputs[0].witness_utxo = Some(parent.output[0].clone());
@@ -216,19 +217,19 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
     assert_eq!(member.decide(&two).await.unwrap_err(), refused);
     assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
-    authorize::try_finished(core, holding, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    authorize::try_finished(core, share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
     let (_, detail) = member.logged();
     assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
 
     // Nothing is logged for a transaction that has already been mined.
-    let (mined, head) = (cluster.chain.mine(&script).remove(0), holding.guard().head());
-    authorize::try_finished(core, holding, core.me(), &mined).await;
-    assert_eq!(holding.guard().head(), head);
+    let (mined, head) = (cluster.chain.mine(&script).remove(0), share_state.enforcer().head());
+    authorize::try_finished(core, share_state, core.me(), &mined).await;
+    assert_eq!(share_state.enforcer().head(), head);
 
     // The approval request shows the operator all the details.
     member.follow(&all(Action::Ask)).await;
     let mut tx = spend_to(member.coin(), ONE).unsigned_tx;
-    tx.output.push(TxOut { value: ONE * 2, script_pubkey: holding.keys().derive(CHANGE).unwrap().script });
+    tx.output.push(TxOut { value: ONE * 2, script_pubkey: share_state.keys().derive(CHANGE).unwrap().script });
     let psbt = Psbt::from_unsigned_tx(tx.clone()).unwrap();
     let asked = member.checked(&psbt, &[OutputKey { output: 1, key: CHANGE }], None);
     assert_eq!(member.decide(&asked).await.unwrap_err(), Refusal::NeedsApproval);
@@ -247,7 +248,7 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let text = member.subject(&Subject::Message { text: "hello".to_owned(), key: legacy }, None);
     assert_eq!(member.decide(&text).await.unwrap_err(), Refusal::NeedsApproval);
     let question = member.question(&text);
-    let script = holding.keys().derive(legacy).unwrap().script;
+    let script = share_state.keys().derive(legacy).unwrap().script;
     assert_eq!((question.text.as_str(), question.signer.as_deref()), ("hello", Some(script.as_bytes())));
     let signer = Address::from_script(&script, Network::Regtest).unwrap();
     let detail = format!("a message of 5 bytes by {signer}: \"hello\"; rule \"all\"");
@@ -273,14 +274,14 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let coin = OutPoint::new(cluster.chain.mine(&script)[0].compute_txid(), 0);
     let signed = wallet.sign_transaction(spend(coin).unsigned_tx, &[], SighashType(1)).await.unwrap();
     assert!(signed.complete);
-    let (_, _, entry) = holding.guard().entries(1, 0).unwrap().remove(0);
+    let (_, _, entry) = share_state.enforcer().entries(1, 0).unwrap().remove(0);
     let txid = Some(signed.tx.compute_txid());
     assert_eq!((entry.kind, entry.outcome.as_str(), entry.txid), (Kind::Signed, "signed", txid));
     // The signers are this member and one other.
     let (signers, rest) = entry.detail.split_once("; ").unwrap();
     assert_eq!(rest, "its scripts fail");
     let signers: Vec<&str> = signers.strip_prefix("1 signatures by ").unwrap().split(", ").collect();
-    let members: Vec<String> = holding.members().iter().map(peer_name).collect();
+    let members: Vec<String> = share_state.members().iter().map(peer_name).collect();
     assert!(signers.len() == 2 && signers.contains(&peer_name(&core.me()).as_str()), "{signers:?}");
     assert!(signers.iter().all(|signer| members.iter().any(|member| member == signer)), "{signers:?}");
     // For taproot, other members log only what the coordinator claims. This member is the coordinator, so it knows
@@ -295,13 +296,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
 #[keyless_sim::test]
 async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
     let member = Member::new().await;
-    let (guard, checked) = (member.holding.guard(), member.checked(&spend(member.coin()), &[], None));
+    let (guard, checked) = (member.share_state.enforcer(), member.checked(&spend(member.coin()), &[], None));
     let waits_for_the_disk = async |allowed: Allowed| {
-        guard.settle().unwrap();
+        guard.sync().unwrap();
         // Any later sync to disk also makes this decision durable.
         member.decide(&checked).await.unwrap();
-        authorize::release(&member.core, &member.holding, &allowed, &checked).await.unwrap();
-        guard.settled_count() == guard.count()
+        authorize::release(&member.core, &member.share_state, &allowed, &checked).await.unwrap();
+        guard.synced_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
     assert!(waits_for_the_disk(member.left_out(&checked).await).await);
@@ -313,13 +314,15 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     let member = Member::new().await;
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
-    authorize::release(&member.core, &member.holding, &member.decide(&signed).await.unwrap(), &signed).await.unwrap();
-    let guard = member.holding.guard();
-    let asking = Asking { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
+    authorize::release(&member.core, &member.share_state, &member.decide(&signed).await.unwrap(), &signed)
+        .await
+        .unwrap();
+    let guard = member.share_state.enforcer();
+    let asking = Requester { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
     let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
         let before = guard.head().entries;
-        authorize::release(&member.core, &member.holding, &allowed, checked).await.unwrap();
-        authorize::signed(&member.core, &member.holding, &asking, &allowed, checked, &[]);
+        authorize::release(&member.core, &member.share_state, &allowed, checked).await.unwrap();
+        authorize::signed(&member.core, &member.share_state, &asking, &allowed, checked, &[]);
         guard.head().entries - before
     };
     assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
@@ -337,9 +340,9 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
 #[keyless_sim::test]
 async fn strict_policy_signs_multisig_scripts_and_beside_signed_foreign_inputs() {
     let member = Member::new().await;
-    let Member { cluster, holding, wallet, .. } = &member;
+    let Member { cluster, share_state, wallet, .. } = &member;
     member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
-    let key = holding.keys().derive(KEY).unwrap();
+    let key = share_state.keys().derive(KEY).unwrap();
     let public = PublicKey::new(key.public_key);
     let shared = Builder::new().push_int(1).push_key(&public).push_int(1).push_opcode(OP_CHECKMULTISIG).into_script();
     let theirs = ScriptBuf::new_p2wpkh(&WPubkeyHash::all_zeros());
@@ -373,19 +376,21 @@ async fn strict_policy_signs_multisig_scripts_and_beside_signed_foreign_inputs()
 #[keyless_sim::test]
 async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let member = Member::new().await;
-    let Member { core, holding, .. } = &member;
+    let Member { core, share_state, .. } = &member;
     member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
-    let end = |chain: ChainId| holding.leases().marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end);
+    let end = |chain: ChainId| {
+        share_state.leases().high_water_marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end)
+    };
     let ask = |index: u32| {
         let key = KeyId { index, ..CHANGE };
         let mut psbt = spend(member.coin());
-        psbt.unsigned_tx.output[0].script_pubkey = holding.keys().derive(key).unwrap().script;
+        psbt.unsigned_tx.output[0].script_pubkey = share_state.keys().derive(key).unwrap().script;
         member.checked(&psbt, &[OutputKey { output: 0, key }], None)
     };
     let release = async |checked: &Checked| {
         let allowed = member.decide(checked).await.unwrap();
-        authorize::settle(holding).unwrap();
-        authorize::release(core, holding, &allowed, checked).await
+        authorize::sync(share_state).unwrap();
+        authorize::release(core, share_state, &allowed, checked).await
     };
     let beyond = end(CHANGE.chain) + 5;
     let checked = ask(beyond);
@@ -395,8 +400,8 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
 
     // Use up the coordinator's quota for raising address high-water marks.
     let unused = ChainId::new(AddressType::Legacy, Branch::Change);
-    holding.leases().raise_marks(core.me(), &[(unused, end(unused) + MAX_HEARD)]).unwrap();
-    let refusal = Err(Refusal::UnusedAddresses(MAX_HEARD));
+    share_state.leases().raise_marks(core.me(), &[(unused, end(unused) + MAX_REPORTED)]).unwrap();
+    let refusal = Err(Refusal::UnusedAddresses(MAX_REPORTED));
     assert_eq!(release(&ask(beyond + 3)).await, refusal);
     assert_eq!(end(CHANGE.chain), beyond + 1);
     assert_eq!(release(&ask(beyond)).await, Ok(()));

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
-use keyless_cosigner::error::state::{GuardError, HoldingError};
+use keyless_cosigner::error::state::{GuardError, StateError};
 use keyless_cosigner::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use keyless_cosigner::share::approvals::Asked;
-use keyless_cosigner::share::enforcer::{Decision, Guard};
+use keyless_cosigner::share::enforcer::{Decision, PolicyEnforcer};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
@@ -286,7 +286,7 @@ fn entry(kind: audit::Kind, outcome: &str) -> Entry {
 fn audit_entry_beyond_the_head_fails_verification() {
     let dir = tempfile::tempdir().unwrap();
     let db = Arc::new(WalletDb::open(dir.path()).unwrap());
-    let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
     guard.log(&entry(audit::Kind::Policy, "set")).unwrap();
     assert_eq!(guard.verify().unwrap().1, Ok(()));
     let mut batch = Batch::new();
@@ -313,7 +313,7 @@ fn corrupt_policy_state_is_reported_with_a_specific_error() {
     for (family, key, value, error) in damaged {
         let dir = tempfile::tempdir().unwrap();
         let db = Arc::new(WalletDb::open(dir.path()).unwrap());
-        let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
+        let guard = PolicyEnforcer::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
         guard.log(&entry).unwrap();
         guard.log(&entry).unwrap();
         assert_eq!(guard.verify().unwrap().1, Ok(()));
@@ -326,13 +326,13 @@ fn corrupt_policy_state_is_reported_with_a_specific_error() {
         db.write(&batch, Sync::Yes).unwrap();
         drop(guard);
         // Opening reads only the last entry of the audit log.
-        let opened = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest);
+        let opened = PolicyEnforcer::open(Arc::clone(&db), bitcoin::Network::Regtest);
         match opened {
             Ok(guard) => {
                 assert_eq!(key, first, "{error:?}");
                 assert_eq!(guard.verify().unwrap().1.map_err(GuardError::Audit), Err(error));
             }
-            Err(HoldingError::Guard(_, found)) => assert_eq!(found, error),
+            Err(StateError::Guard(_, found)) => assert_eq!(found, error),
             Err(other) => panic!("{other}"),
         }
     }
@@ -366,7 +366,7 @@ fn payment(number: u8, amount: Amount) -> Facts {
     }
 }
 
-fn decide(guard: &Guard, facts: &Facts) -> Decision {
+fn decide(guard: &PolicyEnforcer, facts: &Facts) -> Decision {
     let ask = Approval::new(facts.coordinator, "", 1, 60);
     guard.decide(facts, audit::Entry { request: Some(facts.request), ..entry(audit::Kind::Request, "") }, ask).unwrap()
 }
@@ -374,7 +374,8 @@ fn decide(guard: &Guard, facts: &Facts) -> Decision {
 #[test]
 fn reopened_policy_enforcer_keeps_its_state() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let open =
+        || PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let guard = open();
     assert_eq!((guard.policy().version, guard.wants_acceptance()), (0, false));
     let limits = vec![Limit { amount: ONE * 2, window_seconds: 60 }];
@@ -388,16 +389,16 @@ fn reopened_policy_enforcer_keeps_its_state() {
     let above = Denial::Limit { total: (ONE * 3).to_sat(), limit: (ONE * 2).to_sat(), seconds: 60 };
     assert_eq!([decide(&guard, &first), decide(&guard, &second)], [SIGN, SIGN]);
     assert_eq!(decide(&guard, &third), Decision::Refuse(above.clone()));
-    guard.let_go(&second.request);
-    assert_eq!(guard.would(&third, 1), Verdict::Sign { rule: "all".to_owned() });
-    assert_eq!(guard.settled_count(), 2, "the policies");
+    guard.cancel_reservation(&second.request);
+    assert_eq!(guard.dry_run(&third, 1), Verdict::Sign { rule: "all".to_owned() });
+    assert_eq!(guard.synced_count(), 2, "the policies");
     guard.release(&first, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
-    assert_eq!(guard.settled_count(), 5, "a copy from before is known by it");
-    guard.let_go(&first.request);
+    assert_eq!(guard.synced_count(), 5, "a copy from before is known by it");
+    guard.cancel_reservation(&first.request);
     let more = payment(4, ONE * 2);
     assert_eq!(decide(&guard, &more), Decision::Refuse(above.clone()));
 
-    let told = |guard: &Guard| {
+    let told = |guard: &PolicyEnforcer| {
         let entries = guard.entries(100, 0).unwrap();
         entries.into_iter().map(|(number, _, entry)| (number, entry.outcome, entry.detail)).collect::<Vec<_>>()
     };
@@ -410,7 +411,7 @@ fn reopened_policy_enforcer_keeps_its_state() {
 
     drop(guard);
     let guard = open();
-    assert_eq!((guard.policy().version, guard.settled_count(), guard.head()), (2, 5, head));
+    assert_eq!((guard.policy().version, guard.synced_count(), guard.head()), (2, 5, head));
     assert_eq!(told(&guard), log);
     assert_eq!(decide(&guard, &more), Decision::Refuse(above));
     assert_eq!(decide(&guard, &second), SIGN);
@@ -419,12 +420,12 @@ fn reopened_policy_enforcer_keeps_its_state() {
 #[test]
 fn durable_decision_does_not_trigger_another_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     for number in 1..=2 {
         assert_eq!(decide(&guard, &payment(number, ONE)), SIGN);
         // The second iteration also asks only for the first decision to be durable.
-        guard.settle_up_to(1).unwrap();
-        assert_eq!((guard.count(), guard.settled_count()), (u64::from(number), 1));
+        guard.sync_up_to(1).unwrap();
+        assert_eq!((guard.count(), guard.synced_count()), (u64::from(number), 1));
     }
 }
 
@@ -432,7 +433,7 @@ fn durable_decision_does_not_trigger_another_sync() {
 #[test]
 fn decision_reports_whether_it_was_logged() {
     let dir = tempfile::tempdir().unwrap();
-    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let facts = payment(1, ONE);
     let is_told = || {
         let before = guard.head().entries;
@@ -449,7 +450,7 @@ fn decision_reports_whether_it_was_logged() {
 #[test]
 fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
     let dir = tempfile::tempdir().unwrap();
-    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
     guard.set_policy(strict(rules), "a policy", 1).unwrap();
     let release = |facts: &Facts| guard.release(facts, 1, Some(&entry(audit::Kind::Signed, "share")));
@@ -462,7 +463,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
         assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
         if has_agreed {
             agree();
-            assert_eq!(guard.would(&asked, 1), Verdict::Sign { rule: "large".to_owned() });
+            assert_eq!(guard.dry_run(&asked, 1), Verdict::Sign { rule: "large".to_owned() });
         }
         release(&other).unwrap();
         if !has_agreed {
@@ -470,7 +471,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
             agree();
         }
         let coin = Denial::Resign(OutPoint::new(Txid::from_byte_array([number; 32]), 0).to_string());
-        assert_eq!(guard.would(&asked, 1), Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) });
+        assert_eq!(guard.dry_run(&asked, 1), Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) });
         assert_eq!(release(&asked), Err(Refusal::Policy(coin)));
         assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
         agree();
@@ -483,7 +484,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
 #[test]
 fn operator_approves_each_conflicting_coin_once() {
     let dir = tempfile::tempdir().unwrap();
-    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
     guard.set_policy(strict(rules), "a policy", 1).unwrap();
     let coin = |number: u8| OutPoint::new(Txid::from_byte_array([number; 32]), 0);
@@ -512,7 +513,7 @@ fn operator_approves_each_conflicting_coin_once() {
 #[test]
 fn expired_approval_releases_no_partial_signature() {
     let dir = tempfile::tempdir().unwrap();
-    let guard = Guard::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let limit = Some(Limit { amount: ONE * 2, window_seconds: 60 });
     let conditions = Conditions { limit, ..Conditions::default() };
     let little = Rule { name: "little".to_owned(), conditions, action: Action::Sign };
@@ -525,7 +526,7 @@ fn expired_approval_releases_no_partial_signature() {
 
     let (later, expired) = (Some(1_000_100), 1 + OPEN_SECONDS);
     let asked = Facts { block_time: later, ..asked };
-    assert_eq!(guard.would(&asked, expired), Verdict::Sign { rule: "little".to_owned() });
+    assert_eq!(guard.dry_run(&asked, expired), Verdict::Sign { rule: "little".to_owned() });
     // Another payment uses that capacity before the partial signature is released.
     release(&Facts { block_time: later, ..payment(3, ONE * 2) }, expired).unwrap();
     assert_eq!(release(&asked, expired), Err(Refusal::Policy(Denial::NoRule)));

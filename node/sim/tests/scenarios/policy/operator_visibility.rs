@@ -1,7 +1,7 @@
 //! What operators can see: suspensions by other members, old shares that can still sign, and the exported audit log.
 
 use bitcoin::{Amount, Network};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::wire::Message;
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::audit::{self, ExportError};
@@ -92,7 +92,7 @@ async fn suspended_member_cannot_block_signing_by_suspending_all_others() {
     wallets[0].suspend(&keyless_cosigner::wire::refusal::peer_name(&liar.me), Some("a liar")).await.unwrap();
     let say = |entries, members: &[MemberId]| {
         let message = Message::Suspensions { entries, members: members.to_vec() };
-        victims.iter().for_each(|victim| liar.send(*victim, &liar.topic(), &message));
+        victims.iter().for_each(|victim| liar.send(*victim, &liar.header(), &message));
     };
     let by_liar = vec![keyless_cosigner::wire::refusal::peer_name(&liar.me)];
     say(7, &victims);
@@ -111,7 +111,7 @@ async fn suspended_member_cannot_block_signing_by_suspending_all_others() {
 async fn member_left_out_of_refresh_shows_no_share_and_does_not_count_as_ready() {
     let cluster = Cluster::with_wallet(3).await;
     let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_policy(Policy { repairs_itself: false, ..core.policy() });
+    core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
     let [second, sleeper] = [1, 2].map(|index| cluster.nodes[index].options.identity.peer_id());
     cluster.hub.detach(&sleeper);
     let wallet = cluster.nodes[0].wallet("w");

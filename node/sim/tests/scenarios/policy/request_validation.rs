@@ -13,7 +13,7 @@ use keyless_cosigner::validate::facts;
 use keyless_cosigner::validate::request::{
     Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
 };
-use keyless_cosigner::wire::idempotency::MAX_NAME_BYTES;
+use keyless_cosigner::wire::idempotency::MAX_KEY_BYTES;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_sim::chain::FakeChain;
@@ -235,12 +235,12 @@ fn message_and_idempotency_key_lengths_are_limited() {
         let subject = Subject::Message { text: "a".repeat(text), key: key(AddressType::Legacy, 0) };
         check(own, &subject, Some(&"a".repeat(name))).map(drop)
     };
-    assert_eq!(said(MAX_TEXT_BYTES, MAX_NAME_BYTES), Ok(()));
+    assert_eq!(said(MAX_TEXT_BYTES, MAX_KEY_BYTES), Ok(()));
     for more in [1, 2] {
         let text = Refusal::Malformed(format!("a message of more than {MAX_TEXT_BYTES} bytes"));
         assert_eq!(said(MAX_TEXT_BYTES + more, 0), Err(text));
-        let name = Refusal::Malformed(format!("an idempotency key of more than {MAX_NAME_BYTES} bytes"));
-        assert_eq!(said(0, MAX_NAME_BYTES + more), Err(name));
+        let name = Refusal::Malformed(format!("an idempotency key of more than {MAX_KEY_BYTES} bytes"));
+        assert_eq!(said(0, MAX_KEY_BYTES + more), Err(name));
     }
 }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Message, Proposal, RedealKind};
+use keyless_cosigner::wire::{Message, Proposal, ReshareKind};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, wait_for};
@@ -43,10 +43,10 @@ async fn proposer_cannot_exclude_an_available_member() {
     one.asker.cluster.hub.detach(&peer);
     one.accepted(without.clone()).await;
     one.asker.cluster.hub.attach(&peer);
-    let holding = one.asker.holding();
-    holding.ban(holding.index_of(&third).unwrap(), "a failed check".to_owned(), 7).unwrap();
+    let share_state = one.asker.share_state();
+    share_state.ban(share_state.index_of(&third).unwrap(), "a failed check".to_owned(), 7).unwrap();
     one.accepted(without).await;
-    drop((holding, wallet, others));
+    drop((share_state, wallet, others));
     one.asker.cluster.shutdown().await;
 }
 
@@ -69,7 +69,7 @@ async fn proposal_flood_rate_limits_probes_of_excluded_members() {
 async fn unneeded_repair_cannot_exclude_a_member_awaiting_approval() {
     let mut one = Proposer::over(FakeChain::on(Network::Signet)).await;
     let (victim, me, third) = (one.asker.victim, one.asker.raw.me, one.third);
-    let kind = RedealKind::Repair(victim);
+    let kind = ReshareKind::Repair(victim);
     let without = Proposal { kind, dealers: vec![victim, me], absent: vec![third], ..one.refresh() };
     assert_eq!(one.refused(without).await, Refusal::NotAbsent(vec![third]));
     one.asker.cluster.shutdown().await;
@@ -83,7 +83,7 @@ async fn member_that_missed_the_proposal_is_reinvited_if_another_sees_it() {
     let mut lost = 0;
     cluster.hub.set_rule(move |from, to, bytes| {
         let proposed =
-            *from == coordinator && *to == deaf && matches!(read(from, to, bytes), Some((_, Message::Redeal(_))));
+            *from == coordinator && *to == deaf && matches!(read(from, to, bytes), Some((_, Message::Reshare(_))));
         if proposed && lost < 2 {
             lost += 1;
             return Fate::Drop;
@@ -156,7 +156,7 @@ async fn scheduled_refresh_waits_for_an_offline_member_and_logs_it() {
     let schedule = |refresh_interval| {
         for node in &cluster.nodes[..2] {
             let core = node.manager.core().unwrap();
-            core.set_policy(Policy { refresh_interval, ..core.policy() });
+            core.set_membership(MembershipConfig { refresh_interval, ..core.membership() });
         }
     };
     schedule(Some(Duration::from_secs(4)));

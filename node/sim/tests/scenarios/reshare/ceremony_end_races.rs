@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bitcoin::Amount;
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::session::table::SessionInfo;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Proposal};
@@ -49,10 +49,10 @@ async fn proposal_for_the_previous_epoch_is_refused_right_after_a_ceremony() {
     let without = Proposal { dealers: vec![victim, me], absent: vec![third], epoch: Epoch(9), ..one.refresh() };
     let (mut asked, mut after) = (Vec::new(), 0);
     while after < 5 {
-        after += usize::from(core.holding_named("w").unwrap().epoch() == Epoch(1));
+        after += usize::from(core.state_by_name("w").unwrap().epoch() == Epoch(1));
         assert!(!refresh.is_finished() || asked.len() < 500, "the refresh failed");
-        asked.push(one.asker.raw.topic());
-        one.asker.raw.send(victim, &asked[asked.len() - 1], &Message::Redeal(Box::new(without.clone())));
+        asked.push(one.asker.raw.header());
+        one.asker.raw.send(victim, &asked[asked.len() - 1], &Message::Reshare(Box::new(without.clone())));
         tokio::time::sleep(Duration::from_millis(25)).await;
     }
     assert_eq!(refresh.await.unwrap().unwrap().epoch, 1);
@@ -72,9 +72,9 @@ async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
     let core = cluster.nodes[1].manager.core().unwrap();
     wait_for("it deals", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
-    assert_eq!(core.holding_named("w").unwrap().epoch(), Epoch(0));
+    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));
     sealed.encrypt("words").await.unwrap();
-    assert_eq!(core.holding_named("w").unwrap().epoch(), Epoch(1));
+    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(1));
     refresh.await.unwrap().unwrap();
     sealed.unlock("words", 600).await.unwrap();
     send(&sealed, SOME).await.unwrap();
@@ -95,10 +95,10 @@ async fn locking_during_a_refresh_does_not_abort_it() {
     let deals = |row: &SessionInfo| row.state.starts_with("dealing");
     wait_for("it deals", async || core.sessions().iter().any(deals)).await;
     sealed.lock().await.unwrap();
-    assert_eq!(core.holding_named("w").unwrap().epoch(), Epoch(0));
+    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));
     assert!(refresh.await.unwrap().unwrap().absent.is_empty());
-    wait_for("it has the new share", async || core.holding_named("w").unwrap().epoch() == Epoch(1)).await;
-    assert!(core.holding_named("w").unwrap().share().is_none(), "and it is locked");
+    wait_for("it has the new share", async || core.state_by_name("w").unwrap().epoch() == Epoch(1)).await;
+    assert!(core.state_by_name("w").unwrap().share().is_none(), "and it is locked");
     sealed.unlock("words", 600).await.unwrap();
     send(&sealed, SOME).await.unwrap();
     drop(sealed);
@@ -109,7 +109,7 @@ async fn locking_during_a_refresh_does_not_abort_it() {
 #[keyless_sim::test]
 async fn old_share_is_dropped_from_memory_after_a_refresh() {
     let cluster = Cluster::with_wallet(3).await;
-    let held = |node: &Node| node.manager.core().unwrap().holding_named("w").unwrap();
+    let held = |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap();
     let before: Vec<Weak<KeyShare>> =
         cluster.nodes.iter().map(|node| Arc::downgrade(&held(node).share().unwrap())).collect();
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -157,7 +157,7 @@ async fn offline_member_rejoins_after_all_other_members_were_replaced() {
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();
         let cosigners = all.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_policy(Policy { cosigners, ..core.policy() });
+        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
     }
     let members = |chosen: [usize; 3]| chosen.map(|index| name(&cluster, index));
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
@@ -196,7 +196,7 @@ async fn share_is_not_erased_until_the_others_commit_the_new_epoch() {
     // command.
     let asked = async || leaves.manager.delete_share("w", false).await.is_ok() || leaves.manager.list().is_empty();
     wait_for("it leaves", asked).await;
-    assert!(leaves.manager.core().unwrap().holding_named("w").is_none());
+    assert!(leaves.manager.core().unwrap().state_by_name("w").is_none());
     wait_for("two go on", async || send(&cluster.nodes[0].wallet("w"), SOME).await.is_ok()).await;
     cluster.shutdown().await;
 }
@@ -209,16 +209,16 @@ async fn forged_epoch_does_not_block_a_scheduled_refresh() {
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!(done.absent, [peer_name(&MemberId(liar.0))]);
     let cores: Vec<_> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
-    let heard = async || cores.iter().all(|core| core.holding_named("w").unwrap().later().later_epoch().is_some());
+    let heard = async || cores.iter().all(|core| core.state_by_name("w").unwrap().later().later_epoch().is_some());
     wait_for("both have heard of it", heard).await;
     let schedule = |refresh_interval| {
-        cores.iter().for_each(|core| core.set_policy(Policy { refresh_interval, ..core.policy() }));
+        cores.iter().for_each(|core| core.set_membership(MembershipConfig { refresh_interval, ..core.membership() }));
     };
     schedule(Some(Duration::from_secs(4)));
     let chain = &cluster.chain;
     wait_for("both are in a new epoch", async || {
         chain.mine(&bitcoin::ScriptBuf::new_op_return([]));
-        cores.iter().all(|core| core.holding_named("w").unwrap().epoch() > Epoch(1))
+        cores.iter().all(|core| core.state_by_name("w").unwrap().epoch() > Epoch(1))
     })
     .await;
     schedule(None);

@@ -61,7 +61,7 @@ fn longest<'a>(paid: impl IntoIterator<Item = &'a PaymentSpan>) -> Duration {
 fn slow_down_ceremonies(cluster: &Cluster) {
     let mut ceremonies = BTreeSet::new();
     cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
-        Some((session, Message::Redeal(_))) => {
+        Some((session, Message::Reshare(_))) => {
             ceremonies.insert(session);
             Fate::Deliver
         }
@@ -72,7 +72,7 @@ fn slow_down_ceremonies(cluster: &Cluster) {
 
 /// Returns the times at which the first and the last member entered the next epoch.
 async fn watch(cores: &[Arc<Cosigner>]) -> (Instant, Instant) {
-    let epochs = || cores.iter().map(|core| core.holding_named("w").unwrap().epoch()).collect::<Vec<Epoch>>();
+    let epochs = || cores.iter().map(|core| core.state_by_name("w").unwrap().epoch()).collect::<Vec<Epoch>>();
     let before = epochs();
     let mut first = None;
     loop {

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::{self, Frame, Message, Topic};
-use keyless_cosigner::{Holding, Policy};
+use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
+use keyless_cosigner::{EpochState, MembershipConfig};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
@@ -53,11 +53,11 @@ const MAX_DRAWS: usize = 20;
 
 /// Decodes a frame as its receiver would. Returns its session id and message.
 pub fn read(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(SessionId, Message)> {
-    opened(from, to, bytes).map(|(topic, message)| (topic.session, message))
+    opened(from, to, bytes).map(|(header, message)| (header.session, message))
 }
 
 /// Decodes a frame as its receiver would. Returns its full session header and message.
-pub fn opened(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(Topic, Message)> {
+pub fn opened(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(SessionHeader, Message)> {
     let member = |peer: &PeerId| public_key_of(peer).map(MemberId);
     let frame = Frame::parse(bytes.to_vec()).ok()?;
     let (from, me) = (member(from)?, member(to)?);
@@ -67,8 +67,8 @@ pub fn opened(from: &PeerId, to: &PeerId, bytes: &[u8]) -> Option<(Topic, Messag
     // An envelope starts with the magic, the wallet id and the epoch.
     let wallet = frame.envelope.get(4..36)?.try_into().ok()?;
     let epoch = u32::from_be_bytes(frame.envelope.get(36..40)?.try_into().ok()?);
-    let topic = Topic { wallet: WalletId(wallet), epoch: Epoch(epoch), session: frame.session };
-    wire::open(&frame.envelope, me, from, &topic).ok().map(|message| (topic, message))
+    let header = SessionHeader { wallet: WalletId(wallet), epoch: Epoch(epoch), session: frame.session };
+    wire::open(&frame.envelope, me, from, &header).ok().map(|message| (header, message))
 }
 
 pub async fn epochs(cluster: &Cluster) -> Vec<u64> {
@@ -79,19 +79,19 @@ pub async fn epochs(cluster: &Cluster) -> Vec<u64> {
     epochs
 }
 
-fn holdings(cluster: &Cluster) -> impl Iterator<Item = Option<Arc<Holding>>> {
-    cluster.nodes.iter().map(|node| node.manager.core().unwrap().holding_named("w"))
+fn share_states(cluster: &Cluster) -> impl Iterator<Item = Option<Arc<EpochState>>> {
+    cluster.nodes.iter().map(|node| node.manager.core().unwrap().state_by_name("w"))
 }
 
 /// The public keys of the latest epoch that any node is in.
 pub fn latest(cluster: &Cluster) -> Arc<PublicKeys> {
-    let keys = holdings(cluster).flatten().map(|holding| Arc::clone(holding.public()));
+    let keys = share_states(cluster).flatten().map(|share_state| Arc::clone(share_state.public()));
     keys.max_by_key(|keys| keys.epoch).unwrap()
 }
 
 /// Each node's epoch, or `None` if it has no share.
 fn epochs_held(cluster: &Cluster) -> Vec<Option<Epoch>> {
-    holdings(cluster).map(|holding| holding.map(|holding| holding.epoch())).collect()
+    share_states(cluster).map(|share_state| share_state.map(|share_state| share_state.epoch())).collect()
 }
 
 /// Returns the quorum's members once each has a share of the latest epoch and no other node has one. Until then, the
@@ -99,17 +99,18 @@ fn epochs_held(cluster: &Cluster) -> Vec<Option<Epoch>> {
 fn members(cluster: &Cluster) -> Result<Vec<usize>, Duration> {
     let (latest, mut members, mut took_no_part) = (latest(cluster), Vec::new(), false);
     for (index, node) in cluster.nodes.iter().enumerate() {
-        let holding = node.manager.core().unwrap().holding_named("w");
+        let share_state = node.manager.core().unwrap().state_by_name("w");
         match latest.roster.index_of(&MemberId(node.options.identity.public_key())) {
             Some(party) if !latest.absent.contains(&party) => {
-                let has_share = holding.is_some_and(|holding| holding.public().statement() == latest.statement());
+                let has_share =
+                    share_state.is_some_and(|share_state| share_state.public().statement() == latest.statement());
                 if !has_share || node.manager.get("w").is_none() {
                     return Err(TIMEOUT);
                 }
                 members.push(index);
             }
             Some(_) => took_no_part = true,
-            None => took_no_part |= holding.is_some_and(|holding| !holding.later().is_out()),
+            None => took_no_part |= share_state.is_some_and(|share_state| !share_state.later().is_out()),
         }
     }
     if took_no_part { Err(TIMEOUT + EPOCH_COMPARISON_INTERVAL) } else { Ok(members) }
@@ -230,7 +231,7 @@ async fn play(cluster: &mut Cluster, case: &Case, random: &mut StdRng) -> Outcom
     };
     if let Change::Repair(lost) = case.change {
         let manager = &cluster.nodes[lost].manager;
-        let is_back = || manager.core().unwrap().holding_named("w").is_some();
+        let is_back = || manager.core().unwrap().state_by_name("w").is_some();
         wait_for(case, "its share is back, or can be repaired", TIMEOUT, async || {
             is_back() || manager.repair_share("w", None).await.is_ok()
         })
@@ -249,9 +250,9 @@ async fn play(cluster: &mut Cluster, case: &Case, random: &mut StdRng) -> Outcom
 
 /// Lost messages are nobody's fault, and no signed envelope can prove these lies to other members.
 fn nobody_is_blamed(cluster: &Cluster, case: &Case) {
-    for holding in holdings(cluster).flatten() {
-        let blamed = accusations(&holding).unwrap();
-        assert!(blamed.is_empty() && holding.bans().is_empty(), "{case:?}: {blamed:?}, {:?}", holding.bans());
+    for share_state in share_states(cluster).flatten() {
+        let blamed = accusations(&share_state).unwrap();
+        assert!(blamed.is_empty() && share_state.bans().is_empty(), "{case:?}: {blamed:?}, {:?}", share_state.bans());
     }
 }
 
@@ -331,7 +332,10 @@ async fn lane(cases: Vec<(FaultKind, usize)>, seed: u64) -> Duration {
     let mut cluster = three_of_four(FakeChain::new()).await;
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();
-        core.set_policy(Policy { cosigners: node.options.cosigners.iter().copied().collect(), ..core.policy() });
+        core.set_membership(MembershipConfig {
+            cosigners: node.options.cosigners.iter().copied().collect(),
+            ..core.membership()
+        });
     }
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     for (how, turn) in cases {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bitcoin::secp256k1::{PublicKey, SECP256K1, SecretKey};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::address_lease;
 use keyless_cosigner::wire::refusal::peer_name;
@@ -41,10 +41,10 @@ fn forged_roster_identities(liar: &SigningIdentity) -> [SigningIdentity; 3] {
 }
 
 /// Forges a later epoch of the wallet, whose roster is the Byzantine member and its invented identities.
-pub fn forged_epoch_keys(holding: &Holding, liar: &SigningIdentity) -> PublicKeys {
+pub fn forged_epoch_keys(share_state: &EpochState, liar: &SigningIdentity) -> PublicKeys {
     let members = forged_roster_identities(liar);
     let roster = members.iter().map(SigningIdentity::member_id).collect();
-    let keys = (**holding.public()).clone();
+    let keys = (**share_state.public()).clone();
     let keys = PublicKeys {
         epoch: FORGED_EPOCH,
         roster: Roster::new(2, roster, Split::Refused).unwrap(),
@@ -72,8 +72,8 @@ pub fn spawn_multi_responder(
             let Event::Frame { from, bytes } = event else { continue };
             let from = MemberId(public_key_of(&from).unwrap());
             let opened = Frame::parse(bytes).ok().and_then(|frame| wire::open_first(&frame, raw.me, from).ok());
-            let Some((topic, message)) = opened else { continue };
-            answer(message).iter().for_each(|answer| raw.send(from, &topic, answer));
+            let Some((header, message)) = opened else { continue };
+            answer(message).iter().for_each(|answer| raw.send(from, &header, answer));
         }
     });
 }
@@ -101,8 +101,8 @@ pub fn forged_epoch_status(cluster: &Cluster, wallet: WalletId) -> Status {
 /// is set. Returns its id and a counter of those requests.
 pub async fn liar(cluster: &mut Cluster, shows: bool) -> (MemberId, Arc<AtomicUsize>) {
     let raw = ScriptedMember::replace(cluster, 1).await;
-    let keys = forged_epoch_keys(&raw.holding, &raw.identity);
-    let status = forged_epoch_status(cluster, raw.holding.wallet());
+    let keys = forged_epoch_keys(&raw.share_state, &raw.identity);
+    let status = forged_epoch_status(cluster, raw.share_state.wallet());
     let (me, asked) = (raw.me, Arc::new(AtomicUsize::new(0)));
     let counted = Arc::clone(&asked);
     spawn_responder(raw, move |message| match message {
@@ -116,8 +116,8 @@ pub async fn liar(cluster: &mut Cluster, shows: bool) -> (MemberId, Arc<AtomicUs
     (me, asked)
 }
 
-fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
-    cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
+fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
+    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
 }
 
 #[keyless_sim::test]
@@ -125,14 +125,14 @@ async fn forged_epoch_does_not_block_refresh_or_payments() {
     let mut cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     let (liar, asked) = liar(&mut cluster, true).await;
-    until("both have heard of it", || (0..2).all(|index| holding(&cluster, index).later().later_epoch().is_some()))
+    until("both have heard of it", || (0..2).all(|index| share_state(&cluster, index).later().later_epoch().is_some()))
         .await;
     // Both honest members check the claim every three seconds.
     until("both have seen its certificate", || asked.load(Ordering::Relaxed) >= 4).await;
-    assert!((0..2).all(|index| !holding(&cluster, index).later().is_out()));
+    assert!((0..2).all(|index| !share_state(&cluster, index).later().is_out()));
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!((done.epoch, done.absent), (1, vec![peer_name(&liar)]));
-    until("the other one follows", || holding(&cluster, 1).epoch() == Epoch(1)).await;
+    until("the other one follows", || share_state(&cluster, 1).epoch() == Epoch(1)).await;
     send(&cluster.nodes[1].wallet("w"), bitcoin::Amount::ONE_BTC).await.unwrap();
 
     cluster.hub.detach(&cluster.nodes[1].options.identity.peer_id());
@@ -148,7 +148,7 @@ async fn readiness_check_sends_no_requests_to_other_members() {
     const TIMES: usize = 10;
     let mut cluster = Cluster::with_wallet(3).await;
     let (_, asked) = liar(&mut cluster, false).await;
-    until("it has heard of that epoch", || holding(&cluster, 0).later().later_epoch().is_some()).await;
+    until("it has heard of that epoch", || share_state(&cluster, 0).later().later_epoch().is_some()).await;
     let before = asked.load(Ordering::Relaxed);
     for _ in 0..TIMES {
         assert_eq!(cluster.nodes[0].manager.not_ready(), None);
@@ -166,7 +166,7 @@ async fn member_that_omits_a_wallet_from_its_status_delays_nothing() {
     let mut cluster = Cluster::with_wallet(3).await;
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
     let (me, asked) = (raw.me, Arc::new(AtomicUsize::new(0)));
-    let status = Status { wallets: Vec::new(), ..forged_epoch_status(&cluster, raw.holding.wallet()) };
+    let status = Status { wallets: Vec::new(), ..forged_epoch_status(&cluster, raw.share_state.wallet()) };
     let counted = Arc::clone(&asked);
     spawn_responder(raw, move |message| match message {
         Message::Probe => Some(Message::Status(status.clone())),
@@ -177,7 +177,7 @@ async fn member_that_omits_a_wallet_from_its_status_delays_nothing() {
         _ => None,
     });
     let started = Instant::now();
-    address_lease::compare_marks(cluster.nodes[0].manager.core().unwrap(), me).await;
+    address_lease::exchange_status(cluster.nodes[0].manager.core().unwrap(), me).await;
     let took = started.elapsed();
     until("it is asked", || asked.load(Ordering::Relaxed) > 0).await;
     assert!(took < Duration::from_millis(900), "{took:?}");
@@ -193,7 +193,7 @@ async fn forged_wallet_with_the_same_name_does_not_block_a_repair() {
     let other = WalletId([5; 32]);
     let status = forged_epoch_status(&cluster, other);
     let keys = certified(
-        PublicKeys { wallet: other, ..forged_epoch_keys(&raw.holding, &raw.identity) },
+        PublicKeys { wallet: other, ..forged_epoch_keys(&raw.share_state, &raw.identity) },
         &forged_roster_identities(&raw.identity),
     );
     spawn_responder(raw, move |message| match message {
@@ -203,7 +203,7 @@ async fn forged_wallet_with_the_same_name_does_not_block_a_repair() {
     });
     let repaired = lost.manager.repair_share("w", None).await.unwrap();
     assert_eq!(repaired.epoch, 1);
-    assert_eq!(lost.manager.core().unwrap().holding_named("w").unwrap().wallet(), holding(&cluster, 0).wallet());
+    assert_eq!(lost.manager.core().unwrap().state_by_name("w").unwrap().wallet(), share_state(&cluster, 0).wallet());
     cluster.nodes.push(lost);
     cluster.shutdown().await;
 }
@@ -212,7 +212,7 @@ async fn forged_wallet_with_the_same_name_does_not_block_a_repair() {
 async fn unresponsive_members_are_reported_within_two_seconds() {
     let mut cluster = Cluster::with_wallet(3).await;
     let (liar, _) = liar(&mut cluster, false).await;
-    until("there is something to settle", || holding(&cluster, 0).later().later_epoch().is_some()).await;
+    until("there is something to settle", || share_state(&cluster, 0).later().later_epoch().is_some()).await;
     let silent = cluster.nodes[1].options.identity.peer_id();
     cluster.hub.set_rule(move |from, _, _| if *from == silent { Fate::Drop } else { Fate::Deliver });
     let started = Instant::now();

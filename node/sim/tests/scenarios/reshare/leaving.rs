@@ -61,7 +61,7 @@ async fn members_leaving_concurrently_do_not_re_add_each_other() {
     let (one, other) = (leave(3), leave(4));
     one.await.unwrap();
     other.await.unwrap();
-    let members = |index: usize| cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap();
+    let members = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap();
     let left = [3, 4].map(|index| MemberId(cluster.nodes[index].options.identity.public_key()));
     wait_for("three are left", async || {
         (0..3).all(|index| members(index).members().len() == 3 && members(index).epoch() == members(0).epoch())
@@ -151,7 +151,7 @@ async fn replaced_member_of_2_of_2_is_not_warned_that_its_share_is_needed() {
     });
     let next = [0, 3].map(|index| name(&cluster, index));
     wait_for("the place is handed on", async || first.reshare(2, &next).await.is_ok()).await;
-    let is_out = async || leaver.manager.core().unwrap().holding_named("w").unwrap().later().is_out();
+    let is_out = async || leaver.manager.core().unwrap().state_by_name("w").unwrap().later().is_out();
     wait_for("it knows that the others go on", is_out).await;
     let (_, warnings) = leaver.manager.delete_share("w", true).await.unwrap();
     assert_eq!(warnings, [""; 0]);
@@ -168,7 +168,7 @@ async fn node_starts_after_removal_from_a_quorum_whose_wallet_was_unloaded() {
     let three: Vec<String> = (0..3).map(|index| name(&cluster, index)).collect();
     cluster.nodes[0].wallet("w").reshare(2, &three).await.unwrap();
     let core = Arc::clone(left.manager.core().unwrap());
-    wait_for("its share is erased", async || core.holding_named("w").is_none()).await;
+    wait_for("its share is erased", async || core.state_by_name("w").is_none()).await;
     drop(core);
     let left = started_with(left, "w", &cluster.chain, Some(&cluster.hub)).await;
     assert!(left.manager.list().is_empty());

@@ -94,7 +94,7 @@ async fn member_retries_a_repair_after_missing_the_failure_report() {
             return Fate::Deliver;
         }
         match read(from, to, bytes) {
-            Some((_, Message::Redeal(_))) => parted.store(true, Ordering::Relaxed),
+            Some((_, Message::Reshare(_))) => parted.store(true, Ordering::Relaxed),
             Some((_, Message::Refuse(Refusal::Failed(why)))) if *to == lost => drop(told.set(why)),
             _ => {}
         }
@@ -137,7 +137,7 @@ async fn helper_disconnect_after_the_share_arrives_causes_no_second_repair() {
         tokio::spawn(async move { manager.repair_share("w", None).await })
     };
     let core = Arc::clone(node.manager.core().unwrap());
-    let has_share = || core.holding_named("w").is_some() && core.sessions().iter().all(|row| !row.kind.is_ceremony());
+    let has_share = || core.state_by_name("w").is_some() && core.sessions().iter().all(|row| !row.kind.is_ceremony());
     until("the share has come", has_share).await;
     let helper = *helpers.lock().unwrap().first().unwrap();
     assert!(!repair.is_finished(), "the member still waits for the helper's report");

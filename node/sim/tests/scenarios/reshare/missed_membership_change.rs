@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::share::enforcer::Guard;
+use keyless_cosigner::share::enforcer::PolicyEnforcer;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::PeerId;
@@ -43,7 +43,7 @@ pub async fn three_of(chain: FakeChain, count: usize) -> Cluster {
     for node in &cluster.nodes[1..3] {
         let core = node.manager.core().unwrap();
         let cosigners = members.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_policy(Policy { cosigners, ..core.policy() });
+        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
     }
     cluster
 }
@@ -54,7 +54,7 @@ pub fn is_of_round(round: u8, from: &PeerId, to: &PeerId, bytes: &[u8]) -> bool 
 }
 
 fn epoch(node: &Node) -> Option<Epoch> {
-    node.manager.core().unwrap().holding_named("w").map(|holding| holding.epoch())
+    node.manager.core().unwrap().state_by_name("w").map(|share_state| share_state.epoch())
 }
 
 /// Aborts the ceremony that the node is taking part in.
@@ -67,7 +67,7 @@ pub fn abort_running_ceremony(node: &Node) {
 /// Returns the outcome of a closed wallet's last audit entry, and whether the wallet still holds a share.
 pub async fn closed_wallet_state(dir: &Path, me: MemberId) -> (String, bool) {
     let db = open_when_free(&Disk, &dir.join("db"), LET_GO).await.unwrap();
-    let guard = Guard::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
+    let guard = PolicyEnforcer::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap();
     assert_eq!(guard.verify().unwrap().1, Ok(()));
     let (_, _, last) = guard.entries(1, 0).unwrap().remove(0);
     (last.outcome, ShareStore::new(db, me).has_share().unwrap())

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bitcoin::{Amount, Network};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Blob, Message, PROTOCOL_VERSION, Proposal, RedealKind};
+use keyless_cosigner::wire::{Blob, Message, PROTOCOL_VERSION, Proposal, ReshareKind};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
@@ -37,7 +37,7 @@ pub fn configure_cosigners(cluster: &Cluster, members: &[usize]) {
         let core = cluster.nodes[*index].manager.core().unwrap();
         let others = members.iter().filter(|other| *other != index);
         let cosigners = others.map(|other| cluster.nodes[*other].manager.core().unwrap().me()).collect();
-        core.set_policy(Policy { cosigners, ..core.policy() });
+        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
     }
 }
 
@@ -151,7 +151,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
     let newcomer = SigningIdentity::from_seed(node.options.identity.seed());
     let strangers = [[51; 32], [52; 32]].map(|seed| SigningIdentity::from_seed(&seed));
     let ids = strangers.each_ref().map(SigningIdentity::member_id);
-    let old = Arc::clone(one.holding.public());
+    let old = Arc::clone(one.share_state.public());
     let roster = Roster::new(2, vec![newcomer.member_id(), ids[0], ids[1]], Split::Refused).unwrap();
     let params = RedealParams {
         old: Arc::clone(&old),
@@ -162,7 +162,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
         session: SessionId([5; 32]),
         context: [0; 32],
     };
-    let dealers = [&one, &two].map(|raw| (raw.identity.clone(), raw.holding.share()));
+    let dealers = [&one, &two].map(|raw| (raw.identity.clone(), raw.share_state.share()));
     let receivers = strangers.iter().chain([&newcomer]).map(|identity| (identity.clone(), None));
     let share = deal(&params, dealers.into_iter().chain(receivers).collect()).remove(&newcomer.member_id()).unwrap();
     {
@@ -171,12 +171,12 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
         ShareStore::new(db, newcomer.member_id()).put_pending(&share, &seal, &rand::random()).unwrap();
     }
     let mut ask = async |epoch: u32, third: MemberId| {
-        let mut facts = one.holding.facts().clone();
+        let mut facts = one.share_state.invitation().clone();
         facts.version = PROTOCOL_VERSION;
         facts.members = vec![one.me, newcomer.member_id(), third];
         let proposal = Proposal {
             version: PROTOCOL_VERSION,
-            kind: RedealKind::Reshare,
+            kind: ReshareKind::Reshare,
             facts,
             made_by: SessionId([0; 32]),
             keys: Blob(postcard::to_allocvec(&*old).unwrap()),
@@ -184,7 +184,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
             dealers: vec![one.me, two.me],
             absent: Vec::new(),
         };
-        one.ask(newcomer.member_id(), &Message::Redeal(Box::new(proposal))).await
+        one.ask(newcomer.member_id(), &Message::Reshare(Box::new(proposal))).await
     };
     assert_eq!(ask(1, two.me).await, Message::Refuse(Refusal::OtherEpoch(1)));
     let refused = ask(2, two.me).await;
@@ -198,8 +198,8 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
 #[keyless_sim::test]
 async fn leaving_member_is_bound_by_every_pending_epoch_it_agreed_to() {
     let mut one = Proposer::over(FakeChain::new()).await;
-    let (holding, me) = (one.asker.holding(), one.asker.raw.me);
-    let store = ShareStore::new(Arc::clone(holding.db()), one.asker.victim);
+    let (share_state, me) = (one.asker.share_state(), one.asker.raw.me);
+    let store = ShareStore::new(Arc::clone(share_state.db()), one.asker.victim);
     let strangers = [MemberId([61; 32]), MemberId([62; 32])];
     for (epoch, others) in [(1, strangers), (2, [one.third, strangers[0]]), (3, [one.third, strangers[1]])] {
         let roster = Roster::new(2, vec![me, others[0], others[1]], Split::Refused).unwrap();
@@ -207,7 +207,7 @@ async fn leaving_member_is_bound_by_every_pending_epoch_it_agreed_to() {
     }
     let refused = one.refused(Proposal { epoch: Epoch(4), ..one.refresh() }).await;
     assert!(matches!(refused, Refusal::Unsettled(1, _)), "{refused:?}");
-    drop((holding, store));
+    drop((share_state, store));
     one.asker.cluster.shutdown().await;
 }
 
@@ -277,7 +277,7 @@ async fn rejoining_member_killed_before_load_loads_wallet_on_next_restart_only()
     copy(&cluster.nodes[2].options.wallets_dir.join("w"), killed.path());
     assert!(cluster.nodes[2].manager.list().is_empty());
     restart_last(&mut cluster, |dir| replace(dir, killed.path())).await;
-    assert!(cluster.nodes[2].manager.core().unwrap().holding_named("w").is_some(), "its share waits for nobody");
+    assert!(cluster.nodes[2].manager.core().unwrap().state_by_name("w").is_some(), "its share waits for nobody");
     wait_for("it has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
     assert_eq!(cluster.chain.startup(), ["w"]);
     send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
@@ -285,7 +285,7 @@ async fn rejoining_member_killed_before_load_loads_wallet_on_next_restart_only()
     // A wallet that the operator has unloaded stays unloaded.
     restart_last(&mut cluster, |_| {}).await;
     let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
-    assert!(core.holding_named("w").is_some());
+    assert!(core.state_by_name("w").is_some());
     wait_for("it is refreshed", async || wallet.refresh_shares().await.is_ok()).await;
     assert!(cluster.nodes[2].manager.list().is_empty());
     drop((wallet, core));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::wire::Message;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
@@ -67,11 +67,11 @@ async fn answer(cluster: &Cluster, index: usize, no: Option<&str>) -> String {
     asked.text.unwrap_or_default()
 }
 
-fn configure(cluster: &Cluster, index: usize, change: impl FnOnce(&mut Policy)) {
+fn configure(cluster: &Cluster, index: usize, change: impl FnOnce(&mut MembershipConfig)) {
     let core = cluster.nodes[index].manager.core().unwrap();
-    let mut policy = core.policy();
+    let mut policy = core.membership();
     change(&mut policy);
-    core.set_policy(policy);
+    core.set_membership(policy);
 }
 
 #[keyless_sim::test]
@@ -149,7 +149,7 @@ async fn member_that_ignores_proposal_does_not_block_refresh() {
     configure(&cluster, 2, |policy| policy.repairs_itself = false);
     let mute = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
-        Some((_, Message::Redeal(_))) if *to == mute => Fate::Drop,
+        Some((_, Message::Reshare(_))) if *to == mute => Fate::Drop,
         _ => Fate::Deliver,
     });
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();

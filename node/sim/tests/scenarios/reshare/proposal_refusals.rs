@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network};
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, RedealKind, Topic};
+use keyless_cosigner::wire::{
+    Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader,
+};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send};
@@ -67,12 +69,12 @@ impl Proposer {
         identities.push(asker.raw.identity.clone());
         // Disable automatic repair, so that the state being refused does not change during the test.
         let core = asker.core();
-        core.set_policy(Policy { repairs_itself: false, ..core.policy() });
+        core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
         Self { asker, identities, third }
     }
 
     pub fn keys(&self) -> PublicKeys {
-        (**self.asker.raw.holding.public()).clone()
+        (**self.asker.raw.share_state.public()).clone()
     }
 
     /// Certifies `keys` as if all members had generated them.
@@ -104,28 +106,28 @@ impl Proposer {
         let roster = Roster::new(2, members, Split::Refused).unwrap();
         let keys = PublicKeys { wallet: WalletId([9; 32]), roster, ..self.keys() };
         let keys = certified(keys, &[self.identities[1].clone(), self.identities[2].clone(), stranger]);
-        let mut proposal = Proposal { kind: RedealKind::Reshare, keys: of(&keys), ..self.joining() };
+        let mut proposal = Proposal { kind: ReshareKind::Reshare, keys: of(&keys), ..self.joining() };
         proposal.facts.name = name.to_owned();
         proposal
     }
 
     /// A reshare proposal that replaces the third member with a new one.
     fn replace_third_member(&self, seed: u8) -> Proposal {
-        let mut proposal = Proposal { kind: RedealKind::Reshare, ..self.refresh() };
+        let mut proposal = Proposal { kind: ReshareKind::Reshare, ..self.refresh() };
         let another = SigningIdentity::from_seed(&[seed; 32]).member_id();
         proposal.facts.members = vec![self.asker.victim, self.asker.raw.me, another];
         proposal
     }
 
-    async fn propose(&mut self, proposal: Proposal) -> (Topic, Message) {
+    async fn propose(&mut self, proposal: Proposal) -> (SessionHeader, Message) {
         let (wallet, epoch) = match postcard::from_bytes::<PublicKeys>(&proposal.keys.0) {
             Ok(keys) => (keys.wallet, keys.epoch),
             Err(_) => (self.keys().wallet, self.keys().epoch),
         };
-        let topic = Topic { wallet, epoch, session: self.asker.raw.fresh() };
-        let message = Message::Redeal(Box::new(proposal));
-        let answer = self.asker.raw.ask_in(&topic, self.asker.victim, &message).await;
-        (topic, answer)
+        let header = SessionHeader { wallet, epoch, session: self.asker.raw.fresh() };
+        let message = Message::Reshare(Box::new(proposal));
+        let answer = self.asker.raw.ask_in(&header, self.asker.victim, &message).await;
+        (header, answer)
     }
 
     pub async fn refused(&mut self, proposal: Proposal) -> Refusal {
@@ -141,11 +143,11 @@ impl Proposer {
         self.abort_ceremony(&begun).await;
     }
 
-    async fn begun(&mut self, proposal: Proposal) -> Topic {
+    async fn begun(&mut self, proposal: Proposal) -> SessionHeader {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             match self.propose(proposal.clone()).await {
-                (topic, Message::Join(_)) => return topic,
+                (header, Message::Join(_)) => return header,
                 // The previous ceremony has not ended at the node yet.
                 (_, Message::Refuse(Refusal::Busy | Refusal::UnderWay)) if Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -165,9 +167,9 @@ impl Proposer {
     }
 
     /// Aborts the ceremony and waits for the node to confirm, after which another ceremony may start.
-    async fn abort_ceremony(&mut self, topic: &Topic) {
-        self.asker.raw.send(self.asker.victim, topic, &Message::Refuse(Refusal::Aborted("a test".to_owned())));
-        let over = self.asker.raw.next_in_session(topic).await;
+    async fn abort_ceremony(&mut self, header: &SessionHeader) {
+        self.asker.raw.send(self.asker.victim, header, &Message::Refuse(Refusal::Aborted("a test".to_owned())));
+        let over = self.asker.raw.next_in_session(header).await;
         assert!(matches!(over, Message::Refuse(Refusal::Failed(_))), "{over:?}");
     }
 }
@@ -178,11 +180,11 @@ fn of(keys: &PublicKeys) -> Blob {
 
 /// A refresh proposal with all members.
 fn refresh_by(raw: &ScriptedMember) -> Proposal {
-    let (keys, mut facts) = (raw.holding.public(), raw.holding.facts().clone());
+    let (keys, mut facts) = (raw.share_state.public(), raw.share_state.invitation().clone());
     facts.version = PROTOCOL_VERSION;
     Proposal {
         version: PROTOCOL_VERSION,
-        kind: RedealKind::Refresh,
+        kind: ReshareKind::Refresh,
         facts,
         made_by: SessionId([0; 32]),
         keys: of(keys),
@@ -232,7 +234,7 @@ async fn invalid_proposal_gets_specific_refusal() {
         (Proposal { keys: Blob(vec![1; 9]), ..base.clone() }, malformed("the public keys")),
         (with(&unsigned), malformed("the public keys")),
         (facts(&|facts| facts.threshold = 3), malformed(OTHER_MEMBERS)),
-        (Proposal { kind: RedealKind::Reshare, ..splits }, malformed(apart)),
+        (Proposal { kind: ReshareKind::Reshare, ..splits }, malformed(apart)),
         (epoch(0), malformed("epoch 0 does not follow epoch 0")),
         (epoch(2_001), Refusal::NeedsApproval),
         (facts(&|facts| facts.birth_height += 1), malformed("the wallet is described otherwise here")),
@@ -256,8 +258,8 @@ async fn invalid_proposal_gets_specific_refusal() {
     one.accepted(epoch(2_001)).await;
     let few = one.refused(Proposal { dealers: vec![me], ..base.clone() }).await;
     assert!(matches!(&few, Refusal::Malformed(why) if why.starts_with("1 members with a share take part")), "{few:?}");
-    let topic = Topic { wallet: WalletId([7; 32]), ..one.asker.raw.topic() };
-    let elsewhere = one.asker.raw.ask_in(&topic, victim, &Message::Redeal(Box::new(base.clone()))).await;
+    let header = SessionHeader { wallet: WalletId([7; 32]), ..one.asker.raw.header() };
+    let elsewhere = one.asker.raw.ask_in(&header, victim, &Message::Reshare(Box::new(base.clone()))).await;
     assert_eq!(elsewhere, Message::Refuse(malformed("the topic does not fit the keys")));
     // Only one ceremony runs at a time.
     let (begun, answer) = one.propose(base.clone()).await;
@@ -281,9 +283,9 @@ async fn refresh_cannot_lower_threshold() {
     let mut raw = ScriptedMember::replace(&mut cluster, 1).await;
     let (present, mut lower) = (refresh_by(&raw), refresh_by(&raw));
     lower.facts.threshold = 2;
-    let refused = raw.ask(victim, &Message::Redeal(Box::new(lower))).await;
+    let refused = raw.ask(victim, &Message::Reshare(Box::new(lower))).await;
     assert_eq!(refused, Message::Refuse(malformed(OTHER_MEMBERS)));
-    let accepted = raw.ask(victim, &Message::Redeal(Box::new(present))).await;
+    let accepted = raw.ask(victim, &Message::Reshare(Box::new(present))).await;
     assert!(matches!(accepted, Message::Join(_)), "{accepted:?}");
     cluster.shutdown().await;
 }
@@ -291,8 +293,8 @@ async fn refresh_cannot_lower_threshold() {
 #[keyless_sim::test]
 async fn proposer_of_too_many_unfinished_reshares_is_refused_until_operator_acts() {
     let mut one = Proposer::over(FakeChain::new()).await;
-    let (holding, wallet, third) = (one.asker.holding(), one.asker.wallet(), peer_name(&one.third));
-    let store = ShareStore::new(Arc::clone(holding.db()), one.asker.victim);
+    let (share_state, wallet, third) = (one.asker.share_state(), one.asker.wallet(), peer_name(&one.third));
+    let store = ShareStore::new(Arc::clone(share_state.db()), one.asker.victim);
     for epoch in (1..).map(Epoch).take(MAX_UNFINISHED_RESHARES) {
         let begun = one.begun(Proposal { epoch, ..one.refresh() }).await;
         // Simulate the node getting as far as signing the epoch certificate.
@@ -300,12 +302,12 @@ async fn proposer_of_too_many_unfinished_reshares_is_refused_until_operator_acts
         one.abort_ceremony(&begun).await;
     }
     let next = Proposal { epoch: Epoch(99), ..one.refresh() };
-    assert_eq!(one.refused(next.clone()).await, Refusal::Unended(MAX_UNFINISHED_RESHARES));
+    assert_eq!(one.refused(next.clone()).await, Refusal::TooManyAborted(MAX_UNFINISHED_RESHARES));
     for reason in [Some("a test"), None] {
         wallet.suspend(&third, reason).await.unwrap();
     }
     one.accepted(next).await;
-    drop((holding, wallet, store));
+    drop((share_state, wallet, store));
     one.asker.cluster.shutdown().await;
 }
 
@@ -324,23 +326,23 @@ async fn suspension_locked_share_and_rollback_block_proposals() {
     one.accepted(base.clone()).await;
     // Simulate a rollback: another member holds a signing counter, signed by this node, that is higher than the node
     // remembers.
-    let (holding, core) = (one.asker.holding(), one.asker.core());
-    let mark = |by: usize| counter_proving_rollback(&holding, &one.identities[by]);
-    rollback::compare(&core, &holding, one.asker.raw.me, Some(&mark(1)));
-    assert!(!holding.is_fenced(), "only its own signature shuts a member");
-    rollback::compare(&core, &holding, one.asker.raw.me, Some(&mark(0)));
-    assert_eq!(one.refused(base.clone()).await, Refusal::Fenced);
-    assert_eq!(one.asker.refused(|_| {}).await, Refusal::Fenced);
+    let (share_state, core) = (one.asker.share_state(), one.asker.core());
+    let mark = |by: usize| counter_proving_rollback(&share_state, &one.identities[by]);
+    rollback::compare(&core, &share_state, one.asker.raw.me, Some(&mark(1)));
+    assert!(!share_state.is_rolled_back(), "only its own signature shuts a member");
+    rollback::compare(&core, &share_state, one.asker.raw.me, Some(&mark(0)));
+    assert_eq!(one.refused(base.clone()).await, Refusal::RolledBack);
+    assert_eq!(one.asker.refused(|_| {}).await, Refusal::RolledBack);
     let (chain, victim) = (one.asker.key.chain, one.asker.victim);
     let lease = Message::Lease(vec![LeaseRange { chain, first: 1_000, count: 1 }]);
-    assert_eq!(one.asker.raw.ask(victim, &lease).await, Message::Refuse(Refusal::Fenced));
+    assert_eq!(one.asker.raw.ask(victim, &lease).await, Message::Refuse(Refusal::RolledBack));
     // Answering "unknown" would be a promise, which a rolled-back node cannot make because it may have forgotten the
     // epoch.
     let outcome = one.asker.raw.ask(victim, &Message::AskEpoch([7; 32])).await;
     assert_eq!(outcome, Message::Outcome(Outcome::Running));
     // A rolled-back node still deals in the repair of another member's share.
-    one.accepted(Proposal { kind: RedealKind::Repair(one.third), ..base }).await;
-    drop((holding, core, wallet));
+    one.accepted(Proposal { kind: ReshareKind::Repair(one.third), ..base }).await;
+    drop((share_state, core, wallet));
     one.asker.cluster.shutdown().await;
 }
 
@@ -356,7 +358,7 @@ async fn unapproved_request_off_regtest_gets_specific_refusal() {
     drop(node);
     one.accepted(one.replacing("v")).await;
     // A node that has the wallet asks its operator to approve the roster change.
-    let proposal = Proposal { kind: RedealKind::Repair(one.third), ..one.refresh() };
+    let proposal = Proposal { kind: ReshareKind::Repair(one.third), ..one.refresh() };
     assert_eq!(one.refused(proposal.clone()).await, Refusal::NeedsApproval);
     let wallet = one.asker.wallet();
     let pending = wallet.pending_approvals().unwrap();
@@ -373,10 +375,10 @@ async fn lost_share_off_regtest_is_replaced_only_by_an_approved_repair() {
     let mut one = Proposer::over(FakeChain::on(Network::Signet)).await;
     let dealers = vec![one.asker.victim, one.asker.raw.me];
     let lost = Refusal::NotRepaired(peer_name(&one.third));
-    for kind in [RedealKind::Refresh, RedealKind::Reshare, RedealKind::Repair(one.asker.raw.me)] {
+    for kind in [ReshareKind::Refresh, ReshareKind::Reshare, ReshareKind::Repair(one.asker.raw.me)] {
         assert_eq!(one.refused(Proposal { kind, dealers: dealers.clone(), ..one.refresh() }).await, lost, "{kind:?}");
     }
-    let repair = Proposal { kind: RedealKind::Repair(one.third), dealers: dealers.clone(), ..one.refresh() };
+    let repair = Proposal { kind: ReshareKind::Repair(one.third), dealers: dealers.clone(), ..one.refresh() };
     assert_eq!(one.refused(repair).await, Refusal::NeedsApproval);
     one.asker.cluster.hub.detach(&one.asker.cluster.nodes[1].options.identity.peer_id());
     let without = Proposal { dealers, absent: vec![one.third], ..one.refresh() };
@@ -402,10 +404,10 @@ async fn approval_requests_are_refused_while_suspended_and_capped_per_member() {
     for seed in 0..MAX_OPEN_PER_ASKER {
         assert_eq!(one.refused(one.replace_third_member(100 + seed as u8)).await, Refusal::NeedsApproval);
     }
-    assert_eq!(one.refused(one.replace_third_member(99)).await, Refusal::TooManyQuestions);
-    assert_eq!(one.asker.raw.ask(victim, &repair).await, Message::Refuse(Refusal::TooManyQuestions));
+    assert_eq!(one.refused(one.replace_third_member(99)).await, Refusal::TooManyApprovals);
+    assert_eq!(one.asker.raw.ask(victim, &repair).await, Message::Refuse(Refusal::TooManyApprovals));
     wallet.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
-    assert_eq!(one.asker.refused(|_| {}).await, Refusal::TooManyQuestions);
+    assert_eq!(one.asker.refused(|_| {}).await, Refusal::TooManyApprovals);
 
     // Another coordinator's payment still raises an approval request.
     payer.set_signing_policy(strict(vec![rule("all", None, Action::Sign)])).await.unwrap();
@@ -457,12 +459,12 @@ pub fn deal(
 #[keyless_sim::test]
 async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere() {
     let mut one = Proposer::over(FakeChain::new()).await;
-    let (holding, victim, me) = (one.asker.holding(), one.asker.victim, one.asker.raw.me);
+    let (share_state, victim, me) = (one.asker.share_state(), one.asker.victim, one.asker.raw.me);
     // The node has signed for an epoch with two new members, but has not seen its certificate.
     let new = [[21; 32], [22; 32]].map(|seed| SigningIdentity::from_seed(&seed));
     let roster = vec![victim, new[0].member_id(), new[1].member_id()];
     let params = RedealParams {
-        old: Arc::clone(holding.public()),
+        old: Arc::clone(share_state.public()),
         epoch: Epoch(1),
         roster: Roster::new(2, roster, Split::Refused).unwrap(),
         dealers: [victim, me].into(),
@@ -471,14 +473,14 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
         context: [0; 32],
     };
     let members = vec![
-        (one.identities[0].clone(), holding.share()),
-        (one.asker.raw.identity.clone(), one.asker.raw.holding.share()),
+        (one.identities[0].clone(), share_state.share()),
+        (one.asker.raw.identity.clone(), one.asker.raw.share_state.share()),
         (new[0].clone(), None),
         (new[1].clone(), None),
     ];
     let share = deal(&params, members).remove(&victim).unwrap();
     let seal = SealKey::load(&one.asker.cluster.nodes[0].options.files.seal_key()).unwrap();
-    let store = ShareStore::new(Arc::clone(holding.db()), victim);
+    let store = ShareStore::new(Arc::clone(share_state.db()), victim);
     store.put_pending(&share, &seal, &rand::random()).unwrap();
 
     assert_eq!(one.refused(one.refresh()).await, Refusal::OtherEpoch(1));
@@ -490,7 +492,7 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     let error = one.asker.wallet().refresh_shares().await.unwrap_err();
     assert!(error.message.contains("epoch 1, which it signed for, may be in force at"), "{error}");
     // With one of the two new members in this reshare, the other cannot sign in the pending epoch.
-    let mut with_one = Proposal { kind: RedealKind::Reshare, ..next.clone() };
+    let mut with_one = Proposal { kind: ReshareKind::Reshare, ..next.clone() };
     with_one.facts.members = vec![victim, me, new[0].member_id()];
     one.accepted(with_one).await;
     // Only the operator can know that both new members are permanently gone.
@@ -500,9 +502,9 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     // Corrupt the stored record of the pending epoch.
     let mut batch = Batch::new();
     batch.put(Family::Share, b"pending/public".as_slice(), b"?".as_slice());
-    holding.db().write(&batch, Sync::Yes).unwrap();
+    share_state.db().write(&batch, Sync::Yes).unwrap();
     let damaged = one.refused(next).await;
     assert!(matches!(&damaged, Refusal::Storage(why) if why.contains("public keys cannot be read")), "{damaged:?}");
-    drop((holding, store));
+    drop((share_state, store));
     one.asker.cluster.shutdown().await;
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::Amount;
-use keyless_cosigner::Policy;
+use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
@@ -61,7 +61,7 @@ async fn refresh_keeps_addresses_and_signs_for_every_address_type() {
 /// Refreshes while the third of three nodes is offline, then reconnects that node.
 async fn refresh_without_third_member(cluster: &Cluster, repairs_itself: bool) {
     let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_policy(Policy { repairs_itself, ..core.policy() });
+    core.set_membership(MembershipConfig { repairs_itself, ..core.membership() });
     let sleeper = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.detach(&sleeper);
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -127,12 +127,12 @@ async fn member_that_missed_a_lower_threshold_and_a_departure_recovers() {
 #[keyless_sim::test]
 async fn files_that_may_hold_an_erased_share_are_scrubbed_without_a_restart() {
     let cluster = Cluster::with_wallet(3).await;
-    let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
+    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
     let mut due = Batch::new();
     due.put(Family::Share, b"scrub".as_slice(), b"".as_slice());
-    holding.db().write(&due, Sync::Yes).unwrap();
-    wait_for("it is done", async || holding.db().get(Family::Share, b"scrub").unwrap().is_none()).await;
-    drop(holding);
+    share_state.db().write(&due, Sync::Yes).unwrap();
+    wait_for("it is done", async || share_state.db().get(Family::Share, b"scrub").unwrap().is_none()).await;
+    drop(share_state);
     cluster.shutdown().await;
 }
 
@@ -140,7 +140,7 @@ async fn files_that_may_hold_an_erased_share_are_scrubbed_without_a_restart() {
 async fn repair_needs_approval_from_each_helper_outside_regtest() {
     let cluster = Cluster::with_wallet_over(FakeChain::on(bitcoin::Network::Signet), 3, |_| {}).await;
     let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_policy(Policy { repairs_itself: false, ..core.policy() });
+    core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
     let sleeper = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.detach(&sleeper);
     // The refresh leaves the offline member without a current share, so the other operator must approve it first.
@@ -195,7 +195,7 @@ async fn shares_are_refreshed_on_schedule() {
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();
-        core.set_policy(Policy { refresh_interval: Some(Duration::from_secs(4)), ..core.policy() });
+        core.set_membership(MembershipConfig { refresh_interval: Some(Duration::from_secs(4)), ..core.membership() });
     }
     for node in &cluster.nodes {
         // The fake chain's clock advances with each block.
@@ -207,7 +207,7 @@ async fn shares_are_refreshed_on_schedule() {
     }
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();
-        core.set_policy(Policy { refresh_interval: None, ..core.policy() });
+        core.set_membership(MembershipConfig { refresh_interval: None, ..core.membership() });
     }
     wait_for("it signs", async || send(&cluster.nodes[1].wallet("w"), ONE).await.is_ok()).await;
     cluster.shutdown().await;
@@ -223,7 +223,7 @@ async fn locked_share_warns_once_per_missed_refresh() {
     let node = &cluster.nodes[2];
     node.wallet("w").encrypt("words").await.unwrap();
     let core = node.manager.core().unwrap();
-    core.set_policy(Policy { refresh_interval: Some(Duration::from_secs(40_000)), ..core.policy() });
+    core.set_membership(MembershipConfig { refresh_interval: Some(Duration::from_secs(40_000)), ..core.membership() });
     for times in 1..=2 {
         // Each block advances the clock by ten minutes, but time counts only after the member has recorded the start of
         // its epoch.
@@ -272,7 +272,7 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
     for index in 0..3 {
         let core = cluster.nodes[index].manager.core().unwrap();
         let cosigners = three.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_policy(Policy { cosigners, ..core.policy() });
+        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
     }
     let quorum =
         QuorumSpec { members: Some((0..3).map(|index| name(&cluster, index)).collect()), ..QuorumSpec::default() };
@@ -281,9 +281,9 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
     let wallet = cluster.nodes[0].wallet("w");
     fund(&cluster.chain, &wallet).await;
     let before = xpubs_of(&wallet).await;
-    let policy = cluster.nodes[0].manager.core().unwrap().policy();
+    let policy = cluster.nodes[0].manager.core().unwrap().membership();
     let cosigners = [1, 2, 3].into_iter().map(|index| member(&cluster, index)).collect();
-    cluster.nodes[0].manager.core().unwrap().set_policy(Policy { cosigners, ..policy });
+    cluster.nodes[0].manager.core().unwrap().set_membership(MembershipConfig { cosigners, ..policy });
     let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
     let done = wallet.reshare(2, &next).await.unwrap();
     assert_eq!((done.epoch, done.threshold, done.members.len()), (1, 2, 3));
@@ -323,12 +323,12 @@ async fn next_ceremony_does_not_wait_for_a_new_members_chain_scan() {
     assert!(repaired.warnings[0].contains("its wallet is not loaded yet"), "{:?}", repaired.warnings);
     cluster.nodes.push(node);
     let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
-    assert!(core.holding_named("w").is_some() && cluster.nodes[2].manager.list().is_empty());
+    assert!(core.state_by_name("w").is_some() && cluster.nodes[2].manager.list().is_empty());
     wait_for("the next start would go on with it", async || cluster.chain.startup() == ["w"]).await;
     for coordinator in [0, 1] {
         cluster.nodes[coordinator].wallet("w").refresh_shares().await.unwrap();
     }
-    assert_eq!(core.holding_named("w").unwrap().epoch(), tss_wallet::Epoch(3));
+    assert_eq!(core.state_by_name("w").unwrap().epoch(), tss_wallet::Epoch(3));
     assert!(cluster.nodes[2].manager.list().is_empty(), "the chain was held");
     cluster.chain.hold_blocks(false);
     wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;

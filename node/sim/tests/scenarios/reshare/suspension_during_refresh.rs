@@ -12,7 +12,7 @@ use tss_wallet::ShareStore;
 
 use crate::reshare::epoch_switch::epochs;
 use crate::reshare::missed_membership_change::{is_of_round, name};
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 
 const ECHO: u8 = 3;
 const CERTIFICATE: u8 = 7;
@@ -43,7 +43,7 @@ async fn stalled_refresh(round: u8, state: &str) -> (Cluster, JoinHandle<Result<
 /// when running sessions were aborted.
 fn suspend_without_aborting(cluster: &Cluster, node: usize) {
     let thief = cluster.nodes[COMPROMISED].manager.core().unwrap().me();
-    holding(cluster, node).suspend(thief, Some("stolen")).unwrap();
+    share_state(cluster, node).suspend(thief, Some("stolen")).unwrap();
 }
 
 fn release_held_frames(cluster: &Cluster) {
@@ -57,7 +57,7 @@ async fn assert_refresh_failed(cluster: Cluster, begun: JoinHandle<Result<Redeal
     assert!(error.message.contains(&name(&cluster, COMPROMISED)) && error.message.contains("suspended"), "{error}");
     let log = cluster.nodes[0].wallet("w").audit_log(100, 0).await.unwrap();
     assert!(log.iter().any(|entry| entry.outcome == "failed" && entry.detail.contains(&why)), "{log:?}");
-    let store = ShareStore::new(holding(&cluster, 0).db().clone(), cluster.nodes[0].manager.core().unwrap().me());
+    let store = ShareStore::new(share_state(&cluster, 0).db().clone(), cluster.nodes[0].manager.core().unwrap().me());
     assert!(store.promised().unwrap().is_empty(), "it has signed for an epoch");
     drop(store);
     assert_eq!(epochs(&cluster).await, [0, 0, 0]);

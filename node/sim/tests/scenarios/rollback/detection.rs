@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Disk, open_when_free};
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::refusal::Refusal;
@@ -36,23 +36,23 @@ pub fn replace(dir: &Path, with: &Path) {
     copy(with, dir);
 }
 
-pub fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
-    cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
+pub fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
+    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
 }
 
 /// Builds a signing counter, signed by the member, that is higher than the member remembers. It proves to any holder
 /// that the member was rolled back.
-pub fn counter_proving_rollback(holding: &Holding, by: &SigningIdentity) -> counter::Mark {
-    let reached = counter::Reached { epoch: holding.epoch(), count: 99, run: 0 };
+pub fn counter_proving_rollback(share_state: &EpochState, by: &SigningIdentity) -> counter::SignedCounter {
+    let reached = counter::CounterValue { epoch: share_state.epoch(), count: 99, run: 0 };
     let statement = [
         b"keyless/mark/v3".as_slice(),
-        holding.wallet().as_bytes(),
+        share_state.wallet().as_bytes(),
         &reached.epoch.0.to_be_bytes(),
         &reached.count.to_be_bytes(),
         &reached.run.to_be_bytes(),
     ]
     .concat();
-    counter::Mark { reached, signature: Blob(by.sign(&statement).to_vec()) }
+    counter::SignedCounter { reached, signature: Blob(by.sign(&statement).to_vec()) }
 }
 
 /// Stops a node, modifies its wallet directory, restarts it and waits for the wallet to load.
@@ -91,7 +91,7 @@ async fn rolled_back(count: usize, repair_shares: bool) -> Cluster {
     send(&cluster.nodes[1].wallet("w"), SOME).await.unwrap();
     let old = tempfile::tempdir().unwrap();
     stopped(&mut cluster, 1, true, |dir| copy(dir, old.path())).await;
-    assert!(!holding(&cluster, 1).is_fenced(), "a restart alone fences nobody");
+    assert!(!share_state(&cluster, 1).is_rolled_back(), "a restart alone fences nobody");
     for _ in 0..2 {
         send(&cluster.nodes[1].wallet("w"), SOME).await.unwrap();
     }
@@ -102,7 +102,7 @@ async fn rolled_back(count: usize, repair_shares: bool) -> Cluster {
 #[keyless_sim::test]
 async fn rolled_back_member_refuses_everything_until_repaired() {
     let cluster = rolled_back(3, false).await;
-    wait_for("it is fenced", async || holding(&cluster, 1).is_fenced()).await;
+    wait_for("it is fenced", async || share_state(&cluster, 1).is_rolled_back()).await;
     let forgetful = cluster.nodes[1].wallet("w");
     assert!(send(&forgetful, SOME).await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
     assert!(forgetful.keypool_refill(Some(60)).await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
@@ -130,15 +130,15 @@ async fn rolled_back_member_refuses_everything_until_repaired() {
     }
     cluster.hub.attach(&third);
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert!(holding(&cluster, 1).is_fenced());
+    assert!(share_state(&cluster, 1).is_rolled_back());
     let error = send(&forgetful, SOME).await.unwrap_err();
     assert!(error.message.contains(ROLLED_BACK_ERROR), "{error}");
 
     wait_for("it is repaired", async || cluster.nodes[1].manager.repair_share("w", None).await.is_ok()).await;
-    assert!(!holding(&cluster, 1).is_fenced());
+    assert!(!share_state(&cluster, 1).is_rolled_back());
     let log = forgetful.audit_log(100, 0).await.unwrap();
     assert!(log.iter().any(|entry| entry.kind == "fence" && entry.outcome == "shut"), "{log:?}");
-    wait_for("the others follow", async || holding(&cluster, 0).epoch() == holding(&cluster, 1).epoch()).await;
+    wait_for("the others follow", async || share_state(&cluster, 0).epoch() == share_state(&cluster, 1).epoch()).await;
     cluster.hub.detach(&third);
     send(&forgetful, SOME).await.unwrap();
     cluster.shutdown().await;
@@ -159,11 +159,12 @@ async fn rollback_of_a_policy_or_suspension_is_detected() {
             wallet.suspend(&suspended, Some("stolen")).await.unwrap();
         }
         drop(wallet);
-        let (count, member) = (holding(&cluster, index).guard().count(), cluster.nodes[index].options.identity.clone());
-        let known = || rollback::of(&holding(&cluster, 0), &MemberId(member.public_key())).unwrap();
+        let (count, member) =
+            (share_state(&cluster, index).enforcer().count(), cluster.nodes[index].options.identity.clone());
+        let known = || rollback::peer_counter(&share_state(&cluster, 0), &MemberId(member.public_key())).unwrap();
         wait_for("another one knows", async || known().is_some_and(|mark| mark.reached.count == count)).await;
         stopped(&mut cluster, index, false, |dir| replace(dir, old.path())).await;
-        wait_for("it is fenced", async || holding(&cluster, index).is_fenced()).await;
+        wait_for("it is fenced", async || share_state(&cluster, index).is_rolled_back()).await;
     }
     cluster.shutdown().await;
 }
@@ -180,7 +181,7 @@ async fn restarted_member_refuses_a_coordinator_that_withholds_its_counter() {
     wait_for("the liar is there", async || core.is_member_online(&liar)).await;
     assert_eq!(asker.refused(|_| {}).await, Refusal::NotCompared);
     asker.cluster.hub.attach(&third);
-    let honest = asker.holding().others().find(|member| *member != liar).unwrap();
+    let honest = asker.share_state().others().find(|member| *member != liar).unwrap();
     wait_for("an honest one is there", async || core.is_member_online(&honest)).await;
     asker.accepted(|_| {}).await;
     drop(core);
@@ -212,12 +213,12 @@ async fn rollback_check_does_not_slow_the_first_payment_after_restart() {
 #[keyless_sim::test]
 async fn rolled_back_member_is_repaired_automatically() {
     let cluster = rolled_back(3, true).await;
-    wait_for("it has a new share", async || holding(&cluster, 1).epoch().0 > 0).await;
+    wait_for("it has a new share", async || share_state(&cluster, 1).epoch().0 > 0).await;
     wait_for("it is in force everywhere", async || {
-        (0..3).all(|index| holding(&cluster, index).epoch() == holding(&cluster, 1).epoch())
+        (0..3).all(|index| share_state(&cluster, index).epoch() == share_state(&cluster, 1).epoch())
     })
     .await;
-    assert!(!holding(&cluster, 1).is_fenced());
+    assert!(!share_state(&cluster, 1).is_rolled_back());
     let wallet = cluster.nodes[1].wallet("w");
     wait_for("it says so", async || {
         let log = wallet.audit_log(100, 0).await.unwrap();
@@ -232,7 +233,7 @@ async fn rolled_back_member_is_repaired_automatically() {
 #[keyless_sim::test]
 async fn rolled_back_member_of_n_of_n_deals_only_for_its_own_repair() {
     let cluster = rolled_back(2, false).await;
-    wait_for("it is fenced", async || holding(&cluster, 1).is_fenced()).await;
+    wait_for("it is fenced", async || share_state(&cluster, 1).is_rolled_back()).await;
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     assert!(error.message.contains("2 are needed"), "{error}");
     assert!(send(&cluster.nodes[0].wallet("w"), SOME).await.is_err());
@@ -259,7 +260,7 @@ async fn both_rolled_back(is_refreshed: bool) -> Cluster {
     for (index, old) in old.iter().enumerate() {
         stopped(&mut cluster, index, false, |dir| replace(dir, old.path())).await;
     }
-    until("both are fenced", || (0..2).all(|index| holding(&cluster, index).is_fenced())).await;
+    until("both are fenced", || (0..2).all(|index| share_state(&cluster, index).is_rolled_back())).await;
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
     cluster
 }
@@ -293,7 +294,7 @@ async fn members_rolled_back_to_an_earlier_epoch_need_approval_to_repair() {
     }
     // Approval lets the rolled-back members deal new shares. They still sign nothing until they are repaired.
     for (index, node) in cluster.nodes[..2].iter().enumerate() {
-        assert!(holding(&cluster, index).is_fenced());
+        assert!(share_state(&cluster, index).is_rolled_back());
         let error = send(&node.wallet("w"), SOME).await.unwrap_err();
         assert!(error.message.contains(ROLLED_BACK_ERROR), "{error}");
     }
@@ -318,7 +319,10 @@ async fn addresses_of_a_rolled_back_lease_are_not_reissued() {
     stopped(&mut cluster, 1, true, |dir| copy(dir, old.path())).await;
     let given = addresses(&cluster.nodes[0]).await;
     wait_for("the third knows of them", async || {
-        let (known, leased) = (holding(&cluster, 2).leases().marks(), holding(&cluster, 0).leases().marks());
+        let (known, leased) = (
+            share_state(&cluster, 2).leases().high_water_marks(),
+            share_state(&cluster, 0).leases().high_water_marks(),
+        );
         known.len() == leased.len() && known.iter().zip(&leased).all(|(known, leased)| known.1 >= leased.1)
     })
     .await;
@@ -398,7 +402,7 @@ impl RollbackScenario {
     }
 
     async fn pay(&mut self, coordinator: usize, coin: OutPoint) {
-        let before = holding(&self.cluster, 1).guard().settled_count();
+        let before = share_state(&self.cluster, 1).enforcer().synced_count();
         let wallet = self.cluster.nodes[coordinator].wallet("w");
         wallet.synced().await.unwrap();
         sign(&wallet, spend(coin)).await.unwrap();
@@ -406,7 +410,7 @@ impl RollbackScenario {
         let second = MemberId(self.cluster.nodes[1].options.identity.public_key());
         // The signing counter advances for both the decision to sign and the partial signature.
         wait_for("the first knows how much the second has signed", async || {
-            let mark = rollback::of(&holding(&self.cluster, 0), &second).unwrap();
+            let mark = rollback::peer_counter(&share_state(&self.cluster, 0), &second).unwrap();
             mark.is_some_and(|mark| mark.reached.count > before + 1)
         })
         .await;
@@ -448,7 +452,7 @@ impl RollbackScenario {
         })
         .await;
         let reasons = [self.refused(0, second).await, self.refused(1, second).await];
-        let is_fenced = holding(&self.cluster, 1).is_fenced();
+        let is_fenced = share_state(&self.cluster, 1).is_rolled_back();
         assert!(reasons.iter().all(|why| why.contains(ROLLED_BACK_ERROR) == is_fenced), "{reasons:?}");
         if !is_fenced {
             self.give().await;

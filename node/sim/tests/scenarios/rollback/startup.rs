@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::{Amount, Network};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::{Message, counter};
 use keyless_p2p::cosigners::PeerId;
@@ -21,7 +21,7 @@ use tss_wallet::Family;
 use tss_wallet::store::{Batch, Sync};
 
 use crate::policy::enforcement::{funded, strict};
-use crate::rollback::detection::{holding, replace, stopped};
+use crate::rollback::detection::{replace, share_state, stopped};
 use crate::support::scripted_member::message;
 
 /// Snapshots the second member's data into `old`. Its operator then sets a policy, and the first member receives the
@@ -30,7 +30,7 @@ async fn snapshot_then_set_policy(cluster: &mut Cluster, old: &Path) {
     stopped(cluster, 1, false, |dir| copy(dir, old)).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
     let second = cluster.nodes[1].manager.core().unwrap().me();
-    let known = || rollback::of(&holding(cluster, 0), &second).unwrap();
+    let known = || rollback::peer_counter(&share_state(cluster, 0), &second).unwrap();
     until("the first knows", || known().is_some_and(|mark| mark.reached.count > 0)).await;
 }
 
@@ -55,7 +55,7 @@ async fn rolled_back_while_witness_offline() -> Cluster {
 async fn rollback_is_detected_when_only_witness_returns_despite_later_signing() {
     let cluster = rolled_back_while_witness_offline().await;
     cluster.hub.attach(&cluster.nodes[0].options.identity.peer_id());
-    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     cluster.shutdown().await;
 }
 
@@ -70,9 +70,9 @@ async fn rollback_is_detected_if_witness_receives_later_counter_first() {
     cluster.hub.attach(&witness);
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("the witness is there", || second.is_member_online(&first.me())).await;
-    assert!(!holding(&cluster, 1).is_fenced());
-    rollback::announce(second, &holding(&cluster, 1));
-    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    assert!(!share_state(&cluster, 1).is_rolled_back());
+    rollback::announce(second, &share_state(&cluster, 1));
+    until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     cluster.shutdown().await;
 }
 
@@ -81,13 +81,13 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
     let cluster = rolled_back_while_witness_offline().await;
     let witness = cluster.nodes[0].options.identity.peer_id();
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
-    let run = || rollback::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap().reached.run;
+    let run = || rollback::peer_counter(&share_state(&cluster, 0), &second.me()).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(), Arc::new(AtomicBool::new(false)));
     let (is_lost, maker) = (Arc::clone(&lost), second.me());
-    let wallet = holding(&cluster, 1).wallet();
+    let wallet = share_state(&cluster, 1).wallet();
     cluster.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
         Some((_, Message::Status(_))) if *from == witness => Fate::Drop,
-        Some((_, Message::Mark(mark))) if *from == witness && mark.is_of(&wallet, &maker) => {
+        Some((_, Message::Counter(mark))) if *from == witness && mark.is_of(&wallet, &maker) => {
             is_lost.store(true, Ordering::Relaxed);
             Fate::Drop
         }
@@ -95,13 +95,13 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
     });
     cluster.hub.attach(&witness);
     until("the witness is there", || second.is_member_online(&first.me())).await;
-    rollback::announce(second, &holding(&cluster, 1));
+    rollback::announce(second, &share_state(&cluster, 1));
     until("the mark was replaced, and is lost", || run() != forgotten && lost.load(Ordering::Relaxed)).await;
     cluster.hub.detach(&witness);
-    assert!(!holding(&cluster, 1).is_fenced());
+    assert!(!share_state(&cluster, 1).is_rolled_back());
     cluster.hub.clear_rule();
     cluster.hub.attach(&witness);
-    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     cluster.shutdown().await;
 }
 
@@ -109,14 +109,15 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
 async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     let mut cluster = rolled_back_while_witness_offline().await;
     let [witness, second] = [0, 1].map(|node| cluster.nodes[node].options.identity.peer_id());
-    let (wallet, maker) = (holding(&cluster, 1).wallet(), cluster.nodes[1].manager.core().unwrap().me());
-    let run = |cluster: &Cluster| rollback::of(&holding(cluster, 0), &maker).unwrap().unwrap().reached.run;
+    let (wallet, maker) = (share_state(&cluster, 1).wallet(), cluster.nodes[1].manager.core().unwrap().me());
+    let run =
+        |cluster: &Cluster| rollback::peer_counter(&share_state(cluster, 0), &maker).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(&cluster), Arc::new(AtomicBool::new(false)));
     let rule = |lost: Option<Arc<AtomicBool>>| {
         move |from: &PeerId, to: &PeerId, bytes: &[u8]| match (message(from, to, bytes), &lost) {
             _ if (*from, *to) != (witness, second) => Fate::Deliver,
             (Some((_, Message::Status(_))), _) => Fate::Drop,
-            (Some((_, Message::Mark(mark))), Some(lost)) if mark.is_of(&wallet, &maker) => {
+            (Some((_, Message::Counter(mark))), Some(lost)) if mark.is_of(&wallet, &maker) => {
                 lost.store(true, Ordering::Relaxed);
                 Fate::Drop
             }
@@ -126,16 +127,16 @@ async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     cluster.hub.set_rule(rule(Some(Arc::clone(&lost))));
     cluster.hub.attach(&witness);
     until("the mark was replaced, and is lost", || {
-        rollback::announce(cluster.nodes[1].manager.core().unwrap(), &holding(&cluster, 1));
+        rollback::announce(cluster.nodes[1].manager.core().unwrap(), &share_state(&cluster, 1));
         run(&cluster) != forgotten && lost.load(Ordering::Relaxed)
     })
     .await;
     stopped(&mut cluster, 1, false, |_| lost.store(false, Ordering::Relaxed)).await;
     until("it is lost at the next connection too", || lost.load(Ordering::Relaxed)).await;
     cluster.hub.set_rule(rule(None));
-    assert!(!holding(&cluster, 1).is_fenced());
+    assert!(!share_state(&cluster, 1).is_rolled_back());
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
-    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     cluster.shutdown().await;
 }
 
@@ -147,10 +148,13 @@ async fn old_counter_is_not_returned_to_member_in_later_epoch() {
     wait_for("it is refreshed", async || cluster.nodes[1].wallet("w").refresh_shares().await.is_ok()).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
     let (witness, maker) = (cluster.nodes[0].options.identity.peer_id(), cluster.nodes[1].manager.core().unwrap().me());
-    let is_later = |mark: counter::Mark| mark.reached.epoch.0 > 0;
-    until("the first knows", || rollback::of(&holding(&cluster, 0), &maker).unwrap().is_some_and(is_later)).await;
+    let is_later = |mark: counter::SignedCounter| mark.reached.epoch.0 > 0;
+    until("the first knows", || {
+        rollback::peer_counter(&share_state(&cluster, 0), &maker).unwrap().is_some_and(is_later)
+    })
+    .await;
     cluster.hub.detach(&witness);
-    let (wallet, receiver) = (holding(&cluster, 0).wallet(), cluster.nodes[1].options.identity.peer_id());
+    let (wallet, receiver) = (share_state(&cluster, 0).wallet(), cluster.nodes[1].options.identity.peer_id());
     let (said, mut heard) = tokio::sync::mpsc::unbounded_channel();
     cluster.hub.set_rule(move |from, to, bytes| {
         if (*from, *to) == (witness, receiver) {
@@ -162,7 +166,7 @@ async fn old_counter_is_not_returned_to_member_in_later_epoch() {
     // The suspension list is sent right after the signing counter would be.
     loop {
         match timeout(Duration::from_secs(60), heard.recv()).await.unwrap().unwrap() {
-            Some((_, Message::Mark(mark))) => assert!(!mark.is_of(&wallet, &maker), "{mark:?}"),
+            Some((_, Message::Counter(mark))) => assert!(!mark.is_of(&wallet, &maker), "{mark:?}"),
             Some((_, Message::Suspensions { .. })) => break,
             _ => {}
         }
@@ -176,7 +180,7 @@ async fn rolled_back_policy_off_regtest_takes_effect_only_with_own_operators_app
     let old = tempfile::tempdir().unwrap();
     snapshot_then_set_policy(&mut cluster, old.path()).await;
     stopped(&mut cluster, 1, false, |dir| replace(dir, old.path())).await;
-    until("it is fenced", || holding(&cluster, 1).is_fenced()).await;
+    until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     let asked = |node: usize| cluster.nodes[node].wallet("w").pending_approvals().unwrap();
     let is_repaired_by = async |operators: &[usize]| {
         for node in operators {
@@ -191,16 +195,16 @@ async fn rolled_back_policy_off_regtest_takes_effect_only_with_own_operators_app
     }
     assert!(asked(1)[0].text.as_ref().unwrap().contains("its policy and suspensions are the old ones"));
     wait_for("it is repaired", async || is_repaired_by(&[1]).await).await;
-    assert!(!holding(&cluster, 1).is_fenced());
+    assert!(!share_state(&cluster, 1).is_rolled_back());
     cluster.shutdown().await;
 }
 
 #[keyless_sim::test]
 async fn share_does_not_open_with_unreadable_row() {
     let cluster = Cluster::with_wallet(3).await;
-    let (node, held) = (&cluster.nodes[0], holding(&cluster, 0));
+    let (node, held) = (&cluster.nodes[0], share_state(&cluster, 0));
     let (seal_key, me) = (node.options.files.seal_key(), node.manager.core().unwrap().me());
-    let open = || Holding::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
+    let open = || EpochState::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
     let rows = [("mark/", "a lease"), ("held/", "a lease"), ("suspended/", "a suspension"), ("hearsay/", "payments")];
     for (key, what) in rows {
         open().unwrap();
@@ -221,10 +225,11 @@ async fn unsolicited_counter_does_not_pass_startup_rollback_check() {
     [0, 2].iter().for_each(|node| cluster.hub.detach(&cluster.nodes[*node].options.identity.peer_id()));
     stopped(&mut cluster, 1, false, |_| {}).await;
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
-    let (mark, held) = (rollback::of(&holding(&cluster, 0), &second.me()).unwrap().unwrap(), holding(&cluster, 1));
-    let is_confirmed = async || rollback::confirmed(second, &held).await.is_ok();
-    rollback::heard(second, &held, first.me(), &mark);
-    assert!(!is_confirmed().await && !held.is_fenced());
+    let (mark, held) =
+        (rollback::peer_counter(&share_state(&cluster, 0), &second.me()).unwrap().unwrap(), share_state(&cluster, 1));
+    let is_confirmed = async || rollback::check_compared(second, &held).await.is_ok();
+    rollback::on_counter(second, &held, first.me(), &mark);
+    assert!(!is_confirmed().await && !held.is_rolled_back());
     rollback::compare(second, &held, first.me(), Some(&mark));
     assert!(is_confirmed().await, "as the answer to its question it does");
     drop(held);

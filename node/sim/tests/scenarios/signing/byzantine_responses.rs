@@ -12,7 +12,7 @@ use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{self, Blob, Frame, InputKey, Message, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{self, Blob, Frame, InputKey, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate};
@@ -46,11 +46,11 @@ async fn quorum_with(count: usize, change: impl Fn(&mut WalletOptions)) -> (Clus
     (cluster, raw)
 }
 
-fn asked_to_sign(raw: &ScriptedMember, event: Event) -> Option<(MemberId, Topic, SignRequest)> {
+fn asked_to_sign(raw: &ScriptedMember, event: Event) -> Option<(MemberId, SessionHeader, SignRequest)> {
     let Event::Frame { from, bytes } = event else { return None };
     let from = MemberId(public_key_of(&from)?);
     match wire::open_first(&Frame::parse(bytes).ok()?, raw.me, from).ok()? {
-        (topic, Message::Sign(request)) => Some((from, topic, request)),
+        (header, Message::Sign(request)) => Some((from, header, request)),
         _ => None,
     }
 }
@@ -64,13 +64,13 @@ fn answer(
     let counted = Arc::clone(&asked);
     tokio::spawn(async move {
         while let Some(event) = raw.events.recv().await {
-            let Some((from, topic, request)) = asked_to_sign(&raw, event) else { continue };
+            let Some((from, header, request)) = asked_to_sign(&raw, event) else { continue };
             counted.fetch_add(1, Ordering::Relaxed);
             for (number, message) in lie(&raw, &request).iter().enumerate() {
                 if number > 0 {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
-                raw.send(from, &topic, message);
+                raw.send(from, &header, message);
             }
         }
     });
@@ -86,8 +86,8 @@ async fn assert_pays_in_time(cluster: Cluster, asked: &AtomicUsize) {
     }
     assert!(asked.load(Ordering::Relaxed) > 0, "nobody asked the liar");
     for node in &cluster.nodes {
-        let holding = node.manager.core().unwrap().holding_named("w").unwrap();
-        assert_eq!((holding.bans().len(), accusations(&holding).unwrap().len()), (0, 0), "nobody is to blame");
+        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        assert_eq!((share_state.bans().len(), accusations(&share_state).unwrap().len()), (0, 0), "nobody is to blame");
     }
     drop(wallet);
     cluster.shutdown().await;
@@ -132,8 +132,8 @@ async fn false_exclusion_claims_do_not_block_payments() {
         let (cluster, raw) = quorum(4).await;
         let payer = MemberId(cluster.nodes[0].options.identity.public_key());
         let asked = answer(raw, move |raw, request| {
-            let others = raw.holding.others().filter(|other| *other != payer);
-            let mut others = others.filter_map(|other| raw.holding.index_of(&other)).map(|party| party.get());
+            let others = raw.share_state.others().filter(|other| *other != payer);
+            let mut others = others.filter_map(|other| raw.share_state.index_of(&other)).map(|party| party.get());
             let named = others.find(|party| request.signers.contains(party) == signs).unwrap();
             vec![Message::Refuse(Refusal::Excluded(u16::from(named)))]
         });
@@ -151,11 +151,11 @@ async fn hijacked_session_id_does_not_block_payments() {
     let counted = Arc::clone(&asked);
     tokio::spawn(async move {
         while let Some(event) = raw.events.recv().await {
-            let Some((_, topic, request)) = asked_to_sign(&raw, event) else { continue };
+            let Some((_, header, request)) = asked_to_sign(&raw, event) else { continue };
             counted.fetch_add(1, Ordering::Relaxed);
-            let others: Vec<MemberId> = raw.holding.others().filter(|other| *other != payer).collect();
+            let others: Vec<MemberId> = raw.share_state.others().filter(|other| *other != payer).collect();
             for other in others {
-                raw.send(other, &topic, &Message::Sign(request.clone()));
+                raw.send(other, &header, &Message::Sign(request.clone()));
             }
         }
     });
@@ -182,7 +182,7 @@ type WithheldInputs = Arc<Mutex<Vec<Vec<OutPoint>>>>;
 /// Starts an honest signing session for a payment with native segwit inputs.
 fn signature(
     raw: &ScriptedMember,
-    topic: &Topic,
+    header: &SessionHeader,
     request: &SignRequest,
 ) -> (SigningSession, Vec<Outgoing>, Vec<OutPoint>) {
     let Subject::Transaction { psbt, inputs, .. } = &request.subject else { panic!("a message") };
@@ -194,12 +194,12 @@ fn signature(
         SignItem { key: signed.key, message: hash.unwrap().to_byte_array() }
     };
     let params = SignParams {
-        session: topic.session,
+        session: header.session,
         signers: request.signers.iter().map(|party| PartyIndex::new(*party).unwrap()).collect(),
         items: inputs.iter().map(&mut item).collect(),
         banned: Default::default(),
     };
-    let (machine, out) = SigningSession::start(raw.holding.share().unwrap(), &params, &rand::random()).unwrap();
+    let (machine, out) = SigningSession::start(raw.share_state.share().unwrap(), &params, &rand::random()).unwrap();
     (machine, out, psbt.unsigned_tx.input.iter().map(|input| input.previous_output).collect())
 }
 
@@ -216,15 +216,15 @@ async fn withhold_partial_signatures(
         let payer = MemberId(public_key_of(&from).unwrap());
         let session = Frame::parse(bytes.clone()).unwrap().session;
         let mut out = Vec::new();
-        if let Some((_, topic, request)) = asked_to_sign(&raw, Event::Frame { from, bytes: bytes.clone() }) {
-            let (machine, first, coins) = signature(&raw, &topic, &request);
+        if let Some((_, header, request)) = asked_to_sign(&raw, Event::Frame { from, bytes: bytes.clone() }) {
+            let (machine, first, coins) = signature(&raw, &header, &request);
             out = first;
-            open.insert(session, (topic, machine, coins));
+            open.insert(session, (header, machine, coins));
         }
-        let Some((topic, machine, coins)) = open.get_mut(&session) else { continue };
-        let said = wire::open(&Frame::parse(bytes).unwrap().envelope, raw.me, payer, topic);
+        let Some((header, machine, coins)) = open.get_mut(&session) else { continue };
+        let said = wire::open(&Frame::parse(bytes).unwrap().envelope, raw.me, payer, header);
         if let Ok(Message::Protocol(bodies)) = said {
-            let party = raw.holding.index_of(&payer).unwrap();
+            let party = raw.share_state.index_of(&payer).unwrap();
             for body in bodies {
                 let next = machine.receive(party, &body.0).unwrap();
                 out.extend(next.into_iter().filter(|_| !machine.gives_share()));
@@ -235,11 +235,11 @@ async fn withhold_partial_signatures(
             if !disk.exists() {
                 copy(&original, &disk);
             }
-            raw.send(payer, topic, &Message::Refuse(Refusal::CoinTaken(0)));
+            raw.send(payer, header, &Message::Refuse(Refusal::CoinTaken(0)));
             open.remove(&session);
         } else if !out.is_empty() {
             let bodies = out.into_iter().map(|message| Blob(message.body)).collect();
-            raw.send(payer, topic, &Message::Protocol(bodies));
+            raw.send(payer, header, &Message::Protocol(bodies));
         }
     }
 }

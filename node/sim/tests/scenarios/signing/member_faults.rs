@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::keychain::AddressType;
 
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 
 const ONE: Amount = Amount::ONE_BTC;
 
@@ -82,7 +82,7 @@ async fn silent_member_delays_at_most_one_payment() {
 #[keyless_sim::test]
 async fn member_silent_only_to_other_signers_does_not_block_signing() {
     let cluster = Cluster::with_wallet(4).await;
-    assert_eq!(holding(&cluster, 0).threshold(), 3);
+    assert_eq!(share_state(&cluster, 0).threshold(), 3);
     let wallet = cluster.nodes[0].wallet("w");
     fund(&cluster.chain, &wallet).await;
     let address = wallet.new_address("", AddressType::Legacy).await.unwrap().script_pubkey();

@@ -8,12 +8,12 @@ use bitcoin::hashes::Hash;
 use bitcoin::psbt::raw;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, TxOut, Txid, Witness};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::wire::idempotency::Claim;
+use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
-    Blob, CoinChoice, InputKey, LeaseRange, Message, OutputKey, SignRequest, SignerNonces, Subject, Topic,
+    Blob, CoinChoice, InputKey, LeaseRange, Message, OutputKey, SessionHeader, SignRequest, SignerNonces, Subject,
 };
-use keyless_cosigner::{Cosigner, Holding};
+use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{WalletHandle, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
@@ -56,7 +56,7 @@ impl Requester {
         let raw = ScriptedMember::replace(&mut cluster, 1).await;
         let chain = ChainId { address_type: kind, branch: Branch::External };
         let is_it = |index: &u32| {
-            raw.holding.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
+            raw.share_state.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
         };
         let index = (0..100).find(is_it).unwrap();
         Self { cluster, raw, victim, coin, output, key: KeyId { chain, index } }
@@ -66,8 +66,8 @@ impl Requester {
         self.cluster.nodes[0].manager.core().unwrap().clone()
     }
 
-    pub fn holding(&self) -> Arc<Holding> {
-        self.core().holding_named("w").unwrap()
+    pub fn share_state(&self) -> Arc<EpochState> {
+        self.core().state_by_name("w").unwrap()
     }
 
     pub fn wallet(&self) -> Arc<dyn WalletHandle> {
@@ -76,7 +76,7 @@ impl Requester {
 
     pub fn request(&self) -> SignRequest {
         let mut signers =
-            [self.raw.holding.me(), self.raw.holding.index_of(&self.victim).unwrap()].map(|one| one.get());
+            [self.raw.share_state.me(), self.raw.share_state.index_of(&self.victim).unwrap()].map(|one| one.get());
         signers.sort_unstable();
         let psbt = spend_to(self.coin, VALUE - FEE);
         let sighash = u8::from(self.key.chain.address_type != AddressType::Bech32m);
@@ -100,17 +100,17 @@ impl Requester {
 
     /// Returns the node's reply to the default signing request after applying `change` to it.
     async fn answer(&mut self, change: impl FnOnce(&mut SignRequest)) -> Message {
-        let topic = self.raw.topic();
-        self.answer_in(topic, change).await
+        let header = self.raw.header();
+        self.answer_in(header, change).await
     }
 
-    async fn answer_in(&mut self, topic: Topic, change: impl FnOnce(&mut SignRequest)) -> Message {
+    async fn answer_in(&mut self, header: SessionHeader, change: impl FnOnce(&mut SignRequest)) -> Message {
         let mut request = self.request();
         change(&mut request);
-        let answer = self.raw.ask_in(&topic, self.victim, &Message::Sign(request)).await;
+        let answer = self.raw.ask_in(&header, self.victim, &Message::Sign(request)).await;
         // Abort any session that the request started.
         let over = Message::Refuse(Refusal::Aborted("a test".to_owned()));
-        self.raw.send(self.victim, &topic, &over);
+        self.raw.send(self.victim, &header, &over);
         answer
     }
 
@@ -161,20 +161,20 @@ pub fn unknown_outpoint() -> OutPoint {
 async fn invalid_signing_request_gets_specific_refusal() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     asker.accepted(|_| {}).await;
-    let other_wallet = Topic { wallet: WalletId([7; 32]), ..asker.raw.topic() };
+    let other_wallet = SessionHeader { wallet: WalletId([7; 32]), ..asker.raw.header() };
     assert_eq!(asker.answer_in(other_wallet, |_| {}).await, Message::Refuse(Refusal::UnknownWallet));
     // A session id cannot be reused: other members' frames for the first session could be mistaken for part of the
     // second.
-    let again = asker.raw.topic();
+    let again = asker.raw.header();
     assert!(matches!(asker.answer_in(again, |_| {}).await, Message::Protocol(_)));
     until("it is over", || !asker.core().sessions().iter().any(|row| row.id == again.session)).await;
     asker.raw.send(asker.victim, &again, &Message::Sign(asker.request()));
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(!asker.core().sessions().iter().any(|row| row.id == again.session));
-    let other_epoch = Topic { epoch: Epoch(3), ..asker.raw.topic() };
+    let other_epoch = SessionHeader { epoch: Epoch(3), ..asker.raw.header() };
     assert_eq!(asker.answer_in(other_epoch, |_| {}).await, Message::Refuse(Refusal::OtherEpoch(0)));
     let third = (1..=3).find(|index| !asker.request().signers.contains(index)).unwrap();
-    let me = asker.raw.holding.me().get();
+    let me = asker.raw.share_state.me().get();
     let mut without_it = vec![me, third];
     without_it.sort_unstable();
     assert_eq!(asker.refused(|request| request.signers = without_it).await, Refusal::NotASigner);
@@ -251,42 +251,47 @@ async fn invalid_signing_request_gets_specific_refusal() {
 #[keyless_sim::test]
 async fn reservations_suspensions_bans_and_share_state_block_requests() {
     let mut asker = Requester::new(AddressType::Bech32).await;
-    let (holding, me) = (asker.holding(), asker.raw.me);
+    let (share_state, me) = (asker.share_state(), asker.raw.me);
     // An idempotency key already used for another transaction that has no input in common.
     let name = Some("rent".to_owned());
-    holding.payments().remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap();
+    share_state.payments().remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap();
     let used = asker.refused(|request| request.idempotency_key.clone_from(&name)).await;
     assert_eq!(used, Refusal::OtherTransaction);
     // Corrupt the stored idempotency records.
-    let rows = holding.db().rows_with_prefix(Family::Claims, b"payment/").unwrap();
+    let rows = share_state.db().rows_with_prefix(Family::Claims, b"payment/").unwrap();
     let mut batch = Batch::new();
     for (key, _) in rows {
         batch.put(Family::Claims, key.to_vec(), b"?".as_slice());
     }
-    holding.db().write(&batch, Sync::Yes).unwrap();
-    let damaged =
-        holding.payments().remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()]).unwrap_err();
+    share_state.db().write(&batch, Sync::Yes).unwrap();
+    let damaged = share_state
+        .payments()
+        .remember_payment("rent", Txid::from_byte_array([1; 32]), &[unknown_outpoint()])
+        .unwrap_err();
     assert!(damaged.to_string().contains("a payment cannot be read"), "{damaged}");
     // A coin that another member is spending.
-    let third = holding.others().find(|member| *member != me).unwrap();
-    let taken = holding.take_coins(third, Txid::from_byte_array([2; 32]), &[asker.coin]).unwrap();
+    let third = share_state.others().find(|member| *member != me).unwrap();
+    let taken = share_state.reserve_coins(third, Txid::from_byte_array([2; 32]), &[asker.coin]).unwrap();
     assert_eq!(asker.refused(|request| request.coins = CoinChoice::Wallet).await, Refusal::CoinTaken(0));
     // A request refused because of its coin does not replace the payment recorded under its idempotency key.
     let coin = asker.coin;
-    let known = Some(Claim { txid: Txid::from_byte_array([3; 32]), inputs: vec![coin] });
-    holding.payments().remember_payment("bread", Txid::from_byte_array([3; 32]), &[coin]).unwrap();
+    let known = Some(PaymentClaim { txid: Txid::from_byte_array([3; 32]), inputs: vec![coin] });
+    share_state.payments().remember_payment("bread", Txid::from_byte_array([3; 32]), &[coin]).unwrap();
     let change = |request: &mut SignRequest| {
         request.idempotency_key = Some("bread".to_owned());
         request.coins = CoinChoice::Wallet;
     };
     assert_eq!(asker.refused(change).await, Refusal::CoinTaken(0));
-    assert_eq!(holding.payments().payment("bread").unwrap(), known);
+    assert_eq!(share_state.payments().payment("bread").unwrap(), known);
     // A payment that could confirm alongside the recorded one never replaces it.
     let txid = Txid::from_byte_array([4; 32]);
-    assert!(holding.payments().remember_payment("salt", txid, &[coin]).unwrap());
-    assert_eq!(holding.payments().payment("salt").unwrap(), Some(Claim { txid, inputs: vec![coin] }));
+    assert!(share_state.payments().remember_payment("salt", txid, &[coin]).unwrap());
+    assert_eq!(share_state.payments().payment("salt").unwrap(), Some(PaymentClaim { txid, inputs: vec![coin] }));
     assert!(
-        !holding.payments().remember_payment("salt", Txid::from_byte_array([5; 32]), &[unknown_outpoint()]).unwrap()
+        !share_state
+            .payments()
+            .remember_payment("salt", Txid::from_byte_array([5; 32]), &[unknown_outpoint()])
+            .unwrap()
     );
     asker.accepted(|_| {}).await;
     drop(taken);
@@ -305,34 +310,34 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
         asker.wallet().suspend(suspended, None).await.unwrap();
     }
     // A pair ban after a failed consistency check.
-    let party = holding.index_of(&me).unwrap();
-    holding.ban(party, "a failed check".to_owned(), 7).unwrap();
+    let party = share_state.index_of(&me).unwrap();
+    share_state.ban(party, "a failed check".to_owned(), 7).unwrap();
     assert_eq!(asker.refused(|_| {}).await, Refusal::Excluded(u16::from(party.get())));
     asker.cluster.shutdown().await;
 
     let mut asker = Requester::new(AddressType::Bech32m).await;
-    let (holding, me) = (asker.holding(), asker.raw.me);
-    holding.ban(holding.index_of(&me).unwrap(), "a failed check".to_owned(), 7).unwrap();
+    let (share_state, me) = (asker.share_state(), asker.raw.me);
+    share_state.ban(share_state.index_of(&me).unwrap(), "a failed check".to_owned(), 7).unwrap();
     asker.accepted(|_| {}).await;
     // A malformed protocol message, then a session aborted by the operator.
-    let topic = asker.raw.topic();
+    let header = asker.raw.header();
     let request = Message::Sign(asker.request());
-    asker.raw.ask_in(&topic, asker.victim, &request).await;
-    asker.raw.send(asker.victim, &topic, &Message::Protocol(vec![Blob(vec![1; 3])]));
-    let failed = asker.raw.next_in_session(&topic).await;
+    asker.raw.ask_in(&header, asker.victim, &request).await;
+    asker.raw.send(asker.victim, &header, &Message::Protocol(vec![Blob(vec![1; 3])]));
+    let failed = asker.raw.next_in_session(&header).await;
     assert!(matches!(&failed, Message::Refuse(Refusal::Failed(why)) if why.contains("malformed")), "{failed:?}");
-    let topic = asker.raw.topic();
-    asker.raw.ask_in(&topic, asker.victim, &request).await;
-    assert!(asker.core().abort_session(&topic.session));
-    let ended = asker.raw.next_in_session(&topic).await;
+    let header = asker.raw.header();
+    asker.raw.ask_in(&header, asker.victim, &request).await;
+    assert!(asker.core().abort_session(&header.session));
+    let ended = asker.raw.next_in_session(&header).await;
     assert!(matches!(&ended, Message::Refuse(Refusal::Aborted(_))), "{ended:?}");
     asker.wallet().encrypt("words").await.unwrap();
     assert_eq!(asker.refused(|_| {}).await, Refusal::Locked);
     asker.wallet().unlock("words", 600).await.unwrap();
     asker.accepted(|_| {}).await;
     // A share restored from a backup that other members have not confirmed yet.
-    keyless_cosigner::share::directory::set_unconfirmed(asker.holding().db(), true).unwrap();
-    drop(holding);
+    keyless_cosigner::share::directory::set_unconfirmed(asker.share_state().db(), true).unwrap();
+    drop(share_state);
     let hub = asker.cluster.hub.clone();
     hub.detach(&asker.cluster.nodes[1].options.identity.peer_id());
     let node = asker.cluster.nodes.remove(0).restart(&asker.cluster.chain, Some(&hub)).await;
@@ -342,7 +347,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
             let loaded = asker.cluster.nodes[0].manager.list() == ["w"];
             let core = asker.core();
             let online = core.is_member_online(&me);
-            if loaded && online && core.holding_named("w").is_some_and(|holding| holding.is_unconfirmed()) {
+            if loaded && online && core.state_by_name("w").is_some_and(|share_state| share_state.is_unconfirmed()) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

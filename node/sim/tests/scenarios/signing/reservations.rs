@@ -7,11 +7,11 @@ use std::time::Duration;
 use bitcoin::consensus::serialize;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Psbt, TxIn};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use keyless_cosigner::wire::{Blob, CoinChoice, Message, SignRequest, Subject, Topic};
+use keyless_cosigner::wire::{Blob, CoinChoice, Message, SessionHeader, SignRequest, Subject};
 use keyless_rpc::wallet::backend::UnspentFilter;
 use keyless_sim::cluster::{send, until, wait_for};
 use tokio::time::Instant;
@@ -33,8 +33,8 @@ fn once() -> Policy {
 /// The amount paid by a conflicting transaction that spends the same coin.
 const CONFLICTING_AMOUNT: Amount = Amount::from_sat(50 * 100_000_000 - 20_000);
 
-fn reserved(holding: &Holding) -> usize {
-    holding.db().rows_with_prefix(Family::Claims, b"spend/").unwrap().len()
+fn reserved(share_state: &EpochState) -> usize {
+    share_state.db().rows_with_prefix(Family::Claims, b"spend/").unwrap().len()
 }
 
 #[keyless_sim::test]
@@ -43,20 +43,20 @@ async fn unsigned_payment_leaves_its_coin_unreserved() {
     let wallet = cluster.nodes[0].wallet("w");
     wallet.set_signing_policy(once()).await.unwrap();
     sign(&wallet, spend(coins[0])).await.unwrap();
-    let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
-    assert_eq!(reserved(&holding), 1);
+    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    assert_eq!(reserved(&share_state), 1);
     let others: Vec<_> = cluster.nodes[1..].iter().map(|node| node.options.identity.peer_id()).collect();
     others.iter().for_each(|other| cluster.hub.detach(other));
     let error = sign(&wallet, spend(coins[1])).await.unwrap_err();
     assert!(error.contains("0 of 1 needed co-signers are ready"), "{error}");
     others.iter().for_each(|other| cluster.hub.attach(other));
     let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-    until("they are back", || holding.others().all(|other| core.is_member_online(&other))).await;
+    until("they are back", || share_state.others().all(|other| core.is_member_online(&other))).await;
     sign(&wallet, spend_to(coins[1], CONFLICTING_AMOUNT)).await.unwrap();
-    assert_eq!(reserved(&holding), 2);
+    assert_eq!(reserved(&share_state), 2);
     let said = wallet.test_signing_policy(spend(coins[1]), None).await.unwrap();
     assert!(said.decision == "ask" && said.reason.unwrap().contains("for other recipients"));
-    drop((holding, core));
+    drop((share_state, core));
     cluster.shutdown().await;
 }
 
@@ -64,17 +64,17 @@ async fn unsigned_payment_leaves_its_coin_unreserved() {
 async fn coordinator_that_goes_silent_does_not_block_other_payments() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     asker.wallet().set_signing_policy(once()).await.unwrap();
-    let (topic, victim) = (asker.raw.topic(), asker.victim);
+    let (header, victim) = (asker.raw.header(), asker.victim);
     let request = SignRequest { patience_ms: 60_000, ..asker.request() };
-    let answer = asker.raw.ask_in(&topic, victim, &Message::Sign(request)).await;
+    let answer = asker.raw.ask_in(&header, victim, &Message::Sign(request)).await;
     assert!(matches!(answer, Message::Protocol(_)), "{answer:?}");
-    assert_eq!(reserved(&asker.holding()), 0, "a crash would leave nothing behind");
+    assert_eq!(reserved(&asker.share_state()), 0, "a crash would leave nothing behind");
     let honest = asker.cluster.nodes[1].wallet("w");
     honest.synced().await.unwrap();
     sign(&honest, spend_to(asker.coin, CONFLICTING_AMOUNT)).await.unwrap();
-    assert!(asker.core().sessions().iter().any(|row| row.id == topic.session), "the liar's is open still");
+    assert!(asker.core().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
     // The reservation for the signed payment persists, for any requester and across restarts.
-    assert_eq!(reserved(&asker.holding()), 1);
+    assert_eq!(reserved(&asker.share_state()), 1);
     assert_eq!(asker.refused(|_| {}).await, Refusal::NeedsApproval);
     let asked = asker.wallet().pending_approvals().unwrap().remove(0);
     assert!(asked.rule.contains("for other recipients"), "{asked:?}");
@@ -94,7 +94,7 @@ async fn coordinator_that_reserves_all_coins_delays_others_only_briefly() {
         });
         coins.retain(|coin| coin.outpoint != asker.coin);
         assert!(!coins.is_empty());
-        let (topic, victim) = (asker.raw.topic(), asker.victim);
+        let (header, victim) = (asker.raw.header(), asker.victim);
         let mut request = SignRequest { patience_ms: 60_000, coins: CoinChoice::Wallet, ..asker.request() };
         edit(&mut request, |psbt, _, _| {
             for coin in &coins {
@@ -103,7 +103,7 @@ async fn coordinator_that_reserves_all_coins_delays_others_only_briefly() {
                 psbt.inputs.push(Default::default());
             }
         });
-        let answer = asker.raw.ask_in(&topic, victim, &Message::Sign(request)).await;
+        let answer = asker.raw.ask_in(&header, victim, &Message::Sign(request)).await;
         assert!(matches!(answer, Message::Protocol(_)), "{answer:?}");
         for node in [first, 1 - first] {
             let (wallet, started) = (asker.cluster.nodes[node].wallet("w"), Instant::now());
@@ -111,7 +111,7 @@ async fn coordinator_that_reserves_all_coins_delays_others_only_briefly() {
             send(&wallet, Amount::from_sat(100_000)).await.unwrap();
             assert!(started.elapsed() < Duration::from_secs(8), "{:?}", started.elapsed());
         }
-        assert!(asker.core().sessions().iter().any(|row| row.id == topic.session), "the liar's is open still");
+        assert!(asker.core().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
         asker.cluster.shutdown().await;
     }
 }
@@ -126,8 +126,8 @@ async fn coordinator_that_withholds_signed_transaction_does_not_block_payments()
     let coins: Vec<_> = coins.iter().map(|coin| coin.outpoint).collect();
     let started = Instant::now();
     for node in [0, 1] {
-        let holding = crate::rollback::detection::holding(&asker.cluster, node);
-        holding.take_coins(asker.raw.me, Hash::all_zeros(), &coins).unwrap().signed();
+        let share_state = crate::rollback::detection::share_state(&asker.cluster, node);
+        share_state.reserve_coins(asker.raw.me, Hash::all_zeros(), &coins).unwrap().signed();
     }
     send(&asker.wallet(), Amount::from_sat(100_000)).await.unwrap();
     assert!(started.elapsed() < asker.cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
@@ -141,9 +141,9 @@ async fn coordinator_that_withholds_signed_transaction_does_not_block_payments()
 async fn requests_from_one_member_are_validated_sequentially() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     asker.cluster.chain.slow_down(Duration::from_millis(50));
-    let topics: Vec<Topic> = (0..6).map(|_| asker.raw.topic()).collect();
+    let topics: Vec<SessionHeader> = (0..6).map(|_| asker.raw.header()).collect();
     let request = Message::Sign(asker.request());
-    topics.iter().for_each(|topic| asker.raw.send(asker.victim, topic, &request));
+    topics.iter().for_each(|header| asker.raw.send(asker.victim, header, &request));
     let mut answers = 0;
     wait_for("all are answered", async || {
         answers += asker.raw.heard(&topics).await.len();
@@ -188,16 +188,16 @@ async fn coin_selection_avoids_coins_signed_for_other_members() {
 
 /// Starts signing a message and runs `meanwhile` after the node's first reply. Returns the node's refusal.
 async fn refused_after(asker: &mut Requester, meanwhile: impl Future<Output = ()>) -> Refusal {
-    let (topic, victim, text) = (asker.raw.topic(), asker.victim, "a text");
-    let (party, mut machine, mut out) = begun(asker, &topic, text);
+    let (header, victim, text) = (asker.raw.header(), asker.victim, "a text");
+    let (party, mut machine, mut out) = begun(asker, &header, text);
     let subject = Subject::Message { text: text.to_owned(), key: asker.key };
     let request = SignRequest { subject, patience_ms: 60_000, ..asker.request() };
-    asker.raw.send(victim, &topic, &Message::Sign(request));
+    asker.raw.send(victim, &header, &Message::Sign(request));
     let mut meanwhile = Some(meanwhile);
     loop {
         let bodies = out.drain(..).map(|message| Blob(message.body)).collect();
-        asker.raw.send(victim, &topic, &Message::Protocol(bodies));
-        match asker.raw.next_in_session(&topic).await {
+        asker.raw.send(victim, &header, &Message::Protocol(bodies));
+        match asker.raw.next_in_session(&header).await {
             Message::Protocol(bodies) => {
                 for body in bodies {
                     out.extend(machine.receive(party, &body.0).unwrap());
@@ -228,7 +228,8 @@ async fn no_partial_signature_after_lock_or_coordinator_suspension_or_removal() 
     wallet.suspend(&liar, None).await.unwrap();
     assert_eq!(refused_after(&mut asker, async { wallet.lock().await.unwrap() }).await, Refusal::Locked);
     wallet.unlock("words", 600).await.unwrap();
-    let others: Vec<String> = asker.holding().members().iter().map(peer_name).filter(|name| *name != liar).collect();
+    let others: Vec<String> =
+        asker.share_state().members().iter().map(peer_name).filter(|name| *name != liar).collect();
     let reshare = async { drop(wallet.reshare(2, &others).await.unwrap()) };
     assert_eq!(refused_after(&mut asker, reshare).await, Refusal::NoMember(liar));
     drop(wallet);
@@ -236,14 +237,14 @@ async fn no_partial_signature_after_lock_or_coordinator_suspension_or_removal() 
 }
 
 /// Starts the Byzantine member's side of a message-signing session.
-fn begun(asker: &Requester, topic: &Topic, text: &str) -> (PartyIndex, SigningSession, Vec<Outgoing>) {
-    let party = asker.raw.holding.index_of(&asker.victim).unwrap();
-    let mut signers = vec![asker.raw.holding.me(), party];
+fn begun(asker: &Requester, header: &SessionHeader, text: &str) -> (PartyIndex, SigningSession, Vec<Outgoing>) {
+    let party = asker.raw.share_state.index_of(&asker.victim).unwrap();
+    let mut signers = vec![asker.raw.share_state.me(), party];
     signers.sort_unstable();
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
     let items = vec![SignItem { key: asker.key, message }];
-    let params = SignParams { session: topic.session, signers, items, banned: Default::default() };
-    let share = asker.raw.holding.share().unwrap();
+    let params = SignParams { session: header.session, signers, items, banned: Default::default() };
+    let share = asker.raw.share_state.share().unwrap();
     let (machine, out) = SigningSession::start(share, &params, &rand::random()).unwrap();
     (party, machine, out)
 }
@@ -251,36 +252,36 @@ fn begun(asker: &Requester, topic: &Topic, text: &str) -> (PartyIndex, SigningSe
 #[keyless_sim::test]
 async fn partial_signature_is_audited_and_counted_even_if_coordinator_withholds_result() {
     let mut asker = asker().await;
-    let (topic, victim, text) = (asker.raw.topic(), asker.victim, "a text");
-    let (party, mut machine, mut out) = begun(&asker, &topic, text);
+    let (header, victim, text) = (asker.raw.header(), asker.victim, "a text");
+    let (party, mut machine, mut out) = begun(&asker, &header, text);
     let subject = Subject::Message { text: text.to_owned(), key: asker.key };
     let request = SignRequest { subject, patience_ms: 20_000, ..asker.request() };
-    asker.raw.send(victim, &topic, &Message::Sign(request));
+    asker.raw.send(victim, &header, &Message::Sign(request));
     // Run the protocol up to the Byzantine member's own partial signature, which it withholds.
     while !machine.gives_share() {
         let bodies = out.drain(..).map(|message| Blob(message.body)).collect();
-        asker.raw.send(victim, &topic, &Message::Protocol(bodies));
-        let Message::Protocol(bodies) = asker.raw.next_in_session(&topic).await else { panic!("it does not go on") };
+        asker.raw.send(victim, &header, &Message::Protocol(bodies));
+        let Message::Protocol(bodies) = asker.raw.next_in_session(&header).await else { panic!("it does not go on") };
         for body in bodies {
             out.extend(machine.receive(party, &body.0).unwrap());
         }
     }
     let shared = loop {
-        if let Message::Protocol(bodies) = asker.raw.next_in_session(&topic).await {
+        if let Message::Protocol(bodies) = asker.raw.next_in_session(&header).await {
             break bodies;
         }
     };
     assert!(!shared.is_empty());
-    let outcomes = |holding: &Holding| -> Vec<String> {
-        holding.guard().entries(100, 0).unwrap().into_iter().map(|(_, _, entry)| entry.outcome).collect()
+    let outcomes = |share_state: &EpochState| -> Vec<String> {
+        share_state.enforcer().entries(100, 0).unwrap().into_iter().map(|(_, _, entry)| entry.outcome).collect()
     };
-    let log = outcomes(&asker.holding());
+    let log = outcomes(&asker.share_state());
     assert!(log.ends_with(&["sign".to_owned(), "share".to_owned()]), "{log:?}");
-    assert_eq!(asker.holding().guard().entries(1, 0).unwrap()[0].2.kind, audit::Kind::Signed);
-    let third = asker.cluster.nodes[1].manager.core().unwrap().holding_named("w").unwrap();
-    let count = asker.holding().guard().settled_count();
+    assert_eq!(asker.share_state().enforcer().entries(1, 0).unwrap()[0].2.kind, audit::Kind::Signed);
+    let third = asker.cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
+    let count = asker.share_state().enforcer().synced_count();
     until("a third member knows how much it has signed", || {
-        rollback::of(&third, &victim).unwrap().is_some_and(|mark| mark.reached.count == count)
+        rollback::peer_counter(&third, &victim).unwrap().is_some_and(|mark| mark.reached.count == count)
     })
     .await;
     drop(third);
@@ -325,9 +326,9 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
     sign(&cluster.nodes[0].wallet("w"), spend(coins[0])).await.unwrap();
     // The test chain treats no signature as valid, so each member must log a script failure.
     for node in &cluster.nodes[1..] {
-        let holding = node.manager.core().unwrap().holding_named("w").unwrap();
+        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
         until("it has tried it", || {
-            let log = holding.guard().entries(100, 0).unwrap();
+            let log = share_state.enforcer().entries(100, 0).unwrap();
             log.iter()
                 .any(|(_, _, entry)| entry.detail.starts_with("finished; ") && entry.detail.contains("scripts fail"))
         })
@@ -335,14 +336,14 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
     }
     let mut liar = ScriptedMember::replace(&mut cluster, 1).await;
     let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-    let (me, victim, holding) = (liar.me, core.me(), core.holding_named("w").unwrap());
+    let (me, victim, share_state) = (liar.me, core.me(), core.state_by_name("w").unwrap());
     let finished = Message::Finished(Blob(serialize(&spend(unknown_outpoint()).unsigned_tx)));
     let mut tried = async |times: usize| {
-        (0..times).for_each(|_| liar.send(victim, &liar.topic(), &finished));
+        (0..times).for_each(|_| liar.send(victim, &liar.header(), &finished));
         // Once the probe is answered, all earlier messages have been dispatched.
         liar.ask(victim, &Message::Probe).await;
         until("all is over", || core.bytes_of(&me) == 0).await;
-        let log = holding.guard().entries(1_000, 0).unwrap();
+        let log = share_state.enforcer().entries(1_000, 0).unwrap();
         log.iter().filter(|(_, _, entry)| entry.member == Some(me) && entry.detail.starts_with("finished; ")).count()
     };
     let began = Instant::now();
@@ -351,6 +352,6 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
     assert!((1..=most).contains(&(count as u128)), "{count} tried, and at most {most} may be");
     cluster.nodes[0].wallet("w").suspend(&peer_name(&me), Some("a test")).await.unwrap();
     assert_eq!(tried(1).await, count);
-    drop((core, holding));
+    drop((core, share_state));
     cluster.shutdown().await;
 }

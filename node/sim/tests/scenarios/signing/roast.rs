@@ -105,7 +105,7 @@ async fn attempt_waits_for_free_session_slot_instead_of_failing() {
 
 /// Returns a closure that issues `count` fresh nonce commitments on each call, for a test-controlled member.
 fn nonce_issuer(raw: &ScriptedMember, count: usize) -> Box<dyn FnMut() -> Message + Send> {
-    let (share, mut pool) = (raw.holding.share().unwrap(), NoncePool::default());
+    let (share, mut pool) = (raw.share_state.share().unwrap(), NoncePool::default());
     Box::new(move || Message::Nonces(Blob(Commitment::concat(&pool.issue(&share, count, &rand::random())))))
 }
 
@@ -195,15 +195,16 @@ async fn signer_disconnected_or_suspended_after_sending_nonces_is_not_selected()
         if is_late { Fate::Hold } else { Fate::Deliver }
     });
     let wallet = cluster.nodes[0].wallet("w");
-    let holding = cluster.nodes[0].manager.core().unwrap().holding_named("w").unwrap();
+    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
     for (coin, leaves) in coins.into_iter().zip([false, true]) {
         // Only two other members are reachable, and the reply of one is held back.
         peers[2..].iter().for_each(|peer| cluster.hub.detach(peer));
-        holding.nonces().clear();
+        share_state.nonces().clear();
         holds.store(true, Ordering::Relaxed);
         let payer = wallet.clone();
         let signed = tokio::spawn(async move { sign(&payer, spend(coin)).await });
-        until("it has told its nonces", || usize::from(holding.nonces().stock(&member)) == OFFERED_NONCES - 1).await;
+        until("it has told its nonces", || usize::from(share_state.nonces().stock(&member)) == OFFERED_NONCES - 1)
+            .await;
         let peer = peer_id_of(member.0);
         if leaves {
             cluster.hub.detach(&peer);
@@ -217,7 +218,7 @@ async fn signer_disconnected_or_suspended_after_sending_nonces_is_not_selected()
         wallet.suspend(&peer.to_string(), None).await.unwrap();
     }
     assert!(uses.each_used_once());
-    drop((wallet, holding));
+    drop((wallet, share_state));
     cluster.shutdown().await;
 }
 

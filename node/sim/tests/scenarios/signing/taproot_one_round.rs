@@ -8,12 +8,12 @@ use std::time::Duration;
 use bitcoin::hashes::Hash;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, OutPoint, Psbt, TapSighashType, TxOut};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
-    self, Blob, CoinChoice, Frame, InputKey, Message, SignRequest, SignerNonces, Subject, Topic,
+    self, Blob, CoinChoice, Frame, InputKey, Message, SessionHeader, SignRequest, SignerNonces, Subject,
 };
 use keyless_p2p::cosigners::Event;
 use keyless_p2p::cosigners::memory::Fate;
@@ -27,8 +27,8 @@ use tss_wallet::{MemberId, SessionId, SignItem, Signature};
 
 use crate::support::scripted_member::{self, ScriptedMember, spend, spend_all, spend_to};
 
-fn holding(cluster: &Cluster, index: usize) -> Arc<Holding> {
-    cluster.nodes[index].manager.core().unwrap().holding_named("w").unwrap()
+fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
+    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
 }
 
 fn me(cluster: &Cluster, index: usize) -> MemberId {
@@ -95,8 +95,8 @@ pub async fn warm_nonce_pools(cluster: &Cluster, coin: OutPoint, stocked: impl F
 /// Returns how many of the given member's nonce commitments node 0 holds, and how many nonces that member has
 /// outstanding for node 0.
 pub fn nonce_pool_sizes(cluster: &Cluster, index: usize) -> (u16, usize) {
-    let (mine, theirs) = (holding(cluster, 0), holding(cluster, index));
-    (mine.nonces().stock(&me(cluster, index)), theirs.nonces().told(&me(cluster, 0)))
+    let (mine, theirs) = (share_state(cluster, 0), share_state(cluster, index));
+    (mine.nonces().stock(&me(cluster, index)), theirs.nonces().issued(&me(cluster, 0)))
 }
 
 #[keyless_sim::test]
@@ -116,7 +116,7 @@ async fn taproot_signing_takes_one_round_trip_with_preshared_nonces() {
     assert!(usize::from(most(&cluster)) >= POOL_TARGET / 2, "the stock is filled by the answers");
     // Counts the audit entries for signatures that a member saw itself, and for those that its coordinator reported.
     let signed = |index: usize| {
-        let entries = holding(&cluster, index).guard().entries(1_000, 0).unwrap();
+        let entries = share_state(&cluster, index).enforcer().entries(1_000, 0).unwrap();
         let signed = entries.iter().filter(|(_, _, entry)| entry.outcome == "signed");
         let (told, seen): (Vec<_>, Vec<_>) =
             signed.partition(|entry| entry.2.detail.contains("as its coordinator says"));
@@ -174,7 +174,7 @@ async fn nonces_are_discarded_on_suspension_new_epoch_and_restart() {
     // A new epoch discards the nonces.
     cluster.hub.attach(&third);
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
-    until("the other is in the epoch", || holding(&cluster, 1).epoch().0 == 1).await;
+    until("the other is in the epoch", || share_state(&cluster, 1).epoch().0 == 1).await;
     assert_eq!(nonce_pool_sizes(&cluster, 1), (0, 0));
     cluster.hub.detach(&third);
     warm_nonce_pools(&cluster, coins[3], stocked).await;
@@ -215,7 +215,7 @@ const MULTI_CHUNK_INPUTS: usize = 101;
 #[keyless_sim::test]
 async fn multi_chunk_signing_completes_if_share_is_locked_midway() {
     let (cluster, coins) = funded(MULTI_CHUNK_INPUTS).await;
-    let (wallet, own) = (cluster.nodes[0].wallet("w"), holding(&cluster, 0));
+    let (wallet, own) = (cluster.nodes[0].wallet("w"), share_state(&cluster, 0));
     wallet.encrypt("words").await.unwrap();
     wallet.unlock("words", 600).await.unwrap();
     let (locked, told) = (Arc::clone(&own), Arc::new(AtomicBool::new(false)));
@@ -261,8 +261,8 @@ impl ByzantineCoordinator {
     }
 
     fn begin(&self, psbt: &Psbt, nonces: Vec<Commitment>) -> (Roast, SessionId, Started) {
-        let mut roast = Roast::new(self.raw.holding.share().unwrap(), self.items(psbt)).unwrap();
-        let victim = self.raw.holding.index_of(&self.victim).unwrap();
+        let mut roast = Roast::new(self.raw.share_state.share().unwrap(), self.items(psbt)).unwrap();
+        let victim = self.raw.share_state.index_of(&self.victim).unwrap();
         assert!(roast.offer(victim, nonces).unwrap());
         let session = self.raw.fresh();
         let started = roast.start(session, &[victim], &rand::random()).unwrap();
@@ -302,10 +302,10 @@ impl ByzantineCoordinator {
         session: SessionId,
         request: SignRequest,
     ) -> Result<Vec<Signature>, Refusal> {
-        let topic = Topic { session, ..self.raw.topic() };
-        match self.raw.ask_in(&topic, self.victim, &Message::Sign(request)).await {
+        let header = SessionHeader { session, ..self.raw.header() };
+        match self.raw.ask_in(&header, self.victim, &Message::Sign(request)).await {
             Message::Share { answer, .. } => {
-                let victim = self.raw.holding.index_of(&self.victim).unwrap();
+                let victim = self.raw.share_state.index_of(&self.victim).unwrap();
                 Ok(roast.receive(session, victim, &answer.0).unwrap().unwrap())
             }
             Message::Refuse(refusal) => Err(refusal),
@@ -322,12 +322,12 @@ async fn reused_nonce_is_refused_and_coordinator_is_blamed_if_message_differs() 
     let output = cluster.chain.output(&coins[0]).unwrap();
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
     let index = (0..50).find(|index| {
-        raw.holding.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
+        raw.share_state.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
     });
     let key = KeyId { chain, index: index.unwrap() };
     let mut liar = ByzantineCoordinator { raw, victim, output, key };
     let (one, other) = (spend(coins[0]), spend_to(coins[0], Amount::from_int_btc(49)));
-    let blamed = || accusations(&holding(&cluster, 0)).unwrap();
+    let blamed = || accusations(&share_state(&cluster, 0)).unwrap();
 
     let told = liar.nonces(3).await;
     assert_eq!(told.len(), 3);
@@ -340,7 +340,7 @@ async fn reused_nonce_is_refused_and_coordinator_is_blamed_if_message_differs() 
     assert!(!named[0].evidence.is_empty());
     // Nonces that the victim did not issue.
     let (_, _, started) = liar.begin(&one, vec![told[1]]);
-    let own = started.commitments[&liar.raw.holding.me()].clone();
+    let own = started.commitments[&liar.raw.share_state.me()].clone();
     assert_eq!(liar.ask(&one, own).await, Err(Refusal::NonceUnknown));
     // Requests with the wrong number of nonces, or with bytes that are not valid commitments.
     let malformed = Err(Refusal::Malformed("its nonces".to_owned()));
@@ -392,7 +392,7 @@ async fn withheld_partial_signature_delays_briefly_and_malformed_one_is_blamed()
     let took = sign(&wallet, spend(coins[1])).await.unwrap();
     println!("beside a withheld answer: {took:?}");
     assert!(took > Duration::from_millis(300) && took < Duration::from_millis(1_500), "{took:?}");
-    let blamed = accusations(&holding(&cluster, 0)).unwrap();
+    let blamed = accusations(&share_state(&cluster, 0)).unwrap();
     assert!(blamed.is_empty(), "silence is no evidence: {blamed:?}");
     cluster.hub.clear_rule();
 
@@ -407,19 +407,19 @@ async fn withheld_partial_signature_delays_briefly_and_malformed_one_is_blamed()
         loop {
             let Some(Event::Frame { bytes, .. }) = raw.events.recv().await else { continue };
             let Ok(frame) = Frame::parse(bytes) else { continue };
-            let Ok((topic, message)) = wire::open_first(&frame, raw.me, coordinator) else {
+            let Ok((header, message)) = wire::open_first(&frame, raw.me, coordinator) else {
                 continue;
             };
             match message {
                 Message::AskNonces { count, .. } => {
-                    let share = raw.holding.share().unwrap();
+                    let share = raw.share_state.share().unwrap();
                     let told = pool.issue(&share, usize::from(count), &rand::random());
-                    raw.send(coordinator, &topic, &Message::Nonces(Blob(Commitment::concat(&told))));
+                    raw.send(coordinator, &header, &Message::Nonces(Blob(Commitment::concat(&told))));
                 }
                 Message::Sign(_) => {
                     hub.attach(&other);
                     let share = Message::Share { answer: Blob(vec![2; 97]), next: Blob(Vec::new()) };
-                    raw.send(coordinator, &topic, &share);
+                    raw.send(coordinator, &header, &share);
                     return raw.me;
                 }
                 _ => {}
@@ -430,7 +430,7 @@ async fn withheld_partial_signature_delays_briefly_and_malformed_one_is_blamed()
         .await;
     let took = sign(&wallet, spend(coins[2])).await.unwrap();
     let liar = liar.await.unwrap();
-    let blamed = accusations(&holding(&cluster, 0)).unwrap();
+    let blamed = accusations(&share_state(&cluster, 0)).unwrap();
     assert!(blamed.iter().any(|row| row.member == liar && row.kind == "malformed" && !row.evidence.is_empty()));
     println!("beside garbage: {took:?}");
     assert!(took < Duration::from_millis(1_500), "{took:?}");

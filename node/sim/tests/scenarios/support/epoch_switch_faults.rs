@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use keyless_cosigner::wire::{self, Blob, Message, Outcome, Topic};
+use keyless_cosigner::wire::{self, Blob, Message, Outcome, SessionHeader};
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_p2p::cosigners::{Carrier, PeerId};
 use keyless_sim::cluster::{Cluster, Node};
@@ -197,7 +197,7 @@ impl Case {
 
 fn kind_of(message: &Message) -> Option<MessageKind> {
     Some(match message {
-        Message::Redeal(_) => MessageKind::Proposal,
+        Message::Reshare(_) => MessageKind::Proposal,
         Message::Join(_) => MessageKind::Join,
         Message::Begin(_) => MessageKind::Begin,
         Message::Protocol(bodies) if bodies.iter().any(|body| body.0.first() == Some(&CERTIFICATE)) => {
@@ -360,12 +360,12 @@ impl FaultInjector {
             return Fate::Deliver;
         }
         let edge = self.place(from).zip(self.place(to));
-        let (Some(edge), Some((topic, message))) = (edge, opened(from, to, bytes)) else { return Fate::Deliver };
-        if matches!(message, Message::Redeal(_)) {
-            self.ceremonies.insert(topic.session);
+        let (Some(edge), Some((header, message))) = (edge, opened(from, to, bytes)) else { return Fate::Deliver };
+        if matches!(message, Message::Reshare(_)) {
+            self.ceremonies.insert(header.session);
         }
         // Signing sessions use some of the same message kinds.
-        let is_ours = self.ceremonies.contains(&topic.session);
+        let is_ours = self.ceremonies.contains(&header.session);
         let kind = kind_of(&message).filter(|kind| is_ours || kind.has_own_session());
         self.is_ending |= kind == Some(MessageKind::Certificate);
         // Inject nothing yet: the ceremony would not start if keys were withheld or falsified.
@@ -376,7 +376,7 @@ impl FaultInjector {
             && let Some(lie) = self.lie(&message, is_ours && kind.is_none())
         {
             self.caught.lock().unwrap().lies += 1;
-            self.say(edge, &topic, &lie);
+            self.say(edge, &header, &lie);
             // A false claim that the share is stored accompanies the real message. The other lies replace it.
             return if lie == Message::Stored { Fate::Deliver } else { Fate::Drop };
         }
@@ -403,7 +403,7 @@ impl FaultInjector {
                 Fate::Hold
             }
             FaultKind::Replayed => {
-                self.replay(edge, &topic.session);
+                self.replay(edge, &header.session);
                 Fate::Deliver
             }
             FaultKind::Lost
@@ -426,9 +426,9 @@ impl FaultInjector {
         }
     }
 
-    fn say(&mut self, edge: (usize, usize), topic: &Topic, message: &Message) {
+    fn say(&mut self, edge: (usize, usize), header: &SessionHeader, message: &Message) {
         let (from, to) = (&self.parties[edge.0].identity, self.parties[edge.1].identity.member_id());
-        let frame = wire::seal(from, topic, 0, to, message).unwrap();
+        let frame = wire::seal(from, header, 0, to, message).unwrap();
         self.post(edge, frame);
     }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bitcoin::absolute::LockTime;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, transaction};
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::wire::{self, Frame, Message, Topic};
+use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
 use keyless_p2p::cosigners::memory::{Hub, Memory};
 use keyless_p2p::cosigners::{Carrier, Event, Events, PeerId, peer_id_of, public_key_of};
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT};
@@ -70,23 +70,23 @@ impl ScriptedPeer {
         SessionId::opened_by(&self.me, rand::random())
     }
 
-    pub fn send(&self, to: MemberId, topic: &Topic, message: &Message) {
-        let frame = wire::seal(&self.identity, topic, 0, to, message).unwrap();
+    pub fn send(&self, to: MemberId, header: &SessionHeader, message: &Message) {
+        let frame = wire::seal(&self.identity, header, 0, to, message).unwrap();
         let _ = self.carrier.send(&peer_id_of(to.0), frame);
     }
 
     /// Returns the next message of a session, dropping messages of other sessions.
-    pub async fn next_in_session(&mut self, topic: &Topic) -> Message {
+    pub async fn next_in_session(&mut self, header: &SessionHeader) -> Message {
         let timeout = self.reply_timeout;
         let wait = async {
             loop {
                 let Some(Event::Frame { from, bytes }) = self.events.recv().await else { continue };
                 let Ok(frame) = Frame::parse(bytes) else { continue };
-                if frame.opens || frame.session != topic.session {
+                if frame.opens || frame.session != header.session {
                     continue;
                 }
                 let from = MemberId(public_key_of(&from).unwrap());
-                if let Ok(message) = wire::open(&frame.envelope, self.me, from, topic) {
+                if let Ok(message) = wire::open(&frame.envelope, self.me, from, header) {
                     return message;
                 }
             }
@@ -95,37 +95,37 @@ impl ScriptedPeer {
     }
 
     /// Returns the messages received so far in the given sessions, in any order.
-    pub async fn heard(&mut self, topics: &[Topic]) -> Vec<Message> {
+    pub async fn heard(&mut self, topics: &[SessionHeader]) -> Vec<Message> {
         let mut heard = Vec::new();
         while let Ok(Some(event)) = tokio::time::timeout(Duration::from_millis(100), self.events.recv()).await {
             let Event::Frame { from, bytes } = event else { continue };
             let Ok(frame) = Frame::parse(bytes) else { continue };
             let from = MemberId(public_key_of(&from).unwrap());
-            let topic = topics.iter().find(|topic| topic.session == frame.session && !frame.opens);
-            heard.extend(topic.and_then(|topic| wire::open(&frame.envelope, self.me, from, topic).ok()));
+            let header = topics.iter().find(|header| header.session == frame.session && !frame.opens);
+            heard.extend(header.and_then(|header| wire::open(&frame.envelope, self.me, from, header).ok()));
         }
         heard
     }
 
     /// Waits for another member to abort the session, and returns the reason.
-    pub async fn wait_for_refusal(&mut self, topic: &Topic) -> String {
+    pub async fn wait_for_refusal(&mut self, header: &SessionHeader) -> String {
         loop {
-            if let Message::Refuse(refusal) = self.next_in_session(topic).await {
+            if let Message::Refuse(refusal) = self.next_in_session(header).await {
                 return refusal.to_string();
             }
         }
     }
 
-    pub async fn ask_in(&mut self, topic: &Topic, to: MemberId, message: &Message) -> Message {
-        self.send(to, topic, message);
-        self.next_in_session(topic).await
+    pub async fn ask_in(&mut self, header: &SessionHeader, to: MemberId, message: &Message) -> Message {
+        self.send(to, header, message);
+        self.next_in_session(header).await
     }
 }
 
 /// A cluster member driven by a test, with access to its share.
 pub struct ScriptedMember {
     pub voice: ScriptedPeer,
-    pub holding: Holding,
+    pub share_state: EpochState,
     _dir: TempDir,
 }
 
@@ -155,18 +155,18 @@ impl ScriptedMember {
         drop(manager);
         // A remaining task of the stopped node may still have the database open.
         let db = open_when_free(&Disk, &dir.join("db"), WAIT_TIMEOUT).await.unwrap();
-        let holding = Holding::open("w", &dir, db, &seal_key, me).unwrap();
-        Self { voice: ScriptedPeer::of(&cluster.hub, &options), holding, _dir: kept }
+        let share_state = EpochState::open("w", &dir, db, &seal_key, me).unwrap();
+        Self { voice: ScriptedPeer::of(&cluster.hub, &options), share_state, _dir: kept }
     }
 
     /// Returns the header for a new session on the wallet.
-    pub fn topic(&self) -> Topic {
-        Topic { wallet: self.holding.wallet(), epoch: self.holding.epoch(), session: self.fresh() }
+    pub fn header(&self) -> SessionHeader {
+        SessionHeader { wallet: self.share_state.wallet(), epoch: self.share_state.epoch(), session: self.fresh() }
     }
 
     /// Sends a request in a new session and returns the response.
     pub async fn ask(&mut self, to: MemberId, message: &Message) -> Message {
-        let topic = self.topic();
-        self.ask_in(&topic, to, message).await
+        let header = self.header();
+        self.ask_in(&header, to, message).await
     }
 }

@@ -30,7 +30,7 @@ use crate::reshare::missed_membership_change::{
 };
 use crate::reshare::new_members::configure_cosigners;
 use crate::reshare::share_lifecycle::{lose_a_disk, with_a_lost_disk};
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 
 fn is_in_ceremony(core: &Cosigner) -> bool {
     core.sessions().iter().any(|row| row.kind.is_ceremony())
@@ -101,7 +101,7 @@ async fn keygen_leaves_a_concurrently_created_database_untouched() {
 #[keyless_sim::test]
 async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     let cluster = Cluster::with_wallet(3).await;
-    let (core, id) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), holding(&cluster, 2).wallet());
+    let (core, id) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), share_state(&cluster, 2).wallet());
     let last = cluster.nodes[2].options.identity.peer_id();
     let (signed, (told, mut let_go)) = (Arc::new(Mutex::new(BTreeSet::new())), mpsc::unbounded_channel());
     let (others, mut once) = (Arc::clone(&signed), Some(Arc::clone(&core)));
@@ -119,7 +119,7 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
             let releases = Arc::clone(&core);
             let mut release = Box::pin(async move { releases.release(id).await });
             assert!(release.as_mut().now_or_never().is_none(), "the release waits for the ceremony");
-            assert!(core.holding(&id).is_none());
+            assert!(core.state(&id).is_none());
             told.send(tokio::spawn(release)).unwrap();
         }
         Fate::Deliver
@@ -130,7 +130,7 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     cluster.hub.release();
     assert_eq!(refresh.await.unwrap().unwrap().epoch, 1);
     let_go.try_recv().unwrap().await.unwrap();
-    assert!(core.holding(&id).is_none());
+    assert!(core.state(&id).is_none());
     drop(core);
     cluster.shutdown().await;
 }
@@ -203,12 +203,12 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
     leave_pending_share(&cluster, next.clone()).await;
 
     // Each maintenance pass starts with wallet `a`, whose query goes unanswered for two seconds.
-    let other = cluster.nodes[0].manager.core().unwrap().holding_named("a").unwrap().wallet();
+    let other = cluster.nodes[0].manager.core().unwrap().state_by_name("a").unwrap().wallet();
     let [asked, joins] = [0, 3].map(|index| cluster.nodes[index].options.identity.peer_id());
     let (looks, is_held) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(true)));
     let (counted, holds) = (Arc::clone(&looks), Arc::clone(&is_held));
     cluster.hub.set_rule(move |from, to, bytes| match opened(from, to, bytes) {
-        Some((topic, message)) if *from == joins && topic.wallet == other => {
+        Some((header, message)) if *from == joins && header.wallet == other => {
             counted.fetch_add(usize::from(*to == asked && message == Message::AskKeys), Ordering::Relaxed);
             Fate::Drop
         }
@@ -226,10 +226,10 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
     next_look().await;
     is_held.store(false, Ordering::Relaxed);
     cluster.hub.release();
-    until("that one is in force", || core.holding_named("w").is_some()).await;
-    let opened = holding(&cluster, 3);
+    until("that one is in force", || core.state_by_name("w").is_some()).await;
+    let opened = share_state(&cluster, 3);
     next_look().await;
-    assert!(Arc::ptr_eq(opened.guard(), holding(&cluster, 3).guard()));
+    assert!(Arc::ptr_eq(opened.enforcer(), share_state(&cluster, 3).enforcer()));
     reshare.await.unwrap().unwrap();
     drop((opened, core));
     cluster.shutdown().await;
@@ -252,9 +252,9 @@ async fn wallet_loads_later_if_its_name_was_locked_when_the_share_arrived() {
     let unload = tokio::spawn(async move { unloads.unload("w", None).await });
     until("it is being unloaded", || manager.list().is_empty()).await;
 
-    let share = holding(&cluster, 2);
+    let share = share_state(&cluster, 2);
     share.db().write(Batch::new().put(Family::Claims, b"joining".as_slice(), []), Sync::Yes).unwrap();
-    manager.wallet_made(&share).await;
+    manager.wallet_created(&share).await;
     assert!(manager.list().is_empty() && !unload.is_finished());
     cluster.chain.hold_blocks(false);
     payment.await.unwrap().unwrap();
@@ -278,7 +278,7 @@ async fn repair_waiting_for_wallet_load_does_not_delay_shutdown() {
     let manager = Arc::clone(&node.manager);
     let repair = tokio::spawn(async move { manager.repair_share("w", None).await });
     let core = Arc::clone(node.manager.core().unwrap());
-    until("the share has arrived", || core.holding_named("w").is_some()).await;
+    until("the share has arrived", || core.state_by_name("w").is_some()).await;
     // The repair call polls once a second for the share.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(!repair.is_finished(), "the call waits for the wallet");

@@ -5,10 +5,10 @@ use keyless_cosigner::share::pending::stored_acknowledgements;
 use std::sync::Arc;
 
 use bitcoin::Amount;
-use keyless_cosigner::Holding;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::{reshare, rollback, status};
 use keyless_cosigner::share::blame;
-use keyless_cosigner::wire::{Topic, idempotency};
+use keyless_cosigner::wire::{SessionHeader, idempotency};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::Cluster;
 use tss_wallet::store::{Batch, Sync};
@@ -16,23 +16,23 @@ use tss_wallet::{Epoch, Family, SessionId, SigningIdentity};
 
 use crate::idempotency::idempotent_payments::pay;
 use crate::policy::enforcement::funded;
-use crate::rollback::detection::holding;
+use crate::rollback::detection::share_state;
 use crate::support::log_capture::Log;
 
 const GARBAGE: &[u8] = &[0xff];
 
-fn damage(held: &Holding, family: Family, key: &[u8]) {
+fn damage(held: &EpochState, family: Family, key: &[u8]) {
     held.db().write(Batch::new().put(family, key, GARBAGE), Sync::No).unwrap();
 }
 
 /// Checks that the damaged row is still on disk, and removes it.
-fn remove(held: &Holding, family: Family, key: &[u8]) {
+fn remove(held: &EpochState, family: Family, key: &[u8]) {
     assert_eq!(held.db().get(family, key).unwrap().as_deref(), Some(GARBAGE), "{}", key.escape_ascii());
     held.db().write(Batch::new().delete(family, key), Sync::No).unwrap();
 }
 
 #[track_caller]
-fn assert_explains(error: &str, held: &Holding, row: &str) {
+fn assert_explains(error: &str, held: &EpochState, row: &str) {
     for part in [held.dir().to_str().unwrap(), row, "restorewallet", "repairshare"] {
         assert!(error.contains(part), "{part:?} is missing in: {error}");
     }
@@ -41,7 +41,7 @@ fn assert_explains(error: &str, held: &Holding, row: &str) {
 #[keyless_sim::test]
 async fn a_wallet_does_not_load_with_an_unreadable_payment_or_ledger_row() {
     let cluster = Cluster::with_wallet(2).await;
-    let (manager, held) = (&cluster.nodes[0].manager, holding(&cluster, 0));
+    let (manager, held) = (&cluster.nodes[0].manager, share_state(&cluster, 0));
     let rows: [(Family, &[u8], &str); 2] = [
         (Family::Claims, b"half-signed/\x00\x07", "a partially signed payment cannot be read (row half-signed/0007)"),
         (Family::Label, b"script", "one of its label rows"),
@@ -60,9 +60,9 @@ async fn a_wallet_does_not_load_with_an_unreadable_payment_or_ledger_row() {
 #[keyless_sim::test]
 async fn a_share_does_not_open_with_an_unreadable_promise() {
     let cluster = Cluster::with_wallet(2).await;
-    let (node, held) = (&cluster.nodes[0], holding(&cluster, 0));
+    let (node, held) = (&cluster.nodes[0], share_state(&cluster, 0));
     let (seal_key, me) = (node.options.files.seal_key(), node.manager.core().unwrap().me());
-    let open = || Holding::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
+    let open = || EpochState::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
     let rows: [(Family, &[u8], &str); 7] = [
         (Family::Claims, b"fence/3/of/\x01", "row fence/3/of/01"),
         (Family::Claims, b"fence/3/replaced/\x01", "row fence/3/replaced/01"),
@@ -86,11 +86,11 @@ async fn a_share_does_not_open_with_an_unreadable_promise() {
 async fn an_unreadable_idempotency_record_stops_a_second_payment() {
     let (cluster, wallets) = funded().await;
     let key = [b"payment/".as_slice(), &idempotency::digest("invoice 7")].concat();
-    damage(&holding(&cluster, 0), Family::Claims, &key);
+    damage(&share_state(&cluster, 0), Family::Claims, &key);
     let error = pay(&wallets[0], Amount::ONE_BTC).await.unwrap_err();
-    assert_explains(&error.message, &holding(&cluster, 0), "a payment cannot be read (row payment/");
+    assert_explains(&error.message, &share_state(&cluster, 0), "a payment cannot be read (row payment/");
     // The coordinator has no record of the key, and the only other signers cannot read theirs.
-    damage(&holding(&cluster, 2), Family::Claims, &key);
+    damage(&share_state(&cluster, 2), Family::Claims, &key);
     let error = pay(&wallets[1], Amount::ONE_BTC).await.unwrap_err();
     assert!(error.message.contains("a payment cannot be read"), "{error}");
     assert_eq!(cluster.chain.mempool_len(), 0);
@@ -102,15 +102,15 @@ async fn an_unreadable_idempotency_record_stops_a_second_payment() {
 async fn a_member_does_not_vouch_for_a_wallet_with_an_unreadable_counter_or_pending_epoch() {
     let log = Log::listen();
     let cluster = Cluster::with_wallet(2).await;
-    let (held, asker) = (holding(&cluster, 0), cluster.nodes[1].manager.core().unwrap());
-    let unready = async || status::unready(asker, &holding(&cluster, 1)).await;
+    let (held, asker) = (share_state(&cluster, 0), cluster.nodes[1].manager.core().unwrap());
+    let unready = async || status::unready(asker, &share_state(&cluster, 1)).await;
     let counter = [b"fence/3/of/".as_slice(), asker.me().as_bytes()].concat();
     for (family, key, what) in
         [(Family::Claims, counter.as_slice(), "signing counter"), (Family::Share, b"pending/public", "pending epoch")]
     {
         assert!(unready().await.is_empty());
         damage(&held, family, key);
-        assert!(rollback::of(&held, &asker.me()).is_err() || reshare::taken(&held).is_err());
+        assert!(rollback::peer_counter(&held, &asker.me()).is_err() || reshare::taken(&held).is_err());
         assert_eq!(unready().await.len(), 1);
         assert!(log.count(what) > 0, "{what}");
         remove(&held, family, key);
@@ -123,7 +123,7 @@ async fn a_member_does_not_vouch_for_a_wallet_with_an_unreadable_counter_or_pend
 async fn unreadable_informational_rows_are_logged_and_kept() {
     let log = Log::listen();
     let cluster = Cluster::with_wallet(2).await;
-    let (manager, held) = (&cluster.nodes[0].manager, holding(&cluster, 0));
+    let (manager, held) = (&cluster.nodes[0].manager, share_state(&cluster, 0));
     let keys = ["later/1", "blame/1", "kept", "dealers/1"];
     keys.iter().for_each(|key| damage(&held, Family::Claims, key.as_bytes()));
 
@@ -134,8 +134,8 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     // A peer outside the roster is looked up among the dealers.
     let core = manager.core().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();
-    let topic = Topic { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
-    reshare::asked_for_keys(core, stranger, topic);
+    let header = SessionHeader { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
+    reshare::on_ask_keys(core, stranger, header);
 
     for key in keys {
         assert!(log.count(&format!("cannot be read (row {key})")) > 0, "{key}");

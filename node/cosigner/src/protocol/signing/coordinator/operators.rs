@@ -11,49 +11,53 @@ use tss_wallet::{MemberId, SessionId};
 use crate::env::{Instant, sleep};
 use crate::error::{Missing, MissingList, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
-use crate::protocol::signing::coordinator::selection::Field;
+use crate::protocol::signing::coordinator::selection::Selection;
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
-use crate::session::channel::{Heard, Link};
+use crate::session::channel::{Received, Session};
 use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
 use crate::wire::refusal::Refusal;
-use crate::wire::{Message, Topic};
+use crate::wire::{Message, SessionHeader};
 
 impl Request<'_> {
     /// Authorizes the request on this node, waiting for its operator if the policy requires approval.
     pub(crate) async fn own_decision(&self) -> Result<Allowed, QuorumError> {
         loop {
-            match authorize::decide(self.core, self.holding, &self.asking(None), &self.checked).await {
+            match authorize::decide(self.cx, self.share_state, &self.asking(None), &self.checked).await {
                 Ok(allowed) => return Ok(allowed),
                 Err(Refusal::NeedsApproval) => {
-                    let me = Missing::refused(self.core.me(), &Refusal::NeedsApproval);
+                    let me = Missing::refused(self.cx.me(), &Refusal::NeedsApproval);
                     let missing = MissingList(vec![me]);
-                    self.wait(OWN_APPROVAL_POLL, [self.core.me()], &missing).await?;
+                    self.wait(OWN_APPROVAL_POLL, [self.cx.me()], &missing).await?;
                 }
                 // With too few members to compare signing counters with, there are also too few to sign, which is the
                 // more useful error.
-                Err(Refusal::NotCompared) if !self.has_partners() => return Err(self.not_enough(&Field::default())),
+                Err(Refusal::NotCompared) if !self.has_partners() => return Err(self.not_enough(&Selection::default())),
                 Err(refusal) => return Err(QuorumError::OwnRefusal(refusal)),
             }
         }
     }
 
     fn has_partners(&self) -> bool {
-        let online = self.holding.others().filter(|member| self.core.peers.is_online(member)).count();
-        online >= usize::from(self.holding.threshold()).saturating_sub(1)
+        let online = self.share_state.others().filter(|member| self.cx.peers.is_online(member)).count();
+        online >= usize::from(self.share_state.threshold()).saturating_sub(1)
     }
 
     /// Called when no other member can sign. Waits until an operator may have answered, then makes the members eligible
     /// again.
-    pub(crate) async fn wait_for_answers(&self, field: &mut Field, error: QuorumError) -> Result<(), QuorumError> {
+    pub(crate) async fn wait_for_answers(
+        &self,
+        selection: &mut Selection,
+        error: QuorumError,
+    ) -> Result<(), QuorumError> {
         let missing = match error {
             // A Byzantine member that uses up the signing timeout must not shorten the time for approval.
             QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing,
             // The operator may be about to unlock the share again.
-            QuorumError::Locked => MissingList(vec![Missing::refused(self.core.me(), &Refusal::Locked)]),
+            QuorumError::Locked => MissingList(vec![Missing::refused(self.cx.me(), &Refusal::Locked)]),
             error => return Err(error),
         };
-        self.wait(APPROVAL_POLL, field.asked().iter().copied(), &missing).await?;
-        field.again();
+        self.wait(APPROVAL_POLL, selection.asked().iter().copied(), &missing).await?;
+        selection.again();
         self.last_taken.set(None);
         self.later.set(false);
         Ok(())
@@ -84,31 +88,34 @@ impl Request<'_> {
         asked: impl IntoIterator<Item = MemberId>,
         missing: &MissingList,
     ) -> Result<(), QuorumError> {
-        let Self { core, holding, .. } = *self;
+        let Self { cx, share_state, .. } = *self;
         let now = Instant::now();
         if now >= self.answers_by {
             let seconds = self.terms.approval_seconds;
             return Err(QuorumError::NotApproved { seconds, missing: missing.clone() });
         }
-        let topic =
-            Topic { wallet: holding.wallet(), epoch: holding.epoch(), session: SessionId(self.checked.request) };
-        let mut info = self.session_info(&topic);
+        let header = SessionHeader {
+            wallet: share_state.wallet(),
+            epoch: share_state.epoch(),
+            session: SessionId(self.checked.request),
+        };
+        let mut info = self.session_info(&header);
         info.expires = info.started.saturating_add(self.answers_by.saturating_duration_since(now).as_secs());
         let until = self.answers_by.min(now + poll);
-        let Ok(inbox) = core.sessions.open(info) else {
+        let Ok(inbox) = cx.sessions.open(info) else {
             // A member that was asked also knows this id and may have taken it. Then no reports are received, and all
             // members are polled again.
             sleep(until.saturating_duration_since(now)).await;
             self.deadline.set(Instant::now() + self.time);
-            return if core.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
+            return if cx.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
         };
-        let link = Link::new(&core.peers, topic, inbox, holding.others());
-        link.note(FOR_APPROVAL, asked);
+        let channel = Session::new(&cx.peers, header, inbox, share_state.others());
+        channel.set_state(FOR_APPROVAL, asked);
         let stopped = loop {
-            match link.next(until).await {
-                Heard::Message(_, Message::Answered) | Heard::Deadline => break false,
-                Heard::Stop => break true,
-                Heard::Message(..) | Heard::Down(_) => {}
+            match channel.next(until).await {
+                Received::Message(_, Message::Answered) | Received::Deadline => break false,
+                Received::Stop => break true,
+                Received::Message(..) | Received::Down(_) => {}
             }
         };
         self.deadline.set(Instant::now() + self.time);
@@ -117,13 +124,13 @@ impl Request<'_> {
 
     /// Withdraws the approval requests before other coins are selected. An operator who approved both transactions
     /// would have authorized two payments.
-    pub(crate) fn withdraw_questions(&self, field: &Field) {
-        if !field.asks() && self.waited.get().is_zero() {
+    pub(crate) fn withdraw_questions(&self, selection: &Selection) {
+        if !selection.asks() && self.waited.get().is_zero() {
             return;
         }
-        for member in self.holding.others() {
-            let topic = self.core.peers.fresh_topic(self.holding.wallet(), self.holding.epoch());
-            self.core.peers.send(&topic, 0, member, &Message::Withdrawn(self.checked.request));
+        for member in self.share_state.others() {
+            let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
+            self.cx.peers.send(&header, 0, member, &Message::Withdrawn(self.checked.request));
         }
     }
 }

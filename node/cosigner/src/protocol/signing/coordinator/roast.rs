@@ -16,15 +16,15 @@ use crate::env::{Instant, entropy};
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
-use crate::protocol::signing::coordinator::selection::{Fault, Field};
+use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::signer::{members_of, note_failure, sign_items};
-use crate::session::attempts::{Heard, Lines};
+use crate::session::attempts::{Attempts, Received};
 use crate::session::table::SessionInfo;
 use crate::timeouts::{
     BUSY_BACKOFF, PER_ACTIVE_SESSION, ROAST_HEDGE, ROAST_HEDGE_PER_ITEM, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM,
 };
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message, SignRequest, SignerNonces, Topic};
+use crate::wire::{Blob, Message, SessionHeader, SignRequest, SignerNonces};
 
 /// How often in one request a member may report that it does not know its own nonces (because it restarted or had too
 /// many).
@@ -40,7 +40,7 @@ struct Run<'a> {
     request: &'a Request<'a>,
     allowed: &'a Allowed,
     machine: Roast,
-    lines: Lines<'a>,
+    channels: Attempts<'a>,
     /// The request's first session, used for commitment requests and for the first attempt.
     home: SessionId,
     attempts: Vec<Begun>,
@@ -59,17 +59,21 @@ struct Run<'a> {
 
 impl Request<'_> {
     /// Signs with the members that answer first. An error for too few members may clear once operators have answered.
-    pub(crate) async fn roast(&self, field: &mut Field, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
+    pub(crate) async fn roast(
+        &self,
+        selection: &mut Selection,
+        allowed: &Allowed,
+    ) -> Result<Vec<Signature>, QuorumError> {
         let internal = |error: SignError| QuorumError::Internal(error.to_string());
         let machine = Roast::new(self.share()?, sign_items(&self.checked)).map_err(internal)?;
-        let home = self.core.peers.fresh_session();
-        let lines = Lines::new(&self.core.peers, &self.core.sessions, self.holding.public(), self.info(home))
+        let home = self.cx.peers.fresh_session();
+        let channels = Attempts::new(&self.cx.peers, &self.cx.sessions, self.share_state.public(), self.info(home))
             .map_err(|_| QuorumError::Busy)?;
         let mut run = Run {
             request: self,
             allowed,
             machine,
-            lines,
+            channels,
             home,
             attempts: Vec::new(),
             asked: BTreeMap::new(),
@@ -79,50 +83,50 @@ impl Request<'_> {
             used: false,
             full_until: None,
         };
-        let result = run.drive(field).await;
+        let result = run.drive(selection).await;
         run.end(result)
     }
 
     fn info(&self, session: SessionId) -> SessionInfo {
-        let topic = Topic { wallet: self.holding.wallet(), epoch: self.holding.epoch(), session };
-        self.session_info(&topic)
+        let header = SessionHeader { wallet: self.share_state.wallet(), epoch: self.share_state.epoch(), session };
+        self.session_info(&header)
     }
 }
 
 impl Run<'_> {
     /// Returns the signatures and the session that produced them.
-    async fn drive(&mut self, field: &mut Field) -> Result<(SessionId, Vec<Signature>), QuorumError> {
+    async fn drive(&mut self, selection: &mut Selection) -> Result<(SessionId, Vec<Signature>), QuorumError> {
         loop {
             let now = Instant::now();
             if now >= self.request.deadline.get() {
-                return Err(self.request.timed_out(field));
+                return Err(self.request.timed_out(selection));
             }
-            self.tire_of(now, field);
+            self.drop_silent(now, selection);
             if self.is_due(now) {
-                let order = self.fill(now, field)?;
-                self.begin(now, &order, field)?;
+                let order = self.fill(now, selection)?;
+                self.begin(now, &order, selection)?;
             }
             if self.is_hopeless() {
-                return Err(self.request.not_enough(field));
+                return Err(self.request.not_enough(selection));
             }
-            match self.lines.next(self.wake(now)).await {
-                Heard::Message(session, from, message) => {
-                    if let Some(signatures) = self.hear(session, from, *message, field).await? {
+            match self.channels.next(self.wake(now)).await {
+                Received::Message(session, from, message) => {
+                    if let Some(signatures) = self.on_message(session, from, *message, selection).await? {
                         return Ok((session, signatures));
                     }
                 }
-                Heard::Down(member) => self.gone(member, field),
-                Heard::Stop => return Err(QuorumError::Stopped),
-                Heard::Deadline => {}
+                Received::Down(member) => self.gone(member, selection),
+                Received::Stop => return Err(QuorumError::Stopped),
+                Received::Deadline => {}
             }
         }
     }
 
     /// Handles a disconnect. Answers that the member has already sent remain valid.
-    fn gone(&mut self, member: MemberId, field: &mut Field) {
-        let Some(party) = self.request.holding.index_of(&member) else { return };
+    fn gone(&mut self, member: MemberId, selection: &mut Selection) {
+        let Some(party) = self.request.share_state.index_of(&member) else { return };
         if self.asked.contains_key(&member) || !self.machine.wants(party) {
-            self.leave_out(member, self.request.core.peers.unreachable(member), Fault::Gone, field);
+            self.leave_out(member, self.request.cx.peers.unreachable(member), Fault::Gone, selection);
         }
     }
 
@@ -140,7 +144,7 @@ impl Run<'_> {
 
     /// Scales a timeout by the number of items and by the active sessions that share this member's CPU.
     fn grown(&self, base: Duration, per_item: Duration) -> Duration {
-        base + per_item * self.count() + PER_ACTIVE_SESSION * self.lines.others_at_work(&self.waited_for())
+        base + per_item * self.count() + PER_ACTIVE_SESSION * self.channels.other_active_sessions(&self.waited_for())
     }
 
     fn hedge(&self) -> Duration {
@@ -178,11 +182,11 @@ impl Run<'_> {
     }
 
     fn members(&self, parties: &[PartyIndex]) -> Vec<MemberId> {
-        members_of(self.request.holding, parties)
+        members_of(self.request.share_state, parties)
     }
 
     /// Sets aside members that have been silent for too long. They are asked again when no other member is left.
-    fn tire_of(&mut self, now: Instant, field: &mut Field) {
+    fn drop_silent(&mut self, now: Instant, selection: &mut Selection) {
         let pause = self.pause();
         let mut silent: Vec<MemberId> = Vec::new();
         for begun in std::mem::take(&mut self.attempts) {
@@ -197,9 +201,9 @@ impl Run<'_> {
         silent.extend(overdue);
         for member in silent {
             self.asked.remove(&member);
-            self.request.core.peers.suspect(member);
-            tracing::warn!(wallet = self.request.holding.name(), %member, "signer replaced (does not answer)");
-            field.leave_out(Missing::silent(member), Fault::Silent);
+            self.request.cx.peers.suspect(member);
+            tracing::warn!(wallet = self.request.share_state.name(), %member, "signer replaced (does not answer)");
+            selection.leave_out(Missing::silent(member), Fault::Silent);
         }
         self.later.retain(|_, until| *until > now);
         self.full_until = self.full_until.filter(|until| *until > now);
@@ -210,24 +214,24 @@ impl Run<'_> {
         self.tell_signers(session, &Message::Refuse(Refusal::Aborted("the attempt failed".to_owned())));
         self.machine.give_up(session);
         if session != self.home {
-            self.lines.close(&session);
+            self.channels.close(&session);
         }
     }
 
     fn tell_signers(&self, session: SessionId, message: &Message) {
-        for member in self.signers_of(session).into_iter().filter(|member| *member != self.request.core.me()) {
-            self.lines.send(session, member, message);
+        for member in self.signers_of(session).into_iter().filter(|member| *member != self.request.cx.me()) {
+            self.channels.send(session, member, message);
         }
     }
 
     /// Gathers commitments for one attempt, from the stock or by asking. Returns the members in order of preference.
-    fn fill(&mut self, now: Instant, field: &mut Field) -> Result<Vec<MemberId>, QuorumError> {
-        let Request { core, holding, .. } = *self.request;
-        let (candidates, _) = self.request.candidates(field, &[]);
-        let order = field.order(candidates);
+    fn fill(&mut self, now: Instant, selection: &mut Selection) -> Result<Vec<MemberId>, QuorumError> {
+        let Request { cx, share_state, .. } = *self.request;
+        let (candidates, _) = self.request.candidates(selection, &[]);
+        let order = selection.order(candidates);
         let items = self.request.checked.items.len();
         // Do not count on members that have become unavailable since they answered.
-        let there: Vec<_> = order.iter().filter_map(|member| holding.index_of(member)).collect();
+        let there: Vec<_> = order.iter().filter_map(|member| share_state.index_of(member)).collect();
         for gone in self.machine.ready().filter(|party| !there.contains(party)).collect::<Vec<_>>() {
             self.machine.ask_again(gone);
         }
@@ -235,22 +239,22 @@ impl Run<'_> {
             if self.machine.ready().count() >= self.machine.needed() {
                 break;
             }
-            let Some(party) = holding.index_of(member).filter(|party| self.machine.wants(*party)) else { continue };
+            let Some(party) = share_state.index_of(member).filter(|party| self.machine.wants(*party)) else { continue };
             if self.asked.contains_key(member) || self.later.contains_key(member) {
                 continue;
             }
-            if let Some(commitments) = holding.nonces().draw(member, items) {
-                self.offer(*member, party, commitments, field)?;
+            if let Some(commitments) = share_state.nonces().draw(member, items) {
+                self.offer(*member, party, commitments, selection)?;
                 continue;
             }
             let ask = Message::AskNonces {
                 count: u16::try_from(items).unwrap_or(u16::MAX),
-                stock: holding.nonces().stock(member),
+                stock: share_state.nonces().stock(member),
             };
-            if self.lines.send(self.home, *member, &ask) {
+            if self.channels.send(self.home, *member, &ask) {
                 self.asked.insert(*member, now);
             } else {
-                self.leave_out(*member, core.peers.unreachable(*member), Fault::Gone, field);
+                self.leave_out(*member, cx.peers.unreachable(*member), Fault::Gone, selection);
             }
         }
         Ok(order)
@@ -261,84 +265,92 @@ impl Run<'_> {
         member: MemberId,
         party: PartyIndex,
         commitments: Vec<Commitment>,
-        field: &mut Field,
+        selection: &mut Selection,
     ) -> Result<(), QuorumError> {
         let session = self.machine.session_of(party).unwrap_or(self.home);
         match self.machine.offer(party, commitments) {
             Ok(_) => {
-                self.lines.progressed(&self.home);
+                self.channels.progressed(&self.home);
                 Ok(())
             }
-            Err(error) => self.blame(session, member, &error, field),
+            Err(error) => self.blame(session, member, &error, selection),
         }
     }
 
     /// Starts an attempt if enough members are ready.
-    fn begin(&mut self, now: Instant, order: &[MemberId], field: &mut Field) -> Result<(), QuorumError> {
-        let Request { core, holding, .. } = *self.request;
+    fn begin(&mut self, now: Instant, order: &[MemberId], selection: &mut Selection) -> Result<(), QuorumError> {
+        let Request { cx, share_state, .. } = *self.request;
         if self.machine.ready().count() < self.machine.needed() {
             return Ok(());
         }
-        let session = if self.used { core.peers.fresh_session() } else { self.home };
-        if self.used && self.lines.add(self.request.info(session)).is_err() {
+        let session = if self.used { cx.peers.fresh_session() } else { self.home };
+        if self.used && self.channels.add(self.request.info(session)).is_err() {
             // Running attempts continue in the meantime.
             self.full_until = Some(now + BUSY_BACKOFF);
             return Ok(());
         }
-        let preferred: Vec<PartyIndex> = order.iter().filter_map(|member| holding.index_of(member)).collect();
+        let preferred: Vec<PartyIndex> = order.iter().filter_map(|member| share_state.index_of(member)).collect();
         let Some(started) = self.machine.start(session, &preferred, &entropy::bytes()) else { return Ok(()) };
         self.used = true;
         let nonces = started.commitments.iter().map(|(party, list)| SignerNonces {
             commitments: Blob(Commitment::concat(list)),
-            stock: holding.public().roster.member(*party).map_or(0, |member| holding.nonces().stock(member)),
+            stock: share_state.public().roster.member(*party).map_or(0, |member| share_state.nonces().stock(member)),
         });
-        let patience = self.request.deadline.get().saturating_duration_since(now);
-        let request = self.request.sign_request(session, &started.signers, patience);
+        let timeout = self.request.deadline.get().saturating_duration_since(now);
+        let request = self.request.sign_request(session, &started.signers, timeout);
         let message = Message::Sign(SignRequest { nonces: nonces.collect(), ..request });
         let signers = self.members(&started.signers);
-        self.lines.show(&session, "signing", signers.clone(), signers.clone());
-        for member in signers.into_iter().filter(|member| *member != core.me()) {
-            if !self.lines.send(session, member, &message) {
-                self.leave_out(member, core.peers.unreachable(member), Fault::Gone, field);
+        self.channels.show(&session, "signing", signers.clone(), signers.clone());
+        for member in signers.into_iter().filter(|member| *member != cx.me()) {
+            if !self.channels.send(session, member, &message) {
+                self.leave_out(member, cx.peers.unreachable(member), Fault::Gone, selection);
             }
         }
         self.attempts.push(Begun { session, at: now });
         // Sync the decision to disk while the other signers compute.
-        authorize::settle(holding).map_err(QuorumError::OwnRefusal)?;
-        self.lines.progressed(&session);
+        authorize::sync(share_state).map_err(QuorumError::OwnRefusal)?;
+        self.channels.progressed(&session);
         self.machine.work(session).map_err(|error| QuorumError::Internal(error.to_string()))
     }
 
-    async fn hear(
+    async fn on_message(
         &mut self,
         session: SessionId,
         from: MemberId,
         message: Message,
-        field: &mut Field,
+        selection: &mut Selection,
     ) -> Result<Option<Vec<Signature>>, QuorumError> {
-        let Some(party) = self.request.holding.index_of(&from) else { return Ok(None) };
+        let Some(party) = self.request.share_state.index_of(&from) else { return Ok(None) };
         match message {
             Message::Nonces(told) if session == self.home && self.asked.remove(&from).is_some() => {
-                self.told(from, party, &told.0, field)?;
+                self.on_commitments(from, party, &told.0, selection)?;
             }
-            Message::Share { answer, next } => return self.answered(session, from, &answer.0, &next.0, field).await,
-            Message::Refuse(refusal) => self.refused(session, from, party, refusal, field)?,
+            Message::Share { answer, next } => {
+                return self.answered(session, from, &answer.0, &next.0, selection).await;
+            }
+            Message::Refuse(refusal) => self.refused(session, from, party, refusal, selection)?,
             _ => {}
         }
         Ok(None)
     }
 
     /// Handles a member's nonce commitments.
-    fn told(&mut self, from: MemberId, party: PartyIndex, told: &[u8], field: &mut Field) -> Result<(), QuorumError> {
-        let nonces = self.request.holding.nonces();
+    fn on_commitments(
+        &mut self,
+        from: MemberId,
+        party: PartyIndex,
+        told: &[u8],
+        selection: &mut Selection,
+    ) -> Result<(), QuorumError> {
+        let nonces = self.request.share_state.nonces();
         let Some(told) = Commitment::parse_all(told) else {
-            return self.blame(self.home, from, &SignError::Malformed { culprit: party }, field);
+            return self.blame(self.home, from, &SignError::Malformed { culprit: party }, selection);
         };
         match nonces.learn_and_draw(from, told, self.request.checked.items.len()) {
-            Some(commitments) => self.offer(from, party, commitments, field),
+            Some(commitments) => self.offer(from, party, commitments, selection),
             None => {
                 let refusal = Refusal::Malformed("too few nonces".to_owned());
-                self.leave_out(from, Missing::refused(from, &refusal), Fault::Wrong, field);
+                self.leave_out(from, Missing::refused(from, &refusal), Fault::Wrong, selection);
                 Ok(())
             }
         }
@@ -350,35 +362,35 @@ impl Run<'_> {
         from: MemberId,
         answer: &[u8],
         next: &[u8],
-        field: &mut Field,
+        selection: &mut Selection,
     ) -> Result<Option<Vec<Signature>>, QuorumError> {
-        let Request { core, holding, .. } = *self.request;
-        let Some(party) = holding.index_of(&from) else { return Ok(None) };
+        let Request { cx, share_state, .. } = *self.request;
+        let Some(party) = share_state.index_of(&from) else { return Ok(None) };
         let waiting = self.machine.waiting_for(session);
         if waiting.contains(&party) {
             match Commitment::parse_all(next) {
-                Some(next) => holding.nonces().learn(from, next),
+                Some(next) => share_state.nonces().learn(from, next),
                 None => {
                     let malformed = SignError::Malformed { culprit: party };
-                    return self.blame(session, from, &malformed, field).map(|()| None);
+                    return self.blame(session, from, &malformed, selection).map(|()| None);
                 }
             }
         }
         match self.machine.receive(session, party, answer) {
             Ok(signatures) => {
-                self.lines.progressed(&session);
+                self.channels.progressed(&session);
                 self.request.agreed.borrow_mut().insert(party);
                 let waiting = self.members(&self.machine.waiting_for(session));
-                self.lines.show(&session, "signing", self.signers_of(session), waiting);
+                self.channels.show(&session, "signing", self.signers_of(session), waiting);
                 if signatures.is_some() {
                     // The signatures include this member's partial signature, so run the final checks before releasing
                     // them.
-                    let released = authorize::release(core, holding, self.allowed, &self.request.checked).await;
+                    let released = authorize::release(cx, share_state, self.allowed, &self.request.checked).await;
                     released.map_err(QuorumError::OwnRefusal)?;
                 }
                 Ok(signatures)
             }
-            Err(error) => self.blame(session, from, &error, field).map(|()| None),
+            Err(error) => self.blame(session, from, &error, selection).map(|()| None),
         }
     }
 
@@ -392,27 +404,32 @@ impl Run<'_> {
         session: SessionId,
         from: MemberId,
         error: &SignError,
-        field: &mut Field,
+        selection: &mut Selection,
     ) -> Result<(), QuorumError> {
-        let Request { core, holding, .. } = *self.request;
+        let Request { cx, share_state, .. } = *self.request;
         if error.verdict() == Verdict::Dropped {
             tracing::warn!(%session, %from, %error, "message dropped");
             return Ok(());
         }
-        note_failure(core, holding, session, error, || self.lines.evidence(&session));
-        let member = error.culprit().and_then(|party| holding.public().roster.member(party).copied());
+        note_failure(cx, share_state, session, error, || self.channels.evidence(&session));
+        let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
         let member = member.ok_or_else(|| QuorumError::Internal(error.to_string()))?;
-        self.leave_out(member, Missing { member, why: Absence::InvalidMessage(error.clone()) }, Fault::Wrong, field);
+        self.leave_out(
+            member,
+            Missing { member, why: Absence::InvalidMessage(error.clone()) },
+            Fault::Wrong,
+            selection,
+        );
         Ok(())
     }
 
-    fn leave_out(&mut self, member: MemberId, missing: Missing, fault: Fault, field: &mut Field) {
-        tracing::warn!(wallet = self.request.holding.name(), %missing, "signer replaced");
+    fn leave_out(&mut self, member: MemberId, missing: Missing, fault: Fault, selection: &mut Selection) {
+        tracing::warn!(wallet = self.request.share_state.name(), %missing, "signer replaced");
         self.asked.remove(&member);
-        if let Some(party) = self.request.holding.index_of(&member) {
+        if let Some(party) = self.request.share_state.index_of(&member) {
             self.machine.leave_out(party);
         }
-        field.leave_out(missing, fault);
+        selection.leave_out(missing, fault);
     }
 
     fn refused(
@@ -421,9 +438,9 @@ impl Run<'_> {
         from: MemberId,
         party: PartyIndex,
         refusal: Refusal,
-        field: &mut Field,
+        selection: &mut Selection,
     ) -> Result<(), QuorumError> {
-        let Request { holding, other_epoch, .. } = *self.request;
+        let Request { share_state, other_epoch, .. } = *self.request;
         let asked = if session == self.home { self.asked.remove(&from) } else { None };
         // Ignore a refusal from a member that has already answered.
         if asked.is_none() && !self.machine.waiting_for(session).contains(&party) {
@@ -431,13 +448,13 @@ impl Run<'_> {
         }
         let begun = || self.attempts.iter().find(|begun| begun.session == session).map(|begun| begun.at);
         if let Some(taken) =
-            self.request.taken(&refusal, from, asked.or_else(begun).unwrap_or_else(Instant::now), field)
+            self.request.taken(&refusal, from, asked.or_else(begun).unwrap_or_else(Instant::now), selection)
         {
             return Err(taken);
         }
         match refusal {
-            Refusal::Busy if field.asks() => {
-                field.leave_out(Missing::refused(from, &refusal), Fault::Busy);
+            Refusal::Busy if selection.asks() => {
+                selection.leave_out(Missing::refused(from, &refusal), Fault::Busy);
                 self.machine.ask_again(party);
                 return Ok(());
             }
@@ -452,7 +469,7 @@ impl Run<'_> {
                 return Ok(());
             }
             Refusal::NonceUnknown => {
-                holding.nonces().disbelieve(&from);
+                share_state.nonces().discard_commitments(&from);
                 let times = self.unknown.entry(from).or_default();
                 *times += 1;
                 if *times < MAX_UNKNOWN {
@@ -461,12 +478,12 @@ impl Run<'_> {
                 }
             }
             Refusal::OtherEpoch(theirs) => {
-                holding.later().heard_of_epoch(Epoch(theirs));
+                share_state.later().note_claimed(Epoch(theirs));
                 other_epoch.note();
             }
             _ => {}
         }
-        self.leave_out(from, Missing::refused(from, &refusal), Fault::of(&refusal), field);
+        self.leave_out(from, Missing::refused(from, &refusal), Fault::of(&refusal), selection);
         Ok(())
     }
 
@@ -476,14 +493,14 @@ impl Run<'_> {
         let (now, hedge) = (Instant::now(), self.hedge());
         for begun in self.attempts.iter().filter(|begun| now >= begun.at + hedge) {
             for member in self.members(&self.machine.waiting_for(begun.session)) {
-                self.request.core.peers.suspect(member);
+                self.request.cx.peers.suspect(member);
             }
         }
     }
 
     /// Sends the result to the signers.
     fn end(mut self, result: Result<(SessionId, Vec<Signature>), QuorumError>) -> Result<Vec<Signature>, QuorumError> {
-        let Request { core, holding, checked, .. } = self.request;
+        let Request { cx, share_state, checked, .. } = self.request;
         let done = result.as_ref().ok().map(|(session, signatures)| (*session, signatures));
         if let Some((session, signatures)) = done {
             let bytes = signatures.iter().filter_map(|signature| match signature {
@@ -500,12 +517,12 @@ impl Run<'_> {
             }
         }
         for (party, commitments) in self.machine.into_unused() {
-            if let Some(member) = holding.public().roster.member(party) {
-                holding.nonces().put_back(*member, commitments);
+            if let Some(member) = share_state.public().roster.member(party) {
+                share_state.nonces().put_back(*member, commitments);
             }
         }
         if let Some((session, signatures)) = done {
-            authorize::signed(core, holding, &self.request.asking(Some(session)), self.allowed, checked, signatures);
+            authorize::signed(cx, share_state, &self.request.asking(Some(session)), self.allowed, checked, signatures);
         }
         result.map(|(_, signatures)| signatures)
     }

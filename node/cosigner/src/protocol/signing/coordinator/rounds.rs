@@ -10,15 +10,15 @@ use std::time::Duration;
 use tss_wallet::sign::Verdict;
 use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, SignItem, SignParams, Signature, SigningSession};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, entropy, sleep};
 use crate::error::{Missing, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
-use crate::protocol::signing::coordinator::selection::{Failure, Fault, Field};
+use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
 use crate::protocol::signing::pairs::Pairs;
 use crate::protocol::signing::signer::{members_of, needs_ecdsa, note_failure, post, sign_items};
-use crate::session::channel::{Heard, Link};
+use crate::session::channel::{Received, Session};
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::Message;
 use crate::wire::refusal::Refusal;
@@ -33,7 +33,7 @@ fn computing(items: usize, partners: usize) -> Duration {
 }
 
 /// The extra time that ECDSA signing gets, to allow for slow machines.
-pub(crate) fn allowance(items: &[SignItem], threshold: u8) -> Duration {
+pub(crate) fn extra_time(items: &[SignItem], threshold: u8) -> Duration {
     let partners = usize::from(threshold).saturating_sub(1);
     if needs_ecdsa(items) { computing(items.len(), partners) * MAX_PAUSES } else { Duration::ZERO }
 }
@@ -67,41 +67,41 @@ impl Request<'_> {
     /// Makes one attempt with the currently preferred signers. Returns `None` if other signers should be tried.
     pub(crate) async fn one_set(
         &self,
-        field: &mut Field,
+        selection: &mut Selection,
         allowed: &Allowed,
     ) -> Result<Option<Vec<Signature>>, QuorumError> {
-        let partners = self.choose(field)?;
+        let partners = self.choose(selection)?;
         if Instant::now() >= self.deadline.get() {
-            return Err(self.timed_out(field));
+            return Err(self.timed_out(selection));
         }
         let began = Instant::now();
-        let result = self.attempt(&partners, allowed, field).await;
+        let result = self.attempt(&partners, allowed, selection).await;
         if let Err(Failure::Pair(..) | Failure::Set(_) | Failure::Silence(_)) = &result {
-            self.holding.failures().note(&partners, Instant::now());
+            self.share_state.failures().note(&partners, Instant::now());
             self.make_up_for(began.elapsed());
         }
         match result {
             Ok(signatures) => {
-                self.holding.failures().disprove(&partners, Instant::now());
+                self.share_state.failures().note_success(&partners, Instant::now());
                 return Ok(Some(signatures));
             }
             Err(Failure::Final(error)) => return Err(error),
-            Err(Failure::Pair(one, other)) => field.apart(one, other),
+            Err(Failure::Pair(one, other)) => selection.exclude_pair(one, other),
             Err(Failure::Set(why)) => {
-                tracing::warn!(wallet = self.holding.name(), why, "attempt failed; trying other signers");
-                field.set_failed(partners);
+                tracing::warn!(wallet = self.share_state.name(), why, "attempt failed; trying other signers");
+                selection.set_failed(partners);
             }
             Err(Failure::Silence(why)) => {
-                tracing::warn!(wallet = self.holding.name(), why, "attempt failed; trying other signers first");
-                field.set_silent(partners);
+                tracing::warn!(wallet = self.share_state.name(), why, "attempt failed; trying other signers first");
+                selection.set_silent(partners);
             }
             Err(Failure::Members(members)) => {
                 if members.iter().any(|(_, fault)| *fault == Fault::Busy) {
                     sleep(BUSY_BACKOFF).await;
                 }
                 for (missing, fault) in members {
-                    tracing::warn!(wallet = self.holding.name(), %missing, "signer replaced");
-                    field.leave_out(missing, fault);
+                    tracing::warn!(wallet = self.share_state.name(), %missing, "signer replaced");
+                    selection.leave_out(missing, fault);
                 }
             }
         }
@@ -113,95 +113,95 @@ impl Request<'_> {
         &self,
         partners: &[MemberId],
         allowed: &Allowed,
-        field: &Field,
+        selection: &Selection,
     ) -> Result<Vec<Signature>, Failure> {
-        let Self { core, holding, .. } = *self;
-        let topic = core.peers.fresh_topic(holding.wallet(), holding.epoch());
-        let mut signers: Vec<PartyIndex> = partners.iter().filter_map(|member| holding.index_of(member)).collect();
-        signers.push(holding.me());
+        let Self { cx, share_state, .. } = *self;
+        let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+        let mut signers: Vec<PartyIndex> = partners.iter().filter_map(|member| share_state.index_of(member)).collect();
+        signers.push(share_state.me());
         signers.sort_unstable();
-        let mut info = self.session_info(&topic);
-        info.signers = members_of(holding, &signers);
-        let inbox = core.sessions.open(info).map_err(|_| Failure::Final(QuorumError::Busy))?;
-        let link = Link::new(&core.peers, topic, inbox, partners.iter().copied());
-        let result = self.drive(&link, signers, allowed, field).await;
+        let mut info = self.session_info(&header);
+        info.signers = members_of(share_state, &signers);
+        let inbox = cx.sessions.open(info).map_err(|_| Failure::Final(QuorumError::Busy))?;
+        let channel = Session::new(&cx.peers, header, inbox, partners.iter().copied());
+        let result = self.drive(&channel, signers, allowed, selection).await;
         if result.is_err() {
-            link.send_all(0, &Message::Refuse(Refusal::Aborted("the attempt failed".to_owned())));
+            channel.send_all(0, &Message::Refuse(Refusal::Aborted("the attempt failed".to_owned())));
         }
         result
     }
 
     async fn drive(
         &self,
-        link: &Link<'_>,
+        channel: &Session<'_>,
         signers: Vec<PartyIndex>,
         allowed: &Allowed,
-        field: &Field,
+        selection: &Selection,
     ) -> Result<Vec<Signature>, Failure> {
-        let Self { core, holding, .. } = *self;
-        let (topic, items) = (link.topic(), sign_items(&self.checked));
-        let patience = self.deadline.get().saturating_duration_since(Instant::now());
-        let asking = self.asking(Some(topic.session));
-        let request = Message::Sign(self.sign_request(topic.session, &signers, patience));
-        gone(core, link.send_all(0, &request))?;
-        let mut pace = Pace::of(items.len(), link.others().len());
-        let params = SignParams { session: topic.session, signers, items, banned: holding.bans() };
+        let Self { cx, share_state, .. } = *self;
+        let (header, items) = (channel.header(), sign_items(&self.checked));
+        let timeout = self.deadline.get().saturating_duration_since(Instant::now());
+        let asking = self.asking(Some(header.session));
+        let request = Message::Sign(self.sign_request(header.session, &signers, timeout));
+        gone(cx, channel.send_all(0, &request))?;
+        let mut pace = Pace::of(items.len(), channel.others().len());
+        let params = SignParams { session: header.session, signers, items, banned: share_state.bans() };
         let share = self.share().map_err(Failure::Final)?;
-        let pairs = Pairs::of(core, holding, link, &params);
+        let pairs = Pairs::of(cx, share_state, channel, &params);
         let start = || pairs.check().and_then(|()| SigningSession::start(share, &params, &entropy::bytes()));
-        let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(link, &error))?;
-        link.progressed();
-        gone(core, post(link, holding, outgoing))?;
-        authorize::settle(holding).map_err(own_refusal)?;
+        let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
+        channel.progressed();
+        gone(cx, post(channel, share_state, outgoing))?;
+        authorize::sync(share_state).map_err(own_refusal)?;
         let began = Instant::now();
         let mut heard_at = began;
         let mut stuck: BTreeMap<MemberId, Vec<MemberId>> = BTreeMap::new();
         let mut moved = true;
         loop {
             if let Some(signatures) = session.finished() {
-                authorize::signed(core, holding, &asking, allowed, &self.checked, &signatures);
+                authorize::signed(cx, share_state, &asking, allowed, &self.checked, &signatures);
                 return Ok(signatures);
             }
-            let waiting = members_of(holding, &session.waiting_for());
-            link.note("signing", waiting.iter().copied());
+            let waiting = members_of(share_state, &session.waiting_for());
+            channel.set_state("signing", waiting.iter().copied());
             // Cap the total time, so that a member that keeps answering at the last moment still times out.
             let ends = || {
-                let work = pace.pause() + PER_ACTIVE_SESSION * link.others_at_work();
+                let work = pace.pause() + PER_ACTIVE_SESSION * channel.other_active_sessions();
                 (heard_at + SIGNING_SILENCE + work)
                     .min(began + ECDSA_ATTEMPT + work * MAX_PAUSES)
                     .min(self.deadline.get())
             };
             // Messages that make no progress cannot extend the deadline, however many arrive.
-            let heard = if moved || Instant::now() < ends() { link.next(ends()).await } else { Heard::Deadline };
+            let heard = if moved || Instant::now() < ends() { channel.next(ends()).await } else { Received::Deadline };
             moved = false;
             // Another session that uses one of these pairs may have failed in the meantime.
-            pairs.check().map_err(|error| self.fault(link, &error))?;
+            pairs.check().map_err(|error| self.fault(channel, &error))?;
             match heard {
-                Heard::Message(from, Message::Protocol(bodies)) => {
-                    let Some(index) = holding.index_of(&from) else { continue };
+                Received::Message(from, Message::Protocol(bodies)) => {
+                    let Some(index) = share_state.index_of(&from) else { continue };
                     for body in bodies {
                         match pace.time(|| pairs.receive(&mut session, index, &body.0)) {
                             Ok(outgoing) => {
                                 if session.gives_share() {
-                                    authorize::release(core, holding, allowed, &self.checked)
+                                    authorize::release(cx, share_state, allowed, &self.checked)
                                         .await
                                         .map_err(own_refusal)?;
                                     self.released.set(self.checked.txid.is_some());
                                 }
                                 if !outgoing.is_empty() {
-                                    pairs.check().map_err(|error| self.fault(link, &error))?;
+                                    pairs.check().map_err(|error| self.fault(channel, &error))?;
                                 }
                                 moved = true;
-                                link.progressed();
-                                gone(core, post(link, holding, outgoing))?;
+                                channel.progressed();
+                                gone(cx, post(channel, share_state, outgoing))?;
                             }
                             Err(error) if error.verdict() == Verdict::Dropped => {
-                                tracing::warn!(session = %topic.session, %from, %error, "message dropped");
+                                tracing::warn!(session = %header.session, %from, %error, "message dropped");
                                 // Skip the rest of the batch: an honest peer sends nothing more along with a dropped
                                 // message.
                                 break;
                             }
-                            Err(error) => return Err(self.fault(link, &error)),
+                            Err(error) => return Err(self.fault(channel, &error)),
                         }
                     }
                     if moved {
@@ -210,52 +210,52 @@ impl Request<'_> {
                         heard_at = Instant::now();
                     }
                 }
-                Heard::Message(from, Message::Refuse(Refusal::Excluded(other))) => {
+                Received::Message(from, Message::Refuse(Refusal::Excluded(other))) => {
                     let other = u8::try_from(other).ok().and_then(|index| PartyIndex::new(index).ok());
-                    let member = other.and_then(|party| holding.public().roster.member(party).copied());
-                    let signs = |member: &MemberId| *member == core.me() || link.others().contains(member);
+                    let member = other.and_then(|party| share_state.public().roster.member(party).copied());
+                    let signs = |member: &MemberId| *member == cx.me() || channel.others().contains(member);
                     return Err(match member.filter(|member| *member != from && signs(member)) {
                         Some(member) => Failure::Pair(from, member),
                         None => refused(from, &Refusal::Malformed("refusal".to_owned())),
                     });
                 }
-                Heard::Message(from, Message::Refuse(Refusal::Failed(why))) if link.others().len() > 1 => {
+                Received::Message(from, Message::Refuse(Refusal::Failed(why))) if channel.others().len() > 1 => {
                     return Err(Failure::Set(format!("{from}: {why}")));
                 }
-                Heard::Message(from, Message::Refuse(refusal)) => {
-                    if let Some(taken) = self.taken(&refusal, from, began, field) {
+                Received::Message(from, Message::Refuse(refusal)) => {
+                    if let Some(taken) = self.taken(&refusal, from, began, selection) {
                         return Err(Failure::Final(taken));
                     }
                     if let Refusal::OtherEpoch(theirs) = refusal {
-                        holding.later().heard_of_epoch(Epoch(theirs));
+                        share_state.later().note_claimed(Epoch(theirs));
                         self.other_epoch.note();
                     }
                     return Err(refused(from, &refusal));
                 }
-                Heard::Message(from, Message::Stuck(members)) => {
+                Received::Message(from, Message::Stuck(members)) => {
                     let vanished =
-                        members.iter().find(|member| link.others().contains(member) && !core.peers.is_online(member));
+                        members.iter().find(|member| channel.others().contains(member) && !cx.peers.is_online(member));
                     if let Some(member) = vanished {
-                        return Err(Failure::Members(vec![(core.peers.unreachable(*member), Fault::Gone)]));
+                        return Err(Failure::Members(vec![(cx.peers.unreachable(*member), Fault::Gone)]));
                     }
                     stuck.insert(from, members);
                 }
-                Heard::Message(..) => {}
-                Heard::Down(member) => {
-                    return Err(Failure::Members(vec![(core.peers.unreachable(member), Fault::Gone)]));
+                Received::Message(..) => {}
+                Received::Down(member) => {
+                    return Err(Failure::Members(vec![(cx.peers.unreachable(member), Fault::Gone)]));
                 }
-                Heard::Stop => return Err(Failure::Final(QuorumError::Stopped)),
+                Received::Stop => return Err(Failure::Final(QuorumError::Stopped)),
                 // More sessions are active than before, which has extended the deadline.
-                Heard::Deadline if Instant::now() < ends() => {}
-                Heard::Deadline => return Err(silent(core, &waiting, &stuck, link.others().len())),
+                Received::Deadline if Instant::now() < ends() => {}
+                Received::Deadline => return Err(silent(cx, &waiting, &stuck, channel.others().len())),
             }
         }
     }
 
-    fn fault(&self, link: &Link<'_>, error: &SignError) -> Failure {
-        note_failure(self.core, self.holding, link.topic().session, error, || link.evidence());
-        let culprit = error.culprit().and_then(|party| self.holding.public().roster.member(party).copied());
-        Failure::of(error, culprit, self.core.me())
+    fn fault(&self, channel: &Session<'_>, error: &SignError) -> Failure {
+        note_failure(self.cx, self.share_state, channel.header().session, error, || channel.evidence());
+        let culprit = error.culprit().and_then(|party| self.share_state.public().roster.member(party).copied());
+        Failure::of(error, culprit, self.cx.me())
     }
 }
 
@@ -267,24 +267,24 @@ fn own_refusal(refusal: Refusal) -> Failure {
     Failure::Final(QuorumError::OwnRefusal(refusal))
 }
 
-fn gone(core: &Core, unreachable: BTreeSet<MemberId>) -> Result<(), Failure> {
+fn gone(cx: &Context, unreachable: BTreeSet<MemberId>) -> Result<(), Failure> {
     if unreachable.is_empty() {
         return Ok(());
     }
-    let missing = unreachable.into_iter().map(|member| (core.peers.unreachable(member), Fault::Gone));
+    let missing = unreachable.into_iter().map(|member| (cx.peers.unreachable(member), Fault::Gone));
     Err(Failure::Members(missing.collect()))
 }
 
 /// Attributes a timeout to the members that sent nothing. A member that reported whom it is waiting for is not blamed.
 /// If all reported, no culprit can be identified, because a member may be silent toward just one other.
-fn silent(core: &Core, waiting: &[MemberId], stuck: &BTreeMap<MemberId, Vec<MemberId>>, partners: usize) -> Failure {
+fn silent(cx: &Context, waiting: &[MemberId], stuck: &BTreeMap<MemberId, Vec<MemberId>>, partners: usize) -> Failure {
     let silent: Vec<MemberId> = waiting.iter().filter(|member| !stuck.contains_key(member)).copied().collect();
     if silent.is_empty() && partners > 1 {
         return Failure::Silence("the signers wait for each other".to_owned());
     }
     let silent = if silent.is_empty() { waiting.to_vec() } else { silent };
     let missing = silent.into_iter().map(|member| {
-        core.peers.suspect(member);
+        cx.peers.suspect(member);
         (Missing::silent(member), Fault::Silent)
     });
     Failure::Members(missing.collect())
@@ -310,11 +310,14 @@ mod tests {
         let ecdsa = items(AddressType::Bech32);
         // The slowest times measured with `contrib/bench signing`; see tests/RESULTS.md.
         for (threshold, ms) in [(2, 1_897), (3, 5_849)] {
-            assert!(allowance(&ecdsa, threshold) > Duration::from_millis(4 * ms), "{threshold}");
+            assert!(extra_time(&ecdsa, threshold) > Duration::from_millis(4 * ms), "{threshold}");
         }
-        assert_eq!(allowance(&items(AddressType::Bech32m), 3), Duration::ZERO);
+        assert_eq!(extra_time(&items(AddressType::Bech32m), 3), Duration::ZERO);
         let majority = (MAX_MEMBERS / 2 + 1) as u8;
-        assert!(DEFAULT_SIGNING_TIMEOUT + allowance(&ecdsa, majority) < MAX_SIGNING_TIMEOUT, "the others wait as long");
+        assert!(
+            DEFAULT_SIGNING_TIMEOUT + extra_time(&ecdsa, majority) < MAX_SIGNING_TIMEOUT,
+            "the others wait as long"
+        );
     }
 
     #[test]

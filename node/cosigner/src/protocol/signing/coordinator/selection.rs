@@ -14,7 +14,7 @@ use tss_wallet::{MemberId, SignError};
 
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::share::failures::Lately;
+use crate::share::failures::RecentFailures;
 use crate::wire::refusal::Refusal;
 
 /// Why an attempt ended without signatures.
@@ -89,7 +89,7 @@ pub(crate) struct Candidate {
 
 /// What one request has learned about the other members.
 #[derive(Default)]
-pub(crate) struct Field {
+pub(crate) struct Selection {
     pub out: BTreeMap<MemberId, (Missing, Fault)>,
     /// Members whose operators were asked for approval and have not refused.
     asked: BTreeSet<MemberId>,
@@ -99,12 +99,12 @@ pub(crate) struct Field {
     /// The sets that have stalled since the last wait for operator approval.
     just_silent: BTreeSet<Vec<MemberId>>,
     /// Recent failures in other requests.
-    lately: Lately,
+    lately: RecentFailures,
 }
 
-impl Field {
+impl Selection {
     /// The initial state of a request, given the recent failures.
-    pub fn after(lately: Lately) -> Self {
+    pub fn after(lately: RecentFailures) -> Self {
         Self { lately, ..Self::default() }
     }
 
@@ -139,7 +139,7 @@ impl Field {
         (!fault.passes() || self.asks() || *fault == Fault::Silent && later).then_some(missing)
     }
 
-    pub fn apart(&mut self, one: MemberId, other: MemberId) {
+    pub fn exclude_pair(&mut self, one: MemberId, other: MemberId) {
         self.pairs.insert((one.min(other), one.max(other)));
     }
 
@@ -272,91 +272,91 @@ mod tests {
 
     #[test]
     fn whoever_had_vanished_and_is_there_again_is_asked_again() {
-        let mut field = Field::default();
+        let mut selection = Selection::default();
         for (id, fault) in [(1, Fault::Gone), (2, Fault::Gone), (3, Fault::Refused)] {
-            field.leave_out(Missing::silent(member(id)), fault);
+            selection.leave_out(Missing::silent(member(id)), fault);
         }
-        assert!(field.take_back(|there| *there != member(2)));
-        assert_eq!(Vec::from_iter(field.out.keys().copied()), members(&[2, 3]));
-        assert!(!field.take_back(|there| *there != member(2)));
+        assert!(selection.take_back(|there| *there != member(2)));
+        assert_eq!(Vec::from_iter(selection.out.keys().copied()), members(&[2, 3]));
+        assert!(!selection.take_back(|there| *there != member(2)));
     }
 
     #[test]
     fn an_operator_that_was_asked_is_waited_for_until_it_says_no() {
-        let mut field = Field::default();
+        let mut selection = Selection::default();
         let mut say = |refusal: Refusal| {
-            field.leave_out(Missing::refused(member(2), &refusal), Fault::of(&refusal));
-            (field.asks(), field.has_refused(&member(2)))
+            selection.leave_out(Missing::refused(member(2), &refusal), Fault::of(&refusal));
+            (selection.asks(), selection.has_refused(&member(2)))
         };
         assert_eq!(say(Refusal::Locked), (false, false));
         assert_eq!(say(Refusal::NeedsApproval), (true, false));
         for passing in [Refusal::Locked, Refusal::NotCompared, Refusal::Busy] {
             assert_eq!(say(passing), (true, false));
         }
-        assert_eq!(say(Refusal::Fenced), (false, true));
+        assert_eq!(say(Refusal::RolledBack), (false, true));
     }
 
     #[test]
     fn what_has_failed_is_not_tried_again_before_an_operator_who_is_asked_was_waited_for() {
-        let mut field = Field::default();
-        let fail = |field: &mut Field| {
-            field.leave_out(Missing::silent(member(1)), Fault::Busy);
-            field.set_silent(members(&[1, 2]));
+        let mut selection = Selection::default();
+        let fail = |selection: &mut Selection| {
+            selection.leave_out(Missing::silent(member(1)), Fault::Busy);
+            selection.set_silent(members(&[1, 2]));
         };
-        let may = |field: &Field| {
-            [field.why_not(&member(1), false).is_none(), field.next(candidates(&[1, 2]), 2, &ME).is_some()]
+        let may = |selection: &Selection| {
+            [selection.why_not(&member(1), false).is_none(), selection.next(candidates(&[1, 2]), 2, &ME).is_some()]
         };
-        fail(&mut field);
-        assert_eq!(may(&field), [true; 2]);
-        field.leave_out(Missing::silent(member(3)), Fault::Asked);
-        assert_eq!(may(&field), [false; 2]);
-        field.again();
-        assert_eq!(may(&field), [true; 2]);
-        fail(&mut field);
-        field.leave_out(Missing::silent(member(3)), Fault::Refused);
-        assert_eq!(may(&field), [true; 2], "nobody is waited for any more");
+        fail(&mut selection);
+        assert_eq!(may(&selection), [true; 2]);
+        selection.leave_out(Missing::silent(member(3)), Fault::Asked);
+        assert_eq!(may(&selection), [false; 2]);
+        selection.again();
+        assert_eq!(may(&selection), [true; 2]);
+        fail(&mut selection);
+        selection.leave_out(Missing::silent(member(3)), Fault::Refused);
+        assert_eq!(may(&selection), [true; 2], "nobody is waited for any more");
     }
 
     #[test]
     fn whoever_said_no_is_asked_again_and_whoever_sent_what_does_not_fit_is_not() {
-        let mut field = Field::default();
+        let mut selection = Selection::default();
         for (id, fault) in [(1, Fault::Refused), (2, Fault::Wrong), (3, Fault::Asked), (4, Fault::Silent)] {
-            field.leave_out(Missing::silent(member(id)), fault);
+            selection.leave_out(Missing::silent(member(id)), fault);
         }
-        field.again();
-        assert_eq!(Vec::from_iter(field.out.keys().copied()), members(&[2]));
-        assert!(field.has_refused(&member(2)) && !field.has_refused(&member(1)));
+        selection.again();
+        assert_eq!(Vec::from_iter(selection.out.keys().copied()), members(&[2]));
+        assert!(selection.has_refused(&member(2)) && !selection.has_refused(&member(1)));
     }
 
     #[test]
     fn members_that_are_apart_are_not_asked_together() {
-        let mut field = Field::default();
-        field.apart(member(2), member(1));
-        assert_eq!(field.next(candidates(&[1, 2, 3]), 2, &ME), Some(members(&[1, 3])));
-        field.apart(ME, member(3));
-        assert_eq!(field.next(candidates(&[1, 2, 3]), 2, &ME), None);
+        let mut selection = Selection::default();
+        selection.exclude_pair(member(2), member(1));
+        assert_eq!(selection.next(candidates(&[1, 2, 3]), 2, &ME), Some(members(&[1, 3])));
+        selection.exclude_pair(ME, member(3));
+        assert_eq!(selection.next(candidates(&[1, 2, 3]), 2, &ME), None);
     }
 
     #[test]
     fn whoever_is_apart_from_one_after_the_other_is_asked_last() {
-        let mut field = Field::default();
+        let mut selection = Selection::default();
         for honest in [2, 3] {
-            assert!(field.next(candidates(&[1, 2, 3, 4, 5]), 2, &ME).is_some());
-            field.apart(member(1), member(honest));
+            assert!(selection.next(candidates(&[1, 2, 3, 4, 5]), 2, &ME).is_some());
+            selection.exclude_pair(member(1), member(honest));
         }
-        assert_eq!(field.next(candidates(&[1, 2, 3, 4, 5]), 2, &ME), Some(members(&[4, 5])));
+        assert_eq!(selection.next(candidates(&[1, 2, 3, 4, 5]), 2, &ME), Some(members(&[4, 5])));
     }
 
     /// The number of attempts until a set of only honest members is chosen, given Byzantine members that cannot be
     /// identified.
     fn attempts(order: &[u8], needed: usize, liars: &[u8], openly: bool) -> usize {
-        let mut field = Field::default();
+        let mut selection = Selection::default();
         for attempt in 1..100 {
-            let signers = field.next(candidates(order), needed, &ME).expect("honest ones are left");
+            let signers = selection.next(candidates(order), needed, &ME).expect("honest ones are left");
             if !signers.iter().any(|signer| liars.iter().any(|liar| *signer == member(*liar))) {
                 return attempt;
             }
-            if openly { field.set_failed(signers) } else { field.set_silent(signers) }
+            if openly { selection.set_failed(signers) } else { selection.set_silent(signers) }
         }
         panic!("no end");
     }
@@ -391,21 +391,21 @@ mod tests {
     #[test]
     fn the_next_request_begins_with_signers_that_did_not_fail_in_the_last() {
         let (failures, now) = (Failures::default(), Instant::now());
-        let begin = || Field::after(failures.lately(now));
-        let next = |field: &Field| field.next(candidates(&[1, 2, 3, 4]), 2, &ME).unwrap();
+        let begin = || Selection::after(failures.recent(now));
+        let next = |selection: &Selection| selection.next(candidates(&[1, 2, 3, 4]), 2, &ME).unwrap();
         // The first and last members are Byzantine, and a request has time for this many attempts.
-        let mut field = begin();
+        let mut selection = begin();
         for _ in 0..5 {
-            let signers = next(&field);
+            let signers = next(&selection);
             assert_ne!(signers, members(&[2, 3]));
             failures.note(&signers, now);
-            field.set_silent(signers);
+            selection.set_silent(signers);
         }
         assert_eq!(next(&begin()), members(&[2, 3]));
-        failures.disprove(&members(&[2, 3]), now);
+        failures.note_success(&members(&[2, 3]), now);
         assert_eq!(next(&begin()), members(&[2, 3]));
         // A member that signs correctly regains the rank it had before it failed.
-        failures.disprove(&members(&[1, 2]), now);
+        failures.note_success(&members(&[1, 2]), now);
         assert_eq!(next(&begin()), members(&[1, 2]));
     }
 
@@ -413,22 +413,22 @@ mod tests {
     fn whoever_has_signed_since_is_not_suspected_for_a_failure() {
         let (failures, now) = (Failures::default(), Instant::now());
         failures.note(&members(&[1, 2]), now);
-        failures.disprove(&members(&[2, 4]), now);
-        let field = Field::after(failures.lately(now));
-        assert_eq!(field.order(candidates(&[1, 2, 3, 4])), members(&[2, 3, 4, 1]));
+        failures.note_success(&members(&[2, 4]), now);
+        let selection = Selection::after(failures.recent(now));
+        assert_eq!(selection.order(candidates(&[1, 2, 3, 4])), members(&[2, 3, 4, 1]));
     }
 
     #[test]
     fn a_set_that_failed_openly_is_not_tried_again_and_a_silent_one_after_all_others() {
-        let mut field = Field::default();
-        field.set_failed(members(&[1]));
-        field.set_silent(members(&[2]));
-        assert_eq!(field.next(candidates(&[1, 2, 3]), 1, &ME), Some(members(&[3])));
-        field.set_silent(members(&[3]));
-        assert_eq!(field.next(candidates(&[1, 2, 3]), 1, &ME), Some(members(&[2])));
-        field.set_failed(members(&[2]));
-        field.set_failed(members(&[3]));
-        assert_eq!(field.next(candidates(&[1, 2, 3]), 1, &ME), None);
+        let mut selection = Selection::default();
+        selection.set_failed(members(&[1]));
+        selection.set_silent(members(&[2]));
+        assert_eq!(selection.next(candidates(&[1, 2, 3]), 1, &ME), Some(members(&[3])));
+        selection.set_silent(members(&[3]));
+        assert_eq!(selection.next(candidates(&[1, 2, 3]), 1, &ME), Some(members(&[2])));
+        selection.set_failed(members(&[2]));
+        selection.set_failed(members(&[3]));
+        assert_eq!(selection.next(candidates(&[1, 2, 3]), 1, &ME), None);
     }
 
     #[test]

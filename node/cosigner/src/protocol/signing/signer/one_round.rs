@@ -12,47 +12,52 @@ use std::time::Duration;
 use tss_wallet::sign::{Commitment, Commitments, NonceError, answer, nonce_use, verify};
 use tss_wallet::{KeyShare, MemberId, PartyIndex, SignParams, Signature};
 
-use crate::context::Core;
+use crate::context::Context;
 use crate::env::{Instant, entropy};
 use crate::protocol::signing::authorize;
 use crate::protocol::signing::signer::{Part, in_epoch, ready_share};
 use crate::schema::accusation::Accusation;
-use crate::session::admission::rate::Parcel;
-use crate::session::channel::Heard;
+use crate::session::admission::rate::CountedBytes;
+use crate::session::channel::Received;
 use crate::session::evidence::Evidence;
 use crate::share::blame;
-use crate::share::epoch::Holding;
+use crate::share::epoch::EpochState;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, Blob, Message, SignerNonces, Topic};
+use crate::wire::{self, Blob, Message, SessionHeader, SignerNonces};
 
 /// The round number in the envelope of a partial signature; see `tss_wallet::sign::answer`.
 const SHARE_ROUND: u16 = 2;
 const SIGNATURE_BYTES: usize = 64;
 
 /// Handles a coordinator's request for nonce commitments.
-pub(crate) fn asked(core: &Core, from: MemberId, topic: &Topic, count: u16, stock: u16) {
-    let Some(holding) = core.shares.of_member(&topic.wallet, &from) else {
-        return core.peers.refuse(topic, from, Refusal::UnknownWallet);
+pub(crate) fn on_ask_nonces(cx: &Context, from: MemberId, header: &SessionHeader, count: u16, stock: u16) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
+        return cx.peers.refuse(header, from, Refusal::UnknownWallet);
     };
-    let share = match tellable(core, &holding, from, topic) {
+    let share = match share_for_nonces(cx, &share_state, from, header) {
         Ok(share) => share,
         Err(refusal) => {
-            authorize::turned_away(core, &holding, (from, Some(topic.session)), None, &refusal);
-            return core.peers.refuse(topic, from, refusal);
+            authorize::log_early_refusal(cx, &share_state, (from, Some(header.session)), None, &refusal);
+            return cx.peers.refuse(header, from, refusal);
         }
     };
-    match holding.nonces().tell(from, &share, (count, stock), &entropy::bytes()) {
+    match share_state.nonces().issue(from, &share, (count, stock), &entropy::bytes()) {
         Some(told) => {
-            core.peers.send(topic, 0, from, &Message::Nonces(Blob(Commitment::concat(&told))));
-            holding.nonces().restock(&from, &share, &entropy::bytes());
+            cx.peers.send(header, 0, from, &Message::Nonces(Blob(Commitment::concat(&told))));
+            share_state.nonces().restock(&from, &share, &entropy::bytes());
         }
-        None => core.peers.refuse(topic, from, Refusal::Busy),
+        None => cx.peers.refuse(header, from, Refusal::Busy),
     }
 }
 
-fn tellable(core: &Core, holding: &Holding, from: MemberId, topic: &Topic) -> Result<Arc<KeyShare>, Refusal> {
-    in_epoch(holding, topic)?;
-    ready_share(holding, &[from, core.me()])
+fn share_for_nonces(
+    cx: &Context,
+    share_state: &EpochState,
+    from: MemberId,
+    header: &SessionHeader,
+) -> Result<Arc<KeyShare>, Refusal> {
+    in_epoch(share_state, header)?;
+    ready_share(share_state, &[from, cx.me()])
 }
 
 /// Parses a request's commitments by signer. Returns `None` unless there is exactly one per signer and item.
@@ -70,23 +75,23 @@ fn read(nonces: &[SignerNonces], params: &SignParams) -> Option<Commitments> {
 }
 
 /// Releases this member's partial signature and waits for the final signatures. Returns true if they arrived.
-pub(crate) async fn give(
+pub(super) async fn sign(
     part: Part<'_>,
     params: &SignParams,
     of_signers: &[SignerNonces],
-    envelope: Parcel,
-    patience: Duration,
+    envelope: CountedBytes,
+    timeout: Duration,
 ) -> Result<bool, Refusal> {
-    let Part { core, holding, link, asking, allowed, checked } = part;
+    let Part { cx, share_state, channel, asking, allowed, checked } = part;
     let coordinator = asking.coordinator;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let malformed = || Refusal::Malformed("its nonces".to_owned());
-    let share = holding.share().ok_or(Refusal::Locked)?;
+    let share = share_state.share().ok_or(Refusal::Locked)?;
     let commitments = read(of_signers, params).ok_or_else(malformed)?;
-    let own = commitments.get(&holding.me()).ok_or_else(malformed)?;
-    let mine = params.signers.iter().zip(of_signers).find(|(party, _)| **party == holding.me());
+    let own = commitments.get(&share_state.me()).ok_or_else(malformed)?;
+    let mine = params.signers.iter().zip(of_signers).find(|(party, _)| **party == share_state.me());
     let stock = mine.map_or(0, |(_, SignerNonces { stock, .. })| *stock);
-    let taken = holding.nonces().take(&coordinator, own, &nonce_use(params));
+    let taken = share_state.nonces().take(&coordinator, own, &nonce_use(params));
     let nonces = match taken {
         Ok(nonces) => nonces,
         Err(error) => return Err(refused(part, error, envelope)),
@@ -94,14 +99,14 @@ pub(crate) async fn give(
     // Free the envelope: it is no longer needed, and the session may last a while.
     drop(envelope);
     let body = answer(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
-    authorize::release(core, holding, allowed, checked).await?;
-    let next = Blob(Commitment::concat(&holding.nonces().next(&coordinator, params.items.len(), stock)));
-    link.progressed();
-    link.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
-    holding.nonces().restock(&coordinator, &share, &entropy::bytes());
+    authorize::release(cx, share_state, allowed, checked).await?;
+    let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
+    channel.progressed();
+    channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
+    share_state.nonces().restock(&coordinator, &share, &entropy::bytes());
     let Some(signatures) = signatures(part, params, &share, deadline).await? else { return Ok(false) };
-    authorize::signed(core, holding, asking, allowed, checked, &signatures);
-    tracing::info!(session = %link.topic().session, wallet = holding.name(), items = params.items.len(), "signed");
+    authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
+    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
     Ok(true)
 }
 
@@ -112,25 +117,25 @@ async fn signatures(
     share: &KeyShare,
     deadline: Instant,
 ) -> Result<Option<Vec<Signature>>, Refusal> {
-    let Part { link, asking, .. } = part;
-    let (coordinator, session) = (asking.coordinator, link.topic().session);
-    link.note("signing", [coordinator]);
+    let Part { channel, asking, .. } = part;
+    let (coordinator, session) = (asking.coordinator, channel.header().session);
+    channel.set_state("signing", [coordinator]);
     loop {
-        match link.next(deadline).await {
-            Heard::Message(from, Message::Signatures(bytes)) if from == coordinator => {
+        match channel.next(deadline).await {
+            Received::Message(from, Message::Signatures(bytes)) if from == coordinator => {
                 match parse(&bytes.0).filter(|made| verify(share, &params.items, made).is_ok()) {
                     Some(made) => return Ok(Some(made)),
                     None => tracing::warn!(%session, %from, "signatures that are not valid"),
                 }
             }
-            Heard::Message(from, Message::Refuse(reason)) if from == coordinator => {
+            Received::Message(from, Message::Refuse(reason)) if from == coordinator => {
                 tracing::info!(%session, %reason, "the coordinator ended the attempt");
                 return Ok(None);
             }
-            Heard::Down(member) if member == coordinator => return Ok(None),
-            Heard::Message(..) | Heard::Down(_) => {}
-            Heard::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
-            Heard::Deadline => return Ok(None),
+            Received::Down(member) if member == coordinator => return Ok(None),
+            Received::Message(..) | Received::Down(_) => {}
+            Received::Stop => return Err(Refusal::Aborted("stopped by its operator".to_owned())),
+            Received::Deadline => return Ok(None),
         }
     }
 }
@@ -143,24 +148,24 @@ fn parse(bytes: &[u8]) -> Option<Vec<Signature>> {
 
 /// Converts a nonce error to a refusal. An honest coordinator never requests one nonce for two messages, so that case
 /// is recorded as an accusation.
-fn refused(part: Part<'_>, error: NonceError, envelope: Parcel) -> Refusal {
-    let Part { core, holding, link, asking, .. } = part;
-    let session = link.topic().session;
+fn refused(part: Part<'_>, error: NonceError, envelope: CountedBytes) -> Refusal {
+    let Part { cx, share_state, channel, asking, .. } = part;
+    let session = channel.header().session;
     tracing::warn!(%session, coordinator = %asking.coordinator, %error, "a request for nonces refused");
     if error == (NonceError::Used { other: true }) {
         let mut evidence = Evidence::default();
-        if let Ok(head) = wire::head_of(&envelope, core.me(), asking.coordinator) {
+        if let Ok(head) = wire::head_of(&envelope, cx.me(), asking.coordinator) {
             evidence.keep(envelope, head);
         }
         let accusation = Accusation {
             member: asking.coordinator,
             kind: "nonce reuse".to_owned(),
             session,
-            time: core.chain().now(),
+            time: cx.chain().now(),
             reason: "it asked for a second signature with a nonce, for other messages".to_owned(),
             evidence: evidence.shown(),
         };
-        if let Err(error) = blame::accuse(core.env().observer.as_ref(), holding, &accusation) {
+        if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
             tracing::error!(%session, %error, "an accusation could not be stored");
         }
     }
