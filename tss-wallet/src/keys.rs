@@ -5,6 +5,8 @@
 //! Source: BIP32 (public derivation), BIP44/49/84/86 (paths, all unhardened).
 
 mod certificate;
+mod imported;
+mod reference;
 mod share;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,8 @@ use thiserror::Error;
 
 pub use certificate::{Certificate, CertificateError};
 pub(crate) use certificate::{Halves, affine, interpolate, lagrange, point};
+pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
+pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
 pub use share::KeyShare;
 pub(crate) use share::{DklsParty, FrostPackage, PairStates, frost_identifier, scalar_from_bytes};
 pub(crate) use tree::{Child, KeyTree};

@@ -12,6 +12,7 @@ pub mod extension;
 pub mod idempotency;
 pub mod protocol13;
 pub mod refusal;
+pub mod script_input;
 pub mod version;
 
 use bitcoin::BlockHash;

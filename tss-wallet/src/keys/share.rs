@@ -18,7 +18,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::certificate::{affine, point};
-use super::{Certificate, CertificateError, PublicKeys, Scheme};
+use super::{Certificate, CertificateError, ImportedKeys, PublicKeys, Scheme};
 use crate::dkg::wire::to_bytes;
 use crate::format::Format;
 use crate::ids::PartyIndex;
@@ -53,7 +53,12 @@ pub struct KeyShare {
     me: PartyIndex,
     ecdsa: Arc<DklsParty>,
     schnorr: Arc<FrostPackage>,
+    imported: Arc<ImportedKeys>,
+    imported_secrets: Arc<ImportedSecrets>,
 }
+
+/// This member's shares of the imported keys.
+pub(crate) type ImportedSecrets = BTreeMap<secp256k1::PublicKey, Zeroizing<Scalar>>;
 
 impl fmt::Debug for KeyShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -89,7 +94,12 @@ impl KeyShare {
             && *schnorr.min_signers() == u16::from(public.roster.threshold())
             && frost_identifier(me) == Some(*schnorr.identifier())
             && group == public.schnorr.public_key.serialize();
-        if fits { Ok(Self { public, me, ecdsa, schnorr }) } else { Err(ShareError::Mismatch) }
+        let (imported, imported_secrets) = (Arc::default(), Arc::default());
+        if fits {
+            Ok(Self { public, me, ecdsa, schnorr, imported, imported_secrets })
+        } else {
+            Err(ShareError::Mismatch)
+        }
     }
 
     /// A new share from the secrets that a ceremony dealt. It signs with ECDSA only after [`Self::with_pairs`].
@@ -131,7 +141,34 @@ impl KeyShare {
         party.zero_share = ZeroShare::initialize(pairs.zero_seeds);
         party.mul_senders = pairs.senders;
         party.mul_receivers = pairs.receivers;
-        Self { public: self.public.clone(), me: self.me, ecdsa: Arc::new(party), schnorr: self.schnorr.clone() }
+        Self { ecdsa: Arc::new(party), ..self.duplicate() }
+    }
+
+    /// The same share with these shares of imported keys.
+    pub(crate) fn with_imported(&self, imported: Arc<ImportedKeys>, secrets: ImportedSecrets) -> Self {
+        Self { imported, imported_secrets: Arc::new(secrets), ..self.duplicate() }
+    }
+
+    fn duplicate(&self) -> Self {
+        Self {
+            public: self.public.clone(),
+            me: self.me,
+            ecdsa: self.ecdsa.clone(),
+            schnorr: self.schnorr.clone(),
+            imported: self.imported.clone(),
+            imported_secrets: self.imported_secrets.clone(),
+        }
+    }
+
+    /// The public half of the imported keys.
+    #[must_use]
+    pub fn imported(&self) -> &Arc<ImportedKeys> {
+        &self.imported
+    }
+
+    /// This member's share of an imported key.
+    pub(crate) fn imported_secret(&self, key: &secp256k1::PublicKey) -> Option<&Scalar> {
+        self.imported_secrets.get(key).map(|secret| &**secret)
     }
 
     /// The public half.
@@ -154,8 +191,7 @@ impl KeyShare {
     pub fn certified(&self, certificate: Certificate) -> Result<Self, CertificateError> {
         let public = PublicKeys { certificate, ..(*self.public).clone() };
         public.verify()?;
-        let (ecdsa, schnorr) = (self.ecdsa.clone(), self.schnorr.clone());
-        Ok(Self { public: Arc::new(public), me: self.me, ecdsa, schnorr })
+        Ok(Self { public: Arc::new(public), ..self.duplicate() })
     }
 
     /// This member's place with secrets that are not its own: all that is left to whoever does not know them.
@@ -168,7 +204,7 @@ impl KeyShare {
         let (identifier, verifying) = (*self.schnorr.identifier(), *self.schnorr.verifying_share());
         let (group, threshold) = (*self.schnorr.verifying_key(), *self.schnorr.min_signers());
         let schnorr = FrostPackage::new(identifier, secret, verifying, group, threshold);
-        Some(Self { public: self.public.clone(), me: self.me, ecdsa: Arc::new(ecdsa), schnorr: Arc::new(schnorr) })
+        Some(Self { ecdsa: Arc::new(ecdsa), schnorr: Arc::new(schnorr), ..self.duplicate() })
     }
 
     pub(crate) fn dkls(&self) -> &DklsParty {

@@ -15,6 +15,10 @@ pub enum Feature {
     RerandomizedR = 0,
     /// The member understands `Notice::Transferring`.
     TransferNotices = 1,
+    /// The member signs with any key of a wallet in any script.
+    AnyScript = 2,
+    /// The member takes part in key imports, and carries imported keys from one epoch to the next.
+    ImportedKeys = 3,
 }
 
 impl Feature {
@@ -25,7 +29,10 @@ impl Feature {
 
 pub const CAPABILITIES: Capabilities = Capabilities {
     highest_protocol: NEWEST_PROTOCOL,
-    features: Feature::RerandomizedR.mask() | Feature::TransferNotices.mask(),
+    features: Feature::RerandomizedR.mask()
+        | Feature::TransferNotices.mask()
+        | Feature::AnyScript.mask()
+        | Feature::ImportedKeys.mask(),
 };
 
 /// What this member and one peer both speak.
