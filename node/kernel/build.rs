@@ -44,7 +44,7 @@ const CMAKE_OPTIONS: [&str; 14] = [
     "-DBUILD_FUZZ_BINARY=OFF",
 ];
 
-const SHIM_FILES: [&str; 20] = [
+const SHIM_FILES: [&str; 24] = [
     "addresses.cpp",
     "args.cpp",
     "blocks.cpp",
@@ -65,6 +65,10 @@ const SHIM_FILES: [&str; 20] = [
     "rpc.cpp",
     "rules.cpp",
     "unconfirmed.cpp",
+    "descriptors.cpp",
+    "satisfy.cpp",
+    "solver.cpp",
+    "wipe.cpp",
 ];
 /// Most of a file's compile time goes to Core's headers, so this many files are compiled as one unit. Their private names must
 /// differ: `index_repair.cpp` and `position_repair.cpp` have to be in different units.

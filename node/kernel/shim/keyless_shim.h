@@ -46,6 +46,27 @@ kl_buf kl_settings_write(kl_in name, kl_in json);
 kl_buf kl_init_error(kl_in text);
 kl_buf kl_init_warning(kl_in text);
 
+// descriptors.cpp
+kl_buf kl_descriptor_use_without_node();
+kl_buf kl_descriptor_inspect(kl_in text);
+kl_buf kl_descriptor_private_keys(kl_in text, uint32_t start, uint32_t end);
+
+// solver.cpp
+kl_buf kl_descriptor_scripts(kl_in text, kl_in cache, uint32_t start, uint32_t end);
+kl_buf kl_solver_parts(kl_in solver);
+kl_buf kl_solver_solve(kl_in solver, kl_in spent, int low_r);
+
+// satisfy.cpp
+kl_buf kl_psbt_create(kl_in transaction, uint32_t version);
+kl_buf kl_psbt_outline(kl_in base64);
+kl_buf kl_psbt_survey(kl_in request);
+kl_buf kl_psbt_complete(kl_in request);
+kl_buf kl_transaction_survey(kl_in request);
+kl_buf kl_transaction_complete(kl_in request);
+
+// wipe.cpp
+void kl_wipe_stack();
+
 // log.cpp
 kl_buf kl_log(kl_in category, int level, kl_in text);
 int kl_log_enabled(kl_in category, int level);

@@ -45,6 +45,14 @@ impl Answer {
         Ok((*status, rest))
     }
 
+    /// Zeroes an answer that holds secrets.
+    pub(crate) fn wipe(&mut self) {
+        if !self.0.data.is_null() {
+            // SAFETY: the shim allocated `len` bytes at `data` and gave them to us.
+            unsafe { libc::explicit_bzero(self.0.data.cast(), self.0.len) }
+        }
+    }
+
     /// The whole answer is nothing but success.
     pub(crate) fn done(&self) -> Result<(), KernelError> {
         self.fields().map(|_| ())

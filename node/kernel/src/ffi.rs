@@ -58,6 +58,20 @@ pub(crate) type FetchFn =
 unsafe extern "C" {
     pub(crate) unsafe fn kl_free(buffer: Buffer);
 
+    pub(crate) safe fn kl_descriptor_use_without_node() -> Buffer;
+    pub(crate) safe fn kl_descriptor_inspect(text: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_descriptor_private_keys(text: Bytes<'_>, start: u32, end: u32) -> Buffer;
+    pub(crate) safe fn kl_descriptor_scripts(text: Bytes<'_>, cache: Bytes<'_>, start: u32, end: u32) -> Buffer;
+    pub(crate) safe fn kl_solver_parts(solver: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_solver_solve(solver: Bytes<'_>, spent: Bytes<'_>, low_r: c_int) -> Buffer;
+    pub(crate) safe fn kl_psbt_create(transaction: Bytes<'_>, version: u32) -> Buffer;
+    pub(crate) safe fn kl_psbt_outline(base64: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_psbt_survey(request: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_psbt_complete(request: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_transaction_survey(request: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_transaction_complete(request: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_wipe_stack();
+
     // Options.
     pub(crate) safe fn kl_args_parse(argv: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_args_help(name: Bytes<'_>) -> Buffer;

@@ -25,6 +25,7 @@
 //! | [`daemon`] | the fork of `-daemon` |
 //! | [`memory`] | what is given back to the operating system |
 //! | [`error`] | the errors |
+//! | [`scripts`] | descriptors, PSBTs and script satisfaction, for the wallet |
 //! | `ffi`, `codec` | the calls into the shim; the bytes that cross |
 //!
 //! Calls block: run them on their own threads (`spawn_blocking`), never on a reactor. Options, parameters, mock time and
@@ -51,6 +52,7 @@ pub mod private_broadcast;
 pub mod relay;
 pub mod rpc;
 pub mod rules;
+pub mod scripts;
 pub mod unconfirmed;
 
 /// The vendored tree this crate was built from.
