@@ -26,7 +26,7 @@ pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
 pub use share::KeyShare;
 pub(crate) use share::{DklsParty, FrostPackage, PairStates, frost_identifier, scalar_from_bytes};
-pub(crate) use tree::{Child, KeyTree};
+pub(crate) use tree::{Child, KeyTree, SharedKey};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};
 use crate::roster::Roster;

@@ -158,40 +158,64 @@ pub enum Verdict {
 }
 
 /// Why a policy refuses, as it travels and as operators read it. Amounts in satoshi.
+///
+/// A refusal ends with the setting of `setsigningpolicy` that would allow the request. `Resign`, `Often` and `ManyCoins` are
+/// reasons to ask the operator; stored approvals are matched against their texts, which must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Denial {
     #[error("it has no signing policy for this wallet (setsigningpolicy)")]
     NoPolicy,
-    #[error("the fee of {fee} sat is above its cap of {cap} sat")]
+    #[error("the fee of {fee} sat is above its cap of {cap} sat; to allow it, raise max_fee")]
     Fee { fee: u64, cap: u64 },
-    #[error("the fee rate of {rate} sat/kvB is above its cap of {cap} sat/kvB")]
+    #[error("the fee rate of {rate} sat/kvB is above its cap of {cap} sat/kvB; to allow it, raise max_feerate")]
     FeeRate { rate: u64, cap: u64 },
-    #[error("{what} is not known to it, and its policy needs it")]
+    #[error("{what} is not known to it, and its policy needs it; to allow it, {}", remedy(.what))]
     Missing { what: String },
-    #[error("{total} sat would leave within {seconds} s, above its limit of {limit} sat")]
+    #[error(
+        "{total} sat would leave within {seconds} s, above its limit of {limit} sat; to allow it, raise the amount in limits"
+    )]
     Limit { total: u64, limit: u64, seconds: u64 },
-    #[error("input {0} has a sighash type other than DEFAULT and ALL")]
+    #[error("input {0} has a sighash type other than DEFAULT and ALL; to allow it, set any_sighash to true")]
     Sighash(u32),
-    #[error("its node does not know the output that input {0} spends")]
+    #[error("its node does not know the output that input {0} spends; to allow it, set unknown_prevouts to true")]
     UnknownPrevout(u32),
     #[error("{0} was signed before, for other recipients")]
     Resign(String),
-    #[error("its policy signs no messages")]
+    #[error("its policy signs no messages; to allow it, set messages to true")]
     Messages,
-    #[error("its chain is not current")]
+    #[error("its chain is not current; to allow it, raise max_tip_age, or set it to null")]
     NotCurrent,
-    #[error("no rule of its policy allows this")]
+    #[error("no rule of its policy allows this; to allow it, add a matching rule to rules")]
     NoRule,
-    #[error("its policy refuses this by the rule \"{0}\"")]
+    #[error("its policy refuses this by the rule \"{0}\"; to allow it, change that rule in rules")]
     Rule(String),
     #[error("its operator rejected this{}", if .0.is_empty() { String::new() } else { format!(": {}", .0) })]
     Rejected(String),
-    #[error("no previous transaction proves the output that input {0} spends, which its node does not know")]
+    #[error(
+        "no previous transaction proves the output that input {0} spends, which its node does not know; no setting allows it: add that transaction to the PSBT"
+    )]
     UnprovenPrevout(u32),
     #[error("it has signed for {0} {1} times before")]
     Often(String, usize),
     #[error("its node does not know the output that input {0} spends, and it remembers very many coins")]
     ManyCoins(u32),
+}
+
+/// The facts that [`Denial::Missing`] names.
+const FEE: &str = "the fee";
+const SIZE: &str = "the size of the transaction";
+const BLOCK_TIME: &str = "the time of the last block";
+const TIME_OF_DAY: &str = "the time of day";
+
+/// The change after which a policy no longer needs a fact.
+fn remedy(fact: &str) -> &'static str {
+    match fact {
+        FEE => "set max_fee and max_feerate to null, set resign to true, and remove limits and each rule's limit",
+        SIZE => "set max_feerate to null",
+        BLOCK_TIME => "set resign to true, and remove limits and each rule's limit",
+        TIME_OF_DAY => "remove hours from its rules",
+        _ => "remove the setting that needs it",
+    }
 }
 
 /// Why a policy cannot be set.
@@ -379,13 +403,13 @@ impl Policy {
         if self.max_fee.is_none() && self.max_fee_rate_sat_kvb.is_none() {
             return Ok(());
         }
-        let fee = spend.most_fee().ok_or_else(|| Denial::Missing { what: "the fee".to_owned() })?;
+        let fee = spend.most_fee().ok_or_else(|| Denial::Missing { what: FEE.to_owned() })?;
         if let Some(cap) = self.max_fee.filter(|cap| fee > *cap) {
             return Err(Denial::Fee { fee: fee.to_sat(), cap: cap.to_sat() });
         }
         if let Some(cap) = self.max_fee_rate_sat_kvb {
             let vsize = spend.vsize.filter(|vsize| *vsize > 0);
-            let vsize = vsize.ok_or_else(|| Denial::Missing { what: "the size of the transaction".to_owned() })?;
+            let vsize = vsize.ok_or_else(|| Denial::Missing { what: SIZE.to_owned() })?;
             let rate = fee.to_sat().saturating_mul(1_000) / vsize;
             if rate > cap {
                 return Err(Denial::FeeRate { rate, cap });

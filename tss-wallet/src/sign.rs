@@ -8,12 +8,15 @@
 //! Where all inputs are taproot's, [`Roast`] and [`answer`] do the same in one round, over commitments that members told
 //! before ([`nonces`]): the request names them, the answer is the share.
 //!
+//! [`any_key`] extends both to imported keys, and to either scheme for every key.
+//!
 //! Refuses: anything but exactly t signers, a partner on the ban list, a message for other items, signers or another
 //! session (all are hashed into every message), and messages twice. Nothing of a session can be stored: a crash means
 //! a new session with new nonces.
 //! Source: DKLs23 (<https://eprint.iacr.org/2023/765>, protocol 3.6), FROST (RFC 9591) with BIP340/341 as in
 //! `frost-secp256k1-tr`.
 
+pub mod any_key;
 mod ecdsa;
 mod error;
 mod frost;
@@ -28,12 +31,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use bitcoin::key::TapTweak;
-use secp256k1::{Message, PublicKey, SECP256K1};
-
+use any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa};
 pub use error::{SignError, Verdict};
 pub use nonces::{Commitment, NonceError, NoncePool};
-pub use one_round::{Commitments, answer, nonce_use};
+pub use one_round::Commitments;
 use parallel::Cost;
 pub use parallel::keep_on_this_thread;
 pub use roast::{Roast, Started};
@@ -81,12 +82,6 @@ pub struct SignItem {
     pub message: [u8; 32],
 }
 
-impl SignItem {
-    fn scheme(&self) -> Scheme {
-        Scheme::of(self.key.chain.address_type)
-    }
-}
-
 /// A finished signature, verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signature {
@@ -97,7 +92,7 @@ pub enum Signature {
         /// 0 to 3: which of the points with this r was meant; `signmessage` needs it.
         recovery_id: u8,
     },
-    /// BIP340, under the tweaked output key.
+    /// BIP340. For a [`SignItem`], under the tweaked output key.
     Schnorr(secp256k1::schnorr::Signature),
 }
 
@@ -220,6 +215,19 @@ impl SigningSession {
         seed: &[u8; 32],
         low_r: LowR,
     ) -> Result<(Self, Vec<Outgoing>), SignError> {
+        Self::start_any_key(share, &params.into(), seed, low_r)
+    }
+
+    /// [`Self::start_with`] for items of any key and method.
+    ///
+    /// # Errors
+    /// Fails for parameters that cannot make a session, all of them the caller's own.
+    pub fn start_any_key(
+        share: Arc<KeyShare>,
+        params: &AnyKeyParams,
+        seed: &[u8; 32],
+        low_r: LowR,
+    ) -> Result<(Self, Vec<Outgoing>), SignError> {
         check_params(&share, params)?;
         let me = share.me();
         let peers: BTreeSet<PartyIndex> = params.signers.iter().copied().filter(|party| *party != me).collect();
@@ -229,15 +237,16 @@ impl SigningSession {
             LowR::Rerandomize => (tagged_hash("keyless/signing/rerandomize", &[&binding]), ecdsa::ROUNDS),
         };
         let mut of_scheme: BTreeMap<Scheme, Vec<Task>> = BTreeMap::new();
-        for (item, task) in params.items.iter().zip(tasks(&share, &params.items)?) {
-            of_scheme.entry(item.scheme()).or_default().push(task);
+        for task in tasks(&share, &params.items)? {
+            of_scheme.entry(task.item.scheme()).or_default().push(task);
         }
         let mut parts = Vec::new();
         for (scheme, tasks) in of_scheme {
             let batch: Box<dyn Batch> = match scheme {
                 Scheme::Ecdsa => {
                     let signer = ecdsa::Signer::new(&share, &peers)?;
-                    let items = tasks.iter().map(|task| signer.item(task, &binding)).collect::<Result<_, _>>()?;
+                    let items = tasks.iter().map(|task| signer.item(&share, task, &binding));
+                    let items = items.collect::<Result<_, _>>()?;
                     match low_r {
                         LowR::Restart => Box::new(protocol13::RestartBatch::new(signer, items, &binding)),
                         LowR::Rerandomize => Box::new(ecdsa::EcdsaBatch::new(signer, items)),
@@ -251,7 +260,7 @@ impl SigningSession {
             me,
             peers,
             binding,
-            largest: largest_message(&params.items),
+            largest: any_key::largest_message(&params.items),
             round: 1,
             last_round,
             parts,
@@ -414,58 +423,14 @@ impl SigningSession {
 /// Longest payload of a message about these items, in bytes.
 #[must_use]
 pub fn largest_message(items: &[SignItem]) -> usize {
-    let of_item = |item: &SignItem| match item.scheme() {
-        Scheme::Ecdsa => ECDSA_ITEM_BYTES,
-        Scheme::Schnorr => SCHNORR_ITEM_BYTES,
-    };
-    FRAMING_BYTES + items.iter().map(of_item).sum::<usize>()
+    any_key::largest_message(&AnyKeyItem::from_all(items))
 }
 
 /// The bytes that one signer sends to one peer over a whole [`LowR::Rerandomize`] session about these items, without
 /// envelopes. An ECDSA item takes about 82 kB, a taproot item 98 bytes.
 #[must_use]
 pub fn bytes_per_peer(items: &[SignItem]) -> usize {
-    let ecdsa = items.iter().filter(|item| item.scheme() == Scheme::Ecdsa).count();
-    let taproot = items.len() - ecdsa;
-    let (mut messages, mut bytes) = (0, 0);
-    for (count, rounds, of_scheme) in [
-        (ecdsa, ecdsa::ROUNDS, ecdsa::bytes_per_peer(ecdsa)),
-        (taproot, SCHNORR_SHARE_ROUND, schnorr::bytes_per_peer(taproot)),
-    ] {
-        if count > 0 {
-            messages = messages.max(usize::from(rounds));
-            bytes += usize::from(rounds) * LENGTH_BYTES + of_scheme;
-        }
-    }
-    messages * HEADER_BYTES + bytes
-}
-
-/// One item of a scheme's batch.
-#[cfg_attr(test, derive(Clone))]
-pub(crate) struct Task {
-    pub position: usize,
-    pub child: crate::keys::Child,
-    pub message: [u8; 32],
-}
-
-/// Derives the child key of each item.
-fn tasks(share: &KeyShare, items: &[SignItem]) -> Result<Vec<Task>, SignError> {
-    let mut tree = KeyTree::new(share.public());
-    let branches = items.iter().map(|item| tree.branch(&item.key.chain)).collect::<Result<Vec<_>, _>>()?;
-    parallel::try_map(Cost::Curve, items.iter().zip(branches).enumerate(), |(position, (item, branch))| {
-        Ok(Task { position, child: branch.leaf(item.key.index)?, message: item.message })
-    })
-}
-
-fn is_valid(key: &PublicKey, item: &SignItem, signature: &Signature) -> bool {
-    let message = Message::from_digest(item.message);
-    match signature {
-        Signature::Ecdsa { signature, .. } => SECP256K1.verify_ecdsa(&message, signature, key).is_ok(),
-        Signature::Schnorr(signature) => {
-            let output = key.x_only_public_key().0.tap_tweak(SECP256K1, None).0.to_x_only_public_key();
-            SECP256K1.verify_schnorr(signature, &message, &output).is_ok()
-        }
-    }
+    any_key::bytes_per_peer(&AnyKeyItem::from_all(items))
 }
 
 /// Checks signatures that another member put together, each against the child key it is for.
@@ -473,15 +438,43 @@ fn is_valid(key: &PublicKey, item: &SignItem, signature: &Signature) -> bool {
 /// # Errors
 /// Fails unless there is exactly one valid signature for each item, of its own scheme.
 pub fn verify(share: &KeyShare, items: &[SignItem], signatures: &[Signature]) -> Result<(), SignError> {
-    if items.len() != signatures.len() {
-        return Err(SignError::InvalidResult);
-    }
-    let each = items.iter().zip(tasks(share, items)?).zip(signatures);
-    let valid = parallel::map(Cost::Curve, each, |((item, task), signature)| {
-        let scheme = if matches!(signature, Signature::Schnorr(_)) { Scheme::Schnorr } else { Scheme::Ecdsa };
-        item.scheme() == scheme && is_valid(&task.child.public_key, item, signature)
-    });
-    if valid.contains(&false) { Err(SignError::InvalidResult) } else { Ok(()) }
+    any_key::verify(share, &AnyKeyItem::from_all(items), signatures)
+}
+
+/// Makes this member's shares in one round. The nonces are gone, whatever comes of it.
+///
+/// # Errors
+/// Fails for parameters and commitments that cannot make a session: the coordinator's, or this member's own fault.
+pub fn answer(
+    share: &KeyShare,
+    params: &SignParams,
+    commitments: &Commitments,
+    nonces: Vec<nonces::Nonce>,
+) -> Result<Vec<u8>, SignError> {
+    any_key::answer(share, &params.into(), commitments, nonces)
+}
+
+/// What nonces of a request are used for: the same for every session and signer of the same messages.
+#[must_use]
+pub fn nonce_use(params: &SignParams) -> [u8; 32] {
+    any_key::nonce_use(&params.into())
+}
+
+/// One item of a scheme's batch.
+#[cfg_attr(test, derive(Clone))]
+pub(crate) struct Task {
+    pub position: usize,
+    pub item: AnyKeyItem,
+    pub child: crate::keys::Child,
+}
+
+/// Derives the key of each item.
+fn tasks(share: &KeyShare, items: &[AnyKeyItem]) -> Result<Vec<Task>, SignError> {
+    let mut tree = KeyTree::new(share.public());
+    let places = items.iter().map(|item| tree.locate(&item.key)).collect::<Result<Vec<_>, _>>()?;
+    parallel::try_map(Cost::Curve, items.iter().zip(places).enumerate(), |(position, (item, (node, index)))| {
+        Ok(Task { position, item: *item, child: node.leaf(index)? })
+    })
 }
 
 fn split_payload<'a>(schemes: &[Scheme], mut payload: &'a [u8]) -> Option<Vec<(Scheme, &'a [u8])>> {
@@ -495,7 +488,7 @@ fn split_payload<'a>(schemes: &[Scheme], mut payload: &'a [u8]) -> Option<Vec<(S
     payload.is_empty().then_some(out)
 }
 
-fn check_params(share: &KeyShare, params: &SignParams) -> Result<(), SignError> {
+fn check_params(share: &KeyShare, params: &AnyKeyParams) -> Result<(), SignError> {
     let roster = &share.public().roster;
     let unique: BTreeSet<PartyIndex> = params.signers.iter().copied().collect();
     if let Some(stranger) = unique.iter().find(|party| !roster.contains(**party)) {
@@ -508,7 +501,7 @@ fn check_params(share: &KeyShare, params: &SignParams) -> Result<(), SignError> 
     if unique.len() != expected || params.signers.len() != expected {
         return Err(SignError::SignerCount { expected, got: params.signers.len() });
     }
-    let ecdsa = params.items.iter().filter(|item| item.scheme() == Scheme::Ecdsa).count();
+    let ecdsa = count_ecdsa(&params.items);
     if params.items.is_empty() || params.items.len() > MAX_ITEMS || ecdsa > MAX_ECDSA_ITEMS {
         return Err(SignError::ItemCount { items: params.items.len(), ecdsa });
     }
@@ -519,18 +512,9 @@ fn check_params(share: &KeyShare, params: &SignParams) -> Result<(), SignError> 
 }
 
 /// What every message carries: a hash of all that the signers must see alike.
-fn binding(share: &KeyShare, params: &SignParams) -> [u8; BINDING_BYTES] {
+fn binding(share: &KeyShare, params: &AnyKeyParams) -> [u8; BINDING_BYTES] {
     let signers: Vec<u8> =
         params.signers.iter().map(|party| party.get()).collect::<BTreeSet<u8>>().into_iter().collect();
-    let items: Vec<u8> = params
-        .items
-        .iter()
-        .flat_map(|item| {
-            let mut bytes = vec![item.key.chain.address_type.purpose() as u8, item.key.chain.branch.number() as u8];
-            bytes.extend_from_slice(&item.key.index.to_be_bytes());
-            bytes.extend_from_slice(&item.message);
-            bytes
-        })
-        .collect();
+    let items: Vec<u8> = params.items.iter().flat_map(AnyKeyItem::binding_bytes).collect();
     tagged_hash("keyless/signing/v1", &[&share.public().statement(), params.session.as_bytes(), &signers, &items])
 }

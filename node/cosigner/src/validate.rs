@@ -1,7 +1,12 @@
 //! What a member checks by itself before it signs, from its own keys, chain and mempool.
 
+mod decode;
 pub mod dummy;
 pub mod facts;
+mod keys;
 pub mod mempool;
+mod prevouts;
 pub mod request;
+mod scripts;
+mod sighash;
 pub mod summary;

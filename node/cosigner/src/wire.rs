@@ -17,6 +17,7 @@ pub mod version;
 
 use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
+use tss_wallet::keys::ImportedKeyRef;
 use tss_wallet::sign::LowR;
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
@@ -28,6 +29,8 @@ use crate::wire::counter::SignedCounter;
 use crate::wire::extension::Notice;
 use crate::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
 use crate::wire::refusal::Refusal;
+use crate::wire::script_input::ScriptInput;
+use crate::wire::version::Feature;
 
 pub use crate::wire::blob::Blob;
 pub(crate) use crate::wire::blob::at_most;
@@ -91,6 +94,36 @@ pub enum Subject {
     Transaction { psbt: Blob, inputs: Vec<InputKey>, change: Vec<OutputKey>, first: u32, count: u32 },
     /// A text for `signmessage`.
     Message { text: String, key: KeyId },
+    /// Like `Transaction`, for any key of the wallet in any script. The PSBT's inputs carry the scripts, and `inputs` has one
+    /// entry for each signature.
+    Scripts {
+        psbt: Blob,
+        #[serde(deserialize_with = "few")]
+        inputs: Vec<ScriptInput>,
+        change: Vec<OutputKey>,
+        first: u32,
+        count: u32,
+    },
+    /// A text for `signmessage`, by the P2PKH address of an imported key in this encoding.
+    ImportedKeyMessage { text: String, key: ImportedKeyRef, compressed: bool },
+}
+
+impl Subject {
+    /// The serialized PSBT. `None` for a message.
+    pub fn psbt(&self) -> Option<&[u8]> {
+        match self {
+            Self::Transaction { psbt, .. } | Self::Scripts { psbt, .. } => Some(&psbt.0),
+            Self::Message { .. } | Self::ImportedKeyMessage { .. } => None,
+        }
+    }
+
+    /// The feature without which a member cannot read this subject.
+    pub const fn required_feature(&self) -> Option<Feature> {
+        match self {
+            Self::Transaction { .. } | Self::Message { .. } => None,
+            Self::Scripts { .. } | Self::ImportedKeyMessage { .. } => Some(Feature::AnyScript),
+        }
+    }
 }
 
 /// Who selected the coins of a transaction.

@@ -6,39 +6,73 @@ use std::collections::BTreeMap;
 
 use bitcoin::bip32::{ChildNumber, Xpub};
 use secp256k1::{PublicKey, SECP256K1, Scalar, SecretKey};
+use zeroize::Zeroizing;
 
-use super::{DeriveError, PublicKeys, Scheme, account_path};
+use super::{ChildStep, DeriveError, KeyRef, KeyShare, PublicKeys, Scheme, account_path, scalar_from_bytes};
+use crate::ids::PartyIndex;
 use crate::wallet::keychain::ChainId;
 
-/// A child key: its public key and the sum of the tweaks between it and the group key.
+/// A key that the members hold Shamir shares of. It and its children sign by either scheme.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SharedKey {
+    Generated(Scheme),
+    Imported(PublicKey),
+}
+
+impl SharedKey {
+    /// This member's share. `None` for a key that was not imported into this wallet.
+    pub fn secret_share(&self, share: &KeyShare) -> Option<Zeroizing<k256::Scalar>> {
+        let secret = match self {
+            Self::Generated(Scheme::Ecdsa) => share.dkls().poly_point,
+            Self::Generated(Scheme::Schnorr) => {
+                scalar_from_bytes(&Zeroizing::new(share.frost().signing_share().serialize()))?
+            }
+            Self::Imported(key) => *share.imported_secret(key)?,
+        };
+        Some(Zeroizing::new(secret))
+    }
+
+    /// A member's share times G.
+    pub fn public_share(&self, share: &KeyShare, party: PartyIndex) -> Option<PublicKey> {
+        match self {
+            Self::Generated(scheme) => share.public().share_of(*scheme, party).copied(),
+            Self::Imported(key) => share.imported().public_shares(key)?.get(party.position()).copied(),
+        }
+    }
+}
+
+/// A key that signs: its public key, and the sum of the tweaks between it and the shared key.
 #[derive(Clone)]
 pub(crate) struct Child {
+    pub root: SharedKey,
     pub public_key: PublicKey,
     pub chain_code: [u8; 32],
-    /// A public value: everyone who knows the group's xpub can compute it.
-    pub tweak: SecretKey,
+    /// A public value: everyone who knows the root's xpub can compute it. Zero for the root itself.
+    pub tweak: Scalar,
     pub depth: u8,
     pub child_number: u32,
     pub parent_fingerprint: [u8; 4],
 }
 
-/// A key on the path from a group key to its children.
+/// A key on the path from a shared key to its children.
 #[derive(Clone)]
 pub(crate) struct Node {
+    root: SharedKey,
     xpub: Xpub,
     tweak: Option<SecretKey>,
 }
 
 impl Node {
-    /// The child key at `index` of this branch.
-    pub fn leaf(&self, index: u32) -> Result<Child, DeriveError> {
-        let node = self.child(index)?;
+    /// The child key at `index`, or without an index this key.
+    pub fn leaf(&self, index: Option<u32>) -> Result<Child, DeriveError> {
+        let node = index.map_or_else(|| Ok(self.clone()), |index| self.child(index))?;
         Ok(Child {
+            root: node.root,
             public_key: node.xpub.public_key,
             chain_code: node.xpub.chain_code.to_bytes(),
-            tweak: node.tweak.ok_or(DeriveError::NoKey)?,
+            tweak: node.tweak.map_or(Scalar::ZERO, Scalar::from),
             depth: node.xpub.depth,
-            child_number: index,
+            child_number: node.xpub.child_number.into(),
             parent_fingerprint: node.xpub.parent_fingerprint.to_bytes(),
         })
     }
@@ -51,11 +85,11 @@ impl Node {
             None => step,
             Some(sum) => sum.add_tweak(&Scalar::from(step)).map_err(|_| DeriveError::NoKey)?,
         };
-        Ok(Self { xpub, tweak: Some(tweak) })
+        Ok(Self { root: self.root, xpub, tweak: Some(tweak) })
     }
 }
 
-/// Derives children of a wallet's two group keys, remembering the branches it has met.
+/// Derives children of a wallet's shared keys, remembering the branches it has met.
 pub(crate) struct KeyTree<'a> {
     keys: &'a PublicKeys,
     branches: BTreeMap<ChainId, Node>,
@@ -68,11 +102,23 @@ impl<'a> KeyTree<'a> {
 
     #[cfg(test)]
     pub fn child(&mut self, id: &crate::wallet::keychain::KeyId) -> Result<Child, DeriveError> {
-        self.branch(&id.chain)?.leaf(id.index)
+        self.branch(&id.chain)?.leaf(Some(id.index))
+    }
+
+    /// The arguments of [`Node::leaf`] for a key, so that the last step can run on another thread.
+    pub fn locate(&mut self, key: &KeyRef) -> Result<(Node, Option<u32>), DeriveError> {
+        match key {
+            KeyRef::Generated(id) => Ok((self.branch(&id.chain)?, Some(id.index))),
+            KeyRef::Imported(key) => {
+                let xpub = key.child.unwrap_or(ChildStep { chain_code: [0; 32], index: 0 }).parent(key.dealt);
+                let node = Node { root: SharedKey::Imported(key.dealt), xpub, tweak: None };
+                Ok((node, key.child.map(|step| step.index)))
+            }
+        }
     }
 
     /// The parent of a chain's keys.
-    pub fn branch(&mut self, chain: &ChainId) -> Result<Node, DeriveError> {
+    fn branch(&mut self, chain: &ChainId) -> Result<Node, DeriveError> {
         if let Some(branch) = self.branches.get(chain) {
             return Ok(branch.clone());
         }
@@ -82,8 +128,9 @@ impl<'a> KeyTree<'a> {
     }
 
     fn derive_branch(&self, chain: &ChainId) -> Result<Node, DeriveError> {
-        let group = self.keys.group(Scheme::of(chain.address_type));
-        let mut node = Node { xpub: group.xpub(self.keys.network), tweak: None };
+        let scheme = Scheme::of(chain.address_type);
+        let xpub = self.keys.group(scheme).xpub(self.keys.network);
+        let mut node = Node { root: SharedKey::Generated(scheme), xpub, tweak: None };
         for number in &account_path(chain.address_type, self.keys.network)? {
             node = node.child(u32::from(*number))?;
         }

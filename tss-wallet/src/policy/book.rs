@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
-use super::{Facts, Limit, Spend, Subject, saturating};
+use super::{BLOCK_TIME, FEE, Facts, Limit, Spend, Subject, saturating};
 use crate::ids::{MemberId, tagged_hash};
 
 /// One request that was allowed.
@@ -41,9 +41,9 @@ impl Reservation {
     pub(super) fn of_spend(facts: &Facts, spend: &Spend) -> Result<Self, &'static str> {
         Ok(Self {
             inputs: spend.inputs.clone(),
-            outflow: spend.outflow().ok_or("the fee")?,
+            outflow: spend.outflow().ok_or(FEE)?,
             recipients: recipients_hash(&spend.recipients),
-            block_time: facts.block_time.ok_or("the time of the last block")?,
+            block_time: facts.block_time.ok_or(BLOCK_TIME)?,
             is_loose: spend.is_loose,
         })
     }
@@ -186,8 +186,8 @@ impl SpendBook {
 
     /// What leaves within the limit's window, this request included; the error names what is not known.
     pub(super) fn total_with(&self, facts: &Facts, spend: &Spend, limit: &Limit) -> Result<Amount, &'static str> {
-        let now = facts.block_time.ok_or("the time of the last block")?;
-        let outflow = spend.outflow().ok_or("the fee")?;
+        let now = facts.block_time.ok_or(BLOCK_TIME)?;
+        let outflow = spend.outflow().ok_or(FEE)?;
         let since = now.saturating_sub(limit.window_seconds);
         let before = self
             .beside(facts)

@@ -6,7 +6,7 @@ use bitcoin::{Address, Amount, Network, Script, ScriptBuf};
 use miniscript::{Descriptor, DescriptorPublicKey, ForEachKey};
 use serde::{Deserialize, Serialize};
 
-use super::{Facts, Limit, Spend, SpendBook, Subject};
+use super::{Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
 use crate::ids::MemberId;
 
 /// Scripts of a ranged descriptor that an allow-list covers, from index 0.
@@ -136,7 +136,7 @@ impl Rule {
             return Ok(Fit::No);
         }
         if let Some(hours) = hours
-            && !hours.hold(facts.time_of_day.ok_or("the time of day")?)
+            && !hours.hold(facts.time_of_day.ok_or(TIME_OF_DAY)?)
         {
             return Ok(Fit::No);
         }

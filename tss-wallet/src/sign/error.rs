@@ -124,6 +124,10 @@ impl SignError {
         Self::OwnState(what.to_owned())
     }
 
+    pub(super) fn no_share() -> Self {
+        Self::own("it holds no share of an item's key")
+    }
+
     /// What the caller may do next.
     #[must_use]
     pub fn verdict(&self) -> Verdict {

@@ -1,4 +1,4 @@
-//! FROST signing for taproot key paths, with libsecp256k1 doing the curve arithmetic.
+//! FROST signing for taproot key paths and leaves, with libsecp256k1 doing the curve arithmetic.
 //!
 //! Commitments, shares and signatures equal those of `frost-secp256k1-tr` byte for byte. Its hash functions and scalar
 //! field are used as they are. Its point arithmetic is not, because it is slower.
@@ -17,11 +17,12 @@ use frost_secp256k1_tr::{Ciphersuite, Field, Secp256K1ScalarField, Secp256K1Sha2
 use secp256k1::{Message, Parity, PublicKey, SECP256K1, SecretKey, XOnlyPublicKey};
 use zeroize::Zeroizing;
 
+use super::any_key::SignMethod;
 use super::nonces::{Commitment, Nonce};
 use super::parallel::{self, Cost};
 use super::{Commitments, SignError, Signature, Task};
 use crate::ids::PartyIndex;
-use crate::keys::{KeyShare, Scheme};
+use crate::keys::{KeyShare, SharedKey};
 
 pub(super) type Scalar = <Secp256K1ScalarField as Field>::Scalar;
 
@@ -33,21 +34,18 @@ pub(super) const SHARE_BYTES: usize = 32;
 /// The public side of signing a list of items with one set of commitments.
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Transcript {
-    signers: BTreeMap<PartyIndex, Signer>,
+    /// Each signer's Lagrange coefficient.
+    signers: BTreeMap<PartyIndex, Scalar>,
     items: Vec<Item>,
-}
-
-#[cfg_attr(test, derive(Clone))]
-struct Signer {
-    lagrange: Scalar,
-    /// The signer's share of the group key, times the generator.
-    public_share: PublicKey,
 }
 
 #[cfg_attr(test, derive(Clone))]
 struct Item {
     message: [u8; 32],
     key: OutputKey,
+    root: SharedKey,
+    /// Each signer's share of the root, times the generator.
+    public_shares: BTreeMap<PartyIndex, PublicKey>,
     /// Each signer's commitment and binding factor.
     commitments: BTreeMap<PartyIndex, (Commitment, Scalar)>,
     /// The group commitment R. The signers negate their nonces if its y is odd.
@@ -55,7 +53,7 @@ struct Item {
     challenge: Scalar,
 }
 
-/// A taproot output key with even y. A share s of the group key becomes its share `sign · s + offset`.
+/// The key that verifies the signature, with even y. A share s of the root becomes its share `sign · s + offset`.
 #[cfg_attr(test, derive(Clone))]
 struct OutputKey {
     point: XOnlyPublicKey,
@@ -64,19 +62,27 @@ struct OutputKey {
 }
 
 impl OutputKey {
-    /// Follows the BIP32 tweak, the even internal key, the taproot tweak and the even output key.
+    /// Follows the BIP32 tweak, the even internal key, the taproot tweak if there is one, and the even output key.
     fn of(task: &Task) -> Option<Self> {
         let (internal, internal_parity) = task.child.public_key.x_only_public_key();
-        let tweak = TapTweakHash::from_key_and_tweak(internal, None).to_scalar();
+        let internal_offset = sign_of(internal_parity) * scalar(&task.child.tweak.to_be_bytes())?;
+        let SignMethod::TweakedSchnorr { merkle_root } = task.item.method else {
+            return Some(Self { point: internal, sign: sign_of(internal_parity), offset: internal_offset });
+        };
+        let tweak = TapTweakHash::from_key_and_tweak(internal, merkle_root).to_scalar();
         let (point, parity) = internal.add_tweak(SECP256K1, &tweak).ok()?;
-        let internal_offset = sign_of(internal_parity) * scalar(&task.child.tweak.secret_bytes())?;
         let offset = sign_of(parity) * (internal_offset + scalar(&tweak.to_be_bytes())?);
         Some(Self { point, sign: sign_of(parity) * sign_of(internal_parity), offset })
     }
 }
 
 impl Item {
-    fn new(task: &Task, commitments: Vec<(PartyIndex, Commitment)>) -> Option<Self> {
+    fn new(
+        task: &Task,
+        public_shares: BTreeMap<PartyIndex, PublicKey>,
+        commitments: Vec<(PartyIndex, Commitment)>,
+    ) -> Option<Self> {
+        let (message, root) = (task.item.message, task.child.root);
         let key = OutputKey::of(task)?;
         let mut list = Vec::new();
         for (party, commitment) in &commitments {
@@ -84,23 +90,24 @@ impl Item {
             list.extend_from_slice(commitment.as_bytes());
         }
         let even_key = [&[0x02][..], &key.point.serialize()].concat();
-        let prefix = [even_key.as_slice(), &Suite::H4(&task.message), &Suite::H5(&list)].concat();
+        let prefix = [even_key.as_slice(), &Suite::H4(&message), &Suite::H5(&list)].concat();
         let bind = |(party, commitment): (PartyIndex, Commitment)| {
             (party, (commitment, Suite::H1(&[prefix.as_slice(), &scalar_bytes(&identifier(party))].concat())))
         };
         let commitments: BTreeMap<_, _> = commitments.into_iter().map(bind).collect();
         let terms = commitments.values().flat_map(|(commitment, factor)| nonce_terms(commitment, factor));
         let nonce_point = sum(terms)?.x_only_public_key();
-        let challenge = Suite::H2(&[nonce_point.0.serialize(), key.point.serialize(), task.message].concat());
-        Some(Self { message: task.message, key, commitments, nonce_point, challenge })
+        let challenge = Suite::H2(&[nonce_point.0.serialize(), key.point.serialize(), message].concat());
+        Some(Self { message, key, root, public_shares, commitments, nonce_point, challenge })
     }
 
     /// Checks z·G = ±(D + ρ·E) + c·λ·(sign·Y + offset·G).
-    fn is_valid_share(&self, party: PartyIndex, signer: &Signer, share: &Scalar) -> bool {
+    fn is_valid_share(&self, party: PartyIndex, lagrange: &Scalar, share: &Scalar) -> bool {
         let Some((commitment, factor)) = self.commitments.get(&party) else { return false };
-        let (weight, nonce_sign) = (self.challenge * signer.lagrange, sign_of(self.nonce_point.1));
+        let Some(public_share) = self.public_shares.get(&party) else { return false };
+        let (weight, nonce_sign) = (self.challenge * lagrange, sign_of(self.nonce_point.1));
         // Both sides are multiplied by the sign of the nonces.
-        let key_term = multiply(&signer.public_share, &(nonce_sign * weight * self.key.sign));
+        let key_term = multiply(public_share, &(nonce_sign * weight * self.key.sign));
         let expected = sum(nonce_terms(commitment, factor).into_iter().chain([key_term]));
         times_generator(&(nonce_sign * (*share - weight * self.key.offset))) == expected
     }
@@ -117,17 +124,17 @@ impl Item {
 impl Transcript {
     /// `commitments` names the signers, and holds one commitment of each for every task.
     pub fn new(share: &KeyShare, tasks: &[Task], commitments: &Commitments) -> Result<Self, SignError> {
-        let signer = |party: PartyIndex| {
-            let public_share = *share.public().share_of(Scheme::Schnorr, party)?;
-            Some((party, Signer { lagrange: lagrange(party, commitments.keys().copied())?, public_share }))
-        };
+        let signer = |party: PartyIndex| Some((party, lagrange(party, commitments.keys().copied())?));
         let signers = commitments.keys().copied().map(signer).collect::<Option<_>>();
-        let signers = signers.ok_or_else(|| SignError::own("a signer has no public share"))?;
+        let signers = signers.ok_or(SignError::Commitments)?;
         let items = parallel::try_map(Cost::Curve, tasks.iter().enumerate(), |(index, task)| {
             let of_item = commitments.iter().map(|(party, list)| Some((*party, *list.get(index)?)));
             let of_item = of_item.collect::<Option<_>>().ok_or(SignError::Commitments)?;
+            let public_share = |party: &PartyIndex| Some((*party, task.child.root.public_share(share, *party)?));
+            let public_shares = commitments.keys().map(public_share).collect::<Option<_>>();
+            let public_shares = public_shares.ok_or_else(SignError::no_share)?;
             let degenerate = || SignError::Unattributed("the nonce or the key is the point at infinity".to_owned());
-            Item::new(task, of_item).ok_or_else(degenerate)
+            Item::new(task, public_shares, of_item).ok_or_else(degenerate)
         })?;
         Ok(Self { signers, items })
     }
@@ -135,14 +142,14 @@ impl Transcript {
     /// This member's shares. Fails unless each nonce is the one that the member committed to.
     pub fn sign(&self, share: &KeyShare, nonces: Vec<Nonce>) -> Result<Shares, SignError> {
         let me = self.signers.get(&share.me()).filter(|_| nonces.len() == self.items.len());
-        let lagrange = me.ok_or(SignError::Commitments)?.lagrange;
-        let secret = secret_share(share)?;
+        let lagrange = me.ok_or(SignError::Commitments)?;
         let sign_one = |(item, nonce): (&Item, &Nonce)| {
             let committed = item.commitments.get(&share.me()).filter(|(commitment, _)| *commitment == nonce.public);
             let mismatch = || SignError::Unattributed("a nonce does not match its commitment".to_owned());
             let (_, factor) = committed.ok_or_else(mismatch)?;
             let [hiding, binding] = &*nonce.secret;
             let nonce = Zeroizing::new(sign_of(item.nonce_point.1) * (*hiding + *binding * factor));
+            let secret = secret_share(share, &item.root)?;
             let key = Zeroizing::new(item.key.sign * *secret + item.key.offset);
             Ok(*nonce + item.challenge * lagrange * *key)
         };
@@ -160,9 +167,9 @@ impl Transcript {
 
     /// Verifies each of a signer's shares against its commitment and public share.
     pub fn verify_shares(&self, from: PartyIndex, shares: &Shares) -> Result<(), SignError> {
-        let signer = self.signers.get(&from).ok_or(SignError::UnknownSigner(from))?;
+        let lagrange = self.signers.get(&from).ok_or(SignError::UnknownSigner(from))?;
         let each = self.items.iter().zip(shares);
-        let valid = parallel::map(Cost::Curve, each, |(item, share)| item.is_valid_share(from, signer, share));
+        let valid = parallel::map(Cost::Curve, each, |(item, share)| item.is_valid_share(from, lagrange, share));
         let invalid = |item| SignError::InvalidShare { culprit: from, what: format!("item {item} does not verify") };
         valid.iter().position(|is_valid| !is_valid).map_or(Ok(()), |item| Err(invalid(item)))
     }
@@ -183,11 +190,19 @@ impl Transcript {
     }
 }
 
-/// This member's share of the Schnorr group key.
-pub(super) fn secret_share(share: &KeyShare) -> Result<Zeroizing<Scalar>, SignError> {
-    let bytes = Zeroizing::new(share.frost().signing_share().serialize());
-    let secret = bytes.as_slice().try_into().ok().and_then(scalar);
-    secret.map(Zeroizing::new).ok_or_else(|| SignError::own("its Schnorr share is not a scalar"))
+/// This member's share of a key, in the FROST crate's scalar type.
+pub(super) fn secret_share(share: &KeyShare, key: &SharedKey) -> Result<Zeroizing<Scalar>, SignError> {
+    let secret = key.secret_share(share).ok_or_else(SignError::no_share)?;
+    let bytes = Zeroizing::new(<[u8; SHARE_BYTES]>::from(secret.to_bytes()));
+    scalar(&bytes).map(Zeroizing::new).ok_or_else(|| SignError::own("its share is not a scalar"))
+}
+
+/// The secret that hedges an item's nonce: this member's share of the item's key. A key can sign under many tweaks, so a hash
+/// of the item is added, unless the key signs for its own address.
+pub(super) fn hedge(share: &KeyShare, task: &Task) -> Result<Zeroizing<Scalar>, SignError> {
+    let tweak = scalar(&task.child.tweak.to_be_bytes()).ok_or_else(|| SignError::own("a tweak is not a scalar"))?;
+    let separator = task.item.address_key().map_or_else(|| Suite::H3(&task.item.digest()), |_| Scalar::ZERO);
+    Ok(Zeroizing::new(*secret_share(share, &task.child.root)? + tweak + separator))
 }
 
 /// A nonce from 32 random bytes, hedged with a secret.

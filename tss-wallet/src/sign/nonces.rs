@@ -19,7 +19,7 @@ use super::MAX_ITEMS;
 use super::frost::{self, Scalar};
 use super::parallel::{self, Cost};
 use crate::ids::tagged_hash;
-use crate::keys::KeyShare;
+use crate::keys::{KeyShare, Scheme, SharedKey};
 
 const POINT_BYTES: usize = 33;
 
@@ -100,7 +100,9 @@ impl Commitment {
 
 /// Fresh nonces, hedged with the member's share. Public ones are what [`Nonce::public`] says.
 pub(super) fn fresh(share: &KeyShare, count: usize, seed: &[u8; 32]) -> Vec<Nonce> {
-    frost::secret_share(share).map(|secret| hedged(&secret, count, seed)).unwrap_or_default()
+    frost::secret_share(share, &SharedKey::Generated(Scheme::Schnorr))
+        .map(|secret| hedged(&secret, count, seed))
+        .unwrap_or_default()
 }
 
 fn hedged(secret: &Scalar, count: usize, seed: &[u8; 32]) -> Vec<Nonce> {

@@ -7,10 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::any_key::AnyKeyParams;
 use super::frost::{self, Shares, Transcript};
 use super::nonces::{Commitment, Nonce};
 use super::schnorr::{View, view_of};
-use super::{BINDING_BYTES, SCHNORR_SHARE_ROUND, SignError, SignParams, binding, check_params, tasks};
+use super::{BINDING_BYTES, SCHNORR_SHARE_ROUND, SignError, binding, check_params, tasks};
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{KeyShare, Scheme};
 
@@ -30,7 +31,7 @@ pub(super) struct Prepared {
 /// Fails for parameters and commitments that cannot make a session: the coordinator's, or this member's own fault.
 pub fn answer(
     share: &KeyShare,
-    params: &SignParams,
+    params: &AnyKeyParams,
     commitments: &Commitments,
     nonces: Vec<Nonce>,
 ) -> Result<Vec<u8>, SignError> {
@@ -43,15 +44,16 @@ pub fn answer(
     Ok(body)
 }
 
-/// What nonces of a request are used for: the same for every session and signer of the same messages.
+/// What nonces of a request are used for: the same for every session and signer of the same items.
 #[must_use]
-pub fn nonce_use(params: &SignParams) -> [u8; 32] {
-    let messages: Vec<&[u8]> = params.items.iter().map(|item| item.message.as_slice()).collect();
-    tagged_hash("keyless/signing/nonce-use", &messages)
+pub fn nonce_use(params: &AnyKeyParams) -> [u8; 32] {
+    let uses = params.items.iter().map(|item| item.address_key().map_or_else(|| item.digest(), |_| item.message));
+    let uses: Vec<[u8; 32]> = uses.collect();
+    tagged_hash("keyless/signing/nonce-use", &uses.iter().map(<[u8; 32]>::as_slice).collect::<Vec<_>>())
 }
 
 impl Prepared {
-    pub fn new(share: &KeyShare, params: &SignParams, commitments: &Commitments) -> Result<Self, SignError> {
+    pub fn new(share: &KeyShare, params: &AnyKeyParams, commitments: &Commitments) -> Result<Self, SignError> {
         check_params(share, params)?;
         let signers: BTreeSet<PartyIndex> = params.signers.iter().copied().collect();
         let named: BTreeSet<PartyIndex> = commitments.keys().copied().collect();

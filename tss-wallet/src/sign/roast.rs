@@ -13,12 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use super::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa};
 use super::frost::Shares;
 use super::nonces::{self, Commitment, Nonce};
 use super::one_round::{Commitments, Prepared};
-use super::{MAX_ITEMS, SignError, SignItem, SignParams, Signature};
+use super::{MAX_ITEMS, SignError, SignItem, Signature};
 use crate::ids::{PartyIndex, SessionId};
-use crate::keys::{KeyShare, Scheme};
+use crate::keys::KeyShare;
 
 enum Partner {
     /// With commitments for one attempt.
@@ -35,7 +36,7 @@ enum Own {
 }
 
 struct Attempt {
-    params: SignParams,
+    params: AnyKeyParams,
     commitments: Commitments,
     own: Own,
     answers: BTreeMap<PartyIndex, Shares>,
@@ -46,7 +47,7 @@ struct Attempt {
 /// A request at its coordinator.
 pub struct Roast {
     share: Arc<KeyShare>,
-    items: Vec<SignItem>,
+    items: Vec<AnyKeyItem>,
     partners: BTreeMap<PartyIndex, Partner>,
     attempts: BTreeMap<SessionId, Attempt>,
 }
@@ -70,7 +71,15 @@ impl Roast {
     /// # Errors
     /// Fails for items that are not all taproot's, none, or too many.
     pub fn new(share: Arc<KeyShare>, items: Vec<SignItem>) -> Result<Self, SignError> {
-        let ecdsa = items.iter().filter(|item| Scheme::of(item.key.chain.address_type) == Scheme::Ecdsa).count();
+        Self::for_any_key(share, items.into_iter().map(AnyKeyItem::from).collect())
+    }
+
+    /// [`Self::new`] for Schnorr signatures by any key.
+    ///
+    /// # Errors
+    /// Fails for ECDSA items, no items, or too many.
+    pub fn for_any_key(share: Arc<KeyShare>, items: Vec<AnyKeyItem>) -> Result<Self, SignError> {
+        let ecdsa = count_ecdsa(&items);
         if items.is_empty() || items.len() > MAX_ITEMS || ecdsa > 0 {
             return Err(SignError::ItemCount { items: items.len(), ecdsa });
         }
@@ -138,7 +147,7 @@ impl Roast {
         }
         let signers: Vec<PartyIndex> = commitments.keys().copied().collect();
         let (items, banned) = (self.items.clone(), BTreeSet::new());
-        let params = SignParams { session, signers: signers.clone(), items, banned };
+        let params = AnyKeyParams { session, signers: signers.clone(), items, banned };
         let started = Started { signers, commitments: commitments.clone() };
         let attempt =
             Attempt { params, commitments, own: Own::Nonces(nonces), answers: BTreeMap::new(), broken: false };

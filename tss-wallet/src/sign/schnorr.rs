@@ -41,17 +41,18 @@ pub(super) struct SchnorrBatch {
 }
 
 impl SchnorrBatch {
-    /// Draws the nonces, each hedged with this member's share of its item's child key.
+    /// Draws the nonces, each hedged by [`frost::hedge`].
     pub fn new(
         share: &Arc<KeyShare>,
         peers: &BTreeSet<PartyIndex>,
         tasks: Vec<Task>,
         seed: &[u8; 32],
     ) -> Result<Self, SignError> {
-        let secret = frost::secret_share(share)?;
-        let child_share = |task: &Task| Some(*secret + frost::scalar(&task.child.tweak.secret_bytes())?);
-        let child_shares = tasks.iter().map(child_share).collect::<Option<Vec<_>>>().map(Zeroizing::new);
-        let nonces = child_shares.and_then(|shares| nonces::generate("keyless/signing/frost-nonces", seed, &shares));
+        let mut hedges = Zeroizing::new(Vec::with_capacity(tasks.len()));
+        for task in &tasks {
+            hedges.push(*frost::hedge(share, task)?);
+        }
+        let nonces = nonces::generate("keyless/signing/frost-nonces", seed, &hedges);
         let nonces = nonces.ok_or_else(|| SignError::own("no nonces could be made"))?;
         let commitments = nonces.iter().map(|nonce| nonce.public).collect();
         Ok(Self { share: Arc::clone(share), peers: peers.clone(), tasks, commitments, state: State::Committed(nonces) })

@@ -1,8 +1,10 @@
 //! Every message between co-signers, and the frame around it.
 
 use bitcoin::BlockHash;
+use bitcoin::TapLeafHash;
 use bitcoin::hashes::Hash;
 use keyless_golden::{check, variants};
+use tss_wallet::keys::{ChildStep, ImportedKeyRef, KeyRef};
 use tss_wallet::policy::Denial;
 use tss_wallet::sign::LowR;
 use tss_wallet::wallet::keychain::KeyId;
@@ -13,6 +15,7 @@ use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
 use crate::wire::refusal::Refusal;
+use crate::wire::script_input::{ScriptInput, SpendPath};
 use crate::wire::{
     self, AddressLabel, Blob, CoinChoice, Frame, InputKey, KeygenProgress, LeaseRange, Message, Outcome, OutputKey,
     Proposal, ReshareKind, SessionHeader, SignRequest, SignerNonces, Status, Subject, WalletStatus,
@@ -148,6 +151,10 @@ fn quorum_messages() {
     });
 }
 
+fn imported_key(child: Option<ChildStep>) -> ImportedKeyRef {
+    ImportedKeyRef { dealt: public_keys().ecdsa.public_key, child }
+}
+
 #[test]
 fn quorum_message_payloads() {
     check("quorum-payloads", |golden| {
@@ -160,6 +167,24 @@ fn quorum_message_payloads() {
                 count: 500,
             },
             "message" => Message { text: "text".into(), key: KEY },
+            "scripts" => Scripts {
+                psbt: blob(1),
+                inputs: vec![ScriptInput { input: 200, key: KeyRef::Generated(KEY), path: SpendPath::Ecdsa, sighash: 0x83 }],
+                change: vec![OutputKey { output: 300, key: KEY }],
+                first: 400,
+                count: 500,
+            },
+            "imported-key-message" => ImportedKeyMessage { text: "text".into(), key: imported_key(None), compressed: true },
+        });
+        variants!(golden, "key-ref", KeyRef {
+            "generated" => Generated(KEY),
+            "imported" => Imported(imported_key(Some(ChildStep { chain_code: [2; 32], index: 300 }))),
+        });
+        variants!(golden, "spend-path", SpendPath {
+            "ecdsa" => Ecdsa,
+            "taproot-key" => TaprootKey,
+            "untweaked-key" => UntweakedKey,
+            "taproot-leaf" => TaprootLeaf(TapLeafHash::from_byte_array([3; 32])),
         });
         variants!(golden, "coin-choice", CoinChoice { "wallet" => Wallet, "caller" => Caller });
         variants!(golden, "reshare-kind", ReshareKind {
@@ -237,6 +262,7 @@ fn quorum_refusals() {
             "old-epoch-needs-approval" => NeedsOperator,
             "counter-not-comparable" => NotComparable,
             "pruned" => Pruned,
+            "not-imported" => NotImported(imported_key(None).dealt),
         });
     });
 }

@@ -1,6 +1,7 @@
 //! Asks this node's mempool whether it would accept a transaction.
 
 use bitcoin::Transaction;
+use bitcoin::absolute::LockTime;
 
 use crate::context::Context;
 use crate::env::chain::{PoolMark, Tested};
@@ -16,6 +17,12 @@ pub(crate) const PARENT_POLLS: usize = 20;
 pub(crate) const ALREADY_KNOWN: [&str; 3] =
     ["txn-already-known", "txn-already-in-mempool", "txn-same-nonwitness-data-in-mempool"];
 
+/// Bitcoin Core's reject reasons for a transaction whose absolute or relative lock time has not passed.
+const PREMATURE: [&str; 2] = ["non-final", "non-BIP68-final"];
+
+/// The bit of a sequence number that disables its relative lock time (BIP68).
+const NO_RELATIVE_LOCK: u32 = 1 << 31;
+
 /// Tests a transaction against the local mempool, waiting briefly for recently broadcast parents to arrive.
 pub(crate) async fn test_with_parents(cx: &Context, transaction: &Transaction) -> Tested {
     for _ in 0..PARENT_POLLS {
@@ -28,16 +35,29 @@ pub(crate) async fn test_with_parents(cx: &Context, transaction: &Transaction) -
 }
 
 /// Checks that Bitcoin Core's rules would admit the transaction to the local mempool, ignoring its signatures. Returns
-/// the mempool state for which the answer holds.
+/// the mempool state for which the answer holds. A spend of a timelocked script may be signed ahead of its time, so it is
+/// tested as if that time had come.
 pub(crate) async fn acceptable(cx: &Context, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     // Read before the test, so that a mempool change during the test invalidates the result.
     let mark = cx.chain().pool_mark();
     let Some(dummy) = &checked.dummy else { return Ok(mark) };
-    match test_with_parents(cx, dummy).await {
+    let mut tested = test_with_parents(cx, dummy).await;
+    let is_premature =
+        matches!(&tested, Tested::Refused(reason) if PREMATURE.iter().any(|one| reason.starts_with(one)));
+    if is_premature && checked.has_timelock {
+        tested = test_with_parents(cx, &without_lock_times(dummy)).await;
+    }
+    match tested {
         Tested::Accepted | Tested::ScriptsFail => Ok(mark),
         Tested::MissingInputs => Err(Refusal::Mempool("bad-txns-inputs-missingorspent".to_owned())),
         Tested::Refused(reason) => Err(Refusal::Mempool(reason)),
     }
+}
+
+fn without_lock_times(transaction: &Transaction) -> Transaction {
+    let mut unlocked = Transaction { lock_time: LockTime::ZERO, ..transaction.clone() };
+    unlocked.input.iter_mut().for_each(|input| input.sequence.0 |= NO_RELATIVE_LOCK);
+    unlocked
 }
 
 /// Returns the reason, if any, why the local mempool rejects a finished transaction.

@@ -56,7 +56,7 @@ pub(crate) fn described(cx: &Context, checked: &Checked) -> String {
         address.map_or_else(|_| shortened(), |address| address.to_string())
     };
     let Some(spend) = &checked.spend else {
-        let signer = checked.items.first().map(|item| named(&item.key.script)).unwrap_or_default();
+        let signer = checked.signer.as_ref().map(named).unwrap_or_default();
         let text = checked.text.as_deref().unwrap_or_default();
         // Escape the text so that it stays on one line.
         let shown: String = text.escape_debug().take(MAX_LOGGED_TEXT).collect();
@@ -101,7 +101,7 @@ pub(crate) fn approval_request(
         txid: checked.txid,
         transaction: checked.dummy.as_ref().map(|dummy| unsigned(dummy, &checked.odd_sighashes)).unwrap_or_default(),
         text: checked.text.clone().unwrap_or_default(),
-        signer: checked.text.as_ref().and(checked.items.first()).map(|item| item.key.script.to_bytes()),
+        signer: checked.signer.as_ref().map(|script| script.to_bytes()),
         payments: payments
             .map(|(script, amount)| Payment { script: script.to_bytes(), sat: amount.to_sat() })
             .collect(),

@@ -1,5 +1,6 @@
 //! The reasons for which a member refuses a request, as sent on the wire and as shown to operators.
 
+use bitcoin::secp256k1::PublicKey;
 use keyless_p2p::cosigners::peer_id_of;
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
@@ -65,7 +66,7 @@ pub enum Refusal {
     Unsettled(u32, String),
     #[error("output {0} is said to be change, and is not")]
     NotChange(u32),
-    #[error("its mempool would not take the transaction: {}", escape_controls(.0))]
+    #[error("its mempool would not take the transaction: {}; set test_acceptance to false to skip this test", escape_controls(.0))]
     Mempool(String),
     #[error("{}", escape_controls(&.0.to_string()))]
     Policy(Denial),
@@ -116,6 +117,8 @@ pub enum Refusal {
     NotComparable,
     #[error("its node has pruned blocks that this wallet would have to read")]
     Pruned,
+    #[error("the key {0} was not imported into its share of this wallet")]
+    NotImported(PublicKey),
 }
 
 /// A member's peer id, by which operators identify it.

@@ -1,6 +1,6 @@
 //! Phases 1 to 3 of the DKLs23 library over a list of items, spread over the cores.
 //!
-//! All child keys share a pair's long-lived state. A child differs in share, public key and chain code, which go into a
+//! All keys of a wallet share a pair's long-lived state. A child differs in share, public key and chain code, which go into a
 //! working copy of the party for each call. The library erases that copy, and what it keeps between phases, on drop.
 //!
 //! A batch gets one verdict, after an amount of work that does not depend on which item failed a check. Phase 2 tests the
@@ -86,19 +86,20 @@ impl Signer {
         &self.peers
     }
 
-    pub fn item(&self, task: &Task, binding: &[u8; 32]) -> Result<Item, SignError> {
+    pub fn item(&self, share: &KeyShare, task: &Task, binding: &[u8; 32]) -> Result<Item, SignError> {
         let unusable = || SignError::own("a child key cannot be made");
-        let tweak: Scalar = scalar_from_bytes(&task.child.tweak.secret_bytes()).ok_or_else(unusable)?;
+        let tweak: Scalar = scalar_from_bytes(&task.child.tweak.to_be_bytes()).ok_or_else(unusable)?;
+        let secret = task.child.root.secret_share(share).ok_or_else(SignError::no_share)?;
         let derived = DerivData {
             depth: task.child.depth,
             child_number: task.child.child_number,
             parent_fingerprint: task.child.parent_fingerprint,
-            poly_point: self.party.poly_point + tweak,
+            poly_point: *secret + tweak,
             pk: crate::keys::affine(&task.child.public_key).ok_or_else(unusable)?,
             chain_code: task.child.chain_code,
         };
         let counterparties = self.counterparties.clone();
-        let data = SignData { sign_id: Vec::new(), counterparties, message_hash: task.message };
+        let data = SignData { sign_id: Vec::new(), counterparties, message_hash: task.item.message };
         let mut item = Item { position: task.position, public_key: task.child.public_key, data, derived };
         item.bind(binding, 0);
         Ok(item)

@@ -14,6 +14,7 @@ use rand_chacha::rand_core::SeedableRng;
 use super::*;
 use crate::ids::{Recipient, SessionId, tagged_hash};
 use crate::keys::{KeyTree, frost_identifier};
+use crate::sign::any_key::AnyKeyItem;
 use crate::sign::{LowR, NoncePool, Roast, SignItem, SignParams, SigningSession, answer, nonce_use};
 use crate::simulator::by_hand::shares_by_hand;
 use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
@@ -59,7 +60,7 @@ impl Case {
     fn key_package(share: &KeyShare, item: &SignItem) -> KeyPackage {
         let child = KeyTree::new(share.public()).child(&item.key).unwrap();
         let parent = SecretKey::from_slice(&share.frost().signing_share().serialize()).unwrap();
-        let secret = parent.add_tweak(&child.tweak.into()).unwrap();
+        let secret = parent.add_tweak(&child.tweak).unwrap();
         let secret = SigningShare::deserialize(&secret.secret_bytes()).unwrap();
         let group = library::VerifyingKey::deserialize(&child.public_key.serialize()).unwrap();
         let (id, threshold) = (frost_identifier(share.me()).unwrap(), share.public().roster.threshold());
@@ -167,7 +168,7 @@ fn the_shares_of_the_frost_crate_verify_and_no_others() {
     for_all_parities(|case| {
         let expected = case.expected(&case.nonces("any", |share, _| *share.frost().signing_share()));
         let parse = |(party, bytes): (&PartyIndex, &Vec<u8>)| (*party, Commitment::parse_all(bytes).unwrap());
-        let tasks = crate::sign::tasks(&case.shares[0], &case.params.items).unwrap();
+        let tasks = crate::sign::tasks(&case.shares[0], &AnyKeyItem::from_all(&case.params.items)).unwrap();
         let commitments = expected.commitments.iter().map(parse).collect();
         let transcript = Transcript::new(&case.shares[0], &tasks, &commitments).unwrap();
         for (&party, bytes) in &expected.shares {

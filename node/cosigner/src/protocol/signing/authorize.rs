@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bitcoin::{Transaction, Txid};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::policy::{Facts, Verdict};
+use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::keychain::ChainId;
-use tss_wallet::wallet::signing::{GroupSignature, SigningItem, apply_signatures};
 use tss_wallet::{MemberId, SessionId, Signature};
 
 use crate::context::Context;
@@ -230,7 +230,7 @@ pub async fn dry_run(
         .index_of(&coordinator)
         .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
     signer::ready_share(share_state, &[cx.me(), coordinator])?;
-    signer::bans_beside(share_state, &[party], &signer::sign_items(checked))?;
+    signer::bans_beside(share_state, &[party], &checked.items)?;
     ready(cx, share_state, checked).await?;
     Ok(share_state.enforcer().dry_run(&facts(cx, coordinator, checked), cx.chain().now()))
 }
@@ -313,26 +313,20 @@ pub async fn try_finished(cx: &Context, share_state: &EpochState, coordinator: M
         session: None,
         member: Some(coordinator),
         txid: Some(txid),
-        outcome: String::new(),
-        detail: "finished".to_owned(),
+        outcome: "refuse".to_owned(),
+        detail: format!("finished; its mempool would not take the transaction: {}", escape_controls(&objection)),
     };
-    refused(share_state, entry, &Refusal::Mempool(objection));
+    if let Err(error) = share_state.enforcer().log_rate_limited(entry) {
+        tracing::error!(wallet = share_state.name(), %error, "the audit log could not be written");
+    }
 }
 
 /// Assembles the final transaction, if this session produced all the signatures it needs.
 fn finished(checked: &Checked, signatures: &[Signature]) -> Option<Transaction> {
-    let mut tx = checked.dummy.clone().filter(|_| checked.whole)?;
-    let items: Vec<SigningItem> = checked.items.iter().filter_map(|item| item.to_sign.clone()).collect();
-    let made: Vec<GroupSignature> = signatures.iter().map(group_signature).collect();
-    apply_signatures(&mut tx, &items, &made).ok()?;
+    let slots = checked.slots.as_ref().filter(|slots| slots.len() == signatures.len())?;
+    let mut tx = checked.dummy.clone()?;
+    slots.iter().zip(signatures).for_each(|(slot, signature)| slot.fill(&mut tx, signature));
     Some(tx)
-}
-
-fn group_signature(signature: &Signature) -> GroupSignature {
-    match signature {
-        Signature::Ecdsa { signature, .. } => GroupSignature::Ecdsa(*signature),
-        Signature::Schnorr(signature) => GroupSignature::Schnorr(*signature),
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The coordinator's side of a signing request: selects the signers and handles those that fail.
 //!
-//! If all inputs are taproot, members sign in one round (ROAST) and silent members are not waited for. Otherwise the
+//! If all signatures are Schnorr, members sign in one round (ROAST) and silent members are not waited for. Otherwise the
 //! coordinator picks the first t−1 members that are ready. A member that refuses, fails or disconnects is left out of
 //! the next attempt; one that is merely silent is retried when no other is left. Every attempt is a new session with
 //! new nonces. A member that needs operator approval is waited for only when no other member can sign.
@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use bitcoin::OutPoint;
 use keyless_p2p::cosigners::peer_id_of;
-use tss_wallet::sign::{LowR, MAX_ECDSA_ITEMS, bytes_per_peer};
-use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, SignItem, Signature};
+use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
+use tss_wallet::sign::{LowR, MAX_ECDSA_ITEMS};
+use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, Signature};
 
 use crate::context::Context;
 use crate::env::{Instant, sleep};
@@ -32,11 +33,11 @@ use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
-use crate::protocol::signing::signer::{members_of, needs_ecdsa, sign_items};
+use crate::protocol::signing::signer::{members_of, needs_ecdsa, session_kind};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
 use crate::session::messenger::ExpectedBytes;
-use crate::session::table::{SessionInfo, SessionKind};
+use crate::session::table::SessionInfo;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
 use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, PROMPT_REFUSAL, SIGNING_ROUND_TRIPS, SMALL_TRANSFER};
@@ -131,10 +132,10 @@ async fn coordinate(
         released.set(false);
         signatures.extend(
             epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
-                let items = sign_items(&checked);
+                let items = &checked.items;
                 let round_trips = cx.peers.round_trip(share_state.members()) * SIGNING_ROUND_TRIPS;
-                let time = cx.signing_timeout + rounds::extra_time(&items, share_state.threshold()) + round_trips;
-                let expected = cx.peers.expect_bytes(attempt_bytes(&part, &items, share_state.threshold()));
+                let time = cx.signing_timeout + rounds::extra_time(items, share_state.threshold()) + round_trips;
+                let expected = cx.peers.expect_bytes(attempt_bytes(&part, items, share_state.threshold()));
                 let request = Request {
                     cx,
                     share_state,
@@ -175,32 +176,33 @@ async fn coordinate(
 }
 
 /// The bytes that the coordinator exchanges with the other signers in one attempt.
-fn attempt_bytes(subject: &Subject, items: &[SignItem], threshold: u8) -> u64 {
+fn attempt_bytes(subject: &Subject, items: &[AnyKeyItem], threshold: u8) -> u64 {
     let request = match subject {
-        Subject::Transaction { psbt, .. } => psbt.0.len(),
-        Subject::Message { text, .. } => text.len(),
+        Subject::Transaction { psbt, .. } | Subject::Scripts { psbt, .. } => psbt.0.len(),
+        Subject::Message { text, .. } | Subject::ImportedKeyMessage { text, .. } => text.len(),
     };
     // A one-round request carries every signer's nonce commitments.
     let directions = if needs_ecdsa(items) { 2 } else { 2 + usize::from(threshold) };
     (request + directions * bytes_per_peer(items)) as u64 * u64::from(threshold.saturating_sub(1))
 }
 
-/// Splits a transaction with very many inputs into chunks that are signed separately.
-fn chunks(subject: &Subject) -> Vec<Subject> {
-    match subject {
-        Subject::Transaction { psbt, inputs, change, .. } if inputs.len() > CHUNK => (0..inputs.len())
-            .step_by(CHUNK)
-            .map(|first| Subject::Transaction {
-                psbt: psbt.clone(),
-                inputs: inputs.clone(),
-                change: change.clone(),
-                // The number of inputs of a transaction fits in a `u32`.
-                first: first as u32,
-                count: CHUNK.min(inputs.len() - first) as u32,
-            })
-            .collect(),
-        other => vec![other.clone()],
-    }
+/// Splits a transaction with very many signatures into chunks that are signed separately.
+fn chunks(subject: &Subject) -> impl ExactSizeIterator<Item = Subject> {
+    let all = match subject {
+        Subject::Transaction { inputs, .. } => inputs.len(),
+        Subject::Scripts { inputs, .. } => inputs.len(),
+        Subject::Message { .. } | Subject::ImportedKeyMessage { .. } => 1,
+    };
+    (0..all.max(1)).step_by(CHUNK).map(move |start| {
+        let mut chunk = subject.clone();
+        if all > CHUNK
+            && let Subject::Transaction { first, count, .. } | Subject::Scripts { first, count, .. } = &mut chunk
+        {
+            // The first chunk of a request with more than `request::MAX_ITEMS` signatures is refused.
+            (*first, *count) = (start as u32, CHUNK.min(all - start) as u32);
+        }
+        chunk
+    })
 }
 
 struct Request<'a> {
@@ -270,7 +272,7 @@ impl Request<'_> {
 
     /// Makes attempts with one signer set after another.
     async fn rounds(&self, selection: &mut Selection, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
-        let one_round = !needs_ecdsa(&sign_items(&self.checked));
+        let one_round = !needs_ecdsa(&self.checked.items);
         loop {
             let tried = if one_round {
                 self.roast(selection, allowed).await.map(Some)
@@ -381,7 +383,7 @@ impl Request<'_> {
     /// How these signers reach a low R: in three rounds if they all can.
     fn low_r(&self, signers: &[PartyIndex]) -> LowR {
         let can = |member: &MemberId| self.cx.peers.negotiated(member).has(Feature::RerandomizedR);
-        let all_can = needs_ecdsa(&sign_items(&self.checked)) && members_of(self.share_state, signers).iter().all(can);
+        let all_can = needs_ecdsa(&self.checked.items) && members_of(self.share_state, signers).iter().all(can);
         if all_can { LowR::Rerandomize } else { protocol13::low_r() }
     }
 
@@ -406,11 +408,7 @@ impl Request<'_> {
 
     /// The `listsigningsessions` row for a session of this request.
     fn session_info(&self, header: &SessionHeader) -> SessionInfo {
-        let kind = match self.subject {
-            Subject::Transaction { .. } => SessionKind::Transaction,
-            Subject::Message { .. } => SessionKind::Message,
-        };
-        let mut info = self.cx.session_info(header, kind, self.cx.me());
+        let mut info = self.cx.session_info(header, session_kind(&self.checked), self.cx.me());
         (info.txid, info.payment) = (self.checked.txid, self.terms.payment);
         info.expires = info.started.saturating_add(self.time.as_secs());
         info
@@ -442,6 +440,11 @@ impl Request<'_> {
             let status = self.cx.peers.carrier().peer(&peer_id_of(member.0));
             if !self.cx.peers.is_online(&member) {
                 missing.push(self.cx.peers.unreachable(member));
+                continue;
+            }
+            let speaks = self.cx.peers.negotiated(&member);
+            if self.subject.required_feature().is_some_and(|feature| !speaks.has(feature)) {
+                missing.push(Missing { member, why: Absence::MustUpgrade(speaks.protocol.into()) });
                 continue;
             }
             if let Some(known) = selection.why_not(&member, self.later.get()) {

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::MutexGuard;
 use tss_wallet::sign::Verdict;
-use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SignParams, SigningSession};
+use tss_wallet::sign::any_key::AnyKeyParams;
+use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SigningSession};
 
 use crate::context::Context;
 use crate::protocol::signing::signer::needs_ecdsa;
@@ -63,7 +64,7 @@ pub(crate) struct Pairs<B> {
 
 impl<'a> Pairs<WalletBans<'a>> {
     /// Also subscribes the session to bans of its pairs.
-    pub fn of(cx: &'a Context, share_state: &'a EpochState, channel: &Session<'_>, params: &SignParams) -> Self {
+    pub fn of(cx: &'a Context, share_state: &'a EpochState, channel: &Session<'_>, params: &AnyKeyParams) -> Self {
         let mut locks = BTreeMap::new();
         if needs_ecdsa(&params.items) {
             channel.use_pairs();

@@ -10,11 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::sign::{LowR, Verdict, largest_message};
-use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{
-    KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SignItem, SignParams, SigningSession,
-};
+use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa, largest_message};
+use tss_wallet::sign::{LowR, Verdict};
+use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SigningSession};
 
 use crate::context::Context;
 use crate::env::entropy;
@@ -36,18 +34,19 @@ use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{CoinChoice, Message, SessionHeader, SignRequest, Subject};
+use crate::wire::{CoinChoice, Message, SessionHeader, SignRequest};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
 /// retry.
 const LEAST_OPEN_SECONDS: u64 = 60;
 
-pub(crate) fn needs_ecdsa(items: &[SignItem]) -> bool {
-    items.iter().any(|item| item.key.chain.address_type != AddressType::Bech32m)
+pub(crate) fn needs_ecdsa(items: &[AnyKeyItem]) -> bool {
+    count_ecdsa(items) > 0
 }
 
-pub(crate) fn sign_items(checked: &Checked) -> Vec<SignItem> {
-    checked.items.iter().map(|item| SignItem { key: item.key.id, message: item.message }).collect()
+/// The kind of session in which a request is signed.
+pub(crate) fn session_kind(checked: &Checked) -> SessionKind {
+    if checked.txid.is_some() { SessionKind::Transaction } else { SessionKind::Message }
 }
 
 /// Sends a state machine's output. Returns the unreachable peers.
@@ -127,7 +126,7 @@ pub(crate) fn ready_share(share_state: &EpochState, members: &[MemberId]) -> Res
 pub(crate) fn bans_beside(
     share_state: &EpochState,
     signers: &[PartyIndex],
-    items: &[SignItem],
+    items: &[AnyKeyItem],
 ) -> Result<BTreeSet<PartyIndex>, Refusal> {
     let banned = share_state.bans();
     match signers.iter().find(|party| banned.contains(party)) {
@@ -161,11 +160,7 @@ async fn take_part(
         let _turn = turn.lock();
         request::check(facts::own(cx, share_state, &marks), &request.subject, key)?
     };
-    let items = sign_items(&checked);
-    let kind = match request.subject {
-        Subject::Transaction { .. } => SessionKind::Transaction,
-        Subject::Message { .. } => SessionKind::Message,
-    };
+    let (items, kind) = (checked.items.clone(), session_kind(&checked));
     // Free the PSBT: it can be many times the size of its transaction, and the session may last a minute. Keep a
     // one-round request's envelope until its nonces are consumed, because it may be needed as evidence.
     drop(request.subject);
@@ -210,7 +205,7 @@ async fn take_part(
     };
     *judged = true;
     let allowed = authorize::decide(cx, share_state, &asking, &checked).await?;
-    let params = SignParams { session: header.session, signers, items, banned };
+    let params = AnyKeyParams { session: header.session, signers, items, banned };
     let part = Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked };
     let signed = match envelope {
         None => run(part, &params, request.low_r, deadline).await,
@@ -228,7 +223,7 @@ async fn take_part(
 
 /// The bytes that an open session charges to its coordinator's quota: the transaction or message text, plus one
 /// protocol message.
-fn weight(checked: &Checked, items: &[SignItem]) -> usize {
+fn weight(checked: &Checked, items: &[AnyKeyItem]) -> usize {
     let subject = checked.dummy.as_ref().map_or(0, |transaction| transaction.total_size());
     largest_message(items) + subject + checked.text.as_ref().map_or(0, String::len)
 }
@@ -245,7 +240,7 @@ struct Part<'a> {
 }
 
 /// Runs the signing protocol. Returns true if this member completed its part.
-async fn run(part: Part<'_>, params: &SignParams, low_r: LowR, deadline: Deadline) -> Result<bool, Refusal> {
+async fn run(part: Part<'_>, params: &AnyKeyParams, low_r: LowR, deadline: Deadline) -> Result<bool, Refusal> {
     let Part { cx, share_state, channel, asking, allowed, checked } = part;
     let coordinator = asking.coordinator;
     let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
@@ -253,7 +248,7 @@ async fn run(part: Part<'_>, params: &SignParams, low_r: LowR, deadline: Deadlin
         SIGNER_STUCK.plus(SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions());
     let share = share_state.share().ok_or(Refusal::Locked)?;
     let pairs = Pairs::of(cx, share_state, channel, params);
-    let started = pairs.check().and_then(|()| SigningSession::start_with(share, params, &entropy::bytes(), low_r));
+    let started = pairs.check().and_then(|()| SigningSession::start_any_key(share, params, &entropy::bytes(), low_r));
     let (mut session, outgoing) = started.map_err(|error| failed(cx, share_state, channel, &error))?;
     post(channel, share_state, outgoing);
     authorize::sync(share_state)?;

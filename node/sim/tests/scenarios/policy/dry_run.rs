@@ -30,13 +30,13 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
     let [me, other] = [0, 1].map(|index| MemberId(cluster.nodes[index].options.identity.public_key()));
     let all = |action| strict(vec![rule("all", None, action)]);
     let in_a_day = Limit { amount: ONE, window_seconds: 86_400 };
-    let no_rule = Some("no rule of its policy allows this".to_owned());
+    let no_rule = Some("no rule of its policy allows this; to allow it, add a matching rule to rules".to_owned());
     // Inputs: policy and PSBT. Expected: decision, rule and reason.
     type Case<'a> = (Policy, &'a Psbt, &'a str, Option<&'a str>, Option<String>);
     let cases: [Case<'_>; 9] = [
         (all(Action::Sign), &whole, "sign", Some("all"), None),
         (all(Action::Ask), &whole, "ask", Some("all"), None),
-        (all(Action::Refuse), &whole, "refuse", None, Some("its policy refuses this by the rule \"all\"".to_owned())),
+        (all(Action::Refuse), &whole, "refuse", None, Some("its policy refuses this by the rule \"all\"; to allow it, change that rule in rules".to_owned())),
         (strict(vec![rule("small", Some(ONE), Action::Sign)]), &whole, "refuse", None, no_rule.clone()),
         (
             strict(vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)]),
@@ -52,14 +52,14 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
             &dear,
             "refuse",
             None,
-            Some("the fee of 100000000 sat is above its cap of 10000000 sat".to_owned()),
+            Some("the fee of 100000000 sat is above its cap of 10000000 sat; to allow it, raise max_fee".to_owned()),
         ),
         (
             Policy { limits: vec![in_a_day], ..all(Action::Sign) },
             &whole,
             "refuse",
             None,
-            Some("5000000000 sat would leave within 86400 s, above its limit of 100000000 sat".to_owned()),
+            Some("5000000000 sat would leave within 86400 s, above its limit of 100000000 sat; to allow it, raise the amount in limits".to_owned()),
         ),
     ];
     for (policy, psbt, decision, rule, reason) in cases {
@@ -94,7 +94,10 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
     psbt.inputs.push(Default::default());
     psbt.inputs[1].witness_utxo = coin;
     let said = wallet.test_signing_policy(psbt.clone(), None).await.unwrap();
-    assert_eq!(said.reason.unwrap(), "its node does not know the output that input 1 spends");
+    assert_eq!(
+        said.reason.unwrap(),
+        "its node does not know the output that input 1 spends; to allow it, set unknown_prevouts to true"
+    );
     let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: true };
     assert!(wallet.process_psbt(psbt, options).await.is_err());
     drop(wallet);

@@ -69,7 +69,7 @@ async fn each_member_enforces_its_own_policy_and_the_error_shows_why() {
     assert_eq!(error.code, -4);
     for index in [1, 2] {
         let peer = cluster.nodes[index].options.identity.peer_id().to_string();
-        let shown = format!("{peer} (no rule of its policy allows this)");
+        let shown = format!("{peer} (no rule of its policy allows this; to allow it, add a matching rule to rules)");
         assert!(error.message.contains(&shown), "{error}");
     }
     send(&wallets[0], ONE).await.unwrap();

@@ -7,11 +7,13 @@ use bitcoin::opcodes::all::OP_CHECKMULTISIG;
 use bitcoin::script::Builder;
 use bitcoin::sighash::{EcdsaSighashType, Prevouts, SighashCache, TapSighashType};
 use bitcoin::transaction::{self, InputWeightPrediction, predict_weight};
-use bitcoin::{Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness};
+use bitcoin::{
+    Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness, secp256k1,
+};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::validate::facts;
 use keyless_cosigner::validate::request::{
-    Checked, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
+    Checked, ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
 };
 use keyless_cosigner::wire::idempotency::MAX_KEY_BYTES;
 use keyless_cosigner::wire::refusal::Refusal;
@@ -25,14 +27,15 @@ use crate::policy::enforcement::{rule, strict};
 
 const XPUB: &str =
     "tpubD6NzVbkrYhZ4WaWSyoBvQwbpLkojyoTZPRsgXELWz3Popb3qkjcJyJUGLnL4qHHoQvao8ESaAstxYSnhyswJ76uZPStJRJCTKvosUCJZL5B";
-const COIN: Amount = Amount::from_int_btc(50);
-const ONE: Amount = Amount::ONE_BTC;
-const FEE: Amount = Amount::from_sat(10_000);
+pub const COIN: Amount = Amount::from_int_btc(50);
+pub const ONE: Amount = Amount::ONE_BTC;
+pub const FEE: Amount = Amount::from_sat(10_000);
 
 /// One member's local view. All its accounts use the same key.
-struct Member {
-    keys: Keychains,
-    chain: FakeChain,
+pub struct Member {
+    pub keys: Keychains,
+    pub imported: Vec<secp256k1::PublicKey>,
+    pub chain: FakeChain,
     marks: Vec<(ChainId, u32)>,
 }
 
@@ -41,7 +44,7 @@ impl Member {
         Self::on(Network::Regtest)
     }
 
-    fn on(network: Network) -> Self {
+    pub fn on(network: Network) -> Self {
         let xpub: Xpub = XPUB.parse().unwrap();
         let account = |address_type| AccountXpub {
             address_type,
@@ -50,15 +53,15 @@ impl Member {
             xpub,
         };
         let keys = Keychains::new(network, &AddressType::ALL.map(account)).unwrap();
-        Self { keys, chain: FakeChain::on(network), marks: Vec::new() }
+        Self { keys, imported: Vec::new(), chain: FakeChain::on(network), marks: Vec::new() }
     }
 
-    fn script(&self, key: KeyId) -> ScriptBuf {
+    pub fn script(&self, key: KeyId) -> ScriptBuf {
         self.keys.derive(key).unwrap().script
     }
 
     /// Mines a coin to `script` on this member's chain.
-    fn coin(&self, script: &ScriptBuf) -> OutPoint {
+    pub fn coin(&self, script: &ScriptBuf) -> OutPoint {
         OutPoint::new(self.chain.mine(script)[0].compute_txid(), 0)
     }
 
@@ -75,20 +78,29 @@ impl Member {
             first: 0,
             count,
         };
-        let own = Own { wallet: WalletId([1; 32]), keys: &self.keys, marks: &self.marks, chain: &self.chain };
-        check(own, &subject, None)
+        check(self.own(), &subject, None)
+    }
+
+    pub fn own(&self) -> Own<'_> {
+        Own { wallet: WalletId([1; 32]), keys: &self.keys, imported: self, marks: &self.marks, chain: &self.chain }
     }
 }
 
-fn key(address_type: AddressType, index: u32) -> KeyId {
+impl ImportedKeySet for Member {
+    fn contains(&self, key: &secp256k1::PublicKey) -> bool {
+        self.imported.contains(key)
+    }
+}
+
+pub fn key(address_type: AddressType, index: u32) -> KeyId {
     KeyId { chain: ChainId::new(address_type, Branch::External), index }
 }
 
-fn burn_output(value: Amount) -> TxOut {
+pub fn burn_output(value: Amount) -> TxOut {
     TxOut { value, script_pubkey: ScriptBuf::new_op_return([]) }
 }
 
-fn spending(coins: &[OutPoint], output: Vec<TxOut>) -> Psbt {
+pub fn spending(coins: &[OutPoint], output: Vec<TxOut>) -> Psbt {
     let input = coins.iter().map(|coin| TxIn { previous_output: *coin, ..TxIn::default() }).collect();
     let (version, lock_time) = (transaction::Version::TWO, LockTime::ZERO);
     Psbt::from_unsigned_tx(Transaction { version, lock_time, input, output }).unwrap()
@@ -217,7 +229,7 @@ fn fee_upper_bound_uses_claimed_coin_values() {
 #[test]
 fn message_approval_is_bound_to_text_and_address() {
     let member = Member::new();
-    let own = Own { wallet: WalletId([1; 32]), keys: &member.keys, marks: &[], chain: &member.chain };
+    let own = member.own();
     let request = |text: &str, index| {
         let subject = Subject::Message { text: text.to_owned(), key: key(AddressType::Legacy, index) };
         check(own, &subject, None).unwrap().request
@@ -230,7 +242,7 @@ fn message_approval_is_bound_to_text_and_address() {
 #[test]
 fn message_and_idempotency_key_lengths_are_limited() {
     let member = Member::new();
-    let own = Own { wallet: WalletId([1; 32]), keys: &member.keys, marks: &[], chain: &member.chain };
+    let own = member.own();
     let said = |text: usize, name: usize| {
         let subject = Subject::Message { text: "a".repeat(text), key: key(AddressType::Legacy, 0) };
         check(own, &subject, Some(&"a".repeat(name))).map(drop)
@@ -429,13 +441,13 @@ fn multisig_script_is_signed_with_the_correct_sighash_or_refused() {
                 cache.legacy_signature_hash(input as usize, &script, u32::from(byte)).unwrap().to_byte_array()
             };
             let checked = member.check(&psbt, &named(input, id, byte), &[]).unwrap();
-            assert_eq!((checked.items[0].message, checked.whole), (expected, false), "{input} {byte:#x}");
+            assert_eq!((checked.items[0].message, checked.slots.is_some()), (expected, false), "{input} {byte:#x}");
         }
         // No foreign input is left to sign, but the script needs another signature.
         let (mut alone, described) =
             (spending(&[member.coin(&locked)], vec![burn_output(COIN)]), psbt.inputs[0].clone());
         alone.inputs[0] = described;
-        assert!(!member.check(&alone, &named(0, id, 1), &[]).unwrap().whole);
+        assert!(member.check(&alone, &named(0, id, 1), &[]).unwrap().slots.is_none());
         let refused = [
             (&psbt, named(1, id, 3), Refusal::SighashType(1)),
             (&psbt, named(0, id, 0), Refusal::SighashType(0)),
@@ -460,11 +472,11 @@ fn signature_count_per_request_is_limited() {
     let named: Vec<InputKey> = (0..=MAX_ITEMS as u32).map(|input| InputKey { input, key: id, sighash: 1 }).collect();
     let part = |all: usize, count: u32| member.part(&psbt, &named[..all], &[], count);
     let first = part(MAX_ITEMS, 1).unwrap();
-    assert_eq!((first.items.len(), first.whole), (1, false));
+    assert_eq!((first.items.len(), first.slots.is_some()), (1, false));
     // The other inputs are unsigned.
-    assert!(!part(2, 2).unwrap().whole);
+    assert!(part(2, 2).unwrap().slots.is_none());
     let two = spending(&coins[..2], vec![burn_output(FEE)]);
-    assert_eq!([1, 2].map(|count| member.part(&two, &named[..2], &[], count).unwrap().whole), [false, true]);
+    assert_eq!([1, 2].map(|count| member.part(&two, &named[..2], &[], count).unwrap().slots.is_some()), [false, true]);
     let many = Refusal::Malformed(format!("more than {MAX_ITEMS} signatures"));
     assert_eq!(part(MAX_ITEMS + 1, 1).unwrap_err(), many);
     let twice = member.part(&psbt, &[named[0]; 2], &[], 1);
@@ -485,13 +497,16 @@ fn legacy_sighash_work_is_bounded() {
     // For script coins, the script determines the kind of signature hash, not the key.
     let new = key(AddressType::Bech32, 0);
     let named: Vec<InputKey> = named.into_iter().map(|named| InputKey { key: new, ..named }).collect();
-    let with = |script: ScriptBuf| {
+    let script = ScriptBuf::new_p2pk(&PublicKey::new(member.keys.derive(new).unwrap().public_key));
+    let with = |locked: ScriptBuf| {
+        let coins: Vec<_> = (0..COINS).map(|_| member.coin(&locked)).collect();
         let mut psbt = padded(&coins, most + 1);
-        psbt.inputs.iter_mut().for_each(|input| input.redeem_script = Some(script.clone()));
-        member.part(&psbt, &named, &[], 1).unwrap_err()
+        for input in &mut psbt.inputs {
+            (input.redeem_script, input.witness_script) = (Some(script.clone()), Some(script.clone()));
+        }
+        member.part(&psbt, &named, &[], 1).map(drop)
     };
-    assert_eq!(with(Builder::new().push_opcode(OP_CHECKMULTISIG).into_script()), why);
-    assert_ne!(with(member.script(new)), why);
+    assert_eq!([script.to_p2sh(), script.to_p2wsh()].map(with), [Err(why), Ok(())]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
-use crate::protocol::signing::signer::{members_of, note_failure, sign_items};
+use crate::protocol::signing::signer::{members_of, note_failure};
 use crate::session::attempts::{Attempts, Received};
 use crate::session::clock::LinkClock;
 use crate::session::table::SessionInfo;
@@ -70,7 +70,7 @@ impl Request<'_> {
         allowed: &Allowed,
     ) -> Result<Vec<Signature>, QuorumError> {
         let internal = |error: SignError| QuorumError::Internal(error.to_string());
-        let machine = Roast::new(self.share()?, sign_items(&self.checked)).map_err(internal)?;
+        let machine = Roast::for_any_key(self.share()?, self.checked.items.clone()).map_err(internal)?;
         let home = self.cx.peers.fresh_session();
         let channels = Attempts::new(&self.cx.peers, &self.cx.sessions, self.share_state.public(), self.info(home))
             .map_err(|_| QuorumError::Busy)?;

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams};
 use tss_wallet::sign::{LowR, Verdict};
-use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, SignItem, SignParams, Signature, SigningSession};
+use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature, SigningSession};
 
 use crate::context::Context;
 use crate::env::{Instant, entropy, sleep};
@@ -17,7 +18,7 @@ use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
 use crate::protocol::signing::pairs::Pairs;
-use crate::protocol::signing::signer::{members_of, needs_ecdsa, note_failure, post, sign_items};
+use crate::protocol::signing::signer::{members_of, needs_ecdsa, note_failure, post};
 use crate::session::channel::{Received, Session};
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::refusal::Refusal;
@@ -33,7 +34,7 @@ fn computing(items: usize, partners: usize) -> Duration {
 }
 
 /// The extra time that ECDSA signing gets, to allow for slow machines.
-pub(crate) fn extra_time(items: &[SignItem], threshold: u8) -> Duration {
+pub(crate) fn extra_time(items: &[AnyKeyItem], threshold: u8) -> Duration {
     let partners = usize::from(threshold).saturating_sub(1);
     if needs_ecdsa(items) { computing(items.len(), partners) * MAX_PAUSES } else { Duration::ZERO }
 }
@@ -141,7 +142,7 @@ impl Request<'_> {
         selection: &Selection,
     ) -> Result<Vec<Signature>, Failure> {
         let Self { cx, share_state, .. } = *self;
-        let (header, items) = (channel.header(), sign_items(&self.checked));
+        let (header, items) = (channel.header(), self.checked.items.clone());
         let timeout = self.deadline.get().saturating_duration_since(Instant::now());
         let asking = self.asking(Some(header.session));
         let request_ends = channel.now() + timeout;
@@ -149,11 +150,11 @@ impl Request<'_> {
         let low_r = request.low_r;
         gone(cx, channel.send_all(0, &Message::Sign(request)))?;
         let mut pace = Pace::of(items.len(), channel.others().len());
-        let params = SignParams { session: header.session, signers, items, banned: share_state.bans() };
+        let params = AnyKeyParams { session: header.session, signers, items, banned: share_state.bans() };
         let share = self.share().map_err(Failure::Final)?;
         let pairs = Pairs::of(cx, share_state, channel, &params);
         let start =
-            || pairs.check().and_then(|()| SigningSession::start_with(share, &params, &entropy::bytes(), low_r));
+            || pairs.check().and_then(|()| SigningSession::start_any_key(share, &params, &entropy::bytes(), low_r));
         let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
         channel.progressed();
         gone(cx, post(channel, share_state, outgoing))?;
@@ -311,9 +312,9 @@ mod tests {
     use crate::protocol::signing::coordinator::CHUNK;
     use crate::timeouts::DEFAULT_SIGNING_TIMEOUT;
 
-    fn items(address_type: AddressType) -> Vec<SignItem> {
+    fn items(address_type: AddressType) -> Vec<AnyKeyItem> {
         let chain = ChainId { address_type, branch: Branch::External };
-        vec![SignItem { key: KeyId { chain, index: 0 }, message: [0; 32] }; CHUNK]
+        vec![tss_wallet::SignItem { key: KeyId { chain, index: 0 }, message: [0; 32] }.into(); CHUNK]
     }
 
     #[test]

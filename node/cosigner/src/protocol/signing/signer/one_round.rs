@@ -8,8 +8,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tss_wallet::sign::{Commitment, Commitments, NonceError, answer, nonce_use, verify};
-use tss_wallet::{KeyShare, MemberId, PartyIndex, SignParams, Signature};
+use tss_wallet::sign::any_key::{AnyKeyParams, answer, nonce_use, verify};
+use tss_wallet::sign::{Commitment, Commitments, NonceError};
+use tss_wallet::{KeyShare, MemberId, PartyIndex, Signature};
 
 use crate::context::Context;
 use crate::env::entropy;
@@ -61,7 +62,7 @@ fn share_for_nonces(
 }
 
 /// Parses a request's commitments by signer. Returns `None` unless there is exactly one per signer and item.
-fn read(nonces: &[SignerNonces], params: &SignParams) -> Option<Commitments> {
+fn read(nonces: &[SignerNonces], params: &AnyKeyParams) -> Option<Commitments> {
     let signers: BTreeSet<PartyIndex> = params.signers.iter().copied().collect();
     if nonces.len() != params.signers.len() || signers.len() != params.signers.len() {
         return None;
@@ -77,7 +78,7 @@ fn read(nonces: &[SignerNonces], params: &SignParams) -> Option<Commitments> {
 /// Releases this member's partial signature and waits for the final signatures. Returns true if they arrived.
 pub(super) async fn sign(
     part: Part<'_>,
-    params: &SignParams,
+    params: &AnyKeyParams,
     of_signers: &[SignerNonces],
     envelope: CountedBytes,
     deadline: Deadline,
@@ -112,7 +113,7 @@ pub(super) async fn sign(
 /// Waits for valid aggregated signatures from the coordinator.
 async fn signatures(
     part: Part<'_>,
-    params: &SignParams,
+    params: &AnyKeyParams,
     share: &KeyShare,
     deadline: Deadline,
 ) -> Result<Option<Vec<Signature>>, Refusal> {

@@ -1,0 +1,98 @@
+//! The keys of a wallet as this member knows them: those that sign, and those that count as change.
+
+use std::collections::HashSet;
+
+use bitcoin::secp256k1::PublicKey;
+use bitcoin::{Amount, ScriptBuf, Transaction};
+use tss_wallet::WalletId;
+use tss_wallet::keys::KeyRef;
+use tss_wallet::wallet::keychain::{Branch, ChainId, Keychains};
+
+use crate::env::chain::Chain;
+use crate::share::epoch::EpochState;
+use crate::wire::OutputKey;
+use crate::wire::refusal::Refusal;
+
+/// How far an address index may exceed the highest lease known to this member. Other members may have granted more
+/// leases in the meantime.
+pub const LEASE_WINDOW: u32 = 1_000;
+
+/// The keys that were imported into a wallet.
+pub trait ImportedKeySet: Sync {
+    fn contains(&self, key: &PublicKey) -> bool;
+}
+
+impl ImportedKeySet for EpochState {
+    fn contains(&self, key: &PublicKey) -> bool {
+        self.share().is_some_and(|share| share.imported().contains(key))
+    }
+}
+
+/// This member's local view of a wallet.
+#[derive(Clone, Copy)]
+pub struct Own<'a> {
+    pub wallet: WalletId,
+    pub keys: &'a Keychains,
+    pub imported: &'a dyn ImportedKeySet,
+    /// The address high-water marks: the first unleased index of each chain.
+    pub marks: &'a [(ChainId, u32)],
+    pub chain: &'a dyn Chain,
+}
+
+/// A key that this member has derived itself.
+pub(super) struct WalletKey {
+    pub public_key: PublicKey,
+    /// The script of a generated key's own address.
+    pub address: Option<ScriptBuf>,
+}
+
+/// A transaction's outputs, split into payments and change.
+pub(super) struct Outputs {
+    pub recipients: Vec<(ScriptBuf, Amount)>,
+    pub change: Amount,
+    pub reach: Vec<(ChainId, u32)>,
+}
+
+impl Own<'_> {
+    /// Derives the key that a request names for an input.
+    pub(super) fn key(&self, key: KeyRef, input: u32) -> Result<WalletKey, Refusal> {
+        let derived = match key {
+            KeyRef::Generated(id) => self
+                .keys
+                .derive_cached(id)
+                .map(|key| WalletKey { public_key: key.public_key, address: Some(key.script) }),
+            KeyRef::Imported(key) if self.imported.contains(&key.dealt) => {
+                key.public_key().map(|public_key| WalletKey { public_key, address: None })
+            }
+            KeyRef::Imported(key) => return Err(Refusal::NotImported(key.dealt)),
+        };
+        derived.ok_or(Refusal::OtherScript(input))
+    }
+
+    /// Separates payments from change. An output is change only if this member derives its script from a generated key on the
+    /// internal branch, within the lease window. An imported key is never change: whoever imported it can still spend alone.
+    pub(super) fn outputs(&self, tx: &Transaction, change: &[OutputKey]) -> Result<Outputs, Refusal> {
+        let mut proven = HashSet::new();
+        let (mut sum, mut reach) = (Amount::ZERO, Vec::new());
+        for claim in change {
+            let refused = || Refusal::NotChange(claim.output);
+            let output = tx.output.get(claim.output as usize).ok_or_else(refused)?;
+            let mark = self.marks.iter().find(|(chain, _)| *chain == claim.key.chain).map_or(0, |(_, mark)| *mark);
+            let in_window = claim.key.index < mark.saturating_add(LEASE_WINDOW);
+            if claim.key.chain.branch != Branch::Change || !in_window {
+                return Err(refused());
+            }
+            let key = self.keys.derive(claim.key).ok_or_else(refused)?;
+            if key.script != output.script_pubkey || !proven.insert(claim.output) {
+                return Err(refused());
+            }
+            sum = sum.checked_add(output.value).ok_or_else(refused)?;
+            if claim.key.index >= mark {
+                reach.push((claim.key.chain, claim.key.index + 1));
+            }
+        }
+        let paid = tx.output.iter().zip(0_u32..).filter(|(_, number)| !proven.contains(number));
+        let recipients = paid.map(|(output, _)| (output.script_pubkey.clone(), output.value)).collect();
+        Ok(Outputs { recipients, change: sum, reach })
+    }
+}

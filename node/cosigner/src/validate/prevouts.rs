@@ -1,0 +1,67 @@
+//! The outputs that a transaction spends, and the fee that follows from them.
+//!
+//! They are looked up in this node's chain and mempool. For unknown outputs the PSBT is used, as in Bitcoin Core's signing.
+
+use bitcoin::{Amount, OutPoint, Psbt, Transaction, TxOut};
+
+use crate::env::chain::Chain;
+use crate::wire::refusal::Refusal;
+
+/// The output that an input spends, and how reliably it is known.
+pub(super) struct Prevout {
+    pub outpoint: OutPoint,
+    pub output: Option<TxOut>,
+    /// Whether the output is in this node's chain or mempool.
+    pub own: bool,
+    /// Whether the amount is certain: known locally, or proven by the full parent transaction.
+    pub certain: bool,
+}
+
+pub(super) fn prevouts(chain: &dyn Chain, psbt: &Psbt) -> Result<Vec<Prevout>, Refusal> {
+    (0..psbt.unsigned_tx.input.len()).map(|index| prevout(chain, psbt, index)).collect()
+}
+
+/// The output that an input spends, from this node's own view or else from the PSBT.
+fn prevout(chain: &dyn Chain, psbt: &Psbt, index: usize) -> Result<Prevout, Refusal> {
+    // The number of inputs fits in a u32.
+    let number = index as u32;
+    let (Some(input), Some(spent)) = (psbt.inputs.get(index), psbt.unsigned_tx.input.get(index)) else {
+        return Err(Refusal::NoSuchInput(number));
+    };
+    let outpoint = spent.previous_output;
+    let mut claimed = input.witness_utxo.clone();
+    let mut proven = false;
+    if let Some(parent) = &input.non_witness_utxo {
+        let output = parent.output.get(outpoint.vout as usize);
+        let fits =
+            parent.compute_txid() == outpoint.txid && claimed.as_ref().is_none_or(|claimed| Some(claimed) == output);
+        match output {
+            Some(output) if fits => claimed = Some(output.clone()),
+            _ => return Err(Refusal::OtherPrevout(number)),
+        }
+        proven = true;
+    }
+    match (chain.output(&outpoint), claimed) {
+        (Some(known), Some(claimed)) if known != claimed => Err(Refusal::OtherPrevout(number)),
+        (Some(known), _) => Ok(Prevout { outpoint, output: Some(known), own: true, certain: true }),
+        (None, claimed) => Ok(Prevout { outpoint, output: claimed, own: false, certain: proven }),
+    }
+}
+
+/// Inputs minus outputs. `None` unless every input amount is certain.
+pub(super) fn fee(tx: &Transaction, prevouts: &[Prevout]) -> Option<Amount> {
+    let certain = |prevout: &Prevout| prevout.output.as_ref().filter(|_| prevout.certain).map(|output| output.value);
+    let add = |sum: Amount, value: Amount| sum.checked_add(value);
+    let spent = prevouts.iter().map(certain).try_fold(Amount::ZERO, |sum, value| add(sum, value?))?;
+    let paid = tx.output.iter().map(|output| output.value).try_fold(Amount::ZERO, add)?;
+    spent.checked_sub(paid)
+}
+
+/// The input amounts known locally or stated in the request, minus all outputs. A coin with no stated amount is not the
+/// wallet's and costs it nothing. Wallets put `MAX_MONEY` where the user gave no amount.
+pub(super) fn fee_at_most(tx: &Transaction, prevouts: &[Prevout]) -> Option<Amount> {
+    let values = prevouts.iter().filter_map(|prevout| prevout.output.as_ref()).map(|output| output.value);
+    let claimed = values.filter(|value| *value < Amount::MAX_MONEY).try_fold(Amount::ZERO, Amount::checked_add)?;
+    let paid = tx.output.iter().map(|output| output.value).try_fold(Amount::ZERO, Amount::checked_add)?;
+    Some(claimed.checked_sub(paid).unwrap_or(Amount::ZERO))
+}
