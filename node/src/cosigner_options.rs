@@ -1,5 +1,5 @@
 //! Options of co-signing: `-cosigner`, `-cosignerbind`, `-cosignerdiscovery`, `-threshold`, `-devquorum`,
-//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-approvalwebhook`, `-experimental`.
+//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-approvalwebhook`, `-experimental`.
 //!
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened.
@@ -50,6 +50,8 @@ pub struct CosignerOptions {
     pub refresh_interval: Option<Duration>,
     /// `-repairshares`: a stale share is repaired without a command.
     pub repair_shares: bool,
+    /// `-allowkeyimport`.
+    pub allow_key_import: bool,
     /// `-approvalwebhook`.
     pub approval_webhook: Option<Target>,
     /// `-experimental=tss`, without which no threshold wallet is made on the main chain.
@@ -115,6 +117,7 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
         signing_timeout: signing_timeout(args)?,
         refresh_interval: refresh_interval(args)?,
         repair_shares: args.get_bool("-repairshares", true),
+        allow_key_import: args.get_bool("-allowkeyimport", false),
         approval_webhook: approval_webhook(args)?,
         experimental_tss: args.get_all("-experimental").iter().any(|name| name == "tss"),
     })

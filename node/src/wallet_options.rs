@@ -120,6 +120,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         experimental_tss: cosigning.experimental_tss,
         refresh_interval: cosigning.refresh_interval,
         repair_shares: cosigning.repair_shares,
+        allow_key_import: cosigning.allow_key_import,
 
         warnings,
     })

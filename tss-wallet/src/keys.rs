@@ -25,7 +25,9 @@ pub(crate) use certificate::{Halves, affine, interpolate, lagrange, point};
 pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
 pub use share::KeyShare;
-pub(crate) use share::{DklsParty, FrostPackage, PairStates, frost_identifier, scalar_from_bytes};
+pub(crate) use share::{
+    DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier, scalar_from_bytes, times_generator,
+};
 pub(crate) use tree::{Child, KeyTree};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};
@@ -137,7 +139,7 @@ pub struct PublicKeys {
     pub ecdsa_shares: Vec<PublicKey>,
     /// Each member's share of the Schnorr key times G, in roster order.
     pub schnorr_shares: Vec<PublicKey>,
-    /// Hash of every broadcast of the ceremony that made the shares.
+    /// Hash of every broadcast of the ceremony that made the shares, and of the [`ImportedKeys`] if there are any.
     pub transcript: [u8; 32],
     /// The signatures of all who hold a share over all of the above.
     pub certificate: Certificate,

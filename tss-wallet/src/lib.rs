@@ -13,7 +13,7 @@
 //! | [`identity`], [`envelope`] | the ed25519 key of a node, the signed envelope of every message |
 //! | [`keys`] | group keys, accounts, certificates, key shares |
 //! | [`dkg`] | joint generation of both keys: [`Dkg`] |
-//! | [`redeal`] | dealing the shares again: refresh, reshare, repair: [`Redeal`] |
+//! | [`redeal`] | dealing the shares again: refresh, reshare, repair, key import: [`Redeal`] |
 //! | `pair_setup` | the oblivious transfer state of every two members, for both of these |
 //! | [`sign`] | joint signing of many inputs at once: [`SigningSession`] |
 //! | [`seal`], [`store`] | sealing of secrets, the wallet's RocksDB, the store of share and bans |
@@ -21,6 +21,7 @@
 //! | [`policy`], [`audit`] | what a member signs by itself; the hash-chained log of what it was asked and did |
 //! | [`wallet`] | addresses, coins, history, spending, PSBT |
 //! | [`text`] | escaping of text that another member wrote |
+//! | [`stack`] | wiping of the stack after work on secrets |
 //! | `entropy` | fresh entropy for the DKLs23 library's generator and for ceremonies |
 //! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
 //!
@@ -46,6 +47,7 @@ pub mod seal;
 pub mod sign;
 #[cfg(test)]
 mod simulator;
+pub mod stack;
 #[cfg(feature = "store")]
 pub mod store;
 pub mod text;

@@ -12,6 +12,9 @@
 //! | 4–6 | | test signatures by quorums that cover every pair of holders |
 //! | 7 | signature over the certificate | |
 //!
+//! Imported keys are dealt again in the same messages, and a key import is a refresh in which one dealer adds keys: see
+//! [`RedealImports`].
+//!
 //! Works with members absent, within the rules of [`RedealParams::check`]: they hold no share of the next epoch and are
 //! named in its certificate. All who take part sign, those who only deal too. A failed run leaves the old shares as
 //! they were. [`Redeal::pending`] gives the share to write down before the messages of round 7 are sent.
@@ -22,6 +25,8 @@
 mod dealing;
 #[cfg(test)]
 mod fork;
+mod imported_dealing;
+mod imports;
 mod params;
 mod steps;
 pub(crate) mod wire;
@@ -30,16 +35,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+pub use imports::{
+    ImportRefusal, KeyImport, MAX_IMPORT_RECORD_BYTES, MAX_IMPORT_RECORDS, MAX_IMPORTED_SHARES, RedealImports,
+};
 pub use params::{RedealParams, RedealRefusal};
 
+use self::imported_dealing::ImportedDealing;
 use crate::dkg::DkgError;
 use crate::dkg::rounds::{Dealing, Rounds, Rules, Run};
 use crate::dkg::trial::Trial;
 use crate::dkg::wire::Kind;
 use crate::identity::SigningIdentity;
 use crate::ids::{MemberId, Outgoing, PartyIndex};
-use crate::keys::{Certificate, KeyShare, PublicKeys};
+use crate::keys::{Certificate, KeyShare, PrivateKeyToDeal, PublicKeys};
 use crate::pair_setup::{Answered, Committed, Opened, PairSetup};
+use crate::stack;
 
 const ECHO_ROUND: u8 = 3;
 const FIRST_TRIAL_ROUND: u8 = 4;
@@ -82,6 +92,7 @@ enum State {
 /// One member's part. Feed it what arrives; send what it returns.
 pub struct Redeal {
     params: RedealParams,
+    imports: RedealImports,
     params_hash: [u8; 32],
     members: Vec<MemberId>,
     me: PartyIndex,
@@ -123,6 +134,7 @@ fn position_index(position: usize) -> Option<PartyIndex> {
 
 impl Redeal {
     /// Starts this member's part, with fresh randomness in `seed`. A dealer brings its share of the present epoch.
+    /// The imported keys of that share are dealt again; a member without it needs [`Self::start_with_imports`] to get them.
     ///
     /// # Errors
     /// Fails when the rules are broken, when the identity takes no part, and when a dealer's share is not of the
@@ -133,8 +145,27 @@ impl Redeal {
         share: Option<&KeyShare>,
         seed: [u8; 32],
     ) -> Result<(Self, Vec<Outgoing>), DkgError> {
+        let present = share.filter(|share| share.public().statement() == params.old.statement());
+        let held = present.map(|share| Arc::clone(share.imported())).unwrap_or_default();
+        let imports = RedealImports::new(&params, held, None).map_err(|refusal| DkgError::Own(refusal.to_string()))?;
+        Self::start_with_imports(params, imports, identity, share, &[], seed)
+    }
+
+    /// Like [`Self::start`], with the imported keys that all participants have agreed on. The importer brings the private
+    /// keys that it adds in `secrets`; the machine keeps no copy of them.
+    ///
+    /// # Errors
+    /// As [`Self::start`], and when a private key is missing.
+    pub fn start_with_imports(
+        params: RedealParams,
+        imports: RedealImports,
+        identity: SigningIdentity,
+        share: Option<&KeyShare>,
+        secrets: &[PrivateKeyToDeal],
+        seed: [u8; 32],
+    ) -> Result<(Self, Vec<Outgoing>), DkgError> {
         params.check().map_err(|refusal| DkgError::Own(refusal.to_string()))?;
-        let params_hash = params.hash();
+        let params_hash = imports.bind(params.hash());
         let members = params.participants();
         let member = identity.member_id();
         let position = members.binary_search(&member).map_err(|_| DkgError::NotAMember)?;
@@ -142,21 +173,19 @@ impl Redeal {
         let dealing = match share {
             _ if !params.dealers.contains(&member) => None,
             Some(share) if share.public().statement() == params.old.statement() => {
-                Some(dealing::Dealing::new(&params, &member, share, &seed)?)
+                if *share.imported() != imports.held {
+                    return Err(own("the imported keys are not those of its share"));
+                }
+                let ceremony = (&params, &imports, &params_hash);
+                let imported = stack::wipe_after(|| ImportedDealing::new(ceremony, &member, share, secrets, &seed))?;
+                Some(dealing::Dealing::new(&params, &member, share, imported, &seed)?)
             }
             _ => return Err(own("a dealer has no share of the present epoch")),
         };
         let run = Run { hash: params_hash, identity: identity.clone(), members: members.clone() };
-        let mut redeal = Self {
-            params,
-            params_hash,
-            members,
-            me,
-            identity,
-            seed,
-            state: State::Failed,
-            rounds: Rounds::new(me, run, &RULES),
-        };
+        let rounds = Rounds::new(me, run, &RULES).with_extra_bytes(imported_dealing::extra_bytes(&params, &imports));
+        let mut redeal =
+            Self { params, imports, params_hash, members, me, identity, seed, state: State::Failed, rounds };
         let out = redeal.commit(dealing)?;
         Ok((redeal, out))
     }
@@ -227,7 +256,7 @@ impl Redeal {
         }
         let mut out = Vec::new();
         while !matches!(self.state, State::Finished(_)) && self.rounds.missing().is_empty() {
-            match self.step() {
+            match stack::wipe_after(|| self.step()) {
                 Ok(messages) => out.extend(messages),
                 Err(error) => {
                     self.state = State::Failed;

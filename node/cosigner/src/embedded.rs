@@ -85,6 +85,8 @@ pub struct Surroundings {
     pub signing_timeout: Duration,
     /// `-refreshinterval`.
     pub refresh_interval: Option<Duration>,
+    /// `-allowkeyimport`.
+    pub allows_key_import: bool,
     pub env: Environment,
     pub chain: Arc<dyn Chain>,
 }
@@ -125,6 +127,7 @@ impl Embedded {
                 policy: MembershipConfig {
                     accepts_any: true,
                     refresh_interval: surroundings.refresh_interval,
+                    allows_key_import: surroundings.allows_key_import,
                     ..MembershipConfig::default()
                 },
                 signing_timeout: surroundings.signing_timeout,

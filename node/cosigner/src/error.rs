@@ -46,6 +46,15 @@ pub enum QuorumError {
     Locked,
     #[error("the shares cannot be dealt again: {why}{}", missing_text(.missing))]
     CannotReshare { why: Obstacle, missing: MissingList },
+    #[error(
+        "key import is disabled, because every old copy of an imported key can still spend without the quorum. To allow it, \
+         start every member with -allowkeyimport"
+    )]
+    KeyImportDisabled,
+    #[error("the keys cannot be imported: {0}")]
+    InvalidImport(String),
+    #[error("the keys cannot be imported: {why}{}", missing_text(.missing))]
+    CannotImport { why: Obstacle, missing: MissingList },
     #[error("the shares were not dealt again: {0}. Those of now stay in force")]
     Reshare(CeremonyFailure),
     #[error(

@@ -15,7 +15,7 @@
 //! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations |
 //! | [`context`] | what a protocol is given: the seams, the sessions and the shares |
 //! | [`validate`] | the checks of a transaction, and the facts for a policy decision |
-//! | [`protocol`] | signing, key generation, resharing, address leases, idempotency, rollback detection, gossip |
+//! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, gossip |
 //! | `router` | the event loop: dispatch and the maintenance tick |
 //! | `cosigner` | the public handle, [`Cosigner`] |
 //! | [`embedded`] | the in-process quorum of `-devquorum` |

@@ -4,6 +4,7 @@ pub mod address_lease;
 pub mod epoch_retry;
 pub mod gossip;
 pub mod idempotency;
+pub mod key_import;
 pub mod keygen;
 pub mod reshare;
 pub mod rollback;

@@ -185,6 +185,14 @@ pub const OUTCOME_REPLY: Timeout = Timeout::new(1_500, 2);
 pub const PROPOSAL_REPLY: Timeout = Timeout::new(1_000, 6);
 /// How long a participant waits for the start message.
 pub const RESHARE_BEGIN: Timeout = Timeout::new(3_000, 8);
+/// Extra time to answer a proposed key import: the wallet service checks it, and the previous import may still be ending.
+pub const IMPORT_REPLY: Duration = Duration::from_secs(5);
+/// How long a proposed key import waits for the wallet's previous ceremony to end.
+pub const IMPORT_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Extra time to answer a proposal, for each imported key.
+pub const PROPOSAL_PER_IMPORTED_KEY: Duration = Duration::from_millis(1);
+/// Extra time for a round, for each point that dealers broadcast of imported keys.
+pub const DEALING_PER_IMPORTED_POINT: Duration = Duration::from_micros(200);
 /// How long a passphrase change or a refresh waits for a running reshare to end.
 pub const CEREMONY_LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 pub const CEREMONY_LOCK_POLL: Duration = Duration::from_millis(10);
@@ -261,6 +269,7 @@ const _: () = {
     // A participant asks the absent members before its own reply is due.
     assert!(contains(PROPOSAL_REPLY, &[ABSENTEE_STATUS_REPLY, ABSENTEE_PROPOSAL_REPLY]));
     assert!(contains(RESHARE_BEGIN, &[PROPOSAL_REPLY]) && contains(KEYGEN_BEGIN, &[KEYGEN_PREFLIGHT]));
+    assert!(ms(IMPORT_LOCK_TIMEOUT) < ms(IMPORT_REPLY));
     // A ceremony survives a lost frame and a short disconnection.
     assert!(contains(CEREMONY_SILENCE, &[RETRANSMIT_AFTER, RECONNECT_GRACE]));
     // A coordinator that waits for an operator asks often enough to keep its request open.

@@ -10,6 +10,7 @@ pub mod contributions;
 pub mod counter;
 pub mod extension;
 pub mod idempotency;
+pub mod imports;
 pub mod protocol13;
 pub mod refusal;
 pub mod script_input;
@@ -27,6 +28,7 @@ use crate::wire::contributions::Contributions;
 use crate::wire::counter::SignedCounter;
 use crate::wire::extension::Notice;
 use crate::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
+use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::Refusal;
 
 pub use crate::wire::blob::Blob;
@@ -183,6 +185,8 @@ pub enum ReshareKind {
     Repair(MemberId),
     /// Another node replaces a member that has lost all its data.
     Replace { lost: MemberId, by: MemberId },
+    /// Same members, same threshold, new shares, and the coordinator adds imported keys.
+    Import,
 }
 
 impl ReshareKind {
@@ -190,7 +194,7 @@ impl ReshareKind {
     /// take part.
     pub fn for_whom(self) -> Option<MemberId> {
         match self {
-            Self::Refresh | Self::Reshare => None,
+            Self::Refresh | Self::Reshare | Self::Import => None,
             Self::Repair(member) | Self::Replace { by: member, .. } => Some(member),
         }
     }
@@ -210,6 +214,9 @@ pub struct Proposal {
     pub epoch: Epoch,
     pub dealers: Vec<MemberId>,
     pub absent: Vec<MemberId>,
+    /// It travels as a field after the message, unless it is empty.
+    #[serde(skip)]
+    pub imports: ProposedImports,
 }
 
 /// A member's progress in creating a wallet, reported to a member that is waiting for it.
@@ -516,6 +523,10 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
         Message::Sign(SignRequest { low_r: LowR::Rerandomize, .. }) => {
             extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))
         }
+        Message::Reshare(proposal) if proposal.imports != ProposedImports::default() => {
+            let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
+            extension::append_field(body, extension::IMPORTED_KEYS, Blob(value))
+        }
         _ => Ok(body),
     }
 }
@@ -523,9 +534,12 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
 /// The message in the body of an envelope.
 pub fn decode(body: &[u8]) -> Result<Message, WireError> {
     let (mut message, rest) = postcard::take_from_bytes(body).map_err(|_| WireError::Body)?;
-    for (tag, _) in extension::read_fields(rest)? {
+    for (tag, value) in extension::read_fields(rest)? {
         match (&mut message, tag) {
             (Message::Sign(request), extension::RERANDOMIZED_R) => request.low_r = LowR::Rerandomize,
+            (Message::Reshare(proposal), extension::IMPORTED_KEYS) => {
+                proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+            }
             _ => return Err(WireError::Body),
         }
     }

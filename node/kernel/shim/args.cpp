@@ -86,6 +86,7 @@ const Option ZMQ_OPTIONS[]{
 };
 
 const Option COSIGNER_OPTIONS[]{
+    {"-allowkeyimport", "Take part in importing private keys into threshold wallets. Every member needs this option, and the other members' operators must approve each import. Every old copy of an imported key can still spend alone. Not needed on regtest (default: 0)", ANY},
     {"-approvalwebhook=<url>", "Send each request that starts waiting for this node's operator to this http:// URL, as a JSON POST. The connection is not encrypted, so use a service on this machine or on a trusted network (default: off)", ANY},
     {"-coredumps", "Allow core dumps, within the limit that the process was started with. A core dump contains this node's key shares (default: 0)", ANY},
     {"-cosigner=<peerid>[@<addr>]", "Add this co-signer to the allow-list, and connect to it at the address if one is given: host[:port] or a multiaddress. The form <multiaddr>/p2p/<peerid> works too. Can be used multiple times. Unless createwallet names the members, a new wallet has all listed co-signers and this node (default: none)", ANY | ArgsManager::NETWORK_ONLY},

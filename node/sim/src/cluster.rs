@@ -61,6 +61,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         experimental_tss: false,
         refresh_interval: None,
         repair_shares: true,
+        allow_key_import: false,
 
         warnings: Vec::new(),
     }

@@ -67,6 +67,8 @@ pub struct WalletOptions {
     pub refresh_interval: Option<Duration>,
     /// `-repairshares`.
     pub repair_shares: bool,
+    /// `-allowkeyimport`.
+    pub allow_key_import: bool,
 
     /// Warnings about these options, which Core reports only when it opens a wallet, and each time it does.
     pub warnings: Vec<String>,

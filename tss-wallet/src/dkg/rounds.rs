@@ -76,6 +76,7 @@ pub(crate) struct Rounds {
     dealt: BTreeMap<u8, BTreeMap<PartyIndex, Dealt>>,
     /// What this member has echoed.
     result: [u8; 32],
+    max_dealt_bytes: usize,
 }
 
 impl Rounds {
@@ -85,7 +86,25 @@ impl Rounds {
         let peers: BTreeSet<PartyIndex> = all.filter(|party| *party != me).collect();
         let inbox = Inbox::new(peers, rules.kinds);
         let (broadcasts, signed, dealt) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { me, run, rules, present: 1, inbox, broadcasts, signed, dealt, result: NO_RESULT }
+        Self {
+            me,
+            run,
+            rules,
+            present: 1,
+            inbox,
+            broadcasts,
+            signed,
+            dealt,
+            result: NO_RESULT,
+            max_dealt_bytes: complaint::MAX_DEALT_BYTES,
+        }
+    }
+
+    /// Raises the size limits of a broadcast and of what is dealt to one member.
+    pub fn with_extra_bytes(mut self, (broadcast, dealt): (usize, usize)) -> Self {
+        self.inbox.max_broadcast_bytes += broadcast;
+        self.max_dealt_bytes += dealt;
+        self
     }
 
     /// The round this member waits for.
@@ -115,6 +134,23 @@ impl Rounds {
 
     /// The broadcasts of the present round, which become part of the transcript.
     pub fn broadcasts<T: DeserializeOwned>(&mut self) -> Result<BTreeMap<PartyIndex, T>, DkgError> {
+        self.broadcasts_by(decode)
+    }
+
+    /// Like [`Self::broadcasts`], for messages that raw bytes may follow.
+    pub fn broadcasts_with_rest<T: DeserializeOwned>(
+        &mut self,
+    ) -> Result<BTreeMap<PartyIndex, (T, Vec<u8>)>, DkgError> {
+        self.broadcasts_by(|culprit, body| {
+            let (message, rest) = postcard::take_from_bytes(body).map_err(|_| DkgError::Malformed { culprit })?;
+            Ok((message, rest.to_vec()))
+        })
+    }
+
+    fn broadcasts_by<T>(
+        &mut self,
+        decode: impl Fn(PartyIndex, &[u8]) -> Result<T, DkgError>,
+    ) -> Result<BTreeMap<PartyIndex, T>, DkgError> {
         let (bodies, round) = (self.take(Kind::Broadcast), self.present);
         let mut decoded = BTreeMap::new();
         for (from, bytes) in bodies {

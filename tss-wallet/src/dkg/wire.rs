@@ -16,8 +16,8 @@ use crate::pair_setup::PairMessage;
 
 /// The largest message of a ceremony. Honest ones have about 55 kB for each test signature that two members share.
 pub(super) const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
-/// The largest broadcast, which others may be shown again. Honest ones have a tenth of it.
-pub(super) const MAX_BROADCAST_BYTES: usize = 64 * 1024;
+/// The largest broadcast, which others may be shown again, without imported keys. Honest ones have a tenth of it.
+const MAX_BROADCAST_BYTES: usize = 64 * 1024;
 
 /// The second byte of a body, for each [`Kind`].
 pub(super) const BROADCAST: u8 = 0;
@@ -112,12 +112,13 @@ pub(crate) struct Inbox {
     peers: BTreeSet<PartyIndex>,
     /// What each peer sends in a round.
     kinds: fn(u8) -> &'static [Kind],
+    pub max_broadcast_bytes: usize,
     messages: BTreeMap<(u8, Kind, PartyIndex), Zeroizing<Vec<u8>>>,
 }
 
 impl Inbox {
     pub fn new(peers: BTreeSet<PartyIndex>, kinds: fn(u8) -> &'static [Kind]) -> Self {
-        Self { peers, kinds, messages: BTreeMap::new() }
+        Self { peers, kinds, max_broadcast_bytes: MAX_BROADCAST_BYTES, messages: BTreeMap::new() }
     }
 
     pub fn accept(&mut self, present: u8, last: u8, from: PartyIndex, body: &[u8]) -> Result<(), DkgError> {
@@ -127,7 +128,7 @@ impl Inbox {
         let malformed = DkgError::Malformed { culprit: from };
         let ([round, kind], payload) = body.split_first_chunk::<2>().ok_or_else(|| malformed.clone())?;
         let (kind, most) = match *kind {
-            BROADCAST => (Kind::Broadcast, MAX_BROADCAST_BYTES),
+            BROADCAST => (Kind::Broadcast, self.max_broadcast_bytes),
             PRIVATE => (Kind::Private, MAX_MESSAGE_BYTES),
             _ => return Err(malformed),
         };

@@ -132,7 +132,7 @@ fn key_formats() {
         let share = share(&keys, 1);
         let secret = share.secret_bytes().unwrap();
         golden.bytes("share", &secret);
-        let decoded = KeyShare::from_secret_bytes(&secret, Arc::new(keys)).unwrap();
+        let decoded = KeyShare::from_secret_bytes(&secret, Arc::new(keys), Arc::default()).unwrap();
         assert_eq!(*decoded.secret_bytes().unwrap(), *secret);
     });
 }

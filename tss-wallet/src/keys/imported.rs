@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use secp256k1::{PublicKey, SECP256K1, SecretKey};
+use secp256k1::PublicKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
+
+use super::{PublicKeys, times_generator};
+use crate::ids::tagged_hash;
+use crate::stack;
 
 /// A private key on its way to being dealt. It lives on the heap, so that moves leave no copies, and is wiped on drop.
 pub struct PrivateKeyToDeal {
@@ -17,12 +21,12 @@ impl PrivateKeyToDeal {
     /// `None` unless the bytes are a valid private key.
     #[must_use]
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
-        let mut key = SecretKey::from_slice(bytes).ok()?;
-        let public_key = key.public_key(SECP256K1);
-        key.non_secure_erase();
-        let mut secret = Box::new(Zeroizing::new([0; 32]));
-        secret.copy_from_slice(bytes);
-        Some(Self { public_key, secret })
+        stack::wipe_after(|| {
+            let public_key = times_generator(bytes)?;
+            let mut secret = Box::new(Zeroizing::new([0; 32]));
+            secret.copy_from_slice(bytes);
+            Some(Self { public_key, secret })
+        })
     }
 
     #[must_use]
@@ -46,11 +50,19 @@ impl fmt::Debug for PrivateKeyToDeal {
 pub struct ImportRecord(pub Vec<u8>);
 
 /// All that is public about a wallet's imported keys in one epoch.
+///
+/// Its hash is the epoch's [`PublicKeys::transcript`], so the certificate covers it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedKeys {
     /// For each key, every member's share times G, in roster order.
     shares: BTreeMap<PublicKey, Vec<PublicKey>>,
     records: Vec<ImportRecord>,
+    /// Hash of every broadcast of the ceremony that made the shares.
+    broadcasts: [u8; 32],
+}
+
+fn transcript_of(encoded: &[u8]) -> [u8; 32] {
+    tagged_hash("keyless/imported-keys/v1", &[encoded])
 }
 
 impl ImportedKeys {
@@ -76,6 +88,42 @@ impl ImportedKeys {
     }
 
     pub(crate) fn new(shares: BTreeMap<PublicKey, Vec<PublicKey>>, records: Vec<ImportRecord>) -> Self {
-        Self { shares, records }
+        Self { shares, records, broadcasts: [0; 32] }
+    }
+
+    /// Whether there are neither keys nor records.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.shares.is_empty() && self.records.is_empty()
+    }
+
+    pub(crate) fn of_ceremony(self, broadcasts: [u8; 32]) -> Self {
+        Self { broadcasts, ..self }
+    }
+
+    /// The transcript of an epoch that has these imported keys.
+    pub(crate) fn transcript(&self) -> [u8; 32] {
+        transcript_of(&self.to_bytes())
+    }
+
+    /// The form that is stored and sent. It is empty if there are neither keys nor records.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        // Encoding fails only for sequences of unknown length.
+        if self.is_empty() { Vec::new() } else { postcard::to_allocvec(self).unwrap_or_default() }
+    }
+
+    /// Whether bytes are empty, or the imported keys of this epoch.
+    pub(crate) fn are_of(bytes: &[u8], epoch: &PublicKeys) -> bool {
+        bytes.is_empty() || transcript_of(bytes) == epoch.transcript
+    }
+
+    /// Reads [`Self::to_bytes`]. `None` unless the bytes are empty or this epoch's certificate covers them.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8], epoch: &PublicKeys) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
+        Self::are_of(bytes, epoch).then(|| postcard::from_bytes(bytes).ok())?
     }
 }

@@ -1,4 +1,4 @@
-//! A member's secret: its shares of both group keys, and what DKLs23 needs with each other member.
+//! A member's secret: its shares of both group keys and of imported keys, and what DKLs23 needs with each other member.
 //!
 //! The types of the two libraries end here. Bytes of a share exist only inside this crate, on their way into or out
 //! of the sealed store, and are zeroized.
@@ -14,6 +14,7 @@ use dkls23_secp256k1::utilities::zero_shares::{SeedPair, ZeroShare};
 use frost_secp256k1_tr as frost;
 use k256::elliptic_curve::PrimeField;
 use k256::{ProjectivePoint, Scalar, Secp256k1};
+use secp256k1::constants::SECRET_KEY_SIZE;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -35,6 +36,8 @@ pub(crate) struct PairStates {
 
 /// The first byte of a serialized share.
 const VERSION: u8 = 1;
+/// The same for a wallet with imported keys. This member's shares of them follow, in the order of the keys.
+const VERSION_WITH_IMPORTS: u8 = 2;
 
 /// Stored bytes that are not the share of this member of this wallet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -71,7 +74,7 @@ impl fmt::Debug for KeyShare {
 }
 
 impl KeyShare {
-    pub(crate) const FORMAT: Format = Format::new("key share", "", 1, VERSION as u32);
+    pub(crate) const FORMAT: Format = Format::new("key share", "", 1, VERSION_WITH_IMPORTS as u32);
 
     /// Puts a share together after checking that both secrets fit their public shares.
     pub(crate) fn new(
@@ -218,22 +221,51 @@ impl KeyShare {
     /// The secret half as bytes, for sealing.
     pub(crate) fn secret_bytes(&self) -> Result<Zeroizing<Vec<u8>>, ShareError> {
         let frost = Zeroizing::new(self.schnorr.serialize().map_err(|_| ShareError::Malformed)?);
-        let stored = (VERSION, self.me, &*self.ecdsa, frost.as_slice());
-        to_bytes(&stored).map(Zeroizing::new).map_err(|_| ShareError::Malformed)
+        let stored = (version_for(&self.imported), self.me, &*self.ecdsa, frost.as_slice());
+        let generated = to_bytes(&stored).map(Zeroizing::new).map_err(|_| ShareError::Malformed)?;
+        let size = generated.len() + self.imported_secrets.len() * SECRET_KEY_SIZE;
+        let mut bytes = Zeroizing::new(Vec::with_capacity(size));
+        bytes.extend_from_slice(&generated);
+        self.imported_secrets.values().for_each(|secret| bytes.extend_from_slice(&Zeroizing::new(secret.to_bytes())));
+        Ok(bytes)
     }
 
     /// Reads [`Self::secret_bytes`] again, and checks the share against the public keys.
-    pub(crate) fn from_secret_bytes(bytes: &[u8], public: Arc<PublicKeys>) -> Result<Self, ShareError> {
+    pub(crate) fn from_secret_bytes(
+        bytes: &[u8],
+        public: Arc<PublicKeys>,
+        imported: Arc<ImportedKeys>,
+    ) -> Result<Self, ShareError> {
         type Stored = (u8, PartyIndex, DklsParty, Vec<u8>);
         let ((version, me, ecdsa, frost), rest): (Stored, &[u8]) =
             postcard::take_from_bytes(bytes).map_err(|_| ShareError::Malformed)?;
         let frost = Zeroizing::new(frost);
-        if version != VERSION || !rest.is_empty() {
+        if version != version_for(&imported) || rest.len() != imported.keys().len() * SECRET_KEY_SIZE {
             return Err(ShareError::Malformed);
         }
         let schnorr = FrostPackage::deserialize(&frost).map_err(|_| ShareError::Malformed)?;
-        Self::new(public, me, Arc::new(ecdsa), Arc::new(schnorr))
+        let mut secrets = ImportedSecrets::new();
+        for (key, secret) in imported.keys().zip(rest.chunks_exact(SECRET_KEY_SIZE)) {
+            let expected = imported.public_shares(key).and_then(|shares| shares.get(me.position()));
+            if times_generator(secret).is_none_or(|point| Some(&point) != expected) {
+                return Err(ShareError::Mismatch);
+            }
+            secrets.insert(*key, Zeroizing::new(scalar_from_bytes(secret).ok_or(ShareError::Malformed)?));
+        }
+        Ok(Self::new(public, me, Arc::new(ecdsa), Arc::new(schnorr))?.with_imported(imported, secrets))
     }
+}
+
+fn version_for(imported: &ImportedKeys) -> u8 {
+    if imported.is_empty() { VERSION } else { VERSION_WITH_IMPORTS }
+}
+
+/// A secret times G. `None` unless the bytes are a canonical scalar other than zero.
+pub(crate) fn times_generator(secret: &[u8]) -> Option<secp256k1::PublicKey> {
+    let mut secret = secp256k1::SecretKey::from_slice(secret).ok()?;
+    let point = secret.public_key(secp256k1::SECP256K1);
+    secret.non_secure_erase();
+    Some(point)
 }
 
 /// The FROST identifier of a party: its index as a scalar.

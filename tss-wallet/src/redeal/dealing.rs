@@ -12,11 +12,12 @@ use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use zeroize::{Zeroize, Zeroizing};
 
+use super::imported_dealing::{self, ImportedDealing};
 use super::params::RedealParams;
 use super::wire::{Fragments, Open, Points};
 use crate::dkg::DkgError;
 use crate::dkg::polynomial::{self, Secrets, evaluations, flatten, is_at, points_of};
-use crate::dkg::wire::read;
+use crate::dkg::wire::encode;
 use crate::ids::{MemberId, PartyIndex, tagged_hash};
 use crate::keys::{KeyShare, Scheme, lagrange, point, scalar_from_bytes};
 
@@ -26,6 +27,7 @@ pub(super) struct Dealing {
     ecdsa: Secrets,
     schnorr: Secrets,
     pub points: Points,
+    pub imported: ImportedDealing,
 }
 
 /// This member's new shares and everyone's new public shares.
@@ -47,7 +49,7 @@ fn own(what: &str) -> DkgError {
 }
 
 /// The weight of a dealer's share in the private key.
-fn weight(params: &RedealParams, dealer: &MemberId) -> Option<Scalar> {
+pub(super) fn weight(params: &RedealParams, dealer: &MemberId) -> Option<Scalar> {
     let indices = params.dealer_indices();
     let index = params.old.roster.index_of(dealer)?.get();
     let position = indices.iter().position(|other| *other == index)?;
@@ -55,13 +57,21 @@ fn weight(params: &RedealParams, dealer: &MemberId) -> Option<Scalar> {
 }
 
 /// The commitment of round 1.
-pub(super) fn commitment(params_hash: &[u8; 32], dealer: &MemberId, points: &Points) -> [u8; 32] {
+pub(super) fn commitment(params_hash: &[u8; 32], dealer: &MemberId, points: &Points, imported: &[u8]) -> [u8; 32] {
     let (ecdsa, schnorr) = (flatten(&points.ecdsa), flatten(&points.schnorr));
-    tagged_hash("keyless/redeal/points/v1", &[params_hash, dealer.as_bytes(), &ecdsa, &schnorr, &points.salt])
+    let mut parts: Vec<&[u8]> = vec![params_hash, dealer.as_bytes(), &ecdsa, &schnorr, &points.salt];
+    parts.extend((!imported.is_empty()).then_some(imported));
+    tagged_hash("keyless/redeal/points/v1", &parts)
 }
 
 impl Dealing {
-    pub fn new(params: &RedealParams, dealer: &MemberId, share: &KeyShare, seed: &[u8; 32]) -> Result<Self, DkgError> {
+    pub fn new(
+        params: &RedealParams,
+        dealer: &MemberId,
+        share: &KeyShare,
+        imported: ImportedDealing,
+        seed: &[u8; 32],
+    ) -> Result<Self, DkgError> {
         let weight = weight(params, dealer).ok_or_else(|| own("not a dealer"))?;
         let mut rng = ChaCha20Rng::from_seed(tagged_hash("keyless/redeal/polynomials", &[seed]));
         let (threshold, count) = (params.roster.threshold(), params.roster.count());
@@ -75,7 +85,7 @@ impl Dealing {
         let mut salt = [0; 32];
         rng.fill_bytes(&mut salt);
         let points = Points { ecdsa: points_of(&ecdsa)?, schnorr: points_of(&schnorr)?, salt };
-        Ok(Self { ecdsa, schnorr, points })
+        Ok(Self { ecdsa, schnorr, points, imported })
     }
 
     fn at(values: &Secrets, party: PartyIndex) -> Result<&Scalar, DkgError> {
@@ -88,12 +98,13 @@ impl Dealing {
         self.schnorr.iter_mut().for_each(|value| *value += Scalar::ONE);
     }
 
-    /// What one holder gets.
-    pub fn fragments(&self, party: PartyIndex) -> Result<Fragments, DkgError> {
-        Ok(Fragments {
+    /// What one holder gets, encoded: the [`Fragments`], then those of the imported keys.
+    pub fn fragments(&self, party: PartyIndex) -> Result<Vec<u8>, DkgError> {
+        let generated = Zeroizing::new(encode(&Fragments {
             ecdsa: Self::at(&self.ecdsa, party)?.to_bytes().to_vec(),
             schnorr: Self::at(&self.schnorr, party)?.to_bytes().to_vec(),
-        })
+        })?);
+        Ok([generated.as_slice(), self.imported.fragments(party)?].concat())
     }
 }
 
@@ -131,10 +142,11 @@ pub(super) fn public_shares<'a>(
 
 /// Whether fragments are on their dealer's polynomials at an index, by the points that it told all.
 pub(super) fn fits(at: PartyIndex, told: &[u8], dealt: &[u8]) -> bool {
-    let (Some(Open { points: Some(points) }), Some(dealt)) = (read::<Open>(told), read::<Fragments>(dealt)) else {
-        return false;
-    };
-    is_at(&points.ecdsa, at, &dealt.ecdsa) && is_at(&points.schnorr, at, &dealt.schnorr)
+    let Ok((Open { points: Some(points) }, imported_points)) = postcard::take_from_bytes(told) else { return false };
+    let Ok((dealt, imported_fragments)) = postcard::take_from_bytes::<Fragments>(dealt) else { return false };
+    is_at(&points.ecdsa, at, &dealt.ecdsa)
+        && is_at(&points.schnorr, at, &dealt.schnorr)
+        && imported_dealing::fits(at, points.ecdsa.len(), imported_points, imported_fragments)
 }
 
 /// Adds fragments that fit up to this member's new shares.

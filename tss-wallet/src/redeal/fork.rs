@@ -43,6 +43,7 @@ impl Redeal {
         };
         Some(Self {
             params: self.params.clone(),
+            imports: self.imports.clone(),
             params_hash: self.params_hash,
             members: self.members.clone(),
             me: self.me,

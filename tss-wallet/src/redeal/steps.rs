@@ -6,15 +6,18 @@ use std::sync::Arc;
 use frost_secp256k1_tr::VerifyingKey;
 use frost_secp256k1_tr::keys::{SigningShare, VerifyingShare};
 
+use zeroize::Zeroizing;
+
+use super::imported_dealing::{self, DealerPoints};
 use super::wire::{Commit, Fragments, Open, Points, PrivateOpen};
 use super::{CERTIFICATE_ROUND, FIRST_TRIAL_ROUND, Made, Redeal, SHARES, State, dealing, own, position_index};
 use crate::dkg::DkgError;
 use crate::dkg::rounds::{Dealt, Round};
 use crate::dkg::trial::Trial;
-use crate::dkg::wire::{Kind, decode, encode};
+use crate::dkg::wire::{Kind, encode};
 use crate::identity::SIGNATURE_BYTES;
 use crate::ids::{Outgoing, PartyIndex};
-use crate::keys::{Certificate, FrostPackage, KeyShare, PublicKeys, frost_identifier};
+use crate::keys::{Certificate, FrostPackage, ImportedSecrets, KeyShare, PublicKeys, frost_identifier};
 use crate::pair_setup::{Answered, Committed, Opened, PairMessage, PairMessages, PairSetup};
 
 impl Redeal {
@@ -99,10 +102,16 @@ impl Redeal {
     }
 
     pub(super) fn commit(&mut self, dealing: Option<dealing::Dealing>) -> Result<Vec<Outgoing>, DkgError> {
-        let points = dealing
-            .as_ref()
-            .map(|dealing| dealing::commitment(&self.params_hash, &self.identity.member_id(), &dealing.points));
-        let broadcast = encode(&Commit { points })?;
+        let points = dealing.as_ref().map(|dealing| {
+            dealing::commitment(
+                &self.params_hash,
+                &self.identity.member_id(),
+                &dealing.points,
+                &dealing.imported.points,
+            )
+        });
+        let mut broadcast = encode(&Commit { points })?;
+        broadcast.extend(dealing.iter().flat_map(|dealing| &dealing.imported.proofs));
         let holders = self.peers().filter_map(|peer| self.new_index(peer));
         let started = self.my_new_index().map(|me| PairSetup::start(self.params_hash, me, holders, &self.seed));
         let (pairs, pair_messages) = self.pair_step(started)?;
@@ -116,61 +125,66 @@ impl Redeal {
         dealing: Option<dealing::Dealing>,
         pairs: Option<PairSetup<Committed>>,
     ) -> Result<Vec<Outgoing>, DkgError> {
-        let broadcasts: BTreeMap<PartyIndex, Commit> = self.rounds.broadcasts()?;
-        if let Some((culprit, _)) =
-            broadcasts.iter().find(|(from, message)| message.points.is_some() != self.is_dealer(**from))
-        {
-            return Err(DkgError::Malformed { culprit: *culprit });
+        let broadcasts = self.rounds.broadcasts_with_rest::<Commit>()?;
+        for (&from, (message, proofs)) in &broadcasts {
+            let member = self.member(from).filter(|_| message.points.is_some() == self.is_dealer(from));
+            let member = member.ok_or(DkgError::Malformed { culprit: from })?;
+            imported_dealing::check_proofs(&self.imports, &self.params_hash, (from, &member), proofs)?;
         }
         let received = self.take_pair_messages()?;
         let (pairs, mut pair_messages) = self.pair_step(pairs.map(|pairs| pairs.open(&received, &self.seed)))?;
-        let broadcast = encode(&Open { points: dealing.as_ref().map(|dealing| dealing.points.clone()) })?;
+        let mut broadcast = encode(&Open { points: dealing.as_ref().map(|dealing| dealing.points.clone()) })?;
+        broadcast.extend(dealing.iter().flat_map(|dealing| &dealing.imported.points));
         let mut messages = BTreeMap::new();
         for peer in self.peers() {
             let index = self.new_index(peer);
             let fragments = match (index, &dealing) {
                 (Some(index), Some(dealing)) => {
                     let fits = |fragments: &[u8]| dealing::fits(index, &broadcast, fragments);
-                    Some(self.rounds.deal(&SHARES, index, encode(&dealing.fragments(index)?)?, fits)?)
+                    Some(self.rounds.deal(&SHARES, index, dealing.fragments(index)?, fits)?)
                 }
                 _ => None,
             };
             let pair = index.and_then(|index| pair_messages.remove(&index));
             messages.insert(peer, encode(&PrivateOpen { fragments, pair })?);
         }
-        let points = broadcasts.into_iter().map(|(from, message)| (from, message.points)).collect();
+        let points = broadcasts.into_iter().map(|(from, (message, _))| (from, message.points)).collect();
         self.state = State::Open { dealing, pairs, points };
         Ok(self.rounds.send(2, Round { broadcast: Some(broadcast), private: messages }))
     }
 
-    /// Checks the commitments and points of all dealers, and gives them with this member's own.
+    /// Checks the commitments and points of all dealers, and gives them with this member's own. The points of imported
+    /// keys are checked when they are added up.
     fn dealt(
         &mut self,
         dealing: Option<&dealing::Dealing>,
         commitments: &BTreeMap<PartyIndex, Option<[u8; 32]>>,
-    ) -> Result<BTreeMap<PartyIndex, Points>, DkgError> {
-        let broadcasts: BTreeMap<PartyIndex, Open> = self.rounds.broadcasts()?;
-        let mut dealt = BTreeMap::new();
-        for (from, message) in broadcasts {
+    ) -> Result<(BTreeMap<PartyIndex, Points>, Vec<DealerPoints>), DkgError> {
+        let broadcasts = self.rounds.broadcasts_with_rest::<Open>()?;
+        let (mut dealt, mut imported) = (BTreeMap::new(), Vec::new());
+        for (from, (message, rest)) in broadcasts {
             let malformed = || DkgError::Malformed { culprit: from };
             let member = self.member(from).ok_or_else(malformed)?;
             match (message.points, commitments.get(&from).copied().flatten()) {
                 (Some(points), Some(commitment)) => {
-                    if dealing::commitment(&self.params_hash, &member, &points) != commitment {
+                    if dealing::commitment(&self.params_hash, &member, &points, &rest) != commitment {
                         let what = "the dealt points are not those committed to".to_owned();
                         return Err(DkgError::InvalidShare { culprit: from, what });
                     }
                     dealing::check_points(&self.params, from, &member, &points)?;
                     dealt.insert(from, points);
+                    imported.push(DealerPoints { party: from, member, points: rest });
                 }
-                (None, None) => {}
+                (None, None) if rest.is_empty() => {}
                 _ => return Err(malformed()),
             }
         }
         if let Some(dealing) = dealing {
             dealt.insert(self.me, dealing.points.clone());
+            let (member, points) = (self.identity.member_id(), dealing.imported.points.clone());
+            imported.push(DealerPoints { party: self.me, member, points });
         }
-        Ok(dealt)
+        Ok((dealt, imported))
     }
 
     fn after_open(
@@ -179,9 +193,12 @@ impl Redeal {
         pairs: Option<PairSetup<Opened>>,
         commitments: &BTreeMap<PartyIndex, Option<[u8; 32]>>,
     ) -> Result<Vec<Outgoing>, DkgError> {
-        let dealt = self.dealt(dealing.as_ref(), commitments)?;
+        let (dealt, imported) = self.dealt(dealing.as_ref(), commitments)?;
         let (signed, received) = self.take_private_open()?;
         let public_shares = dealing::public_shares(&self.params, dealt.values())?;
+        let broadcasts = self.rounds.transcript(&self.params_hash);
+        let imported = imported_dealing::public_shares(&self.params, &self.imports, &imported)?;
+        let imported = Arc::new(self.imports.next(imported, broadcasts));
         let public = Arc::new(PublicKeys {
             wallet: self.params.old.wallet,
             epoch: self.params.epoch,
@@ -193,20 +210,17 @@ impl Redeal {
             schnorr: self.params.old.schnorr,
             ecdsa_shares: public_shares.ecdsa.clone(),
             schnorr_shares: public_shares.schnorr.clone(),
-            transcript: self.rounds.transcript(&self.params_hash),
+            transcript: if imported.is_empty() { broadcasts } else { imported.transcript() },
             certificate: Certificate::default(),
         });
         let share = match self.my_new_index() {
             Some(me) => {
-                let mut fragments = self.open_fragments(me, signed)?;
-                if let Some(dealing) = &dealing {
-                    fragments.insert(self.me, dealing.fragments(me)?);
-                }
+                let (fragments, imported_secrets) = self.open_fragments(me, signed, dealing.as_ref())?;
                 let sums = dealing::collect(public_shares, &fragments)?;
                 let package = Arc::new(frost_package(&public, me, &sums)?);
                 let share = KeyShare::without_pairs(public.clone(), me, &self.params_hash, &sums.ecdsa, package)
                     .map_err(|error| DkgError::Own(error.to_string()))?;
-                Some(Arc::new(share))
+                Some(Arc::new(share.with_imported(imported, imported_secrets)))
             }
             None => None,
         };
@@ -232,15 +246,28 @@ impl Redeal {
         Ok((fragments, self.pair_messages(pair_messages)?))
     }
 
-    /// What the others have dealt for this member's new index, if it fits what they told all.
+    /// What was dealt for this member's new index, if it fits what the dealers told all: each dealer's fragments of the
+    /// generated keys, and the new shares of the imported ones.
     fn open_fragments(
         &mut self,
         me: PartyIndex,
         signed: BTreeMap<PartyIndex, Dealt>,
-    ) -> Result<BTreeMap<PartyIndex, Fragments>, DkgError> {
-        let fragments = self.rounds.take_dealt(&SHARES, me, signed)?;
+        own: Option<&dealing::Dealing>,
+    ) -> Result<(BTreeMap<PartyIndex, Fragments>, ImportedSecrets), DkgError> {
+        let mut encoded = self.rounds.take_dealt(&SHARES, me, signed)?;
         self.rounds.check_dealt(&SHARES, me)?;
-        fragments.iter().map(|(from, bytes)| Ok((*from, decode(*from, bytes)?))).collect()
+        if let Some(own) = own {
+            encoded.insert(self.me, Zeroizing::new(own.fragments(me)?));
+        }
+        let (mut generated, mut imported) = (BTreeMap::new(), ImportedSecrets::new());
+        for (&from, bytes) in &encoded {
+            let malformed = || DkgError::Malformed { culprit: from };
+            let (fragments, rest) = postcard::take_from_bytes(bytes).map_err(|_| malformed())?;
+            let dealer = self.member(from).ok_or_else(malformed)?;
+            imported_dealing::add_fragments(&mut imported, &self.imports, (from, &dealer), rest)?;
+            generated.insert(from, fragments);
+        }
+        Ok((generated, imported))
     }
 
     fn after_echo(&mut self, mut made: Made, pairs: Option<PairSetup<Answered>>) -> Result<Vec<Outgoing>, DkgError> {
@@ -357,7 +384,7 @@ fn empty_bundle() -> Result<Vec<u8>, DkgError> {
 /// FROST's package of the next epoch, by its public constructor.
 fn frost_package(public: &PublicKeys, me: PartyIndex, sums: &dealing::Sums) -> Result<FrostPackage, DkgError> {
     let unusable = || own("the new Schnorr share cannot be used");
-    let bytes = zeroize::Zeroizing::new(sums.schnorr.to_bytes());
+    let bytes = Zeroizing::new(sums.schnorr.to_bytes());
     let secret = SigningShare::deserialize(bytes.as_slice()).map_err(|_| unusable())?;
     let verifying = sums.public.schnorr.get(me.position()).ok_or_else(unusable)?;
     let verifying = VerifyingShare::deserialize(&verifying.serialize()).map_err(|_| unusable())?;

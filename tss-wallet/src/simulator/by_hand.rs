@@ -76,7 +76,7 @@ fn package(keys: &PublicKeys, me: PartyIndex, share: &Scalar) -> FrostPackage {
 fn a_share_is_read_with_its_own_public_keys_alone() {
     let [mine, anothers] = [3, 3].map(|members| shares_by_hand(members).remove(&1).unwrap());
     let bytes = mine.secret_bytes().unwrap();
-    assert!(KeyShare::from_secret_bytes(&bytes, Arc::clone(mine.public())).is_ok());
-    let error = KeyShare::from_secret_bytes(&bytes, Arc::clone(anothers.public())).unwrap_err();
+    assert!(KeyShare::from_secret_bytes(&bytes, Arc::clone(mine.public()), Arc::default()).is_ok());
+    let error = KeyShare::from_secret_bytes(&bytes, Arc::clone(anothers.public()), Arc::default()).unwrap_err();
     assert!(error.to_string().contains("does not fit the wallet's public keys"), "{error}");
 }

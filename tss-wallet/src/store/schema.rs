@@ -15,17 +15,37 @@ pub(super) type Migration = fn(&WalletDb) -> Result<Batch, StoreError>;
 const FIRST_VERSION: u32 = 3;
 /// Entry `i` migrates from version `FIRST_VERSION + i`. Adding an entry raises the version that this release writes.
 pub(super) const MIGRATIONS: &[Migration] = &[];
+/// The version of a database with imported keys. It is version 3 with longer share rows, so a database gets it with its first
+/// imported key and needs no migration. The first entry of [`MIGRATIONS`] must leave this step empty.
+const IMPORTED_KEYS_VERSION: u32 = 4;
 /// The row in [`Family::Keys`] that holds the version tag.
 pub(super) const FORMAT_KEY: &[u8] = b"format";
 
+const fn format_of(version: u32) -> Format {
+    Format::new("wallet database", "keyless-wallet-", 1, version)
+}
+
+/// The format of a new or migrated database.
 const fn format_after(migrations: &[Migration]) -> Format {
-    Format::new("wallet database", "keyless-wallet-", 1, FIRST_VERSION + migrations.len() as u32)
+    format_of(FIRST_VERSION + migrations.len() as u32)
+}
+
+/// The newest format that opens.
+fn newest_format(migrations: &[Migration]) -> Format {
+    format_of(format_after(migrations).version().max(IMPORTED_KEYS_VERSION))
+}
+
+/// Tags a database as holding imported keys, so that a release that would drop them refuses to open it.
+pub(super) fn tag_imported_keys(batch: &mut Batch) {
+    let version = format_after(MIGRATIONS).version().max(IMPORTED_KEYS_VERSION);
+    batch.put(Family::Keys, FORMAT_KEY, format_of(version).tag());
 }
 
 /// The migrations that a database with this tag still needs. `None` if it cannot be opened.
 pub(super) fn pending<'a>(tag: &[u8], migrations: &'a [Migration]) -> Option<&'a [Migration]> {
-    let applied = format_after(migrations).parse(tag)?.checked_sub(FIRST_VERSION)?;
-    migrations.get(usize::try_from(applied).ok()?..)
+    let newest = newest_format(migrations);
+    let applied = newest.parse(tag).filter(|version| *version <= newest.version())?.checked_sub(FIRST_VERSION)?;
+    Some(migrations.get(usize::try_from(applied).ok()?..).unwrap_or_default())
 }
 
 /// Tags a new database, or migrates an older one.
@@ -46,7 +66,7 @@ pub(super) fn upgrade(db: &WalletDb, migrations: &[Migration]) -> Result<(), Sto
 /// # Errors
 /// Fails if the row is the version tag of a newer release.
 pub fn check_row_format(family: Family, key: &[u8], value: &[u8]) -> Result<(), NewerFormat> {
-    let format = format_after(MIGRATIONS);
+    let format = newest_format(MIGRATIONS);
     let version = format.parse(value).filter(|_| family == Family::Keys && key == FORMAT_KEY);
     version.map_or(Ok(()), |version| format.check(version))
 }
@@ -60,7 +80,7 @@ pub(super) fn describe_refusal(path: &Path) -> String {
             "the wallet database {} has the unknown format \"{}\"; this release reads {}. Restore a backup",
             path.display(),
             tag.escape_ascii(),
-            format_after(MIGRATIONS).tag()
+            newest_format(MIGRATIONS).tag()
         ),
     }
 }

@@ -1,6 +1,7 @@
 //! The sealed share of this member, and what must never be forgotten with it: bans and the highest epoch.
 //!
-//! Public keys lie beside it in plain, so that a locked wallet still knows its addresses. Every write here is synced.
+//! Public keys lie beside it in plain, so that a locked wallet still knows its addresses; the public half of imported
+//! keys follows them in the same row. Every write here is synced.
 //! A share that was made but whose certificate is not complete waits in the pending slot: it is written before this
 //! member's own signature leaves, and either becomes the active share or is dropped. The share that it replaces is kept
 //! in the previous slot until enough others have the new one to sign with it; then it is erased from the files. The
@@ -16,10 +17,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Batch, Family, StoreError, Sync, WalletDb};
+use super::{Batch, Family, StoreError, Sync, WalletDb, schema};
 use crate::format::Format;
 use crate::ids::{Epoch, MemberId, PartyIndex};
-use crate::keys::{Certificate, CertificateError, KeyShare, PublicKeys};
+use crate::keys::{Certificate, CertificateError, ImportedKeys, KeyShare, PublicKeys};
 use crate::seal::{self, Protection, SealContext, SealError, SealKey};
 
 const ACTIVE: Slot = Slot { public: b"active/public", sealed: b"active/share", kind: "share" };
@@ -126,7 +127,21 @@ impl ShareStore {
 
     fn public_in(&self, slot: &Slot) -> Result<Option<PublicKeys>, ShareStoreError> {
         let Some(bytes) = self.db.get(Family::Share, slot.public)? else { return Ok(None) };
-        decode(&bytes, "public keys").map(Some)
+        Ok(Some(split_public_row(&bytes)?.0))
+    }
+
+    /// The public half of the active share's imported keys; it needs no key to be read.
+    ///
+    /// # Errors
+    /// [`ShareStoreError::Missing`] when there is no share; fails unless the share's public keys cover them.
+    pub fn imported(&self) -> Result<ImportedKeys, ShareStoreError> {
+        self.imported_in(&ACTIVE)
+    }
+
+    fn imported_in(&self, slot: &Slot) -> Result<ImportedKeys, ShareStoreError> {
+        let row = self.db.get(Family::Share, slot.public)?.ok_or(ShareStoreError::Missing)?;
+        let (public, imported) = split_public_row(&row)?;
+        ImportedKeys::from_bytes(imported, &public).ok_or(ShareStoreError::Corrupt("imported keys"))
     }
 
     /// How the active share is sealed.
@@ -176,7 +191,7 @@ impl ShareStore {
     pub fn promised(&self) -> Result<Vec<PublicKeys>, ShareStoreError> {
         let mut all: Vec<PublicKeys> = self.pending()?.into_iter().collect();
         for (_, value) in self.db.rows_with_prefix(Family::Share, EARLIER_PUBLIC)? {
-            all.push(decode(&value, "public keys")?);
+            all.push(split_public_row(&value)?.0);
         }
         Ok(all)
     }
@@ -341,7 +356,11 @@ impl ShareStore {
         let public: &PublicKeys = share.public();
         let secret = share.secret_bytes().map_err(|_| ShareStoreError::Corrupt("key share"))?;
         let sealed = seal::seal(key, &self.context(public, &slot.kind_of(public.epoch)), &secret, nonce)?;
-        let public = postcard::to_allocvec(public).map_err(|_| ShareStoreError::Corrupt("public keys"))?;
+        let mut public = postcard::to_allocvec(public).map_err(|_| ShareStoreError::Corrupt("public keys"))?;
+        if !share.imported().is_empty() {
+            public.extend(share.imported().to_bytes());
+            schema::tag_imported_keys(batch);
+        }
         batch.put(Family::Share, slot.public, public).put(Family::Share, slot.sealed, sealed);
         Ok(())
     }
@@ -374,7 +393,7 @@ impl ShareStore {
         self.check_format(seal::FORMAT, seal::FORMAT.parse_start(&sealed))?;
         let secret = seal::open(key, &self.context(&public, &slot.kind_of(public.epoch)), &sealed)?;
         self.check_format(KeyShare::FORMAT, secret.first().copied().map(u32::from))?;
-        let share = KeyShare::from_secret_bytes(&secret, Arc::new(public))
+        let share = KeyShare::from_secret_bytes(&secret, Arc::new(public), Arc::new(self.imported_in(slot)?))
             .map_err(|_| ShareStoreError::Corrupt("key share"))?;
         match share.public().roster.index_of(&self.member) {
             Some(index) if index == share.me() => Ok(share),
@@ -406,7 +425,7 @@ impl ShareStore {
         for (key, sealed) in self.db.rows_with_prefix(Family::Share, EARLIER_SHARE)? {
             let Some(statement) = key.strip_prefix(EARLIER_SHARE) else { continue };
             let public = self.db.get(Family::Share, &[EARLIER_PUBLIC, statement].concat())?;
-            let public: PublicKeys = decode(&public.ok_or(ShareStoreError::Corrupt("public keys"))?, "public keys")?;
+            let public = split_public_row(&public.ok_or(ShareStoreError::Corrupt("public keys"))?)?.0;
             batch.put(
                 Family::Share,
                 key.as_slice(),
@@ -515,6 +534,12 @@ fn former_key(member: &MemberId) -> Vec<u8> {
 
 fn ban_key(member: &MemberId) -> Vec<u8> {
     [BAN_PREFIX, member.as_bytes()].concat()
+}
+
+/// The public keys in a share's public row, and the encoded imported keys that follow them.
+fn split_public_row(row: &[u8]) -> Result<(PublicKeys, &[u8]), ShareStoreError> {
+    let split = postcard::take_from_bytes(row).ok().filter(|(keys, imported)| ImportedKeys::are_of(imported, keys));
+    split.ok_or(ShareStoreError::Corrupt("public keys"))
 }
 
 fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8], what: &'static str) -> Result<T, ShareStoreError> {

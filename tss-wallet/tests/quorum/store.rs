@@ -178,8 +178,8 @@ fn a_seal_or_share_of_a_newer_release_is_refused_with_both_versions() {
     let (db, store) = open(&dir.path().join("db"), member);
     store.put_active(share, &key, &rand::random()).unwrap();
     let context = tss_wallet::seal::SealContext { wallet: &share.public().wallet, member: &member, kind: "share/0" };
-    let newer_share = tss_wallet::seal::seal(&key, &context, &[2, 0, 0], &rand::random()).unwrap();
-    for (sealed, found, supported) in [(b"KLS2".to_vec(), "KLS2", "KLS1"), (newer_share, "2", "1")] {
+    let newer_share = tss_wallet::seal::seal(&key, &context, &[3, 0, 0], &rand::random()).unwrap();
+    for (sealed, found, supported) in [(b"KLS2".to_vec(), "KLS2", "KLS1"), (newer_share, "3", "2")] {
         db.write(Batch::new().put(Family::Share, "active/share", sealed), Sync::Yes).unwrap();
         let text = store.unlock(&key).unwrap_err().to_string();
         assert!(text.contains(&format!("format {found},")) && text.contains(&format!("up to {supported}.")), "{text}");

@@ -21,6 +21,8 @@ pub struct MembershipConfig {
     pub repairs_itself: bool,
     /// The interval between automatic share refreshes.
     pub refresh_interval: Option<Duration>,
+    /// `-allowkeyimport`. Regtest needs none.
+    pub allows_key_import: bool,
 }
 
 impl Default for MembershipConfig {
@@ -31,6 +33,7 @@ impl Default for MembershipConfig {
             accepts_any: false,
             repairs_itself: true,
             refresh_interval: None,
+            allows_key_import: false,
         }
     }
 }

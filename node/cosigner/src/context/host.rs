@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bitcoin::secp256k1::PublicKey;
 use bitcoin::{OutPoint, Transaction};
+use tss_wallet::keys::ImportRecord;
 use tss_wallet::{WalletDb, WalletId};
 
 use crate::share::epoch::EpochState;
@@ -36,4 +38,14 @@ pub trait Host: Send + Sync + 'static {
     fn labels(&self, wallet: WalletId) -> Vec<AddressLabel>;
     /// Called with address labels from another member. With `fill`, existing local labels are not overwritten.
     fn labels_received(&self, wallet: WalletId, labels: &[AddressLabel], fill: bool);
+    /// Checks an import before this member agrees to it. Returns one line that describes it to the operator, or what is wrong
+    /// with it. The arguments are the importer's whole request, including keys and records that the wallet already holds.
+    fn describe_import(&self, keys: &[PublicKey], _records: &[ImportRecord]) -> Result<String, String> {
+        Ok(list_keys(keys))
+    }
+}
+
+/// The keys in hex.
+pub(crate) fn list_keys(keys: &[PublicKey]) -> String {
+    keys.iter().map(PublicKey::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,6 @@
 //! Why a key generation or a reshare failed or could not start.
 
+use tss_wallet::redeal::ImportRefusal;
 use tss_wallet::{DkgError, MemberId, RedealRefusal};
 
 use crate::error::missing::{Missing, MissingList};
@@ -58,6 +59,14 @@ pub enum Obstacle {
     NewMemberAbsent,
     #[error("whoever is left out has no share until others repair it, and nobody has asked for this")]
     WouldExclude,
+    #[error("every member that holds a share must take part. To go on without one, run refreshshares first")]
+    HolderAbsent,
+    #[error(
+        "the other members' operators must approve it (listpendingapprovals, approvesigning); then repeat the import"
+    )]
+    ImportNotApproved,
+    #[error("{0}")]
+    Imports(ImportRefusal),
     #[error("the member to repair must take part")]
     TargetAbsent,
     #[error("no other member could repair the share of \"{0}\"")]

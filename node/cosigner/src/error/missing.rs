@@ -84,6 +84,8 @@ pub enum Absence {
     InvalidMessage(SignError),
     #[error("it speaks protocol version {0}: upgrade Keyless there")]
     MustUpgrade(u32),
+    #[error("it does not support imported keys: upgrade Keyless there")]
+    NoImportedKeys,
     #[error("derives other addresses")]
     OtherAddresses,
     #[error("it has no share of this epoch")]

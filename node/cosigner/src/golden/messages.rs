@@ -12,6 +12,7 @@ use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, 
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
+use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::Refusal;
 use crate::wire::{
     self, AddressLabel, Blob, CoinChoice, Frame, InputKey, KeygenProgress, LeaseRange, Message, Outcome, OutputKey,
@@ -52,6 +53,7 @@ fn proposal() -> Proposal {
         epoch: Epoch(700),
         dealers: vec![member(1), member(2)],
         absent: vec![member(4)],
+        imports: ProposedImports::default(),
     }
 }
 
@@ -167,6 +169,7 @@ fn quorum_message_payloads() {
             "reshare" => Reshare,
             "repair" => Repair(member(1)),
             "replace" => Replace { lost: member(1), by: member(2) },
+            "import" => Import,
         });
         variants!(golden, "keygen-outcome", KeygenProgress {
             "running" => Running,
@@ -237,6 +240,8 @@ fn quorum_refusals() {
             "old-epoch-needs-approval" => NeedsOperator,
             "counter-not-comparable" => NotComparable,
             "pruned" => Pruned,
+            "key-import-disabled" => KeyImportDisabled,
+            "invalid-import" => InvalidImport(text()),
         });
     });
 }
@@ -255,6 +260,10 @@ fn quorum_frames() {
         assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((header, Message::Probe)));
         let sign = Message::Sign(SignRequest { low_r: LowR::Rerandomize, ..sign_request() });
         assert_eq!(wire::open_first(&frame("with-field", &sign), member(2), member(1)), Ok((header, sign)));
+        let keys = vec![public_keys().ecdsa.public_key];
+        let imports = ProposedImports { held: Some(blob(7)), keys, records: vec![blob(8)] };
+        let import = Message::Reshare(Box::new(Proposal { kind: ReshareKind::Import, imports, ..proposal() }));
+        assert_eq!(wire::open_first(&frame("with-imports", &import), member(2), member(1)), Ok((header, import)));
         let later = frame("within-session", &Message::Accept);
         assert_eq!(wire::open(&later.envelope, member(2), member(1), &header), Ok(Message::Accept));
     });

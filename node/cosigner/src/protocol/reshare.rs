@@ -1,4 +1,4 @@
-//! Resharing a wallet among the available members: refresh, reshare and repair.
+//! Resharing a wallet among the available members: refresh, reshare, repair and key import.
 //!
 //! 1. The coordinator surveys every member of the old and new rosters, and identifies those that are offline, on
 //!    another version, on another chain or stale.
@@ -18,6 +18,7 @@ pub mod absent;
 mod bans;
 mod ceremony;
 mod consent;
+pub(crate) mod imports;
 pub mod join;
 mod newcomer;
 mod plan;
@@ -35,11 +36,12 @@ use tss_wallet::audit::{self, Entry};
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, WalletId};
 
 use crate::context::Context;
-use crate::context::locks::LockKey;
+use crate::context::locks::{Lock, LockKey};
 use crate::env::{Instant, entropy, sleep};
 use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::ceremony::{Ceremony, Dealt};
+use crate::protocol::reshare::imports::Import;
 use crate::protocol::reshare::reconcile::Left;
 use crate::protocol::reshare::survey::Survey;
 use crate::session::channel::{Answers, Session};
@@ -47,7 +49,7 @@ use crate::session::early_messages::EarlyMessages;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::epoch::EpochState;
 use crate::share::report;
-use crate::timeouts::{CEREMONY_LOCK_POLL, CEREMONY_LOCK_TIMEOUT, PROPOSAL_REPLY, RESHARE_BEGIN};
+use crate::timeouts::{CEREMONY_LOCK_POLL, CEREMONY_LOCK_TIMEOUT, IMPORT_LOCK_TIMEOUT, PROPOSAL_REPLY, RESHARE_BEGIN};
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, Proposal, ReshareKind, SessionHeader};
@@ -134,10 +136,15 @@ pub(crate) fn note_once(
 /// Runs an action on a wallet's share while no reshare is running. Waits for a running one to end; returns `None` if
 /// that takes longer than any reshare should.
 pub async fn with_ceremony_lock<T>(cx: &Arc<Context>, wallet: &WalletId, act: impl FnOnce() -> T) -> Option<T> {
-    let deadline = Instant::now() + CEREMONY_LOCK_TIMEOUT;
+    let _alone = ceremony_lock(cx, wallet, CEREMONY_LOCK_TIMEOUT).await?;
+    Some(act())
+}
+
+async fn ceremony_lock(cx: &Context, wallet: &WalletId, timeout: Duration) -> Option<Lock> {
+    let deadline = Instant::now() + timeout;
     loop {
         match cx.locks.try_lock(LockKey::Ceremony(*wallet)) {
-            Some(_alone) => return Some(act()),
+            Some(lock) => return Some(lock),
             None if Instant::now() < deadline && !cx.is_stopping() => sleep(CEREMONY_LOCK_POLL).await,
             None => return None,
         }
@@ -145,7 +152,9 @@ pub async fn with_ceremony_lock<T>(cx: &Arc<Context>, wallet: &WalletId, act: im
 }
 
 /// The state carried between attempts.
-struct Tries {
+struct Tries<'a> {
+    /// What a key import adds.
+    import: Option<&'a Import>,
     count: u64,
     /// The epoch at the first attempt.
     before: Epoch,
@@ -160,7 +169,7 @@ struct Tries {
     reasons: BTreeMap<MemberId, Missing>,
 }
 
-impl Tries {
+impl Tries<'_> {
     /// Returns another coordinator's concurrent result if it satisfies this request, so that simultaneous refreshes
     /// converge on one. Fails if the request would undo the other coordinator's change.
     fn settled(&self, request: &Request, share_state: &EpochState) -> Result<Option<Done>, QuorumError> {
@@ -168,6 +177,7 @@ impl Tries {
         let wanted = match request.kind {
             ReshareKind::Refresh => !has_suspended_holder(share_state),
             ReshareKind::Reshare => *now == request.roster,
+            ReshareKind::Import => self.import.is_some_and(|import| import.is_held(share_state)),
             ReshareKind::Repair(_) | ReshareKind::Replace { .. } => false,
         };
         if wanted && (share_state.epoch() > self.before || *now != self.roster) {
@@ -181,6 +191,11 @@ impl Tries {
     /// member that is awaiting operator approval. A member that is being removed is not waited for, because it could
     /// otherwise stay by never answering.
     fn learn(&mut self, answers: &Answers, next: &Roster) -> bool {
+        if self.import.is_some() {
+            // An import leaves nobody out, so only a passing obstacle is worth a retry.
+            let passes = |why: &Refusal| matches!(why, Refusal::Busy | Refusal::UnderWay | Refusal::OtherEpoch(_));
+            return answers.refusals.values().all(passes);
+        }
         self.reasons.retain(|member, _| !answers.parts.contains_key(member));
         let passing = [Refusal::Busy, Refusal::UnderWay];
         let lasting =
@@ -248,18 +263,28 @@ pub(crate) fn abort_ceremonies_with(cx: &Context, wallet: WalletId, member: &Mem
 
 /// Reshares a wallet as coordinator. The new epoch is active on success.
 pub async fn run(cx: &Arc<Context>, share_state: &Arc<EpochState>, request: &Request) -> Result<Done, QuorumError> {
+    run_importing(cx, share_state, request, None).await
+}
+
+/// Like [`run`], with the keys that a request of kind `Import` adds.
+pub(crate) async fn run_importing(
+    cx: &Arc<Context>,
+    share_state: &Arc<EpochState>,
+    request: &Request,
+    import: Option<&Import>,
+) -> Result<Done, QuorumError> {
     let (unwilling, doubtful) = (BTreeMap::new(), BTreeSet::new());
     let before = cx.shares.get(&share_state.wallet()).map_or_else(|| share_state.epoch(), |now| now.epoch());
     let roster = share_state.public().roster.clone();
-    let mut tries = Tries { count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
+    let mut tries = Tries { import, count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
     loop {
         let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
         if let Some(done) = tries.settled(request, &current)? {
             return Ok(done);
         }
         match attempt(cx, &current, request, &mut tries).await {
-            // The running reshare may satisfy this refresh, so wait for it.
-            Err(Failure::UnderWay) if request.kind == ReshareKind::Refresh => {
+            // The running reshare may satisfy this refresh, so wait for it. Imports queue up.
+            Err(Failure::UnderWay) if matches!(request.kind, ReshareKind::Refresh | ReshareKind::Import) => {
                 with_ceremony_lock(cx, &share_state.wallet(), || ()).await.ok_or_else(under_way)?;
             }
             Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
@@ -298,10 +323,10 @@ async fn attempt(
     cx: &Arc<Context>,
     share_state: &Arc<EpochState>,
     request: &Request,
-    tries: &mut Tries,
+    tries: &mut Tries<'_>,
 ) -> Result<Done, Failure> {
     let _one_at_a_time = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).ok_or(Failure::UnderWay)?;
-    let surveyed = plan::survey(cx, share_state, &request.roster).await?;
+    let surveyed = plan::survey(cx, share_state, request).await?;
     let share_state = &present(cx, share_state, &surveyed).await?;
     if let Some(done) = tries.settled(request, share_state)? {
         return Ok(done);
@@ -312,9 +337,15 @@ async fn attempt(
     if let Some(refusal) = consent::cannot_deal(cx, share_state, request.kind) {
         return Err(QuorumError::OwnRefusal(refusal).into());
     }
-    let proposal = plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
+    let mut proposal = plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let mut params = plan::params_of(&header, &proposal).map_err(failed)?;
+    let import = tries.import;
+    let (imports, proposed) =
+        imports::propose(share_state, &params, import.map(|import| &import.public)).map_err(|refusal| {
+            QuorumError::CannotReshare { why: Obstacle::Imports(refusal), missing: MissingList(Vec::new()) }
+        })?;
+    proposal.imports = proposed;
     consent::unsettled(cx, &cx.me(), share_state, &params).map_err(QuorumError::OwnRefusal)?;
     if let Some(target) = request.kind.for_whom() {
         // The operator has approved the repair, but not yet leaving any member out.
@@ -326,11 +357,22 @@ async fn attempt(
     info.signers.clone_from(&participants);
     let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
     let channel = Session::new(&cx.peers, header, inbox, participants).for_reshare();
+    imports::allow_transfer(&channel, &params, &imports);
+    let extra_time = imports::reply_time(&proposal, &imports);
     let dealers = proposal.dealers.clone();
     let result: Result<_, Failure> = async {
-        let parts = invite(cx, &channel, &proposal, &request.roster, tries).await?;
+        let parts = invite(cx, &channel, &proposal, &request.roster, extra_time, tries).await?;
         params.context = contributions::bind(params.context, &parts);
-        let ceremony = Ceremony { cx, channel: &channel, params, proposal: &proposal, share_state: Some(share_state) };
+        let secrets = import.map_or(&[][..], |import| &import.secrets);
+        let ceremony = Ceremony {
+            cx,
+            channel: &channel,
+            params,
+            imports,
+            secrets,
+            proposal: &proposal,
+            share_state: Some(share_state),
+        };
         Ok(ceremony.run(EarlyMessages::default()).await?.keys)
     }
     .await;
@@ -374,15 +416,19 @@ async fn invite(
     channel: &Session<'_>,
     proposal: &Proposal,
     next: &Roster,
-    tries: &mut Tries,
+    extra_time: Duration,
+    tries: &mut Tries<'_>,
 ) -> Result<Contributions, Failure> {
     let proposed = Message::Reshare(Box::new(proposal.clone()));
     channel.allow_for_links_to(&proposal.absent);
-    let answers =
-        channel.ask_all(&proposed, "proposing", channel.deadline(PROPOSAL_REPLY)).await.map_err(Failure::Over)?;
+    let answers = channel
+        .ask_all(&proposed, "proposing", channel.deadline(PROPOSAL_REPLY.plus(extra_time)))
+        .await
+        .map_err(Failure::Over)?;
     if !answers.missing.is_empty() {
         let hopeful = tries.learn(&answers, next);
-        let why = Obstacle::Declined;
+        let waits = tries.import.is_some() && answers.refusals.values().any(|why| *why == Refusal::NeedsApproval);
+        let why = if waits { Obstacle::ImportNotApproved } else { Obstacle::Declined };
         let error = QuorumError::CannotReshare { why, missing: MissingList(answers.missing) };
         return Err(if hopeful { Failure::Again(error) } else { Failure::Over(error) });
     }
@@ -394,11 +440,13 @@ async fn invite(
 
 /// Handles a reshare proposal from another member.
 pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeader, proposal: &Proposal) {
-    let mut params = match consent::validate(cx, &from, &header, proposal).await {
-        Ok(params) => params,
+    let (mut params, imports) = match consent::validate(cx, &from, &header, proposal).await {
+        Ok(validated) => validated,
         Err(refusal) => return cx.peers.refuse(&header, from, refusal),
     };
-    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(params.old.wallet)) else {
+    // Imports come in a row, and this member may still be erasing the share that the last one replaced.
+    let patience = if proposal.kind == ReshareKind::Import { IMPORT_LOCK_TIMEOUT } else { Duration::ZERO };
+    let Some(one_at_a_time) = ceremony_lock(cx, &params.old.wallet, patience).await else {
         let open = cx.sessions.list().into_iter().filter(|row| row.wallet == Some(params.old.wallet));
         let open: Vec<_> = open.map(|row| (row.kind, row.state, row.started, row.id.to_string())).collect();
         tracing::info!(wallet = proposal.facts.name, ?open, "a proposal meets another ceremony");
@@ -436,14 +484,18 @@ pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeade
     let before = share_state.as_ref().map(signed_for);
     let channel = Session::new(&cx.peers, header, inbox, participants.iter().copied()).for_reshare();
     channel.allow_for_links_to(&proposal.absent);
+    imports::allow_transfer(&channel, &params, &imports);
     channel.send(from, 0, &Message::Join(part));
     let result = async {
-        let (parts, early) = channel.await_begin(from, RESHARE_BEGIN, |member| *member == from, failed).await?;
+        let timeout = RESHARE_BEGIN.plus(imports::reply_time(proposal, &imports));
+        let (parts, early) = channel.await_begin(from, timeout, |member| *member == from, failed).await?;
         if !contributions::are_complete(&parts, &participants, &cx.me(), &part) {
             return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's name")));
         }
         params.context = contributions::bind(params.context, &parts);
-        Ceremony { cx, channel: &channel, params, proposal, share_state: share_state.as_ref() }.run(early).await
+        Ceremony { cx, channel: &channel, params, imports, secrets: &[], proposal, share_state: share_state.as_ref() }
+            .run(early)
+            .await
     }
     .await;
     match result {

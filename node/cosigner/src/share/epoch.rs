@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tss_wallet::keys::ImportedKeys;
 use tss_wallet::store::{Ban, Batch, Sync};
 use tss_wallet::{Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Roster, ShareStore, WalletDb, WalletId};
 
@@ -24,6 +25,7 @@ use crate::wire::refusal::Refusal;
 pub struct EpochState {
     lasting: Arc<WalletState>,
     public: Arc<PublicKeys>,
+    imported: Arc<ImportedKeys>,
     me: PartyIndex,
     secret: SealedShare,
     failures: Failures,
@@ -47,36 +49,39 @@ impl EpochState {
         let (_, facts) = stored_invitation(&db)?.ok_or_else(|| damaged("it has no description"))?;
         let store = ShareStore::new(Arc::clone(&db), me);
         let secret = SealedShare::open(&store, &db, seal_key)?;
-        let public = match secret.share() {
-            Some(share) => Arc::clone(share.public()),
-            None => Arc::new(store.public()?.ok_or_else(|| damaged("it holds no share"))?),
+        let (public, imported) = match secret.share() {
+            Some(share) => (Arc::clone(share.public()), Arc::clone(share.imported())),
+            None => {
+                (Arc::new(store.public()?.ok_or_else(|| damaged("it holds no share"))?), Arc::new(store.imported()?))
+            }
         };
         let index = public.roster.index_of(&me).ok_or_else(|| damaged("its share is another member's"))?;
         let lasting = Arc::new(WalletState::open(name, dir, db, store, facts, &public)?);
         rosters::note_roster(lasting.db(), &public)?;
         let unconfirmed = lasting.db().get(Family::Claims, RESTORED)?.is_some();
-        Ok(Self::new(lasting, public, index, secret, unconfirmed))
+        Ok(Self::new(lasting, public, imported, index, secret, unconfirmed))
     }
 
     fn new(
         lasting: Arc<WalletState>,
         public: Arc<PublicKeys>,
+        imported: Arc<ImportedKeys>,
         me: PartyIndex,
         secret: SealedShare,
         unconfirmed: bool,
     ) -> Self {
         let (later, unconfirmed) = (LaterEpochs::new(public.epoch), AtomicBool::new(unconfirmed));
-        Self { lasting, public, me, secret, failures: Failures::default(), later, unconfirmed }
+        Self { lasting, public, imported, me, secret, failures: Failures::default(), later, unconfirmed }
     }
 
     /// The state of the next epoch, whose share is already stored.
     pub(crate) fn renewed(&self, share: KeyShare) -> Result<Self, StateError> {
         // A share that the others have just dealt needs no confirmation.
         self.confirm()?;
-        let (public, me) = (Arc::clone(share.public()), share.me());
+        let (public, imported, me) = (Arc::clone(share.public()), Arc::clone(share.imported()), share.me());
         rosters::note_roster(self.db(), &public)?;
         self.warn_of_departed(&public.roster);
-        Ok(Self::new(Arc::clone(&self.lasting), public, me, self.secret.renewed(share), false))
+        Ok(Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false))
     }
 
     /// Logs the former members that a change of membership leaves able to sign.
@@ -206,6 +211,11 @@ impl EpochState {
 
     pub fn public(&self) -> &Arc<PublicKeys> {
         &self.public
+    }
+
+    /// The public half of the imported keys. Also available while the share is locked.
+    pub fn imported(&self) -> Arc<ImportedKeys> {
+        Arc::clone(&self.imported)
     }
 
     pub fn wallet(&self) -> WalletId {

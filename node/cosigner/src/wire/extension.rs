@@ -11,7 +11,9 @@ use crate::wire::blob::Blob;
 
 /// On `Message::Sign`, without a value: the signers re-randomize R.
 pub(super) const RERANDOMIZED_R: u16 = 2;
-const KNOWN_TAGS: [u16; 1] = [RERANDOMIZED_R];
+/// On `Message::Reshare`: the `ProposedImports`.
+pub(super) const IMPORTED_KEYS: u16 = 6;
+const KNOWN_TAGS: [u16; 2] = [RERANDOMIZED_R, IMPORTED_KEYS];
 
 const TRANSFERRING: u16 = 1;
 

@@ -116,6 +116,10 @@ pub enum Refusal {
     NotComparable,
     #[error("its node has pruned blocks that this wallet would have to read")]
     Pruned,
+    #[error("it takes part in key imports only if started with -allowkeyimport")]
+    KeyImportDisabled,
+    #[error("it cannot accept the imported keys: {}", escape_controls(.0))]
+    InvalidImport(String),
 }
 
 /// A member's peer id, by which operators identify it.

@@ -341,6 +341,7 @@ impl Loader<'_> {
         Surroundings {
             signing_timeout: self.node.options.signing_timeout,
             refresh_interval: self.node.options.refresh_interval,
+            allows_key_import: self.node.options.allow_key_import,
             env: self.node.env.clone(),
             chain: self.node.chain.clone(),
         }

@@ -85,6 +85,7 @@ impl LocalMember {
                 accepts_any: false,
                 repairs_itself: self.options.repair_shares,
                 refresh_interval: self.options.refresh_interval,
+                allows_key_import: self.options.allow_key_import,
             },
             signing_timeout: self.options.signing_timeout,
             env: self.env.clone(),

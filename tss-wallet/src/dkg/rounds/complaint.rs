@@ -14,13 +14,12 @@ use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
 
 use super::Rounds;
-use crate::dkg::wire::{MAX_BROADCAST_BYTES, encode, read};
+use crate::dkg::wire::{encode, read};
 use crate::dkg::{DkgError, SignedBroadcast};
 use crate::ids::{PartyIndex, tagged_hash};
 
-/// Of a fragment with its signature. Honest ones have 162 at most.
-const MAX_DEALT_BYTES: usize = 256;
-const MAX_COMPLAINT_BYTES: usize = MAX_BROADCAST_BYTES + 2 * MAX_DEALT_BYTES;
+/// Of a fragment with its signature, without imported keys. Honest ones have 162 at most.
+pub(super) const MAX_DEALT_BYTES: usize = 256;
 
 /// What a ceremony deals to each member by itself.
 pub(crate) struct Dealing {
@@ -140,7 +139,8 @@ impl Rounds {
 
     /// Whom a complaint names. None if it is of another run: whoever shows it may be right there.
     pub fn judge(&self, from: PartyIndex, shown: &[u8]) -> Option<DkgError> {
-        let complaint = if shown.len() > MAX_COMPLAINT_BYTES { None } else { read::<Complaint>(shown) };
+        let max_bytes = self.inbox.max_broadcast_bytes + 2 * self.max_dealt_bytes;
+        let complaint = if shown.len() > max_bytes { None } else { read::<Complaint>(shown) };
         match complaint {
             Some(Complaint::Fragment(misdealt)) if !misdealt.told.starts_with(&self.run.hash) => None,
             Some(Complaint::Fragment(misdealt)) if self.is_wrong(&misdealt) => {
@@ -173,6 +173,6 @@ impl Rounds {
     fn opened<'a>(&self, dealing: &Dealing, dealer: PartyIndex, at: PartyIndex, dealt: &'a Dealt) -> Option<&'a [u8]> {
         let (signed, fragment) = SignedBroadcast::split(dealing.dealt, &dealt.0)?;
         let is_for_it = signed.run == run_for(&self.run.hash, at) && self.is_by(&signed, dealer);
-        (is_for_it && dealt.0.len() <= MAX_DEALT_BYTES).then_some(fragment)
+        (is_for_it && dealt.0.len() <= self.max_dealt_bytes).then_some(fragment)
     }
 }

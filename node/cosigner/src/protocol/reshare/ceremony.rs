@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tss_wallet::keys::PrivateKeyToDeal;
+use tss_wallet::redeal::RedealImports;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{DkgError, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
 
@@ -12,7 +14,7 @@ use crate::env::{Instant, entropy};
 use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
 use crate::protocol::gossip::payments;
-use crate::protocol::reshare::{bans, failed, join, note, reconcile};
+use crate::protocol::reshare::{bans, failed, imports, join, note, reconcile};
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
 use crate::session::channel::{Received, Session};
@@ -41,6 +43,9 @@ pub(crate) struct Ceremony<'a> {
     pub cx: &'a Arc<Context>,
     pub channel: &'a Session<'a>,
     pub params: RedealParams,
+    pub imports: RedealImports,
+    /// The private keys that this member imports.
+    pub secrets: &'a [PrivateKeyToDeal],
     pub proposal: &'a Proposal,
     /// `None` for a member that is new or has lost all its state.
     pub share_state: Option<&'a Arc<EpochState>>,
@@ -129,12 +134,15 @@ impl Ceremony<'_> {
         let began = Instant::now();
         let share = self.share_state.and_then(|share_state| share_state.share());
         let identity = self.cx.identity().clone();
-        let started = Redeal::start(self.params.clone(), identity, share.as_deref(), entropy::bytes());
+        let (params, imports) = (self.params.clone(), self.imports.clone());
+        let started =
+            Redeal::start_with_imports(params, imports, identity, share.as_deref(), self.secrets, entropy::bytes());
         let (mut machine, outgoing) = started.map_err(failed)?;
         drop(share);
         self.post(&machine, &outgoing).await;
         let count = u32::try_from(self.channel.others().len()).unwrap_or(u32::MAX);
-        let pause = self.channel.length(CEREMONY_SILENCE.plus(CEREMONY_SILENCE_PER_MEMBER * count));
+        let work = CEREMONY_SILENCE_PER_MEMBER * count + imports::dealing_time(&self.params, &self.imports);
+        let pause = self.channel.length(CEREMONY_SILENCE.plus(work));
         let mut since = self.channel.now();
         let mut computed = began.elapsed();
         let mut switched = BTreeSet::new();
@@ -346,7 +354,10 @@ impl Ceremony<'_> {
         // Log first, so that a crash cannot leave an active epoch missing from the audit log.
         if let Some(share_state) = self.share_state {
             let (kind, roster) = (self.proposal.kind, &keys.roster);
-            let detail = format!("{kind:?}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
+            let mut detail = format!("{kind:?}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
+            if !self.imports.is_empty() {
+                detail.push_str(&format!(", imported keys: {}", self.imports.key_count()));
+            }
             note(self.cx, share_state, "dealt", detail);
         }
         let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
@@ -367,7 +378,8 @@ impl Ceremony<'_> {
 
     /// Waits, up to a deadline, for the other members to announce that they have switched.
     async fn await_others(&self, machine: &Redeal, switched: &mut BTreeSet<MemberId>) {
-        let deadline = self.channel.deadline(EPOCH_SWITCH_ACKNOWLEDGEMENT);
+        let work = imports::dealing_time(&self.params, &self.imports);
+        let deadline = self.channel.deadline(EPOCH_SWITCH_ACKNOWLEDGEMENT.plus(work));
         loop {
             let waiting: Vec<MemberId> = self.channel.others().difference(switched).copied().collect();
             if waiting.is_empty() {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::policy::Denial;
+use tss_wallet::redeal::RedealImports;
 use tss_wallet::{Epoch, MemberId, PublicKeys, RedealParams, Roster, ShareStore, Split};
 
 use crate::context::Context;
 use crate::protocol::reshare::plan::{params_of, repairs};
 use crate::protocol::reshare::repair::with_another;
-use crate::protocol::reshare::{absent, newcomer, reconcile, restore};
+use crate::protocol::reshare::{absent, imports, newcomer, reconcile, restore};
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
@@ -80,7 +81,7 @@ fn not_repaired(cx: &Context, kind: ReshareKind, params: &RedealParams) -> Optio
 fn check_roster(kind: ReshareKind, old: &Roster, next: &Roster) -> Result<(), Refusal> {
     let is_meant = match kind {
         ReshareKind::Reshare => true,
-        ReshareKind::Refresh | ReshareKind::Repair(_) => next == old,
+        ReshareKind::Refresh | ReshareKind::Repair(_) | ReshareKind::Import => next == old,
         ReshareKind::Replace { lost, by } => {
             let is_new = old.index_of(&lost).is_some() && old.index_of(&by).is_none();
             is_new && with_another(old, &lost, &by).is_ok_and(|replaced| replaced == *next)
@@ -103,7 +104,7 @@ pub(crate) async fn validate(
     from: &MemberId,
     header: &SessionHeader,
     proposal: &Proposal,
-) -> Result<RedealParams, Refusal> {
+) -> Result<(RedealParams, RedealImports), Refusal> {
     let malformed = |why: &str| Refusal::Malformed(why.to_owned());
     if proposal.version != PROTOCOL_VERSION {
         return Err(protocol13::refuse_proposal(cx.me(), proposal));
@@ -130,6 +131,7 @@ pub(crate) async fn validate(
     if let Some(member) = not_repaired(cx, proposal.kind, &params) {
         return Err(Refusal::NotRepaired(peer_name(&member)));
     }
+    let imports = imports::accept(cx, from, proposal, &params)?;
     match cx.shares.get(&old.wallet) {
         Some(share_state) => {
             cx.limits.check_aborted_reshare_limit(share_state.wallet(), *from)?;
@@ -141,7 +143,8 @@ pub(crate) async fn validate(
         }
         None => newcomer::validate(cx, from, proposal, &params)?,
     }
-    Ok(params)
+    imports::consents(cx, from, proposal, &params)?;
+    Ok((params, imports))
 }
 
 /// Rechecks the proposal under the wallet's reshare lock, and returns the current share state. Another reshare may have
@@ -264,6 +267,8 @@ fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochState) -> bo
         _ if asks_nobody(cx) => true,
         ReshareKind::Repair(target) => target == cx.me() && !share_state.is_rolled_back(),
         ReshareKind::Refresh => change.left_out.is_empty(),
+        // An import has an approval request of its own.
+        ReshareKind::Import => true,
         // The configured co-signer list is node-wide, so it authorizes nothing for this wallet.
         ReshareKind::Reshare => false,
     }
@@ -317,7 +322,7 @@ fn question(cx: &Context, from: &MemberId, change: &Change<'_>, share_state: &Ep
             peer_name(lost),
             peer_name(by)
         ),
-        ReshareKind::Refresh | ReshareKind::Reshare => {
+        ReshareKind::Refresh | ReshareKind::Reshare | ReshareKind::Import => {
             let members = names(&mut roster.members().iter());
             format!("deal the shares again: threshold {}, members {members}", roster.threshold())
         }

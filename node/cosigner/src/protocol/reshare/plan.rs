@@ -16,7 +16,8 @@ use crate::protocol::reshare::survey::{self, Survey};
 use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
-use crate::timeouts::SURVEY_REPLY;
+use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
+use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, Status};
 
@@ -27,12 +28,16 @@ pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<
 
 /// Asks the members of both rosters for their status, and every member that may know of another epoch for its public
 /// keys.
-pub(crate) async fn survey(cx: &Context, share_state: &EpochState, next: &Roster) -> Result<Survey, QuorumError> {
+pub(crate) async fn survey(cx: &Context, share_state: &EpochState, request: &Request) -> Result<Survey, QuorumError> {
+    let (next, is_import) = (&request.roster, request.kind == ReshareKind::Import);
     let concerned: BTreeSet<MemberId> = share_state.members().iter().chain(next.members()).copied().collect();
     let mut all = reconcile::known_members(cx, share_state);
     all.extend(&concerned);
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-    Ok(survey::ask(cx, header, &concerned, &all, SURVEY_REPLY).await?.for_ceremony())
+    // An import cannot go on without a slow member.
+    let timeout = if is_import { SURVEY_REPLY.plus(IMPORT_REPLY) } else { SURVEY_REPLY };
+    let surveyed = survey::ask(cx, header, &concerned, &all, timeout).await?.for_ceremony();
+    Ok(if is_import || !share_state.imported().is_empty() { surveyed.for_imported_keys(cx) } else { surveyed })
 }
 
 /// The role that a responding member can take in a ceremony.
@@ -174,6 +179,7 @@ fn propose(
         epoch,
         dealers: dealers.into_iter().collect(),
         absent: missing.keys().filter(stays).copied().collect(),
+        imports: ProposedImports::default(),
     })
 }
 
@@ -189,7 +195,9 @@ fn objection(
     // A member that only needs an upgrade is not left out, because that would cost it its share.
     let stays =
         |member: &MemberId| request.roster.index_of(member).is_some() && !share_state.suspended().contains(member);
-    if missing.values().any(|missing| matches!(missing.why, Absence::MustUpgrade(_)) && stays(&missing.member)) {
+    if missing.values().any(|missing| {
+        matches!(missing.why, Absence::MustUpgrade(_) | Absence::NoImportedKeys) && stays(&missing.member)
+    }) {
         return Some(Obstacle::OlderVersion);
     }
     let params = match params_of(&cx.peers.fresh_header(old.wallet, old.epoch), proposal) {
@@ -204,6 +212,9 @@ fn objection(
         return Some(Obstacle::NewMemberAbsent);
     }
     let loses = |member: &MemberId| old.roster.index_of(member).is_some_and(|party| !old.absent.contains(&party));
+    if request.kind == ReshareKind::Import && proposal.absent.iter().any(loses) {
+        return Some(Obstacle::HolderAbsent);
+    }
     if request.unasked && proposal.absent.iter().any(loses) {
         return Some(Obstacle::WouldExclude);
     }

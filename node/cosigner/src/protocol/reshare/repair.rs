@@ -78,7 +78,7 @@ async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, re
 /// are asked instead.
 async fn is_needed(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> Result<(), Refusal> {
     cx.limits.may_survey_for(*from)?;
-    let planned = plan::survey(cx, share_state, &request.roster)
+    let planned = plan::survey(cx, share_state, request)
         .await
         .and_then(|surveyed| plan::plan(cx, share_state, request, &surveyed, &BTreeMap::new()));
     if let Err(QuorumError::OwnRefusal(refusal)) = planned { Err(refusal) } else { Ok(()) }

@@ -17,6 +17,7 @@ use crate::protocol::reshare::decode_keys;
 use crate::session::channel::{Received, Session};
 use crate::session::table::SessionKind;
 use crate::timeouts::Timeout;
+use crate::wire::version::Feature;
 use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, SessionHeader, Status};
 
 /// The maximum number of earlier epochs' public keys accepted from one member.
@@ -44,6 +45,18 @@ impl Survey {
                 self.missing.insert(*member, Missing { member: *member, why: Absence::MustUpgrade(status.version) });
             }
             is_current
+        });
+        self
+    }
+
+    /// Counts the members that cannot hold imported keys as missing.
+    pub fn for_imported_keys(mut self, cx: &Context) -> Self {
+        self.ready.retain(|member, _| {
+            let can_hold = cx.peers.negotiated(member).has(Feature::ImportedKeys);
+            if !can_hold {
+                self.missing.insert(*member, Missing { member: *member, why: Absence::NoImportedKeys });
+            }
+            can_hold
         });
         self
     }

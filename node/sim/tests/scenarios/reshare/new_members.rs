@@ -183,6 +183,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
             epoch: Epoch(epoch),
             dealers: vec![one.me, two.me],
             absent: Vec::new(),
+            imports: Default::default(),
         };
         one.ask(newcomer.member_id(), &Message::Reshare(Box::new(proposal))).await
     };

@@ -191,6 +191,7 @@ fn refresh_by(raw: &ScriptedMember) -> Proposal {
         epoch: Epoch(1),
         dealers: keys.roster.members().to_vec(),
         absent: Vec::new(),
+        imports: Default::default(),
     }
 }
 
