@@ -14,6 +14,7 @@ use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, 
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
+use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::Refusal;
 use crate::wire::script_input::{ScriptInput, SpendPath};
 use crate::wire::{
@@ -55,6 +56,7 @@ fn proposal() -> Proposal {
         epoch: Epoch(700),
         dealers: vec![member(1), member(2)],
         absent: vec![member(4)],
+        imports: ProposedImports::default(),
     }
 }
 
@@ -192,6 +194,7 @@ fn quorum_message_payloads() {
             "reshare" => Reshare,
             "repair" => Repair(member(1)),
             "replace" => Replace { lost: member(1), by: member(2) },
+            "import" => Import,
         });
         variants!(golden, "keygen-outcome", KeygenProgress {
             "running" => Running,
@@ -263,6 +266,8 @@ fn quorum_refusals() {
             "counter-not-comparable" => NotComparable,
             "pruned" => Pruned,
             "not-imported" => NotImported(imported_key(None).dealt),
+            "key-import-disabled" => KeyImportDisabled,
+            "invalid-import" => InvalidImport(text()),
         });
     });
 }
@@ -281,6 +286,10 @@ fn quorum_frames() {
         assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((header, Message::Probe)));
         let sign = Message::Sign(SignRequest { low_r: LowR::Rerandomize, ..sign_request() });
         assert_eq!(wire::open_first(&frame("with-field", &sign), member(2), member(1)), Ok((header, sign)));
+        let keys = vec![public_keys().ecdsa.public_key];
+        let imports = ProposedImports { held: Some(blob(7)), keys, records: vec![blob(8)] };
+        let import = Message::Reshare(Box::new(Proposal { kind: ReshareKind::Import, imports, ..proposal() }));
+        assert_eq!(wire::open_first(&frame("with-imports", &import), member(2), member(1)), Ok((header, import)));
         let later = frame("within-session", &Message::Accept);
         assert_eq!(wire::open(&later.envelope, member(2), member(1), &header), Ok(Message::Accept));
     });

@@ -119,6 +119,10 @@ pub enum Refusal {
     Pruned,
     #[error("the key {0} was not imported into its share of this wallet")]
     NotImported(PublicKey),
+    #[error("it takes part in key imports only if started with -allowkeyimport")]
+    KeyImportDisabled,
+    #[error("it cannot accept the imported keys: {}", escape_controls(.0))]
+    InvalidImport(String),
 }
 
 /// A member's peer id, by which operators identify it.
