@@ -1,8 +1,11 @@
 //! The database of one wallet: a RocksDB under `wallets/<name>/db`, with a column family for each concern.
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
-//! share is [`ShareStore`]'s. `recovery` opens the database, `schema` versions it, and `watermark` tracks what is synced.
+//! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
+//! `watermark` tracks what is synced.
 
+mod lock;
+mod options;
 mod recovery;
 mod schema;
 mod shares;
@@ -21,6 +24,7 @@ pub use schema::check_row_format;
 pub use shares::{Ban, ShareStore, ShareStoreError};
 pub use watermark::WATERMARK_FILE;
 
+use self::lock::{ProcessLock, RecoveryLock};
 use self::schema::Migration;
 use self::watermark::Watermark;
 use crate::wallet::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
@@ -167,7 +171,8 @@ impl Batch {
 /// A wallet's database. Share it in an `Arc`: it is safe to use from several threads.
 pub struct WalletDb {
     db: DB,
-    /// Declared after `db`, so that its lock is released only when RocksDB has closed.
+    /// Declared after `db`, so that it is released only when RocksDB has closed.
+    _lock: ProcessLock,
     watermark: Watermark,
     path: PathBuf,
     /// Something was written that is not synced yet and should be.
@@ -212,10 +217,12 @@ impl WalletDb {
             .mode(0o700)
             .create(path)
             .map_err(|error| StoreError::Io { path: path.to_owned(), error })?;
-        let watermark = Watermark::lock(path)?;
+        let lock = ProcessLock::acquire(path)?;
+        let _recovering = RecoveryLock::acquire(path)?;
+        let watermark = Watermark::new(path);
         let db = recovery::open(path, &watermark, migrations)?;
         let (path, unsynced, scrubbing) = (path.to_owned(), AtomicBool::new(false), Mutex::new(()));
-        let store = Self { db, watermark, path, unsynced, scrubbing };
+        let store = Self { db, _lock: lock, watermark, path, unsynced, scrubbing };
         schema::upgrade(&store, migrations)?;
         Ok(store)
     }

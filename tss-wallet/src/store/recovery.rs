@@ -7,42 +7,35 @@
 use std::io;
 use std::path::Path;
 
-use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, Options};
+use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind};
 
 use super::schema::{self, FORMAT_KEY, Migration};
 use super::watermark::Watermark;
-use super::{Family, StoreError};
+use super::{Family, StoreError, options};
 
 /// An operator creates this file in the database's directory to open it once without its lost writes.
 const ACCEPT_LOSS_FILE: &str = "ACCEPT_LOSS";
-/// The size of a column family's memtable.
-const WRITE_BUFFER_BYTES: usize = 2 * 1024 * 1024;
 
 /// Drops the first bad record and everything after it.
 const LENIENT: DBRecoveryMode = DBRecoveryMode::PointInTime;
 /// Accepts a truncated last record, and refuses any bad checksum.
 const STRICT: DBRecoveryMode = DBRecoveryMode::TolerateCorruptedTailRecords;
 
-/// Opens or creates the database in a directory whose watermark the caller has locked.
+/// Opens or creates the database in a directory that the caller has locked.
 pub(super) fn open(path: &Path, watermark: &Watermark, migrations: &[Migration]) -> Result<DB, StoreError> {
     let io_error = |error| StoreError::Io { path: path.to_owned(), error };
     let accept_loss = path.join(ACCEPT_LOSS_FILE);
     let accepts_loss = accept_loss.exists();
     let mode = if path.join("CURRENT").exists() {
-        let synced = if accepts_loss { Some(0) } else { watermark.read() };
+        let synced = if accepts_loss { Some(0) } else { watermark.read().map_err(io_error)? };
         check(path, synced, migrations)?
     } else {
         watermark.reset(0).map_err(io_error)?;
+        // RocksDB holds a file descriptor for each column family that it has created, until the database is closed.
+        drop(open_writable(path, STRICT).map_err(|error| open_error(error, path))?);
         STRICT
     };
-    // The log preallocates as much disk as the largest write buffer, so the unused default family needs a small one too.
-    let names = Family::ALL.into_iter().map(Family::name).chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
-    let families = names.map(|name| {
-        let mut options = Options::default();
-        options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-        ColumnFamilyDescriptor::new(name, options)
-    });
-    let db = DB::open_cf_descriptors(&options(mode), path, families).map_err(|error| open_error(error, path))?;
+    let db = open_writable(path, mode).map_err(|error| open_error(error, path))?;
     // Recovery has moved the log's records into table files.
     watermark.reset(db.latest_sequence_number()).map_err(io_error)?;
     if accepts_loss {
@@ -79,25 +72,24 @@ fn format_tag(db: &DB) -> Result<Option<Vec<u8>>, StoreError> {
 
 /// Opens all column families that exist, also those of a newer release.
 fn open_read_only(path: &Path, mode: DBRecoveryMode) -> Result<DB, StoreError> {
-    let mut options = options(mode);
-    options.create_if_missing(false);
+    let options = options::database(path, mode)?;
     DB::list_cf(&options, path)
-        .and_then(|families| DB::open_cf_for_read_only(&options, path, families, false))
+        .and_then(|names| DB::open_cf_descriptors_read_only(&options, path, descriptors(names), false))
         .map_err(|error| open_error(error, path))
 }
 
-fn options(mode: DBRecoveryMode) -> Options {
-    let mut options = Options::default();
+/// Creates the database and its column families if they are missing.
+fn open_writable(path: &Path, mode: DBRecoveryMode) -> Result<DB, rocksdb::Error> {
+    let mut options = options::database(path, mode)?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    options.set_max_open_files(64);
-    options.set_keep_log_file_num(1);
-    options.set_max_log_file_size(1024 * 1024);
-    options.increase_parallelism(1);
-    options.set_wal_recovery_mode(mode);
-    // Without the log, the table files must hold a prefix of all writes. Otherwise their sequence number proves nothing.
-    options.set_atomic_flush(true);
-    options
+    let names = Family::ALL.into_iter().map(Family::name).chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
+    DB::open_cf_descriptors(&options, path, descriptors(names))
+}
+
+fn descriptors(names: impl IntoIterator<Item = impl Into<String>>) -> impl Iterator<Item = ColumnFamilyDescriptor> {
+    let options = options::column_family();
+    names.into_iter().map(move |name| ColumnFamilyDescriptor::new(name, options.clone()))
 }
 
 fn has_log(path: &Path) -> bool {
@@ -117,19 +109,16 @@ fn lost_writes(path: &Path) -> StoreError {
 
 fn open_error(error: rocksdb::Error, path: &Path) -> StoreError {
     match error.kind() {
-        _ if is_locked(&error, path) => StoreError::InUse(path.to_owned()),
+        _ if is_locked(&error) => StoreError::InUse(path.to_owned()),
         ErrorKind::Corruption => StoreError::Damaged(path.to_owned(), error),
         _ => error.into(),
     }
 }
 
-/// Whether RocksDB reports that the database is open elsewhere. Another opener also shows as a missing `LOG`, because
-/// RocksDB renames that file before it takes the lock.
-fn is_locked(error: &rocksdb::Error, path: &Path) -> bool {
+/// Whether RocksDB reports that the database is open elsewhere.
+fn is_locked(error: &rocksdb::Error) -> bool {
     let text = error.to_string();
-    let was_faster = text.contains("No such file or directory") && text.contains(&*path.join("LOG").to_string_lossy());
-    error.kind() == ErrorKind::IOError
-        && (text.contains("While lock file") || text.contains("lock hold by") || was_faster)
+    error.kind() == ErrorKind::IOError && (text.contains("While lock file") || text.contains("lock hold by"))
 }
 
 #[cfg(test)]

@@ -141,3 +141,12 @@ fn an_unknown_format_is_refused() {
     }
     assert!(matches!(WalletDb::open(dir.path()), Err(StoreError::Format(_))));
 }
+
+#[test]
+fn a_database_is_in_use_under_any_of_its_paths() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, link) = (dir.path().join("db"), dir.path().join("link"));
+    let _open = WalletDb::open(&path).unwrap();
+    std::os::unix::fs::symlink(&path, &link).unwrap();
+    assert!(matches!(WalletDb::open(&link), Err(StoreError::InUse(_))));
+}

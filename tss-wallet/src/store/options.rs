@@ -1,0 +1,44 @@
+//! RocksDB's options for wallet databases. A node may have hundreds open, and most hold a few kilobytes (ADR 3).
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use rocksdb::{BlockBasedOptions, Cache, DBRecoveryMode, InfoLogger, LogLevel, Options};
+
+/// The size of a column family's memtable. Memory is taken only as it fills.
+const WRITE_BUFFER_BYTES: usize = 2 << 20;
+/// RocksDB keeps ten fewer table files open than this.
+const MAX_OPEN_FILES: i32 = 32;
+
+/// One cache for all databases. By default, each column family has 32 MiB of its own.
+static BLOCK_CACHE: LazyLock<Cache> = LazyLock::new(|| Cache::new_lru_cache(16 << 20));
+
+pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, rocksdb::Error> {
+    // Preallocation reserves 6 MB for the manifest and the log. The option has no setter.
+    let mut options = Options::default().get_options_from_string("allow_fallocate=false")?;
+    options.set_max_open_files(MAX_OPEN_FILES);
+    // The limit is applied to each shard, rounded up.
+    options.set_table_cache_num_shard_bits(0);
+    // The default starts 15 threads for each column family, at each opening.
+    options.set_max_file_opening_threads(1);
+    options.increase_parallelism(1);
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    // Instead of a file `LOG`, which begins with 128 kB of options.
+    let name = path.display().to_string();
+    let log = move |_, line: &str| tracing::warn!(database = name, "RocksDB: {line}");
+    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log));
+    options.set_wal_recovery_mode(mode);
+    // Without the log, the table files must hold a prefix of all writes. Otherwise their sequence number proves nothing.
+    options.set_atomic_flush(true);
+    Ok(options)
+}
+
+pub(super) fn column_family() -> Options {
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(&BLOCK_CACHE);
+    let mut options = Options::default();
+    options.set_block_based_table_factory(&table);
+    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options
+}
