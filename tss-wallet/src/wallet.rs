@@ -253,8 +253,9 @@ impl Wallet {
         };
         wallet.ledger.set_tip(best_block);
         wallet.restore_imports(&rows)?;
-        wallet.want_handed_out();
         wallet.keys.restore_rows(&wallet.storage.rows(Table::Script)?);
+        wallet.keys.restore_lookahead(&rows);
+        wallet.watch_handed_out();
         wallet.keys.top_up(usize::MAX);
         let rows = wallet.storage.rows(Table::Tx)?;
         for (_, value) in rows {
@@ -441,9 +442,11 @@ impl Wallet {
         self.keys.top_up(limit)
     }
 
-    fn want_handed_out(&mut self) {
+    fn watch_handed_out(&mut self) {
         for chain in ChainId::all() {
-            self.keys.want(chain, self.pool.used_end(chain));
+            if let Some(index) = self.pool.used_end(chain).checked_sub(1) {
+                self.keys.watch(keychain::KeyId { chain, index });
+            }
         }
     }
 
@@ -500,6 +503,7 @@ impl Wallet {
             writes.push(self.tx_row(txid)?);
         }
         writes.extend(self.keys.take_rows());
+        writes.extend(self.keys.take_lookahead_rows());
         // What the disk did not take goes first: a later row of the same key stands. Some of it may be a promise.
         let durability = if self.unwritten.is_empty() { durability } else { Durability::Promise };
         writes.splice(0..0, std::mem::take(&mut self.unwritten));

@@ -128,7 +128,7 @@ impl Wallet {
     /// The last write before the wallet is put away: a later start goes on with the very next address.
     pub fn settle(&mut self) -> Result<(), StorageError> {
         let writes = self.pool.settle()?;
-        if writes.is_empty() { Ok(()) } else { self.store_changes(writes, Durability::Promise) }
+        self.store_changes(writes, Durability::Promise)
     }
 
     /// Hands out a change address.

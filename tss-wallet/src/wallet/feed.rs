@@ -48,12 +48,17 @@ impl Wallet {
         let hash = block.block_hash();
         self.ledger.set_tip(Some(BlockId { height, hash }));
         let mut touched = Touched::new();
-        if u64::from(block.header.time).saturating_add(BIRTH_WINDOW_S) < self.meta.birth_time {
+        if self.is_born_after(block.header.time) {
             return Ok(touched);
         }
         let writes = self.take_block(block, BlockId { height, hash }, Arrival::Live { now }, &mut touched)?;
         self.store_changes(writes, Durability::Replayable)?;
         Ok(touched)
+    }
+
+    /// Whether a block with this time is too old to hold a transaction of the wallet.
+    pub fn is_born_after(&self, block_time: u32) -> bool {
+        u64::from(block_time).saturating_add(BIRTH_WINDOW_S) < self.meta.birth_time
     }
 
     /// A block of the active chain is looked at again. `block_time_max` is the highest time of any block up to it.
@@ -112,6 +117,11 @@ impl Wallet {
         }
         let parent = height.checked_sub(1).map(|height| BlockId { height, hash: block.header.prev_blockhash });
         self.ledger.set_tip(parent);
+        // After a crash the node may still have this block as its tip. The wallet must then connect it again.
+        if self.best_block.is_some_and(|best| best.height >= height) {
+            writes.push(self.block_row(parent)?);
+            self.best_block = parent;
+        }
         self.store_changes(writes, Durability::Replayable)?;
         Ok(touched)
     }

@@ -186,4 +186,11 @@ fn derived_scripts_row(golden: &mut Golden) {
     loaded.restore_rows(&rows);
     let last = KeyId { chain: CHAIN, index: ROW_KEYS - 1 };
     assert_eq!(loaded.key_of(&keys.derive(last).unwrap().script), Some(last));
+
+    keys.want(CHAIN, ROW_KEYS + 16);
+    keys.top_up(usize::MAX);
+    let rows = keys.take_lookahead_rows().into_iter();
+    loaded.restore_lookahead(&rows.map(|row| pin(golden, "lookahead", Table::Meta, row)).collect::<Vec<_>>());
+    let last = KeyId { chain: CHAIN, index: ROW_KEYS + 15 };
+    assert_eq!(loaded.key_of(&keys.derive(last).unwrap().script), Some(last));
 }

@@ -7,6 +7,7 @@
 //! Source: BIP32, BIP44, BIP49, BIP84, BIP86.
 
 pub mod imported;
+mod lookahead;
 mod recent;
 pub mod stored;
 
@@ -22,6 +23,7 @@ use secp256k1::SECP256K1;
 use serde::{Deserialize, Serialize};
 
 use self::imported::{Imported, ScriptId};
+use self::lookahead::{Lookahead, row_start};
 use self::recent::RecentKeys;
 use super::descriptors::branch_descriptor;
 
@@ -275,6 +277,7 @@ pub struct Keychains {
     scripts: SpkTxOutIndex<ScriptId>,
     imported: Vec<Imported>,
     recent: Arc<RecentKeys>,
+    lookahead: Lookahead,
 }
 
 impl Keychains {
@@ -304,7 +307,14 @@ impl Keychains {
                 wanted: 0,
             });
         }
-        Ok(Self { network, chains, scripts: SpkTxOutIndex::default(), imported: Vec::new(), recent: Arc::default() })
+        Ok(Self {
+            network,
+            chains,
+            scripts: SpkTxOutIndex::default(),
+            imported: Vec::new(),
+            recent: Arc::default(),
+            lookahead: Lookahead::default(),
+        })
     }
 
     pub fn network(&self) -> Network {
@@ -362,19 +372,22 @@ impl Keychains {
 
     /// Scripts still to be derived before all wanted ones are watched.
     pub fn pending(&self) -> u32 {
-        self.chains.iter().map(|chain| chain.wanted.saturating_sub(chain.derived())).sum()
+        self.chains.iter().map(|chain| chain.wanted.saturating_sub(self.lookahead.end(chain))).sum()
     }
 
     /// Derives at most `limit` of the wanted scripts; true when none is left.
     pub fn top_up(&mut self, limit: usize) -> bool {
         let mut left = limit;
         for chain in &mut self.chains {
-            while chain.derived() < chain.wanted {
+            while chain.derived() < row_start(chain.wanted) {
                 if left == 0 {
                     return false;
                 }
                 left -= 1;
                 derive_next(chain, &mut self.scripts);
+            }
+            if !self.lookahead.extend(chain, &mut left) {
+                return false;
             }
         }
         self.top_up_imported(&mut left)
@@ -392,7 +405,7 @@ impl Keychains {
 
     /// What a script belongs to, if it is ours and watched.
     pub fn script_id(&self, script: &Script) -> Option<ScriptId> {
-        self.scripts.index_of_spk(script.to_owned()).copied()
+        self.scripts.index_of_spk(script.to_owned()).copied().or_else(|| self.lookahead_key(script).map(ScriptId::Key))
     }
 
     /// Which key of the quorum a script belongs to, if it is ours and watched.
@@ -432,12 +445,8 @@ impl Keychains {
         scripts.iter().find_map(|script| self.info_of(script))
     }
 
-    /// The index of scripts and of the outputs that pay to them.
+    /// The index of scripts and of the outputs that pay to them. It lacks most of the look-ahead.
     pub fn scripts(&self) -> &SpkTxOutIndex<ScriptId> {
         &self.scripts
-    }
-
-    pub(crate) fn scripts_mut(&mut self) -> &mut SpkTxOutIndex<ScriptId> {
-        &mut self.scripts
     }
 }

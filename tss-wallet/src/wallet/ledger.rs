@@ -202,7 +202,7 @@ impl Ledger {
         self.next_order = self.next_order.max(record.order.saturating_add(1));
         self.by_order.insert(record.order, txid);
         let _ = self.graph.insert_tx(Arc::clone(&tx));
-        keys.scripts_mut().scan(&tx);
+        keys.scan(&tx);
         self.records.insert(txid, record);
         self.refresh_open_around(txid, &tx, keys);
         self.share_notes(txid, &tx);
@@ -238,7 +238,7 @@ impl Ledger {
         let known: Vec<(Txid, Arc<Transaction>)> =
             self.records.values().map(|record| (record.txid, Arc::clone(&record.tx))).collect();
         for (txid, tx) in known {
-            keys.scripts_mut().scan(&tx);
+            keys.scan(&tx);
             self.refresh_open_around(txid, &tx, keys);
         }
     }
@@ -289,7 +289,7 @@ impl Ledger {
                 }
                 let tx = Arc::clone(&record.tx);
                 // Scripts may have come to be watched since.
-                keys.scripts_mut().scan(&tx);
+                keys.scan(&tx);
                 self.refresh_open_around(txid, &tx, keys);
                 changed
             }

@@ -19,19 +19,19 @@ use tss_wallet::wallet::{Kind, Wallet, WalletError, WalletOptions, WalletParams}
 use crate::support::{BTC, PlainKey, START, Scene, chain};
 
 /// What a folder takes of its disk, which is more than is written where room was set aside.
-fn taken_mib(folder: &Path) -> u64 {
+fn taken_kib(folder: &Path) -> u64 {
     let files = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().metadata().unwrap());
-    files.map(|file| file.blocks() * 512).sum::<u64>() / (1 << 20)
+    files.map(|file| file.blocks() * 512).sum::<u64>() / (1 << 10)
 }
 
 #[test]
 fn a_database_takes_little_disk_before_anything_is_in_it() {
     let dir = tempfile::tempdir().unwrap();
     let db = WalletDb::open(dir.path()).unwrap();
-    assert!(taken_mib(dir.path()) <= 8, "{} MiB", taken_mib(dir.path()));
+    assert!(taken_kib(dir.path()) <= 256, "{} KiB", taken_kib(dir.path()));
     drop(db);
     let _db = WalletDb::open(dir.path()).unwrap();
-    assert!(taken_mib(dir.path()) <= 8, "{} MiB", taken_mib(dir.path()));
+    assert!(taken_kib(dir.path()) <= 256, "{} KiB", taken_kib(dir.path()));
 }
 
 #[test]
@@ -136,4 +136,33 @@ fn scripts_that_were_derived_are_read_from_the_disk_and_a_damaged_row_is_derived
     let mut wallet = open();
     assert_eq!(wallet.keys().derive(KeyId { chain: bech32, index: 0 }).unwrap().script, script, "it is believed");
     assert!(matches!(wallet.new_address("", AddressType::Bech32), Err(AddressError::Underivable(0))));
+}
+
+#[test]
+fn the_lookahead_is_stored_and_recognizes_payments_without_being_derived_again() {
+    let options = WalletOptions { keypool_size: 150, ..WalletOptions::default() };
+    let mut scene = Scene::with(options, false);
+    scene.wallet.top_up(usize::MAX);
+    scene.wallet.settle().unwrap();
+    let open = |scene: &Scene| Wallet::load(Box::new(scene.store.clone()), options).unwrap();
+    let last = |kind| KeyId { chain: chain(kind, Branch::Change), index: 149 };
+    for kind in AddressType::ALL {
+        let mut wallet = open(&scene);
+        let script = wallet.keys().derive(last(kind)).unwrap().script;
+        assert_eq!(wallet.keys().key_of(&script), Some(last(kind)));
+        let mut similar = script.to_bytes();
+        similar[15] ^= 1;
+        assert!(!wallet.keys().is_mine(bitcoin::Script::from_bytes(&similar)));
+        let tx = scene.foreign(&[(script, BTC)]);
+        wallet.mempool_added(&tx, START).unwrap();
+        let coin = bitcoin::OutPoint::new(tx.compute_txid(), 0);
+        assert!(wallet.keys().scripts().txout(coin).is_some() && open(&scene).keys().scripts().txout(coin).is_some());
+    }
+    assert_eq!(open(&scene).lookahead_pending(), 0);
+
+    let rows = scene.store.rows(Table::Meta).unwrap();
+    let (key, mut value) = rows.into_iter().find(|(key, _)| key.starts_with(b"lookahead/")).unwrap();
+    *value.last_mut().unwrap() ^= 1;
+    scene.store.write(&[Write { table: Table::Meta, key, value: Some(value) }], Durability::Promise).unwrap();
+    assert!(open(&scene).lookahead_pending() >= 150, "a damaged row is derived again");
 }

@@ -241,6 +241,7 @@ impl Keychains {
             scripts: Default::default(),
             imported: Vec::new(),
             recent: Default::default(),
+            lookahead: Default::default(),
         }
     }
 

@@ -34,7 +34,7 @@ fn row_key(id: ChainId, start: u32) -> Vec<u8> {
     key
 }
 
-fn tag(chain: &Chain, key: &[u8], body: &[u8]) -> [u8; 32] {
+pub(super) fn tag(chain: &Chain, key: &[u8], body: &[u8]) -> [u8; 32] {
     let mut engine = sha256::Hash::engine();
     for part in [DOMAIN, &chain.branch_key.encode(), key, body] {
         engine.input(part);

@@ -1,0 +1,161 @@
+//! The look-ahead of the quorum's chains, in compact form.
+//!
+//! A wallet watches thousands of scripts that were never handed out. Those past a chain's last full row of
+//! [`ROW_KEYS`] are kept as eight bytes each, in memory and in one row of [`Table::Meta`] for each chain. A script that
+//! matches is derived and compared. It enters the index of scripts when a transaction pays to it.
+//!
+//! The rows are a cache: one that is missing, damaged or of another wallet is derived again.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bitcoin::hashes::{Hash, sha256};
+use bitcoin::{Script, Transaction};
+
+use super::stored::{ROW_KEYS, tag};
+use super::{Chain, ChainId, KeyId, Keychains};
+use crate::wallet::storage::{Row, Table, Write};
+
+const ROW_PREFIX: &[u8] = b"lookahead/";
+/// A chain's row is rewritten when it lacks this many scripts.
+const STORE_STEP: usize = 16;
+
+type Digest = [u8; 8];
+
+/// Eight bytes of the hash or key in a script of any of the four address types.
+fn digest(script: &Script) -> Option<Digest> {
+    script.as_bytes().get(3..11)?.try_into().ok()
+}
+
+/// The digests of consecutive scripts of one chain.
+#[derive(Debug, Clone, Default)]
+struct Run {
+    start: u32,
+    digests: Vec<Digest>,
+    /// How many of them are on disk.
+    stored: usize,
+}
+
+impl Run {
+    fn end(&self) -> u32 {
+        self.start.saturating_add(u32::try_from(self.digests.len()).unwrap_or(u32::MAX))
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lookahead {
+    runs: BTreeMap<ChainId, Run>,
+    keys: HashMap<Digest, KeyId>,
+}
+
+/// The first index of the row that holds `index`.
+pub(super) const fn row_start(index: u32) -> u32 {
+    index - index % ROW_KEYS
+}
+
+impl Lookahead {
+    /// All scripts of the chain below this index are recognized.
+    pub(super) fn end(&self, chain: &Chain) -> u32 {
+        let adjoining = self.runs.get(&chain.id).filter(|run| run.start <= chain.derived());
+        adjoining.map_or(0, Run::end).max(chain.derived())
+    }
+
+    /// Covers the wanted scripts of a chain whose full rows are derived. Each takes one from `budget`. Returns false if
+    /// that runs out.
+    pub(super) fn extend(&mut self, chain: &Chain, budget: &mut usize) -> bool {
+        if self.end(chain) >= chain.wanted {
+            return true;
+        }
+        let start = row_start(chain.derived());
+        let run = self.runs.entry(chain.id).or_default();
+        if run.start != start {
+            self.keys.retain(|_, key| key.chain != chain.id);
+            *run = Run { start, ..Run::default() };
+        }
+        for index in run.end()..chain.wanted {
+            if index >= chain.derived() {
+                let Some(left) = budget.checked_sub(1) else { return false };
+                *budget = left;
+            }
+            let digest = chain.key_and_script(index).and_then(|(_, script)| digest(&script)).unwrap_or_default();
+            run.digests.push(digest);
+            self.keys.insert(digest, KeyId { chain: chain.id, index });
+        }
+        true
+    }
+}
+
+fn row_key(id: ChainId) -> Vec<u8> {
+    [ROW_PREFIX, &id.address_type.purpose().to_be_bytes(), &id.branch.number().to_be_bytes()].concat()
+}
+
+/// A row is a tag, the first index, and the digests.
+fn encode(chain: &Chain, run: &Run) -> Write {
+    let key = row_key(chain.id);
+    let body = [run.start.to_be_bytes().as_slice(), run.digests.as_flattened()].concat();
+    let value = [tag(chain, &key, &body).as_slice(), &body].concat();
+    Write { table: Table::Meta, key, value: Some(value) }
+}
+
+fn decode(chain: &Chain, rows: &[Row]) -> Option<Run> {
+    let key = row_key(chain.id);
+    let (_, value) = rows.iter().find(|(other, _)| *other == key)?;
+    let (found, body) = value.split_at_checked(sha256::Hash::LEN)?;
+    let (start, digests) = body.split_first_chunk()?;
+    let digests = digests.chunks_exact(size_of::<Digest>()).map(|digest| digest.try_into().ok());
+    let digests: Vec<Digest> = digests.collect::<Option<_>>()?;
+    (found == tag(chain, &key, body)).then_some(Run {
+        start: u32::from_be_bytes(*start),
+        stored: digests.len(),
+        digests,
+    })
+}
+
+impl Keychains {
+    /// The key of a script in the look-ahead that is not in the index of scripts.
+    pub(super) fn lookahead_key(&self, script: &Script) -> Option<KeyId> {
+        let id = *self.lookahead.keys.get(&digest(script)?)?;
+        let chain = self.chain(id.chain).filter(|chain| id.index >= chain.derived())?;
+        let (_, derived) = self.recent.get_or_derive(id, || chain.key_and_script(id.index))?;
+        (derived == *script).then_some(id)
+    }
+
+    /// The watched keys whose scripts are not in [`Self::scripts`].
+    pub fn lookahead_keys(&self) -> impl Iterator<Item = KeyId> + '_ {
+        self.chains.iter().flat_map(|chain| {
+            (chain.derived()..self.lookahead.end(chain)).map(|index| KeyId { chain: chain.id, index })
+        })
+    }
+
+    /// Indexes the outputs of a transaction that pay to watched scripts.
+    pub(crate) fn scan(&mut self, tx: &Transaction) {
+        for output in &tx.output {
+            if let Some(id) = self.lookahead_key(&output.script_pubkey) {
+                self.watch(id);
+            }
+        }
+        self.scripts.scan(tx);
+    }
+
+    /// The look-ahead rows that are due to be written. Each is returned once.
+    pub(crate) fn take_lookahead_rows(&mut self) -> Vec<Write> {
+        let mut rows = Vec::new();
+        for chain in &self.chains {
+            let run = self.lookahead.runs.get_mut(&chain.id);
+            if let Some(run) = run.filter(|run| run.digests.len() >= run.stored + STORE_STEP) {
+                run.stored = run.digests.len();
+                rows.push(encode(chain, run));
+            }
+        }
+        rows
+    }
+
+    /// Reads the look-ahead from the rows of [`Table::Meta`].
+    pub(crate) fn restore_lookahead(&mut self, rows: &[Row]) {
+        for chain in &self.chains {
+            let Some(run) = decode(chain, rows) else { continue };
+            let ids = (run.start..run.end()).map(|index| KeyId { chain: chain.id, index });
+            self.lookahead.keys.extend(run.digests.iter().copied().zip(ids));
+            self.lookahead.runs.insert(chain.id, run);
+        }
+    }
+}
