@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
+use bitcoin::bip158::BlockFilter;
 use bitcoin::consensus::encode::serialize_hex;
-use bitcoin::consensus::serialize;
+use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::hashes::Hash;
+use bitcoin::p2p::message_filter::CFilter;
 use bitcoin::{
     Amount, Block, BlockHash, Denomination, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxIn, TxOut,
     Txid,
@@ -149,6 +151,21 @@ impl ChainView for KernelView {
 
     fn prune_height(&self) -> Option<u32> {
         self.kernel.chain_state().ok().filter(|state| state.pruned).and_then(|state| state.prune_height)
+    }
+
+    fn block_filter(&self, height: u32, hash: &BlockHash) -> Option<BlockFilter> {
+        let payload = or_empty(self.kernel.filters(height, hash))?.pop()?;
+        Some(BlockFilter { content: deserialize::<CFilter>(&payload).ok()?.filter })
+    }
+
+    fn background_sync_target(&self, missing: &BlockHash) -> Option<u32> {
+        let info = |hash: &BlockHash| or_empty(self.kernel.block_info(hash));
+        // A pruned block keeps its transaction count.
+        let missing = info(missing).filter(|block| block.in_active_chain && block.tx_count == 0)?;
+        let is_stored =
+            |height: &u32| self.active_hash(*height).and_then(|hash| info(&hash)).is_some_and(|block| block.have_data);
+        let tip = self.tip().height;
+        Some((missing.height..tip).rev().take_while(is_stored).last().unwrap_or(tip))
     }
 
     fn script_asm(&self, script: &Script) -> String {

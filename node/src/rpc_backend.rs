@@ -3,6 +3,8 @@
 
 pub mod network;
 
+pub(crate) use network::CLIENT_VERSION_NUMBER;
+
 use crate::metrics::Snapshot;
 use std::sync::Arc;
 use std::time::Instant;

@@ -18,6 +18,7 @@ use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
 use crate::cosigner_options::CosignerOptions;
+use crate::rpc_backend::CLIENT_VERSION_NUMBER;
 
 /// Core's defaults, in sat/kvB.
 const DEFAULT_MIN_FEE: FeeRate = FeeRate(1_000);
@@ -46,7 +47,16 @@ const DEFAULT_CONFIRM_TARGET: u32 = 6;
 const DEFAULT_KEYPOOL: u32 = 1_000;
 /// Number of addresses leased ahead for each derivation chain unless `-keypool` is set.
 const DEFAULT_LEASED: u32 = 20;
-const MAX_KEYPOOL: i64 = 10_000;
+/// The largest range of a descriptor.
+const MAX_KEYPOOL: u32 = 1_000_000;
+/// Eight chains of this size take half of the unpaid addresses that the other members grant to one coordinator.
+const MAX_LEASED: u32 = 10_000;
+/// The longest target of Core's fee estimator, in blocks.
+const MAX_CONFIRM_TARGET: u32 = 1_008;
+const SIGNER_IGNORED: &str = "-signer is ignored: Keyless does not support external signers. To use one, import its \
+    descriptors into a watch-only wallet and give it the PSBTs from walletcreatefundedpsbt.";
+const CROSSCHAIN_IGNORED: &str =
+    "-walletcrosschain is ignored: a wallet loads only on the chain that it was created for.";
 
 /// Reads all options. The error is a message for the user.
 pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, String> {
@@ -54,8 +64,8 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
     let (wallets_dir, wallets_fallback) = wallets_dir(args)?;
     let base = wallets_fallback.as_deref().filter(|_| !wallets_dir.is_dir()).unwrap_or(&wallets_dir);
     let load = to_load(args, base);
-    let keypool = args.get_int("-keypool").map(|size| size.clamp(1, MAX_KEYPOOL));
-    let keypool = keypool.and_then(|size| u32::try_from(size).ok());
+    report_ignored(args);
+    let keypool = keypool(args);
     // On regtest there is never enough data for an estimate, and no money to lose. A user who wrote a configuration
     // file is assumed to know Core's defaults, and gets them.
     let unconfigured = args.chain() == Network::Regtest && !args.config_file().exists();
@@ -83,15 +93,15 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
     if args.get_bool("-blocksonly", false) && args.soft_set("-walletbroadcast", "0") {
         tracing::info!("parameter interaction: -blocksonly=1 -> setting -walletbroadcast=0");
     }
-    let target = args.get_int("-txconfirmtarget").and_then(|target| u32::try_from(target).ok());
     Ok(WalletOptions {
         wallets_dir,
         wallets_fallback,
         files: NodeFiles::new(net_dir),
+        client_version: format!("{CLIENT_VERSION_NUMBER} (Keyless {})", env!("CARGO_PKG_VERSION")),
         unnamed_by_default: !args.is_set("-wallet") && !load.is_empty(),
         load,
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
-        leased: keypool.unwrap_or(DEFAULT_LEASED),
+        leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
         address_type: address_type(args, "-addresstype")?.unwrap_or(AddressType::Bech32),
         change_type: address_type(args, "-changetype")?,
         signal_rbf: args.get_bool("-walletrbf", true),
@@ -101,7 +111,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         broadcast: args.get_bool("-walletbroadcast", true),
         spend_zero_conf_change: args.get_bool("-spendzeroconfchange", true),
         avoid_partial_spends: args.get_bool("-avoidpartialspends", false),
-        confirm_target: target.unwrap_or(DEFAULT_CONFIRM_TARGET),
+        confirm_target: confirm_target(args),
         fallback_fee: (fallback_fee.0 > 0).then_some(fallback_fee),
         min_fee,
         discard_fee,
@@ -123,6 +133,45 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
 
         warnings,
     })
+}
+
+/// Reports Core's options that have no effect here. They do not stop the node, which may share bitcoind's configuration.
+fn report_ignored(args: &Args) {
+    if args.get("-signer").is_some_and(|command| !command.is_empty()) && !args.is_negated("-signer") {
+        args.init_warning(SIGNER_IGNORED);
+    }
+    if args.get_bool("-walletcrosschain", false) {
+        args.init_warning(CROSSCHAIN_IGNORED);
+    }
+    // Only logged: test frameworks set it, and treat any output on stderr as a failure.
+    if args.get_bool("-unsafesqlitesync", false) {
+        tracing::info!("-unsafesqlitesync is ignored: wallet databases are always synced to disk");
+    }
+}
+
+fn keypool(args: &Args) -> Option<u32> {
+    let size = u32::try_from(args.get_int("-keypool")?.max(1)).unwrap_or(u32::MAX);
+    if size > MAX_KEYPOOL {
+        args.init_warning(&format!("Reducing -keypool to {MAX_KEYPOOL}, the largest range of a descriptor."));
+    }
+    let size = size.min(MAX_KEYPOOL);
+    if size > MAX_LEASED {
+        tracing::info!(
+            "-keypool: {size} scripts of each descriptor are watched ahead; a quorum leases {MAX_LEASED} at a time"
+        );
+    }
+    Some(size)
+}
+
+fn confirm_target(args: &Args) -> u32 {
+    let Some(given) = args.get_int("-txconfirmtarget") else { return DEFAULT_CONFIRM_TARGET };
+    let target = u32::try_from(given).unwrap_or(DEFAULT_CONFIRM_TARGET);
+    if i64::from(target) != given {
+        args.init_warning(&format!(
+            "-txconfirmtarget={given} is not between 1 and {MAX_CONFIRM_TARGET}; using {target}."
+        ));
+    }
+    target
 }
 
 fn chain_limits(args: &Args) -> ChainLimits {

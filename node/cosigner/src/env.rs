@@ -25,7 +25,7 @@ pub use tokio::time::{Instant, sleep};
 pub use self::chain::Chain;
 pub use self::observer::{Observer, Unobserved};
 pub use self::spawner::{LocalFuture, SendFuture, Spawner, Task, TaskFailed, Threads, Work};
-pub use self::store::{Disk, Store, open_when_free};
+pub use self::store::{Disk, Preopened, Store, open_when_free};
 
 /// The seams that all co-signers and wallets of one node share. Cheap to clone.
 #[derive(Clone)]

@@ -30,6 +30,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
     WalletOptions {
         wallets_dir: dir.join("wallets"),
         wallets_fallback: None,
+        client_version: "simulation".to_owned(),
         unnamed_by_default: false,
         files: NodeFiles::new(dir),
         load: Vec::new(),

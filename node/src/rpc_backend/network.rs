@@ -16,7 +16,7 @@ use keyless_rpc::RpcError;
 use keyless_rpc::backend::{self as rpc, Network};
 
 /// Core 31.99 as an integer.
-const CLIENT_VERSION_NUMBER: u32 = 319_900;
+pub(crate) const CLIENT_VERSION_NUMBER: u32 = 319_900;
 
 /// Facts of the configuration that the network's methods show.
 #[derive(Debug, Clone)]

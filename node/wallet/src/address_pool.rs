@@ -2,6 +2,7 @@
 //!
 //! Owns the lock that serializes address leases, and the background refill.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -85,25 +86,24 @@ impl AddressPool {
             return Ok(());
         };
         let _guard = self.leasing.lock().await;
-        let missing: Vec<(ChainId, u32)> = {
+        let mut missing: BTreeMap<ChainId, u32> = {
             let wallet = self.ledger.lock();
-            chains
-                .into_iter()
-                .filter_map(|chain| {
-                    let missing = size.saturating_sub(wallet.pool_available(chain));
-                    (missing > 0).then_some((chain, missing))
-                })
-                .collect()
+            chains.into_iter().map(|chain| (chain, size.saturating_sub(wallet.pool_available(chain)))).collect()
         };
-        if missing.is_empty() {
-            return Ok(());
+        // One lease holds a limited number of addresses.
+        loop {
+            let counts: Vec<_> =
+                missing.iter().map(|(chain, count)| (*chain, *count)).filter(|(_, count)| *count > 0).collect();
+            if counts.is_empty() || self.ledger.is_closed() {
+                return Ok(());
+            }
+            let mut leased = Vec::new();
+            for range in address_lease::lease(keys.quorum.core(), &keys.share_state, &counts).await? {
+                missing.entry(range.chain).and_modify(|count| *count = count.saturating_sub(range.count));
+                leased.push((range.chain, range.first..range.first.saturating_add(range.count)));
+            }
+            self.ledger.lock().pools_confirmed(&leased).map_err(DatabaseError::from)?;
         }
-        let ranges = address_lease::lease(keys.quorum.core(), &keys.share_state, &missing).await?;
-        let leased: Vec<_> = ranges
-            .into_iter()
-            .map(|range| (range.chain, range.first..range.first.saturating_add(range.count)))
-            .collect();
-        Ok(self.ledger.lock().pools_confirmed(&leased).map_err(DatabaseError::from)?)
     }
 
     /// Leases the initial addresses of every derivation chain.

@@ -6,11 +6,13 @@
 //!
 //! Owns the cache of the wallet's mempool transactions.
 
+mod filter;
 mod progress;
 pub(crate) mod rescan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bdk_chain::BlockId;
 use bitcoin::{Block, BlockHash, Transaction, Txid};
@@ -19,6 +21,7 @@ use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::RemovalReason;
 use tss_wallet::wallet::storage::StorageError;
 
+use crate::chain_sync::filter::BlockSelector;
 use crate::chain_sync::progress::Progress;
 use crate::chain_view::ChainView;
 use crate::feed::{ChainFeed, FeedEvent, Queued};
@@ -45,15 +48,27 @@ pub(crate) struct ChainSync {
     /// Mempool transactions relevant to this wallet, cached because their contents are needed when they leave the
     /// mempool.
     in_mempool: Mutex<BTreeMap<Txid, Transaction>>,
+    /// Held while an event is applied, so that a caller that resumes a stalled catch-up does not run beside it.
+    applying: Mutex<()>,
+    /// The last catch-up stopped at a block that the node does not have.
+    stalled: AtomicBool,
 }
 
 impl ChainSync {
     pub(crate) fn new(ledger: Arc<SharedLedger>, chain: Arc<dyn ChainView>, feed: ChainFeed) -> Self {
-        Self { ledger, chain, feed, in_mempool: Mutex::default() }
+        Self {
+            ledger,
+            chain,
+            feed,
+            in_mempool: Mutex::default(),
+            applying: Mutex::default(),
+            stalled: AtomicBool::default(),
+        }
     }
 
     /// Applies one event. After an error the wallet catches up at the next block.
     pub(crate) fn apply(&self, event: &Queued) -> Result<(), SyncError> {
+        let _applying = self.applying.lock();
         match event {
             Queued::Event(event) => self.apply_event(event),
             Queued::Connected { height, hash } => match self.chain.read_block(hash) {
@@ -153,7 +168,30 @@ impl ChainSync {
 
     /// Moves the wallet to the node's tip: back to the fork point, then forward.
     pub(crate) fn catch_up(&self) -> Result<(), SyncError> {
-        let mut progress = Progress::start();
+        let disconnected = self.rewind_to_fork()?;
+        self.advance(BlockSelector::all(&self.ledger, self.chain.as_ref()), disconnected)
+    }
+
+    /// The same for a wallet that is being loaded, and may be far behind.
+    pub(crate) fn catch_up_at_load(&self) -> Result<(), SyncError> {
+        let disconnected = self.rewind_to_fork()?;
+        let (ledger, chain) = (self.ledger.as_ref(), self.chain.as_ref());
+        let (reached, last) = (ledger.lock().tip().map_or(0, |tip| tip.height), chain.tip().height);
+        // A filter does not show that a block double-spends an incoming payment.
+        let has_unconfirmed = ledger.lock().ledger().ordered().any(|record| record.is_live() && !record.is_confirmed());
+        let mut selector = BlockSelector::all(ledger, chain);
+        if reached < last {
+            tracing::info!("[{}] Rescanning last {} blocks (from block {reached})...", ledger.name(), last - reached);
+            if !has_unconfirmed {
+                selector = BlockSelector::filtered(ledger, chain, reached + 1, last);
+            }
+            selector.log_start(reached + 1);
+        }
+        self.advance(selector, disconnected)
+    }
+
+    /// Disconnects blocks until the wallet's tip is in the active chain. Returns their number.
+    fn rewind_to_fork(&self) -> Result<u32, SyncError> {
         let mut walked = 0;
         loop {
             // Not a `while let`, which would hold the wallet lock for the whole loop body.
@@ -179,35 +217,44 @@ impl ChainSync {
             }
             walked += 1;
         }
+        Ok(walked)
+    }
+
+    /// Connects the blocks up to the node's tip. Those from before the wallet's birth are not read.
+    fn advance(&self, mut selector: BlockSelector, disconnected: u32) -> Result<(), SyncError> {
+        let mut progress = Progress::start();
         let mut connected = 0_u32;
         let first = self.ledger.lock().tip().map_or(0, |tip| tip.height);
         let last = self.chain.tip().height;
         loop {
             let next = self.ledger.lock().tip().map_or(0, |tip| tip.height.saturating_add(1));
             let Some(hash) = self.chain.active_hash(next) else { break };
-            let block = self.chain.read_block(&hash).ok_or(SyncError::MissingBlock(hash))?;
-            let mut wallet = self.ledger.lock();
-            let extends = wallet.tip().is_none_or(|tip| tip.hash == block.header.prev_blockhash);
-            if !extends {
+            let facts = self.chain.block_facts(&hash).ok_or(SyncError::MissingBlock(hash))?;
+            let is_too_old = self.ledger.lock().is_born_after(facts.time);
+            let must_read = !is_too_old && selector.must_read(next, &hash);
+            let block =
+                must_read.then(|| self.chain.read_block(&hash).ok_or(SyncError::MissingBlock(hash))).transpose();
+            self.stalled.store(block.is_err(), Ordering::Release);
+            let (block, mut wallet) = (block?, self.ledger.lock());
+            if wallet.tip().is_some_and(|tip| tip.hash != facts.parent) {
                 // The chain was reorganized during the catch-up.
                 drop(wallet);
                 return self.catch_up();
             }
-            let touched = wallet.block_connected(&block, next, self.chain.now())?;
-            self.ledger.notify(&wallet, &touched);
+            match block {
+                Some(block) => {
+                    let touched = wallet.block_connected(&block, next, self.chain.now())?;
+                    self.ledger.notify(&wallet, &touched);
+                }
+                None => wallet.set_tip(Some(BlockId { height: next, hash })),
+            }
             connected += 1;
             drop(wallet);
             progress.log(self.ledger.name(), next, first, last);
         }
-        if connected > 0 || walked > 0 {
+        if connected > 0 || disconnected > 0 {
             let ms = progress.elapsed_ms();
-            tracing::info!(
-                wallet = self.ledger.name(),
-                connected,
-                disconnected = walked,
-                ms,
-                "wallet caught up with the chain"
-            );
+            tracing::info!(wallet = self.ledger.name(), connected, disconnected, ms, "wallet caught up with the chain");
         }
         Ok(())
     }
@@ -227,6 +274,13 @@ impl ChainSync {
             self.chain.flush_notifications();
         }
         self.feed.wait_until_applied().await;
+        // No event announces the blocks that are downloaded below an assumeutxo snapshot.
+        if self.stalled.load(Ordering::Acquire) {
+            let _applying = self.applying.lock();
+            if let Err(error) = self.catch_up() {
+                tracing::debug!(wallet = self.ledger.name(), %error, "the wallet is still behind the chain");
+            }
+        }
     }
 
     /// Whether the wallet is at the node's tip and no event is pending.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bitcoin::bip158::BlockFilter;
 use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, Transaction, Txid};
 use tss_wallet::wallet::signing::PrevCoin;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
@@ -45,6 +46,15 @@ pub trait ChainView: Chain {
     fn read_block(&self, hash: &BlockHash) -> Option<Block>;
     /// Lowest height whose block data is kept, if blocks were pruned.
     fn prune_height(&self) -> Option<u32>;
+    /// A block's BIP158 filter, if `-blockfilterindex` has it.
+    fn block_filter(&self, _height: u32, _hash: &BlockHash) -> Option<BlockFilter> {
+        None
+    }
+    /// If a block of the active chain lies below an assumeutxo snapshot and is still to be downloaded: the height that
+    /// the background sync must reach.
+    fn background_sync_target(&self, _missing: &BlockHash) -> Option<u32> {
+        None
+    }
 
     /// Disassembles a script in Core's format (`ScriptToAsmStr`).
     fn script_asm(&self, script: &Script) -> String;

@@ -9,6 +9,7 @@ pub(crate) mod checks;
 pub(crate) mod create;
 pub(crate) mod delete;
 mod host;
+mod last_version;
 pub(crate) mod load;
 pub(crate) mod member;
 pub(crate) mod registry;
@@ -22,7 +23,7 @@ use std::sync::{Arc, Weak};
 
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::env::{Environment, Task};
-use keyless_cosigner::protocol::gossip;
+use keyless_cosigner::protocol::{gossip, keygen};
 use keyless_cosigner::share::{directory, joins};
 use keyless_p2p::cosigners::{self, Carrier};
 use parking_lot::Mutex;
@@ -133,7 +134,7 @@ impl WalletManager {
         self.remove_unfinished(&directories).await;
         let is_share = |name: &String| {
             let dir = self.node.options.wallet_dir(name);
-            !archive::is_self_contained(&dir) && directory::is_ours(&dir)
+            keygen::is_safe_name(name) && !archive::is_self_contained(&dir) && directory::is_ours(&dir)
         };
         let shares: Vec<String> = directories.into_iter().filter(is_share).collect();
         if let Some((carrier, events)) = carrier {

@@ -24,6 +24,8 @@ pub struct WalletOptions {
     pub wallets_fallback: Option<PathBuf>,
     /// Paths of the node's seal key, identity and scratch directory.
     pub files: NodeFiles,
+    /// Recorded in each wallet that is opened.
+    pub client_version: String,
     /// `-wallet`: the wallets to load at startup.
     pub load: Vec<String>,
     /// The unnamed wallet is loaded because no wallets are listed.

@@ -11,6 +11,9 @@ use crate::table::RpcResult;
 use super::backend::{Purpose, WalletHandle};
 use super::{describe, params, select};
 
+/// The largest range of a descriptor.
+const MAX_KEYPOOL: u32 = 1_000_000;
+
 pub(super) async fn getnewaddress(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     ensure_has_keys(wallet.as_ref(), false)?;
@@ -43,6 +46,9 @@ pub(super) async fn keypoolrefill(ctx: Ctx, args: Args) -> RpcResult {
             u32::try_from(size).map_err(|_| RpcError::invalid_parameter("Invalid parameter, expected valid size."))?,
         ),
     };
+    if size.is_some_and(|size| size > MAX_KEYPOOL) {
+        return Err(RpcError::invalid_parameter(format!("Invalid parameter, newsize must be at most {MAX_KEYPOOL}.")));
+    }
     select::ensure_unlocked(wallet.as_ref())?;
     if !select::query(wallet.as_ref(), |ledger| ledger.can_hand_out(false))? {
         return Err(RpcError::wallet("Error refreshing keypool."));

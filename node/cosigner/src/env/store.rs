@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tss_wallet::WalletDb;
 use tss_wallet::store::StoreError;
@@ -22,6 +23,30 @@ pub struct Disk;
 impl Store for Disk {
     fn open(&self, path: &Path) -> Result<Arc<WalletDb>, StoreError> {
         WalletDb::open(path).map(Arc::new)
+    }
+}
+
+/// Hands over databases that are already open, once each, and opens all others. That saves closing and reopening them.
+pub struct Preopened {
+    store: Arc<dyn Store>,
+    databases: Mutex<Vec<Arc<WalletDb>>>,
+}
+
+impl Preopened {
+    pub fn new(store: Arc<dyn Store>, databases: Vec<Arc<WalletDb>>) -> Self {
+        Self { store, databases: Mutex::new(databases) }
+    }
+
+    /// Keeps a database for its next opener.
+    pub fn keep(&self, database: Arc<WalletDb>) {
+        self.databases.lock().push(database);
+    }
+}
+
+impl Store for Preopened {
+    fn open(&self, path: &Path) -> Result<Arc<WalletDb>, StoreError> {
+        let kept = self.databases.lock().extract_if(.., |database| database.path() == path).next();
+        kept.map_or_else(|| self.store.open(path), Ok)
     }
 }
 

@@ -69,6 +69,12 @@ pub async fn on_finished(cx: &Context, from: MemberId, header: &SessionHeader, t
 /// Sends an address label to the other members.
 pub fn label(cx: &Context, share_state: &EpochState, label: AddressLabel) {
     if label.label.len() > MAX_LABEL_BYTES {
+        tracing::warn!(
+            wallet = share_state.name(),
+            "A label of {} bytes is kept on this node only. Use at most {MAX_LABEL_BYTES} bytes to share a label with the \
+             other members",
+            label.label.len()
+        );
         return;
     }
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());

@@ -55,7 +55,7 @@ const MAX_NAME: usize = 255;
 /// Whether a wallet name is a single, safe directory name under `wallets/`.
 pub fn is_safe_name(name: &str) -> bool {
     let plain = !name.is_empty() && name.len() <= MAX_NAME && !matches!(name, "." | "..");
-    plain && !name.contains(['/', '\\', '\0']) && !name.chars().any(char::is_control)
+    plain && !name.contains('/') && !name.chars().any(char::is_control)
 }
 
 fn params_of(

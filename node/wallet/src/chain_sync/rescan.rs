@@ -6,6 +6,7 @@ use keyless_cosigner::env::Instant;
 use keyless_rpc::wallet::backend::{Rescanned, Scanning};
 use parking_lot::Mutex;
 
+use crate::chain_sync::filter::BlockSelector;
 use crate::chain_sync::progress::{Progress, fraction_done};
 use crate::chain_sync::{ChainSync, SyncError};
 use crate::chain_view::ChainView;
@@ -29,6 +30,11 @@ pub enum RescanError {
     AbortedByUser,
     #[error("Rescan failed. Potentially corrupted data files.")]
     MissingBlock,
+    #[error(
+        "Failed to rescan unavailable blocks likely due to an in-progress assumeutxo background sync. Check logs or \
+         getchainstates RPC for assumeutxo background sync progress and try again later."
+    )]
+    BackgroundSync,
     #[error("Error: {0}")]
     Mempool(#[from] SyncError),
     #[error(transparent)]
@@ -79,7 +85,11 @@ impl Rescanner {
         match scan.end {
             ScanEnd::Done => Ok(Rescanned { start, stop: Some(scan.last) }),
             ScanEnd::Aborted => Err(RescanError::Aborted),
-            ScanEnd::Gap(_) => Err(RescanError::MissingBlock),
+            ScanEnd::Gap(_) => {
+                let target =
+                    self.chain.active_hash(scan.last).and_then(|hash| self.chain.background_sync_target(&hash));
+                Err(target.map_or(RescanError::MissingBlock, |_| RescanError::BackgroundSync))
+            }
         }
     }
 
@@ -124,31 +134,28 @@ impl Rescanner {
         let mut highest_time = 0;
         let mut end = ScanEnd::Done;
         let mut progress = Progress::start();
-        let first = self.chain.active_hash(start).map_or_else(|| start.to_string(), |hash| hash.to_string());
-        tracing::info!(
-            "[{}] Rescan started from block {first}... (slow variant inspecting all blocks)",
-            self.ledger.name()
-        );
+        let mut selector = BlockSelector::filtered(&self.ledger, self.chain.as_ref(), start, last);
+        selector.log_start(start);
         for height in start..=last {
             if self.is_aborted() || self.ledger.is_closed() {
                 let done = fraction_done(height, start, last);
                 tracing::info!("[{}] Rescan aborted at block {height}. Progress={done:.6}", self.ledger.name());
                 return Ok(Scan { last: height, end: ScanEnd::Aborted });
             }
-            let hash = self.chain.active_hash(height);
-            let Some(block) = hash.and_then(|hash| self.chain.read_block(&hash)) else {
-                let facts = hash.and_then(|hash| self.chain.block_facts(&hash));
-                end = ScanEnd::Gap(facts.map_or(highest_time, |facts| highest_time.max(u64::from(facts.time))));
-                match gaps {
-                    Gaps::End => return Ok(Scan { last: height, end }),
-                    Gaps::Skip => continue,
-                }
-            };
-            highest_time = highest_time.max(u64::from(block.header.time));
-            let mut wallet = self.ledger.lock();
-            let found = wallet.rescan_block(&block, height, highest_time, self.chain.now());
-            self.ledger.notify(&wallet, &found.map_err(DatabaseError::from)?);
-            drop(wallet);
+            let facts = self.chain.active_hash(height).and_then(|hash| self.chain.block_facts(&hash));
+            highest_time = highest_time.max(facts.as_ref().map_or(0, |facts| facts.time.into()));
+            if facts.as_ref().is_none_or(|facts| selector.must_read(height, &facts.hash)) {
+                let Some(block) = facts.and_then(|facts| self.chain.read_block(&facts.hash)) else {
+                    end = ScanEnd::Gap(highest_time);
+                    match gaps {
+                        Gaps::End => return Ok(Scan { last: height, end }),
+                        Gaps::Skip => continue,
+                    }
+                };
+                let mut wallet = self.ledger.lock();
+                let found = wallet.rescan_block(&block, height, highest_time, self.chain.now());
+                self.ledger.notify(&wallet, &found.map_err(DatabaseError::from)?);
+            }
             let done = u64::from(height - start + 1) * 1_000_000 / u64::from(last - start + 1);
             if let Some(scan) = self.running.lock().as_mut() {
                 scan.progress_ppm = u32::try_from(done).unwrap_or(1_000_000);

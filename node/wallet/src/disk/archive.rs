@@ -11,10 +11,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
-use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::env::{Disk, Instant, Store, sleep};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use serde::{Deserialize, Serialize};
@@ -197,24 +198,26 @@ pub(crate) fn part_dirs(dir: &Path) -> std::io::Result<Vec<(String, PathBuf)>> {
 }
 
 /// Why a backup is being unpacked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unpack {
+#[derive(Clone, Copy)]
+pub(crate) enum Unpack<'a> {
     /// To inspect or restore it. Any kind of wallet is accepted.
     Restore,
-    /// To open a closed wallet in place. The wallet must be self-contained.
-    OpenClosed,
+    /// To open a closed wallet in place, in this store. The wallet must be self-contained.
+    OpenClosed(&'a dyn Store),
 }
 
-/// Unpacks a backup into a wallet directory. The caller writes the `complete` marker.
-pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<(), ArchiveError> {
+/// Unpacks a backup into a wallet directory, and returns its open databases. The caller writes the `complete` marker.
+pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc<WalletDb>>, ArchiveError> {
     let archive = read(file)?;
     let own = archive
         .parts
         .first()
         .is_some_and(|part| part.files.iter().any(|(name, _)| SELF_CONTAINED_FILES.contains(&name.as_str())));
-    if purpose == Unpack::OpenClosed && !own {
-        return Err(ArchiveError::NotSelfContained);
-    }
+    let store = match purpose {
+        Unpack::Restore => &Disk,
+        Unpack::OpenClosed(store) if own => store,
+        Unpack::OpenClosed(_) => return Err(ArchiveError::NotSelfContained),
+    };
     let is_valid =
         |part: &Part| is_part(&part.dir) && part.files.iter().all(|(name, _)| FILES.contains(&name.as_str()));
     if !archive.parts.iter().all(is_valid) {
@@ -224,25 +227,34 @@ pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<(), Arc
     if let Some(occupied) = archive.parts.iter().map(location).find(|location| holds_wallet(location)) {
         return Err(ArchiveError::Occupied(occupied));
     }
-    // The wallet's own directory comes first in the file and is written last.
-    for part in archive.parts.iter().rev() {
-        let dir = dir.join(&part.dir);
-        let db = WalletDb::open(&dir.join("db"))?;
-        let mut batch = Batch::new();
-        for (number, rows) in &part.rows {
-            let family = Family::ALL.get(usize::from(*number)).ok_or(ArchiveError::Damaged)?;
-            for (key, value) in rows {
-                batch.put(*family, key.as_slice(), value.as_slice());
-            }
-        }
-        db.write(&batch, Sync::Yes)?;
-        let (last, first): (Vec<_>, Vec<_>) = part.files.iter().partition(|(name, _)| name == COMPLETE);
-        for (name, bytes) in first.into_iter().chain(last.into_iter().filter(|_| !part.dir.is_empty())) {
-            let path = dir.join(name);
-            durable::write(&path, &[bytes]).map_err(io(&path))?;
+    // Concurrently, because half of the time is spent waiting for the disk.
+    std::thread::scope(|scope| {
+        let writers: Vec<_> = archive.parts.iter().map(|part| scope.spawn(|| write_part(store, part, dir))).collect();
+        writers
+            .into_iter()
+            .map(|writer| writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// Writes one co-signer's database and files under the wallet's directory.
+fn write_part(store: &dyn Store, part: &Part, wallet_dir: &Path) -> Result<Arc<WalletDb>, ArchiveError> {
+    let dir = wallet_dir.join(&part.dir);
+    let db = store.open(&dir.join("db"))?;
+    let mut batch = Batch::new();
+    for (number, rows) in &part.rows {
+        let family = Family::ALL.get(usize::from(*number)).ok_or(ArchiveError::Damaged)?;
+        for (key, value) in rows {
+            batch.put(*family, key.as_slice(), value.as_slice());
         }
     }
-    Ok(())
+    db.write(&batch, Sync::Yes)?;
+    let (last, first): (Vec<_>, Vec<_>) = part.files.iter().partition(|(name, _)| name == COMPLETE);
+    for (name, bytes) in first.into_iter().chain(last.into_iter().filter(|_| !part.dir.is_empty())) {
+        let path = dir.join(name);
+        durable::write(&path, &[bytes]).map_err(io(&path))?;
+    }
+    Ok(db)
 }
 
 /// Creates the directory if needed and marks a restore as in progress. The contents do not count as a wallet until the

@@ -11,9 +11,10 @@
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_cosigner::env::{Disk, Instant, open_when_free};
+use keyless_cosigner::env::{Disk, Instant, Store, open_when_free};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
@@ -25,7 +26,7 @@ use crate::durable;
 /// The name of the file while the wallet is packed or unpacked.
 pub(crate) const PART: &str = "wallet.dat.part";
 /// Subdirectory of the wallets directory into which the unnamed wallet is unpacked.
-const UNNAMED: &str = ".unnamed";
+pub(crate) const UNNAMED: &str = ".unnamed";
 /// How long packing waits for the wallet's last user to release its database.
 const PACK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -133,27 +134,30 @@ impl Location {
         remove_parts(&self.dir).await
     }
 
-    /// Unpacks the wallet into its directory if it is packed.
-    pub async fn unpack(&self) -> Result<(), ContainerError> {
+    /// Unpacks the wallet into its directory if it is packed. Returns the databases that this has opened.
+    pub async fn unpack(&self, store: &dyn Store) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
         self.recover().await?;
         if directory::is_complete(&self.dir) {
             // No file should exist: a networked member's share has none, and a wallet that was not closed had its file
             // removed when it was opened.
-            return if self.file.exists() { Err(ContainerError::Both(self.file.clone())) } else { Ok(()) };
+            return if self.file.exists() { Err(ContainerError::Both(self.file.clone())) } else { Ok(Vec::new()) };
         }
         if !is_container(&self.file).map_err(io(&self.file))? {
-            return Ok(());
+            return Ok(Vec::new());
         }
         self.clear().await?;
-        let unpacked = archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed);
-        if let Err(error) = unpacked {
-            self.clear().await?;
-            return Err(error.into());
-        }
+        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed(store)) {
+            Ok(databases) => databases,
+            Err(error) => {
+                self.clear().await?;
+                return Err(error.into());
+            }
+        };
         let part = self.part();
         durable::rename(&self.file, &part).map_err(io(&part))?;
         directory::set_complete(&self.dir)?;
-        fs::remove_file(&part).map_err(io(&part))
+        fs::remove_file(&part).map_err(io(&part))?;
+        Ok(databases)
     }
 
     /// Packs a closed wallet into its file. Waits briefly for the last user to release the database; on timeout the

@@ -5,7 +5,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::share::directory;
 
 use crate::disk::archive::FILE;
@@ -82,7 +81,7 @@ fn is_normalized(name: &str) -> bool {
     !(climbing && name.ends_with('/'))
 }
 
-/// The subdirectories of `wallets/` whose names are valid wallet names.
+/// The subdirectories of `wallets/`.
 pub(crate) fn directories(wallets: &Path) -> Vec<String> {
     let entries = match std::fs::read_dir(wallets) {
         Ok(entries) => entries,
@@ -95,7 +94,6 @@ pub(crate) fn directories(wallets: &Path) -> Vec<String> {
         .filter_map(|entry| entry.ok())
         .filter(|entry| entry.path().is_dir())
         .filter_map(|entry| entry.file_name().into_string().ok())
-        .filter(|name| keygen::is_safe_name(name))
         .collect();
     names.sort();
     names
@@ -129,7 +127,7 @@ fn scan_entry(wallets: &Path, path: &Path, depth: usize, found: &mut Vec<String>
         return Ok(());
     }
     let name = path.strip_prefix(wallets).ok().and_then(Path::to_str);
-    let Some(name) = name.filter(|name| !name.starts_with('.')) else { return Ok(()) };
+    let Some(name) = name.filter(|name| *name != container::UNNAMED) else { return Ok(()) };
     let is_complete = directory::is_complete(path);
     if is_complete || container::is_container(&path.join(FILE))? || Location::of(wallets, name).is_packed() {
         found.push(name.to_owned());

@@ -106,7 +106,7 @@ pub(crate) async fn with_unpacked<T>(
     inspect: impl AsyncFnOnce(&Path) -> T,
 ) -> Result<T, ArchiveError> {
     let dir = files.new_scratch_dir();
-    let result = match archive::unpack(file, &dir, archive::Unpack::Restore) {
+    let result = match archive::unpack(file, &dir, archive::Unpack::Restore).map(drop) {
         Ok(()) => Ok(inspect(&dir).await),
         Err(error) => Err(error),
     };

@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 
 use keyless_cosigner::embedded::EmbeddedError;
 use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::format::NewerFormat;
+use tss_wallet::text::{escape_controls, is_display_control};
 
 use crate::chain_view::ChainView;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
-use crate::disk::container::ContainerError;
+use crate::disk::container::{ContainerError, UNNAMED};
 use crate::disk::names::{self, NameError};
 use crate::disk::unpacked::UnpackedError;
 use crate::options::WalletOptions;
@@ -26,7 +28,11 @@ pub enum VerificationError {
     Name(#[from] NameError),
     #[error("Invalid -wallet path '{0}'. The node uses that path for its own files.")]
     NodeFile(String),
-    #[error("The wallet name '{0}' cannot be used as the name of a directory.")]
+    #[error(
+        "The wallet name '{}' cannot be used for a quorum of nodes, whose members each make a directory of that name. \
+         Choose a name of up to 255 bytes without '/' or control characters.",
+        escape_controls(.0)
+    )]
     UnsafeName(String),
     #[error("Failed to create database path '{0}'. Database already exists.")]
     AlreadyExists(PathBuf),
@@ -82,10 +88,16 @@ pub(crate) fn unusable(path: &Path, cause: impl Into<UnusableCause>) -> Unusable
 pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), VerificationError> {
     names::check(options.wallets_dir(), name)?;
     let dir = options.wallet_dir(name);
-    if options.files.owns(&dir) {
+    if options.files.owns(&dir) || Path::new(name).starts_with(UNNAMED) {
         return Err(VerificationError::NodeFile(name.to_owned()));
     }
     Ok(())
+}
+
+/// Rejects the names that the other members of a networked quorum would refuse.
+pub(crate) fn check_shared_name(name: &str) -> Result<(), VerificationError> {
+    let is_safe = keygen::is_safe_name(name) && !name.contains(is_display_control);
+    if is_safe { Ok(()) } else { Err(VerificationError::UnsafeName(name.to_owned())) }
 }
 
 /// Rejects a directory that holds no wallet but has entries that the cleanup after a failed creation would remove.

@@ -15,7 +15,7 @@ use tss_wallet::{MemberId, Roster, Split};
 use crate::chain_view::ChainView;
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::disk::{UNVERIFIED, archive};
-use crate::manager::checks::{VerificationError, check_name, ensure_vacant};
+use crate::manager::checks::{VerificationError, check_name, check_shared_name, ensure_vacant};
 use crate::manager::load::{LoadError, Loader};
 use crate::manager::member::{DirectoryReserved, LocalMember, RestartPending};
 use crate::manager::registry::{NameReserved, Registry};
@@ -175,8 +175,8 @@ impl Creator<'_> {
         }
         check_name(self.options, &request.name)?;
         let networked = !request.disable_private_keys && !request.blank && self.member.is_networked();
-        if (networked && !keygen::is_safe_name(&request.name)) || !keygen::is_safe_name(last_component(&request.name)) {
-            return Err(VerificationError::UnsafeName(request.name.clone()).into());
+        if networked {
+            check_shared_name(&request.name)?;
         }
         if request.passphrase.is_some() {
             if request.disable_private_keys {

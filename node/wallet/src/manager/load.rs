@@ -8,7 +8,7 @@ use std::time::Duration;
 use bdk_chain::BlockId;
 use bitcoin::Network;
 use keyless_cosigner::embedded::{Embedded, EmbeddedError, Surroundings};
-use keyless_cosigner::env::open_when_free;
+use keyless_cosigner::env::{Preopened, Store, open_when_free};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::schema::rows;
@@ -31,6 +31,7 @@ use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, unusable,
 };
+use crate::manager::last_version;
 use crate::manager::member::{LocalMember, RestartPending};
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
@@ -78,6 +79,12 @@ pub enum LoadError {
          (download the whole blockchain again in case of a pruned node)"
     )]
     Pruned,
+    #[error(
+        "Wallet loading failed. Error loading wallet. Wallet requires blocks to be downloaded, and software does not \
+         currently support loading wallets while blocks are being downloaded out of order when using assumeutxo \
+         snapshots. Wallet should be able to load successfully after node sync reaches height {0}"
+    )]
+    BackgroundSync(u32),
     #[error("Error: {0}")]
     Sync(#[from] SyncError),
     #[error(transparent)]
@@ -151,31 +158,39 @@ impl Loader<'_> {
         if !location.is_taken() && !dir.exists() {
             return Err(missing(if name.is_empty() { UnusableCause::UnknownFormat } else { UnusableCause::Missing }));
         }
-        location.unpack().await.map_err(|error| match error {
+        let unpacked = location.unpack(self.node.env.store.as_ref()).await.map_err(|error| match error {
             ContainerError::Archive(ArchiveError::Newer(newer)) => {
                 VerificationError::NewerFormat { file: location.file.clone(), newer }.into()
             }
             ContainerError::Archive(error) => missing(error.into()),
             other => LoadError::Unverified(other.into()),
         })?;
+        let store = Arc::new(Preopened::new(Arc::clone(&self.node.env.store), unpacked));
         if !directory::is_ours(&dir) || !directory::is_complete(&dir) {
             return Err(missing(UnusableCause::UnknownFormat));
         }
         if !has_no_keys(&dir) && archive::is_self_contained(&dir) {
-            let db = open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO)
+            let db = open_when_free(store.as_ref(), &dir.join("db"), LET_GO)
                 .await
                 .map_err(|error| VerificationError::Container(error.into()))?;
             ensure_same_chain(self.node.chain.as_ref(), &db).map_err(missing)?;
+            store.keep(db);
         }
         if has_no_keys(&dir) {
-            let db = self.open_without_keys(&dir).await?;
+            let db = Self::open_without_keys(store.as_ref(), &dir).await?;
             let network = Wallet::stored_network(&db).map_err(DatabaseError::from)?;
             if network.is_some_and(|network| network != self.node.chain.network()) {
                 return Err(missing(UnusableCause::OtherChain));
             }
-            self.open_ledger(name, db, None, None)?;
+            let loaded = self.open_ledger(name, Arc::clone(&db), None, None)?;
+            // Unpacked rows are only in the log. An empty wallet leaves them there, and so has no table files open.
+            if loaded.wallet().birth_time().is_some()
+                && let Err(error) = db.flush()
+            {
+                tracing::warn!(wallet = name, %error, "the wallet could not be flushed; keep its *.log files");
+            }
         } else {
-            let Some(keys) = self.open_quorum(name, &dir).await? else { return Ok(None) };
+            let Some(keys) = self.open_quorum(name, &dir, store).await? else { return Ok(None) };
             if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
@@ -187,8 +202,8 @@ impl Loader<'_> {
     }
 
     /// Opens the database of a wallet without keys.
-    async fn open_without_keys(&self, dir: &Path) -> Result<Arc<WalletDb>, LoadError> {
-        match open_when_free(self.node.env.store.as_ref(), &dir.join("db"), LET_GO).await {
+    async fn open_without_keys(store: &dyn Store, dir: &Path) -> Result<Arc<WalletDb>, LoadError> {
+        match open_when_free(store, &dir.join("db"), LET_GO).await {
             Ok(db) => Ok(db),
             Err(StoreError::InUse(_)) => Err(LoadError::Unverified(ContainerError::InUse.into())),
             Err(error) => Err(LoadError::Database(error.into())),
@@ -196,7 +211,7 @@ impl Loader<'_> {
     }
 
     /// Opens the wallet's share and quorum. Returns `None` for a networked wallet of which this node holds no share.
-    async fn open_quorum(&self, name: &str, dir: &Path) -> Result<Option<Keys>, LoadError> {
+    async fn open_quorum(&self, name: &str, dir: &Path, store: Arc<dyn Store>) -> Result<Option<Keys>, LoadError> {
         if !dir.join("identity").is_file() {
             self.member.ensure_no_restart_pending()?;
             let Some(cosigner) = self.member.core() else {
@@ -210,7 +225,9 @@ impl Loader<'_> {
         if self.node.chain.network() == Network::Bitcoin {
             return Err(LoadError::EmbeddedOnMainnet);
         }
-        match Embedded::open(name, dir, &self.surroundings()).await {
+        let mut surroundings = self.surroundings();
+        surroundings.env.store = store;
+        match Embedded::open(name, dir, &surroundings).await {
             Ok((embedded, share_state)) => Ok(Some(Keys { quorum: Quorum::Embedded(Arc::new(embedded)), share_state })),
             Err(EmbeddedError::Holding(error)) if error.is_in_use() => {
                 Err(LoadError::Unverified(ContainerError::InUse.into()))
@@ -294,14 +311,19 @@ impl Loader<'_> {
             let tip = self.node.chain.active_hash(height).map(|hash| BlockId { height, hash });
             Wallet::create(params, options, tip, storage).map_err(DatabaseError::from)?
         };
+        last_version::update(&db, name, &self.node.options.client_version).map_err(DatabaseError::from)?;
         let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
         loaded.pool.watch_leased_addresses()?;
         loaded
             .wallet()
             .reconcile(|hash| self.node.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
             .map_err(DatabaseError::from)?;
-        loaded.sync.catch_up().map_err(|error| match error {
-            SyncError::MissingBlock(_) if self.node.chain.prune_height().is_some() => LoadError::Pruned,
+        loaded.sync.catch_up_at_load().map_err(|error| match error {
+            SyncError::MissingBlock(hash) => match self.node.chain.background_sync_target(&hash) {
+                Some(height) => LoadError::BackgroundSync(height),
+                None if self.node.chain.prune_height().is_some() => LoadError::Pruned,
+                None => error.into(),
+            },
             other => other.into(),
         })?;
         // Load the stored payment state first: payments can start as soon as the wallet is in the loaded set.

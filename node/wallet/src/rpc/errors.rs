@@ -165,7 +165,9 @@ impl Code for CreateDirError {
 impl Code for RescanError {
     fn code(&self) -> i32 {
         match self {
-            Self::Pruned | Self::Aborted | Self::AbortedByUser | Self::MissingBlock => code::RPC_MISC_ERROR,
+            Self::Pruned | Self::Aborted | Self::AbortedByUser | Self::MissingBlock | Self::BackgroundSync => {
+                code::RPC_MISC_ERROR
+            }
             Self::AlreadyRunning => code::RPC_WALLET_ERROR,
             Self::Mempool(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
         }
@@ -357,6 +359,7 @@ impl Code for LoadError {
             | Self::EmbeddedOnMainnet
             | Self::Embedded(_)
             | Self::Share(_)
+            | Self::BackgroundSync(_)
             | Self::Pruned => code::RPC_WALLET_ERROR,
             Self::Accounts(_) => code::RPC_INTERNAL_ERROR,
             Self::DamagedLedger(_) | Self::Sync(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,

@@ -79,7 +79,10 @@ pub(super) const PAGES: &[Page] = &[
     page("setlabel")
         .params(&[
             param("address", "An address of this wallet or of a recipient."),
-            param("label", "The new label. \"*\" is not allowed."),
+            param(
+                "label",
+                "The new label. \"*\" is not allowed. One of over 1,000 bytes is not shared with the other members.",
+            ),
         ])
         .examples(&[r#"["<address>","invoices"]"#]),
     page("listlabels")
