@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -277,6 +278,22 @@ impl Daemon {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the node runs");
         let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("a process has memory");
         line.trim().trim_end_matches(" kB").parse().expect("a number")
+    }
+
+    /// The disk space that is allocated to the files under `wallets/`.
+    pub fn wallet_bytes(&self) -> u64 {
+        fn allocated(path: &Path) -> u64 {
+            let own = path.metadata().map_or(0, |metadata| metadata.blocks() * 512);
+            own + fs::read_dir(path).into_iter().flatten().flatten().map(|entry| allocated(&entry.path())).sum::<u64>()
+        }
+        allocated(&self.net_dir().join("wallets"))
+    }
+
+    /// The number of open file descriptors under `wallets/`.
+    pub fn wallet_descriptors(&self) -> usize {
+        let wallets = self.net_dir().join("wallets").canonicalize().expect("the wallets directory exists");
+        let open = fs::read_dir(format!("/proc/{}/fd", self.pid())).expect("the node runs").flatten();
+        open.filter(|entry| fs::read_link(entry.path()).is_ok_and(|target| target.starts_with(&wallets))).count()
     }
 
     pub fn rpc_port(&self) -> u16 {

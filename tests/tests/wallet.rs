@@ -7,6 +7,8 @@
 mod client;
 #[path = "wallet/libraries.rs"]
 mod libraries;
+#[path = "wallet/loading.rs"]
+mod loading;
 #[path = "wallet/payments.rs"]
 mod payments;
 #[path = "wallet/retries.rs"]

@@ -3,7 +3,8 @@
 //!
 //! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
-//! `keyless-bench node [--short]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`
+//! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
+//! `keyless-bench compare [ROW...] [bech32] [bech32m]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
@@ -14,6 +15,7 @@ mod floor;
 mod library;
 mod live;
 mod losses;
+mod many_wallets;
 mod node;
 mod stats;
 mod wallet;
@@ -30,6 +32,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench wallet [--short]\n       \
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
                      keyless-bench node [--short]\n       \
+                     keyless-bench many-wallets [--short]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
                      [sign-1400] [send] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;
@@ -61,6 +64,8 @@ fn main() -> ExitCode {
         Some((&"wallet", ["--short"])) => wallet_command(&wallet::SHORT),
         Some((&"node", [])) => node_command(&node::FULL),
         Some((&"node", ["--short"])) => node_command(&node::SHORT),
+        Some((&"many-wallets", [])) => many_wallets_command(100),
+        Some((&"many-wallets", ["--short"])) => many_wallets_command(10),
         _ => usage(),
     }
 }
@@ -69,6 +74,11 @@ fn wallet_command(runs: &wallet::Runs) -> ExitCode {
     println!("{}", machine());
     wallet::run(runs);
     ExitCode::SUCCESS
+}
+
+fn many_wallets_command(count: usize) -> ExitCode {
+    println!("{}", machine());
+    if many_wallets::run(count) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn usage() -> ExitCode {
