@@ -28,6 +28,7 @@ fn an_empty_watch_only_wallet_takes_little_disk_and_five_descriptors() {
         node.restart();
     }
     assert!(node.log().contains("[w] Last client version = 319900 (Keyless "));
+    assert!(!node.log().contains("RocksDB"), "{}", node.log());
 }
 
 #[test]

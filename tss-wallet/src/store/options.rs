@@ -26,7 +26,12 @@ pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, roc
     options.set_stats_persist_period_sec(0);
     // Instead of a file `LOG`, which begins with 128 kB of options.
     let name = path.display().to_string();
-    let log = move |_, line: &str| tracing::warn!(database = name, "RocksDB: {line}");
+    let log = move |level, line: &str| {
+        // The logger's own level does not hold back the options.
+        if matches!(level, LogLevel::Warn | LogLevel::Error | LogLevel::Fatal) {
+            tracing::warn!(database = name, "RocksDB: {line}");
+        }
+    };
     options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log));
     options.set_wal_recovery_mode(mode);
     // Without the log, the table files must hold a prefix of all writes. Otherwise their sequence number proves nothing.
