@@ -23,7 +23,7 @@ use keyless_wallet::chain_view::{
 };
 use keyless_wallet::durable;
 use serde_json::Value;
-use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 /// Core's reason when signatures or scripts alone fail; everything else is checked before them.
@@ -176,32 +176,8 @@ impl ChainView for KernelView {
         asm.unwrap_or_default().to_owned()
     }
 
-    fn verify_inputs(
-        &self,
-        transaction: &Transaction,
-        coins: &BTreeMap<OutPoint, PrevCoin>,
-    ) -> Vec<Result<(), String>> {
-        let by_coin = |error: &Value| {
-            let vout = u32::try_from(error.get("vout")?.as_u64()?).ok()?;
-            let coin = OutPoint { txid: error.get("txid")?.as_str()?.parse().ok()?, vout };
-            Some((coin, error.get("error")?.as_str()?.to_owned()))
-        };
-        // Reversed, so that the first error of a coin that is spent twice is kept.
-        let errors: Result<BTreeMap<OutPoint, String>, String> =
-            self.script_errors(transaction, coins).map(|errors| errors.iter().rev().filter_map(by_coin).collect());
-        let verdict = |input: &TxIn| {
-            let spent = &input.previous_output;
-            match coins.get(spent).filter(|coin| self.output(spent).is_none() && prevtx(input, coin).is_none()) {
-                Some(coin) if coin.script.is_p2wsh() => Err("Witness program was passed an empty witness".to_owned()),
-                Some(_) => Err("Unable to sign input, invalid stack size (possibly missing key)".to_owned()),
-                None => errors.as_ref()?.get(spent).cloned().map_or(Ok(()), Err),
-            }
-        };
-        transaction.input.iter().map(verdict).collect()
-    }
-
-    fn verifies(&self, transaction: &Transaction, coins: &BTreeMap<OutPoint, PrevCoin>) -> bool {
-        self.script_errors(transaction, coins).is_ok_and(|errors| errors.is_empty())
+    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
+        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts)
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {
@@ -298,43 +274,6 @@ impl ChainView for KernelView {
     }
 }
 
-impl KernelView {
-    /// What Core's interpreter has against each input.
-    fn script_errors(
-        &self,
-        transaction: &Transaction,
-        coins: &BTreeMap<OutPoint, PrevCoin>,
-    ) -> Result<Vec<Value>, String> {
-        // Core looks its own coins up itself; the others are named to it.
-        let mut seen = BTreeSet::new();
-        let inputs = transaction.input.iter().filter(|input| seen.insert(input.previous_output));
-        let unknown = inputs.filter(|input| self.output(&input.previous_output).is_none());
-        let named: Vec<Value> = unknown.filter_map(|input| prevtx(input, coins.get(&input.previous_output)?)).collect();
-        let params = serde_json::json!([serialize_hex(transaction), [], named]).to_string();
-        let answer = self.kernel.rpc(RpcCall::internal("signrawtransactionwithkey", &params));
-        let answer = answer.map_err(|error| error.to_string())?;
-        let answer: Value = serde_json::from_str(&answer).map_err(|error| error.to_string())?;
-        Ok(answer.get("errors").and_then(Value::as_array).cloned().unwrap_or_default())
-    }
-
-    fn listed(&self, setting: &str) -> Vec<String> {
-        settings_list(&self.args, setting)
-    }
-
-    fn write_list(&self, setting: &str, values: Vec<String>) -> bool {
-        let written = self.args.write_setting(setting, &Value::from(values).to_string());
-        // Whoever was taken off the list must not be on it after a power failure.
-        let file =
-            self.args.datadir_net().join(self.args.get("-settings").unwrap_or_else(|| "settings.json".to_owned()));
-        if written.is_ok()
-            && let Err(error) = durable::sync(&file)
-        {
-            tracing::warn!(file = %file.display(), %error, "settings.json is not on the disk yet");
-        }
-        written.inspect_err(|error| tracing::warn!(%error, "settings.json could not be written")).is_ok()
-    }
-}
-
 /// A list of `settings.json`; one string is a list of one.
 pub fn settings_list(args: &Args, setting: &str) -> Vec<String> {
     match args.setting(setting).and_then(|text| serde_json::from_str::<Value>(&text).ok()) {
@@ -347,34 +286,6 @@ pub fn settings_list(args: &Args, setting: &str) -> Vec<String> {
 /// Whether a `-cosigner` value names a peer.
 pub fn is_of_peer(value: &str, peer: &str) -> bool {
     keyless_p2p::cosigners::address::Parts::of(value).peer == peer
-}
-
-/// A coin as `signrawtransactionwithkey` takes it: with the scripts that it commits to, which whoever spends it shows. None
-/// where nobody has spent it yet.
-fn prevtx(spends: &TxIn, coin: &PrevCoin) -> Option<Value> {
-    let outpoint = spends.previous_output;
-    let mut shown = Vec::new();
-    let mut committed = coin.script.clone();
-    if committed.is_p2sh() {
-        let last = spends.script_sig.instructions().last()?.ok()?;
-        committed = ScriptBuf::from_bytes(last.push_bytes()?.as_bytes().to_vec());
-        shown.push(("redeemScript", committed.to_hex_string()));
-    }
-    if committed.is_p2wsh() {
-        shown.push(("witnessScript", Script::from_bytes(spends.witness.last()?).to_hex_string()));
-    }
-    let mut named = serde_json::json!({
-        "txid": outpoint.txid.to_string(),
-        "vout": outpoint.vout,
-        "scriptPubKey": coin.script.to_hex_string(),
-    });
-    if let (Some(amount), Some(named)) = (coin.amount, named.as_object_mut()) {
-        named.insert("amount".to_owned(), Value::String(amount.to_string_in(Denomination::Bitcoin)));
-    }
-    for (name, script) in shown {
-        named[name] = Value::String(script);
-    }
-    Some(named)
 }
 
 #[cfg(test)]

@@ -59,6 +59,7 @@ mod solving;
 mod spending;
 mod sweep;
 mod unavailable;
+mod updating;
 
 #[cfg(test)]
 mod tests;

@@ -25,10 +25,10 @@ pub(crate) use certificate::{Halves, affine, interpolate, lagrange, point};
 pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
 pub use share::KeyShare;
-pub(crate) use tree::{Child, KeyTree, SharedKey};
 pub(crate) use share::{
     DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier, scalar_from_bytes, times_generator,
 };
+pub(crate) use tree::{Child, KeyTree, SharedKey};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};
 use crate::roster::Roster;

@@ -23,15 +23,18 @@
 //! | [`export`] | a copy that only watches |
 //! | [`signing`], [`psbt`], [`message`] | what must be signed, and where signatures go |
 //! | [`descriptors`] | descriptors as others import them |
-//! | [`imports`] | public descriptors that a wallet without a quorum watches |
+//! | [`imports`] | imported descriptors |
+//! | [`engine`] | the interface to Core's descriptor and PSBT code |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
 pub mod addresses;
 pub mod balance;
 pub mod coins;
 pub mod descriptors;
+pub mod engine;
 pub mod export;
 pub mod feed;
+mod generated;
 #[cfg(test)]
 mod golden;
 pub mod history;
@@ -50,13 +53,15 @@ pub mod spend;
 pub mod storage;
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use bdk_chain::BlockId;
 use bitcoin::{BlockHash, Network, OutPoint, Txid};
 use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
+use self::engine::ScriptEngine;
 use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
 use self::ledger::Ledger;
@@ -154,6 +159,8 @@ pub struct Wallet {
     kind: Kind,
     options: WalletOptions,
     keys: Keychains,
+    /// Chains of generated keys that hand out no addresses.
+    inactive: BTreeSet<ChainId>,
     ledger: Ledger,
     pool: Pool,
     book: AddressBook,
@@ -181,6 +188,17 @@ impl Wallet {
         tip: Option<BlockId>,
         storage: Box<dyn Storage>,
     ) -> Result<Self, WalletError> {
+        Self::create_with(params, options, tip, storage, None)
+    }
+
+    /// Like [`Self::create`], with the engine that reads its imported descriptors.
+    pub fn create_with(
+        params: WalletParams,
+        options: WalletOptions,
+        tip: Option<BlockId>,
+        storage: Box<dyn Storage>,
+        engine: Option<Arc<dyn ScriptEngine>>,
+    ) -> Result<Self, WalletError> {
         // Without keys nothing can have been paid to it yet.
         let birth_time = if params.accounts.is_empty() { UNBORN } else { params.birth_time };
         let meta = Meta {
@@ -192,7 +210,9 @@ impl Wallet {
             birth_time,
             avoid_reuse: params.avoid_reuse,
         };
-        let keys = keychains(&meta)?;
+        let mut keys = keychains(&meta)?;
+        keys.use_engine(engine, !params.kind.watch_only);
+        let inactive = ChainId::all().filter(|_| params.kind.blank && !keys.is_watching()).collect();
         let mut ledger = Ledger::default();
         ledger.set_tip(tip);
         let mut wallet = Self {
@@ -200,6 +220,7 @@ impl Wallet {
             kind: params.kind,
             options,
             keys,
+            inactive,
             ledger,
             pool: Pool::default(),
             book: AddressBook::default(),
@@ -211,13 +232,22 @@ impl Wallet {
             unwritten: Vec::new(),
         };
         wallet.want_lookahead();
-        let writes = [wallet.meta_row()?, wallet.kind_row()?, wallet.best_block_row()?];
+        let writes = [wallet.meta_row()?, wallet.kind_row()?, wallet.inactive_row()?, wallet.best_block_row()?];
         wallet.storage.write(&writes, Durability::Promise)?;
         Ok(wallet)
     }
 
     /// Opens a stored wallet. Its tip is its best block; [`Wallet::reconcile`] and the blocks after it come next.
     pub fn load(storage: Box<dyn Storage>, options: WalletOptions) -> Result<Self, WalletError> {
+        Self::load_with(storage, options, None)
+    }
+
+    /// Like [`Self::load`], with the engine that reads its imported descriptors.
+    pub fn load_with(
+        storage: Box<dyn Storage>,
+        options: WalletOptions,
+        engine: Option<Arc<dyn ScriptEngine>>,
+    ) -> Result<Self, WalletError> {
         let rows = storage.rows(Table::Meta)?;
         let row = |wanted: &[u8]| rows.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.as_slice());
         let meta: Meta = match row(META_KEY) {
@@ -238,6 +268,7 @@ impl Wallet {
         };
         let mut wallet = Self {
             keys: keychains(&meta)?,
+            inactive: generated::stored_inactive(&rows)?,
             meta,
             kind,
             options,
@@ -252,6 +283,7 @@ impl Wallet {
             unwritten: Vec::new(),
         };
         wallet.ledger.set_tip(best_block);
+        wallet.keys.use_engine(engine, !kind.watch_only);
         wallet.restore_imports(&rows)?;
         wallet.keys.restore_rows(&wallet.storage.rows(Table::Script)?);
         wallet.keys.restore_lookahead(&rows);
@@ -314,7 +346,7 @@ impl Wallet {
 
     /// When the oldest key was made, or the oldest transaction seen; seconds since 1970. None without any.
     pub fn birth_time(&self) -> Option<u64> {
-        (self.meta.birth_time != UNBORN).then_some(self.meta.birth_time)
+        (self.meta.birth_time != UNBORN && self.has_descriptors()).then_some(self.meta.birth_time)
     }
 
     /// When the keys were made, seconds since 1970.

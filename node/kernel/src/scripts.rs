@@ -66,7 +66,8 @@ impl ScriptEngine for CoreScripts {
 
     fn solve(&self, solver: &Solver, script: &Script, low_r: bool) -> Result<Solution, EngineError> {
         let solver = encode::solver(solver);
-        let answer = Answer::new(ffi::kl_solver_solve(solver.as_slice().into(), script.as_bytes().into(), low_r.into()));
+        let answer =
+            Answer::new(ffi::kl_solver_solve(solver.as_slice().into(), script.as_bytes().into(), low_r.into()));
         read(&answer, decode::solution)
     }
 }

@@ -21,7 +21,7 @@ use keyless_wallet::chain_view::{
 use keyless_wallet::{ChainFeed, FeedEvent};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
-use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 #[derive(Default)]
@@ -406,12 +406,8 @@ impl ChainView for FakeChain {
         Some(self.lowest.load(Ordering::Relaxed)).filter(|lowest| *lowest > 0)
     }
 
-    fn verify_inputs(&self, transaction: &Transaction, _: &BTreeMap<OutPoint, PrevCoin>) -> Vec<Result<(), String>> {
-        vec![Err("Operation not valid with the current stack size".to_owned()); transaction.input.len()]
-    }
-
-    fn verifies(&self, transaction: &Transaction, _: &BTreeMap<OutPoint, PrevCoin>) -> bool {
-        transaction.input.iter().all(|input| !input.script_sig.is_empty() || !input.witness.is_empty())
+    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
+        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts"))
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {

@@ -38,6 +38,11 @@ pub enum PoolError {
     /// The quorum leased no addresses. Core's message, plus the reason.
     #[error("Error: Keypool ran out, please call keypoolrefill first ({0})")]
     Lease(#[from] QuorumError),
+    #[error(
+        "Error: Keypool ran out, please call keypoolrefill first (the active descriptor has a hardened wildcard, whose \
+         range cannot grow: import it again with a larger range)"
+    )]
+    HardenedRangeUsed,
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(transparent)]
@@ -88,7 +93,11 @@ impl AddressPool {
         let _guard = self.leasing.lock().await;
         let mut missing: BTreeMap<ChainId, u32> = {
             let wallet = self.ledger.lock();
-            chains.into_iter().map(|chain| (chain, size.saturating_sub(wallet.pool_available(chain)))).collect()
+            chains
+                .into_iter()
+                .filter(|chain| wallet.is_generated_active(*chain))
+                .map(|chain| (chain, size.saturating_sub(wallet.pool_available(chain))))
+                .collect()
         };
         // One lease holds a limited number of addresses.
         loop {
@@ -104,6 +113,12 @@ impl AddressPool {
             }
             self.ledger.lock().pools_confirmed(&leased).map_err(DatabaseError::from)?;
         }
+    }
+
+    /// `keypoolrefill`.
+    pub(crate) async fn refill(&self, size: Option<u32>) -> Result<(), PoolError> {
+        self.ledger.lock().extend_imported(size.unwrap_or(self.options.keypool)).map_err(DatabaseError::from)?;
+        self.fill(ChainId::all(), size.unwrap_or(self.options.leased)).await
     }
 
     /// Leases the initial addresses of every derivation chain.
@@ -135,7 +150,8 @@ impl AddressPool {
         }
         let low = {
             let wallet = self.ledger.lock();
-            ChainId::all().any(|chain| wallet.pool_available(chain) < target.div_ceil(2))
+            ChainId::all()
+                .any(|chain| wallet.is_generated_active(chain) && wallet.pool_available(chain) < target.div_ceil(2))
         };
         if !low || self.ledger.is_closed() || self.refilling.swap(true, Ordering::AcqRel) {
             return;
@@ -184,10 +200,10 @@ impl AddressPool {
 
     /// Hands out a receiving address. Waits for a lease if the pool is empty.
     pub(crate) async fn take_address(self: &Arc<Self>, label: &str, kind: AddressType) -> Result<Address, PoolError> {
-        if self.quorum.keys().is_none() {
+        let chain = ChainId::new(kind, Branch::External);
+        if !self.ledger.lock().is_generated_active(chain) {
             return self.take_imported(kind, false, Some(label));
         }
-        let chain = ChainId::new(kind, Branch::External);
         let reserved = self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await?;
         self.gossip.share_label(&reserved.key.script, label);
         Ok(reserved.address)
@@ -195,16 +211,19 @@ impl AddressPool {
 
     /// Hands out a change address.
     pub(crate) async fn take_change_address(self: &Arc<Self>, kind: AddressType) -> Result<Address, PoolError> {
-        if self.quorum.keys().is_none() {
+        let chain = ChainId::new(kind, Branch::Change);
+        if !self.ledger.lock().is_generated_active(chain) {
             return self.take_imported(kind, true, None);
         }
-        let chain = ChainId::new(kind, Branch::Change);
         self.with_pool(chain, |wallet| wallet.change_address(kind)).await.map(|reserved| reserved.address)
     }
 
     /// Hands out the next address of an active imported descriptor.
     fn take_imported(&self, kind: AddressType, change: bool, label: Option<&str>) -> Result<Address, PoolError> {
         let taken = self.ledger.lock().take_imported(kind, change, label).map_err(DatabaseError::from)?;
+        if taken.is_none() && self.ledger.lock().hands_out(kind, change) {
+            return Err(PoolError::HardenedRangeUsed);
+        }
         let address = taken.and_then(|script| Address::from_script(&script, self.chain.network()).ok());
         address.ok_or(PoolError::Address(AddressError::NoAddresses(kind)))
     }

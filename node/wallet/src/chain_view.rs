@@ -3,11 +3,11 @@
 //! Any call may block, so it must not run on an async worker thread. The node implements the trait over the kernel;
 //! tests use a test double.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bitcoin::bip158::BlockFilter;
 use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, Transaction, Txid};
-use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
@@ -59,13 +59,8 @@ pub trait ChainView: Chain {
     /// Disassembles a script in Core's format (`ScriptToAsmStr`).
     fn script_asm(&self, script: &Script) -> String;
 
-    /// Verifies each input with Core's script interpreter, and returns Core's message for each that fails. `coins` holds
-    /// the known previous outputs of the transaction.
-    fn verify_inputs(&self, transaction: &Transaction, coins: &BTreeMap<OutPoint, PrevCoin>)
-    -> Vec<Result<(), String>>;
-
-    /// Whether all inputs pass script verification.
-    fn verifies(&self, transaction: &Transaction, coins: &BTreeMap<OutPoint, PrevCoin>) -> bool;
+    /// Core's descriptor, PSBT and script satisfaction code.
+    fn scripts(&self) -> Arc<dyn ScriptEngine>;
 
     fn mempool(&self) -> Vec<MempoolEntry>;
 

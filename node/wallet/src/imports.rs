@@ -1,10 +1,19 @@
 //! Imports into a loaded wallet: descriptors, and transactions with a Merkle proof.
 
+pub(crate) mod descriptors;
+pub(crate) mod record;
+
+use std::ops::Range;
+
 use bitcoin::{BlockHash, Transaction};
+use keyless_cosigner::QuorumError;
 use keyless_rpc::wallet::backend::{Import, Imports};
+use tss_wallet::wallet::engine::EngineError;
 use tss_wallet::wallet::imports::ImportFailure;
+use tss_wallet::wallet::keychain::imported::Scripts;
 use tss_wallet::wallet::record::BlockPosition;
 
+use crate::chain_sync::rescan::RescanError;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
@@ -14,6 +23,35 @@ use crate::ledger::SharedLedger;
 pub enum ImportError {
     #[error(transparent)]
     Refused(tss_wallet::wallet::keychain::imported::ImportError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Dealing(#[from] QuorumError),
+    #[error(
+        "this blank wallet has no quorum to deal the key to. Configure co-signers (-cosigner, or -devquorum on a test \
+         network) and create a new wallet"
+    )]
+    NoQuorum,
+    #[error("Could not parse HD key")]
+    NotAnHdKey,
+    #[error("Extended public key (xpub) provided, but extended private key (xprv) is required")]
+    PublicHdKey,
+    #[error("HD key already exists")]
+    HdKeyExists,
+    #[error("Unable to determine which HD key to use from active descriptors. Please specify with 'hdkey'")]
+    AmbiguousHdKey,
+    #[error("Private key for {0} is not known")]
+    UnknownHdKey(String),
+    #[error(
+        "Private key for {0} is not known: only the imported paths were dealt to the quorum. Add the key with addhdkey"
+    )]
+    NoAccounts(String),
+    #[error("Descriptor already exists")]
+    DescriptorExists,
+    #[error("blocks since the import's timestamp are missing")]
+    MissingBlocks,
+    #[error(transparent)]
+    Rescan(RescanError),
     #[error("Block not found in chain")]
     UnknownBlock,
     #[error("Transaction given doesn't exist in proof")]
@@ -24,13 +62,36 @@ pub enum ImportError {
     Database(#[from] DatabaseError),
 }
 
-/// Imports one descriptor.
+impl From<ImportFailure> for ImportError {
+    fn from(error: ImportFailure) -> Self {
+        match error {
+            ImportFailure::Refused(error) => Self::Refused(error),
+            ImportFailure::Storage(error) => Self::Database(error.into()),
+        }
+    }
+}
+
+/// An inactive import of a normalized descriptor.
+fn ledger_import(desc: &str, timestamp: u64, range: Option<Range<u32>>) -> Import {
+    let Range { start, end } = range.clone().unwrap_or(0..1);
+    Import {
+        desc: desc.to_owned(),
+        scripts: Scripts::Forms(desc.split('#').take(1).map(str::to_owned).collect()),
+        timestamp,
+        active: false,
+        internal: false,
+        label: String::new(),
+        ranged: range.is_some(),
+        start,
+        end,
+        next_index: start,
+    }
+}
+
+/// Imports one public descriptor.
 pub(crate) fn import_descriptor(ledger: &SharedLedger, import: Import) -> Result<Imports, ImportError> {
     let mut wallet = ledger.lock();
-    let done = wallet.import(import).map_err(|error| match error {
-        ImportFailure::Refused(error) => ImportError::Refused(error),
-        ImportFailure::Storage(error) => ImportError::Database(error.into()),
-    })?;
+    let done = wallet.import(import)?;
     wallet.look_again();
     Ok(done)
 }

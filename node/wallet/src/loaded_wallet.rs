@@ -17,6 +17,7 @@ use crate::chain_view::ChainView;
 use crate::disk::container::{ContainerError, Location};
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::gossip::Gossip;
+use crate::imports::descriptors::Importer;
 use crate::ledger::SharedLedger;
 use crate::membership::Membership;
 use crate::options::WalletOptions;
@@ -48,7 +49,8 @@ pub struct LoadedWallet {
     pub(crate) broadcaster: Arc<Broadcaster>,
     pub(crate) signer: Arc<Signer>,
 
-    pub(crate) rescanner: Rescanner,
+    pub(crate) rescanner: Arc<Rescanner>,
+    pub(crate) importer: Arc<Importer>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) passphrase: Arc<Passphrase>,
     pub(crate) policy: PolicyControl,
@@ -85,8 +87,11 @@ impl LoadedWallet {
             options: options.clone(),
             env: env.clone(),
         });
+        let rescanner = Arc::new(Rescanner::new(ledger.clone(), chain.clone(), sync.clone()));
+        let importer = Importer::new(ledger.clone(), quorum.clone(), rescanner.clone(), chain.clone(), env.clone());
         Self {
-            rescanner: Rescanner::new(ledger.clone(), chain.clone(), sync.clone()),
+            rescanner,
+            importer: Arc::new(importer),
             payments: Arc::new(payments),
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone(), chain),

@@ -21,7 +21,6 @@ use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer
 use keyless_rpc::wallet::{audit, policy_text};
 use tss_wallet::audit::{Exported, Head};
 use tss_wallet::policy::{Policy, Verdict};
-use tss_wallet::wallet::psbt::PsbtError;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::chain_view::ChainView;
@@ -29,7 +28,7 @@ use crate::database::DatabaseError;
 use crate::durable;
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess};
-use crate::signer::{Signer, SigningError, spent_outputs};
+use crate::signer::{Signer, SigningError};
 
 /// Warning for an operator who rejects a request after this member has released its partial signature.
 const TOO_LATE: &str =
@@ -38,8 +37,6 @@ const TOO_LATE: &str =
 /// Why an operation on the signing policy or the audit log failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
-    #[error(transparent)]
-    Psbt(#[from] PsbtError),
     #[error(transparent)]
     Request(#[from] SigningError),
     #[error(transparent)]
@@ -107,18 +104,12 @@ impl PolicyControl {
     /// `testsigningpolicy`.
     pub(crate) async fn test_policy(
         &self,
-        mut psbt: Psbt,
+        psbt: Psbt,
         coordinator: Option<MemberId>,
     ) -> Result<PolicyAnswer, PolicyError> {
         let keys = self.quorum.signing_keys()?;
         let cosigner = keys.quorum.core();
-        let items = {
-            let wallet = self.ledger.lock();
-            wallet.fill_psbt(&mut psbt, false)?;
-            wallet.psbt_items(&mut psbt, None)?
-        };
-        let coins = spent_outputs(&psbt)?;
-        let subject = self.signer.signing_request(&psbt.unsigned_tx, &coins, &items, &psbt.inputs)?;
+        let subject = self.signer.psbt_subject(&psbt.to_string())?;
         let marks = keys.share_state.leases().high_water_marks();
         let checked = request::check(facts::own(cosigner, &keys.share_state, &marks), &subject, None);
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };

@@ -6,6 +6,7 @@
 mod errors;
 mod guarded;
 mod handle;
+mod scripts;
 pub(crate) mod views;
 mod wallets;
 

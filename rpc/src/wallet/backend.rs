@@ -7,6 +7,7 @@
 
 mod guard;
 mod records;
+mod scripts;
 mod spend;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
     Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
+pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use spend::{
     BumpRequest, Bumped, ChangeChoice, ChosenInput, DEFAULT_MAX_DEPTH, DEFAULT_TX_VERSION, EstimateMode, FeeChoice,
     FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, SendNote,
@@ -374,6 +376,11 @@ pub trait WalletHandle: Guarded {
         sighash: SighashType,
     ) -> Result<SignedTransaction>;
     async fn process_psbt(&self, psbt: Psbt, options: PsbtOptions) -> Result<ProcessedPsbt>;
+    /// `None` for a wallet without a script engine.
+    fn scripts(&self) -> Option<&dyn ScriptWallet> {
+        None
+    }
+
     /// Base64 of recovery byte and compact signature; −4 "Private key not available" where the key is not ours.
     async fn sign_message(&self, script: &Script, message: &str) -> Result<String>;
 

@@ -60,12 +60,8 @@ async fn bump(ctx: Ctx, args: Args, want_psbt: bool) -> RpcResult {
     let out = match bumped.replacement {
         Replacement::Sent(txid) => Value::obj().with("txid", txid),
         Replacement::Unsigned(tx) => {
-            let blank = Psbt::from_unsigned_tx(tx)
-                .map_err(|error| RpcError::internal(format!("the replacement makes no PSBT: {error}")))?;
             let update = PsbtOptions { sign: false, sighash: None, bip32_derivs: true, finalize: true };
-            let filled = wallet.process_psbt(blank, update).await?.psbt;
-            let version = Version::of_new(version, &filled);
-            Value::obj().with("psbt", psbt::encode(&filled, &version))
+            Value::obj().with("psbt", super::updating::funded(wallet.as_ref(), tx, version, update).await?.base64)
         }
     };
     Ok(out.with("origfee", bumped.old_fee).with("fee", bumped.fee).with("errors", Value::arr(bumped.errors)))

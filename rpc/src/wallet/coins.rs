@@ -147,7 +147,7 @@ fn unspent_row(known: &KnownCoin, ancestry: Option<Ancestry>, show_reused: bool,
     if let Some(desc) = key.as_ref().and_then(|key| key.desc.as_ref()).filter(|_| coin.solvable) {
         row.push("desc", desc);
     }
-    row.push("parent_descs", Value::arr(key.as_ref().map(|key| &key.parent_desc)));
+    row.push("parent_descs", Value::arr(ledger.parent_descs(&coin.script)));
     if show_reused {
         row.push("reused", coin.reused);
     }

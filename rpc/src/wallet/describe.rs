@@ -48,6 +48,9 @@ pub(super) fn address_info(ledger: &dyn Ledger, address: &str, script: &Script, 
         out.push("hdseedid", NO_SEED);
         out.push("hdmasterfingerprint", root.to_string());
     }
+    if ledger.has_imported_key(script) {
+        out.push("imported_key", true);
+    }
     out.push("labels", Value::arr(ledger.label(script)));
     out
 }

@@ -1,9 +1,4 @@
-//! Descriptors, and the methods that would bring private keys in or out.
-//!
-//! A threshold wallet has no private key to show, and takes none in: the answers are Core's own for wallets whose
-//! private keys are disabled.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Descriptors and HD keys. Private keys can be imported, and are never exported.
 
 use bitcoin::bip32::Xpub;
 
@@ -15,15 +10,20 @@ use crate::table::RpcResult;
 
 use super::backend::DescriptorView;
 use super::{params, select};
+use tss_wallet::wallet::keychain::Branch;
+
+const NO_EXPORT: &str = "Can't export private keys: the quorum holds them as shares, and no node ever has a whole one. \
+    Use backupwallet on each member for a backup, or exportwatchonlywallet for the public descriptors";
 
 pub(super) async fn listdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     if args.opt_bool(0)?.unwrap_or(false) {
         select::ensure_unlocked(wallet.as_ref())?;
-        let blank = wallet.settings().private_keys_enabled
-            && select::query(wallet.as_ref(), |ledger| ledger.descriptors())?.is_empty();
-        if !blank {
+        if !wallet.settings().private_keys_enabled {
             return Err(RpcError::wallet("Can't get private descriptor string for watch-only wallets"));
+        }
+        if !select::query(wallet.as_ref(), |ledger| ledger.descriptors())?.is_empty() {
+            return Err(RpcError::wallet(NO_EXPORT));
         }
     }
     let mut found = select::query(wallet.as_ref(), |ledger| ledger.descriptors())?;
@@ -53,63 +53,45 @@ pub(super) async fn gethdkeys(ctx: Ctx, args: Args) -> RpcResult {
     if private {
         select::ensure_unlocked(wallet.as_ref())?;
     }
-    let found = select::query(wallet.as_ref(), |ledger| ledger.descriptors())?;
-    let mut by_key: BTreeMap<String, Vec<&DescriptorView>> = BTreeMap::new();
-    for view in found.iter().filter(|view| view.active || !active_only) {
-        for xpub in xpubs_in(&view.desc) {
-            by_key.entry(xpub.to_owned()).or_default().push(view);
+    let mut rows = Vec::new();
+    for mut key in select::query(wallet.as_ref(), |ledger| ledger.hd_keys())? {
+        key.descriptors.retain(|(_, active)| *active || !active_only);
+        if key.descriptors.is_empty() {
+            continue;
         }
+        if private && key.has_private {
+            return Err(RpcError::wallet(NO_EXPORT));
+        }
+        key.descriptors.sort();
+        key.descriptors.dedup();
+        let shown =
+            key.descriptors.into_iter().map(|(desc, active)| Value::obj().with("desc", desc).with("active", active));
+        let row = Value::obj().with("xpub", key.xpub).with("has_private", key.has_private);
+        rows.push(row.with("descriptors", Value::arr(shown)));
     }
-    let rows = by_key.into_iter().map(|(xpub, mut views)| {
-        views.sort_by(|a, b| a.desc.cmp(&b.desc));
-        let shown = views.into_iter().map(|view| Value::obj().with("desc", &view.desc).with("active", view.active));
-        Value::obj().with("xpub", xpub).with("has_private", false).with("descriptors", Value::arr(shown))
-    });
     Ok(Value::arr(rows))
 }
 
-/// The extended keys of a descriptor, each once.
-fn xpubs_in(desc: &str) -> BTreeSet<&str> {
-    let words = desc.split(|c: char| !c.is_ascii_alphanumeric());
-    words.filter(|word| word.starts_with("xpub") || word.starts_with("tpub")).collect()
-}
-
-/// A quorum's wallet has a descriptor for each type from the start; one without keys can have none made.
 pub(super) async fn createwalletdescriptor(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    params::address_type(args.get(0))?;
+    let kind = params::address_type(args.get(0))?.unwrap_or(wallet.settings().address_type);
     let options = args.get(1);
-    params::optional(options, "internal", args::bool_of)?;
+    let internal = params::optional(options, "internal", args::bool_of)?;
     let asked = params::optional(options, "hdkey", args::str_of)?;
     select::ensure_unlocked(wallet.as_ref())?;
-    let found = select::query(wallet.as_ref(), |ledger| ledger.descriptors())?;
-    let active: BTreeSet<&str> =
-        found.iter().filter(|view| view.active).flat_map(|view| xpubs_in(&view.desc)).collect();
-    let bad = |text: &str| RpcError::invalid_address_or_key(text);
-    let holds_keys = wallet.settings().private_keys_enabled && !wallet.settings().blank;
-    let key = match asked {
-        Some(text) => {
-            text.parse::<Xpub>().map_err(|_| bad("Unable to parse HD key. Please provide a valid xpub"))?.to_string()
-        }
-        None if holds_keys => return Err(RpcError::wallet("Descriptor already exists")),
-        None => match (active.len(), active.first()) {
-            (1, Some(only)) => (*only).to_owned(),
-            _ => {
-                return Err(bad(
-                    "Unable to determine which HD key to use from active descriptors. Please specify with \
-                                'hdkey'",
-                ));
-            }
-        },
-    };
-    if holds_keys && active.contains(key.as_str()) {
-        return Err(RpcError::wallet("Descriptor already exists"));
-    }
-    Err(bad(&format!("Private key for {key} is not known")))
+    let unparsable = |_| RpcError::invalid_address_or_key("Unable to parse HD key. Please provide a valid xpub");
+    let xpub = asked.map(str::parse::<Xpub>).transpose().map_err(unparsable)?.map(|xpub| xpub.to_string());
+    let branches = Branch::ALL.into_iter().filter(|branch| internal.is_none_or(|change| change == branch.is_change()));
+    let wallet = wallet.scripts().ok_or_else(|| RpcError::wallet("Descriptor already exists"))?;
+    Ok(Value::obj().with("descs", Value::arr(wallet.create_descriptors(kind, branches.collect(), xpub).await?)))
 }
 
-pub(super) async fn addhdkey(ctx: Ctx, _args: Args) -> RpcResult {
+pub(super) async fn addhdkey(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
+    let scripts = wallet.scripts().filter(|_| wallet.settings().private_keys_enabled);
+    let scripts =
+        scripts.ok_or_else(|| RpcError::wallet("addhdkey is not available for wallets without private keys"))?;
     select::ensure_unlocked(wallet.as_ref())?;
-    Err(RpcError::wallet("addhdkey is not available for wallets without private keys"))
+    let xprv = args.opt_str(0)?.map(|text| text.to_owned().into());
+    Ok(Value::obj().with("xpub", scripts.add_hd_key(xprv).await?))
 }

@@ -111,7 +111,7 @@ pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &
         if style.label.is_some_and(|wanted| label.as_deref().unwrap_or_default() != wanted) {
             continue;
         }
-        row.push("parent_descs", parent_descs(key_of_output(ledger, tx, received.vout)));
+        row.push("parent_descs", parent_descs(ledger, tx, received.vout));
         row.push("category", category(tx));
         row.push("amount", received.amount);
         if let Some(label) = label {
@@ -149,10 +149,7 @@ fn script_of_output(tx: &WalletTx, vout: u32) -> Option<&bitcoin::ScriptBuf> {
     Some(&output.script_pubkey)
 }
 
-fn key_of_output(ledger: &dyn Ledger, tx: &WalletTx, vout: u32) -> Option<KeyView> {
-    ledger.key(script_of_output(tx, vout)?)
-}
-
-fn parent_descs(key: Option<KeyView>) -> Value {
-    Value::arr(key.map(|key| key.parent_desc))
+fn parent_descs(ledger: &dyn Ledger, tx: &WalletTx, vout: u32) -> Value {
+    let output = usize::try_from(vout).ok().and_then(|vout| tx.tx.output.get(vout));
+    Value::arr(output.map(|output| ledger.parent_descs(&output.script_pubkey)).unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! `importdescriptors`: public descriptors, read by Core's own parser, for wallets without private keys.
+//! `importdescriptors`. Core's own parser reads the descriptors; a wallet without a script engine takes public ones only.
 //!
 //! A request that fails does not end the others; each has its own answer. Source: Core's `wallet/rpc/backup.cpp`,
 //! `ProcessDescriptorImport`.
@@ -13,13 +13,18 @@ use crate::error::RpcError;
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Import, Imports, Result, WalletHandle};
+use super::backend::{DescriptorRequest, HdKeyView, Import, Imports, Result, WalletHandle};
 use super::{params, select};
+use tss_wallet::wallet::engine::DescriptorFacts;
 
 /// How long before its time a descriptor may have been paid, seconds.
 const TIMESTAMP_WINDOW_S: i64 = 2 * 60 * 60;
 /// Scripts of one range at most.
 const MAX_RANGE: i64 = 1_000_000;
+const NOT_ACTIVE: &str = "Unknown output type, cannot set descriptor to active.";
+const NOT_EXPANDABLE: &str =
+    "Cannot expand descriptor. Probably because of hardened derivations without private keys provided";
+const NO_PRIVATE_KEYS: &str = "Cannot import descriptor without private keys to a wallet with private keys enabled";
 
 pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
@@ -166,20 +171,48 @@ async fn import_one(
         None => return Err(RpcError::invalid_parameter("Descriptor not found.")),
     };
     let wanted = wanted(request)?;
-    let parsed = parse(ctx, text).await?;
+    let engine = wallet.scripts().map(|wallet| wallet.engine());
+    let branches = engine.map(|engine| engine.inspect(text)).transpose();
+    let branches = branches.map_err(|error| RpcError::invalid_address_or_key(error.message))?.unwrap_or_default();
+    let parsed = match branches.first() {
+        Some(first) => {
+            let descs = branches.iter().map(|branch| branch.normalized.clone()).collect();
+            Parsed { descs, ranged: first.ranged, private: first.has_private_keys }
+        }
+        None => parse(ctx, text).await?,
+    };
     if wanted.internal.is_some() && parsed.descs.len() > 1 {
         return Err(RpcError::invalid_address_or_key(
             "Cannot have multipath descriptor while also specifying 'internal'",
         ));
     }
     let range = range_of(wallet, request, parsed.ranged, warnings)?;
-    refuse_combinations(text, &wanted, &parsed)?;
+    let takes_keys = wallet.scripts().is_some() && wallet.settings().private_keys_enabled;
+    refuse_combinations(text, &wanted, &parsed, takes_keys)?;
+    let not_added = |error: RpcError| {
+        // The text may hold private keys, which clients tend to log with the error.
+        let shown = parsed.descs.first().filter(|_| parsed.private).map_or(text, String::as_str);
+        RpcError::new(error.code, format!("Could not add descriptor '{shown}': {}", error.message))
+    };
+    if let Some(scripts) = wallet.scripts() {
+        branches.iter().try_for_each(|branch| check_branch(wallet, branch, warnings))?;
+        let request = DescriptorRequest {
+            desc: text.to_owned().into(),
+            timestamp: u64::try_from(timestamp).unwrap_or(1),
+            active: wanted.active,
+            internal: wanted.internal.unwrap_or(false),
+            label: Some(wanted.label),
+            range: Some(range.start..range.end),
+            next_index: Some(range.next),
+        };
+        let done = scripts.import_descriptor(request).await.map_err(not_added)?;
+        warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned()));
+        return Ok(());
+    }
     for (branch, desc) in parsed.descs.iter().enumerate() {
         ensure_expandable(ctx, desc, parsed.ranged).await?;
         if wallet.settings().private_keys_enabled {
-            return Err(RpcError::wallet(
-                "Cannot import descriptor without private keys to a wallet with private keys enabled",
-            ));
+            return Err(RpcError::wallet(NO_PRIVATE_KEYS));
         }
         let import = Import {
             desc: normalized(desc),
@@ -193,17 +226,38 @@ async fn import_one(
             end: range.end,
             next_index: range.next,
         };
-        let done = wallet.import(import).await.map_err(|error| {
-            RpcError::new(error.code, format!("Could not add descriptor '{text}': {}", error.message))
-        })?;
-        if done == Imports::NotActive {
-            warnings.push("Unknown output type, cannot set descriptor to active.".to_owned());
-        }
+        let done = wallet.import(import).await.map_err(not_added)?;
+        warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned()));
     }
     Ok(())
 }
 
-fn refuse_combinations(text: &str, wanted: &Wanted, parsed: &Parsed) -> Result<()> {
+/// Checks that one branch of a descriptor suits the wallet.
+fn check_branch(wallet: &dyn WalletHandle, branch: &DescriptorFacts, warnings: &mut Vec<String>) -> Result<()> {
+    if !branch.expands {
+        return Err(RpcError::wallet(NOT_EXPANDABLE));
+    }
+    warnings.extend(branch.warnings.iter().cloned());
+    if !wallet.settings().private_keys_enabled {
+        return Ok(());
+    }
+    if !branch.has_private_keys {
+        return Err(RpcError::wallet(NO_PRIVATE_KEYS));
+    }
+    if !branch.has_all_private_keys {
+        warnings
+            .push("Not all private keys provided. Some wallet functionality may return unexpected errors".to_owned());
+    }
+    let is_given = |known: &HdKeyView| known.has_private && branch.hd_keys.iter().any(|key| key.xpub == known.xpub);
+    if !branch.has_scripts && select::query(wallet, |ledger| ledger.hd_keys())?.iter().any(is_given) {
+        return Err(RpcError::wallet(
+            "Cannot import an unused() descriptor when its private key is already in the wallet",
+        ));
+    }
+    Ok(())
+}
+
+fn refuse_combinations(text: &str, wanted: &Wanted, parsed: &Parsed, takes_keys: bool) -> Result<()> {
     let bad = |text: &str| Err(RpcError::invalid_parameter(text));
     if wanted.active && !parsed.ranged {
         return bad("Active descriptors must be ranged");
@@ -220,11 +274,10 @@ fn refuse_combinations(text: &str, wanted: &Wanted, parsed: &Parsed) -> Result<(
     if wanted.active && text.starts_with("combo(") {
         return Err(RpcError::wallet("Combo descriptors cannot be set to active"));
     }
-    if parsed.private {
-        // The private keys of no wallet here lie in one place, so none takes one in.
+    if parsed.private && !takes_keys {
         return Err(RpcError::wallet("Cannot import private keys to a wallet with private keys disabled"));
     }
-    if text.starts_with("unused(") {
+    if text.starts_with("unused(") && !takes_keys {
         return Err(RpcError::wallet("Cannot import unused() to wallet without private keys enabled"));
     }
     Ok(())
@@ -290,9 +343,7 @@ fn parse_range(value: &Value) -> Result<(i64, i64)> {
 /// Whether Core can derive a first script; bare ones, which have no address, can be too.
 async fn ensure_expandable(ctx: &Ctx, desc: &str, ranged: bool) -> Result<()> {
     match addresses(ctx, desc, ranged.then_some((0, 0))).await {
-        Err(error) if error.message.contains("without private keys") => Err(RpcError::wallet(
-            "Cannot expand descriptor. Probably because of hardened derivations without private keys provided",
-        )),
+        Err(error) if error.message.contains("without private keys") => Err(RpcError::wallet(NOT_EXPANDABLE)),
         _ => Ok(()),
     }
 }

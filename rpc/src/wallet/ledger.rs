@@ -11,13 +11,13 @@ use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::coins::{Coin, CoinFilter, CoinState as State};
 use tss_wallet::wallet::descriptors::{DescriptorInfo, key_descriptor};
 use tss_wallet::wallet::history::{Category, Entry, Replaceable as Signals};
-use tss_wallet::wallet::keychain::imported::{ImportedScript, Spending};
-use tss_wallet::wallet::keychain::{AddressType, Branch, KeyInfo};
+use tss_wallet::wallet::keychain::imported::{Imported, ImportedScript, Spending};
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyInfo};
 use tss_wallet::wallet::labels::Purpose as BookPurpose;
 
 use super::backend::{
-    Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo, Movement, Purpose,
-    Replaceable, Unspent, UnspentFilter, WalletTx,
+    Balances, BlockRef, BookEntry, CoinState, DescriptorView, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
+    Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 
 impl Ledger for Wallet {
@@ -149,6 +149,53 @@ impl Ledger for Wallet {
         Wallet::descriptors(self).into_iter().map(descriptor).collect()
     }
 
+    fn parent_descs(&self, script: &Script) -> Vec<String> {
+        let generated = self.keys().key_of(script).and_then(|key| self.keys().descriptor(key.chain)).map(str::to_owned);
+        let imported = self.keys().importers(script).into_iter().map(|(owner, _)| owner.stored().desc.clone());
+        generated.into_iter().chain(imported).collect()
+    }
+
+    /// The quorum's own accounts come first, from `pkh` on.
+    fn hd_keys(&self) -> Vec<HdKeyView> {
+        let generated = self.accounts().iter().map(|account| {
+            let chains = Branch::ALL.map(|branch| ChainId::new(account.address_type, branch));
+            let listed = chains.into_iter().filter(|chain| self.is_generated_listed(*chain));
+            let descriptors = listed
+                .filter_map(|chain| Some((self.keys().descriptor(chain)?.to_owned(), self.is_generated_active(chain))));
+            HdKeyView { xpub: account.xpub.to_string(), has_private: true, descriptors: descriptors.collect() }
+        });
+        let mut imported: BTreeMap<&str, HdKeyView> = BTreeMap::new();
+        for owner in self.keys().imported() {
+            for key in owner.keys().into_iter().flat_map(|keys| &keys.hd_keys) {
+                let new = || HdKeyView { xpub: key.xpub.clone(), has_private: false, descriptors: Vec::new() };
+                let view = imported.entry(&key.xpub).or_insert_with(new);
+                view.has_private |= key.has_private;
+                view.descriptors.push((owner.stored().desc.clone(), owner.stored().active.is_some()));
+            }
+        }
+        generated.chain(imported.into_values()).collect()
+    }
+
+    fn imported_key_descriptors(&self) -> Vec<String> {
+        self.keys()
+            .imported()
+            .iter()
+            .filter(|owner| holds_keys(owner))
+            .map(|owner| owner.stored().desc.clone())
+            .collect()
+    }
+
+    fn has_imported_key(&self, script: &Script) -> bool {
+        self.keys().importers(script).iter().any(|(owner, _)| holds_keys(owner))
+    }
+
+    fn signs_alone(&self) -> bool {
+        self.keys()
+            .imported()
+            .iter()
+            .all(|owner| !owner.has_scripts() || owner.keys().is_some_and(|keys| keys.signs_alone))
+    }
+
     fn coin(&self, outpoint: &OutPoint) -> CoinState {
         match self.coin_state(*outpoint) {
             State::UnknownTransaction => CoinState::UnknownTransaction,
@@ -184,6 +231,10 @@ fn coin_filter(filter: &UnspentFilter) -> Option<CoinFilter> {
         scripts: filter.scripts.iter().cloned().collect::<HashSet<_>>(),
         ..CoinFilter::default()
     })
+}
+
+fn holds_keys(imported: &Imported) -> bool {
+    imported.keys().is_some_and(|keys| !keys.dealt.is_empty() || keys.hd_keys.iter().any(|key| key.has_private))
 }
 
 fn unspent(coin: Coin) -> Unspent {

@@ -65,13 +65,20 @@ pub(super) fn recipients(outputs: Vec<Output>, subtract: &Value) -> Result<Vec<R
 /// Applies the options to a request whose recipients and inputs stand already.
 ///
 /// `override_min`: a fee rate of the user's own is not held against the minimum rates.
-pub(super) fn apply(request: &mut SpendRequest, options: &Value, network: Network, override_min: bool) -> Result<()> {
+pub(super) fn apply(
+    wallet: &dyn super::backend::WalletHandle,
+    request: &mut SpendRequest,
+    options: &Value,
+    network: Network,
+    override_min: bool,
+) -> Result<()> {
     // A boolean is what very old callers pass; it means nothing.
     if !options.is_null() && options.as_bool().is_none() {
         params::check_options(options, KNOWN)?;
         apply_checked(request, options, network, override_min)?;
     }
-    request.solving = solving::data(options.member("solving_data"))?;
+    request.solving =
+        solving::data(wallet.scripts().map(|wallet| wallet.engine()).as_deref(), options.member("solving_data"))?;
     for entry in params::given(options, "input_weights", args::arr_of)?.unwrap_or_default() {
         apply_weight(request, entry)?;
     }

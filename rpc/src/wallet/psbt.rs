@@ -328,13 +328,13 @@ fn compact_size(length: usize) -> Vec<u8> {
 }
 
 fn read_map(rest: &mut &[u8]) -> Result<Map, DecodeError> {
-    let mut map = Map::default();
+    let (mut map, mut keys) = (Map::default(), std::collections::HashSet::new());
     loop {
         let key = read_bytes(rest)?;
         if key.is_empty() {
             return Ok(map);
         }
-        if map.pairs.iter().any(|(known, _)| *known == key) {
+        if !keys.insert(key.clone()) {
             return Err(DecodeError::Field("a key comes twice"));
         }
         let value = read_bytes(rest)?;

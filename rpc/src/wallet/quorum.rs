@@ -98,6 +98,8 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
         Some(quorum) => {
             let unready = wallet.unready().await?;
             let info = quorum_value(wallet.name(), quorum, &unready).with_opt("refuses", wallet.refuses().await?);
+            let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
+            let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
             let Some(backup) = wallet.backup_status().await? else { return Ok(info) };
             let info = info.with("last_backup_epoch", or_null(backup.last_epoch));
             Ok(with_warnings(info.with("backup_outdated", backup.warning.is_some()), backup.warning.as_slice()))

@@ -15,7 +15,7 @@ use super::backend::{InputError, PrevOut, PsbtOptions, Result, SighashType, Sign
 use super::params::{self, Forms};
 use super::psbt::{self, Version};
 use super::spending::change_position;
-use super::{options, select};
+use super::{options, select, updating};
 
 /// How much of a script Core shows in an error.
 const SHOWN_SCRIPT_DIGITS: usize = 30;
@@ -117,17 +117,13 @@ pub(super) async fn walletcreatefundedpsbt(ctx: Ctx, args: Args) -> RpcResult {
         ..SpendRequest::default()
     };
     options::input_weights(&mut request, args.get(0), options)?;
-    options::apply(&mut request, options, network, true)?;
+    options::apply(wallet.as_ref(), &mut request, options, network, true)?;
     let version = Version::chosen(args.opt_int::<i32>(6)?.map(i64::from), wallet.as_ref())?;
     let bip32_derivs = args.opt_bool(4)?.unwrap_or(true);
     let funded = wallet.fund(&request).await?;
-    let blank = Psbt::from_unsigned_tx(funded.tx)
-        .map_err(|error| RpcError::internal(format!("the funded transaction makes no PSBT: {error}")))?;
     let update = PsbtOptions { sign: false, sighash: None, bip32_derivs, finalize: true };
-    let filled = wallet.process_psbt(blank, update).await?.psbt;
-    let version = Version::of_new(version, &filled);
     Ok(Value::obj()
-        .with("psbt", psbt::encode(&filled, &version))
+        .with("psbt", updating::funded(wallet.as_ref(), funded.tx, version, update).await?.base64)
         .with("fee", funded.fee)
         .with("changepos", change_position(funded.change_position)))
 }
@@ -135,10 +131,6 @@ pub(super) async fn walletcreatefundedpsbt(ctx: Ctx, args: Args) -> RpcResult {
 pub(super) async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let text = args.str(0)?;
-    let (given, mut version) = match psbt::decode(text) {
-        Ok(decoded) => decoded,
-        Err(error) => return Err(refusal(&ctx, text, &error).await),
-    };
     let options = PsbtOptions {
         sign: args.opt_bool(1)?.unwrap_or(true),
         sighash: params::sighash(args.get(2))?,
@@ -149,15 +141,16 @@ pub(super) async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
         select::ensure_unlocked(wallet.as_ref())?;
     }
     let signs = options.sign && wallet.settings().private_keys_enabled;
-    let processed = wallet.process_psbt(given, PsbtOptions { sign: signs, ..options }).await?;
-    if psbt::has_signatures(&processed.psbt) {
-        version.fix_inputs_and_outputs();
-    }
-    let out = Value::obj().with("psbt", psbt::encode(&processed.psbt, &version)).with("complete", processed.complete);
-    Ok(match processed.tx.filter(|_| processed.complete) {
-        Some(tx) => out.with("hex", serialize_hex(&tx)),
-        None => out,
-    })
+    let options = PsbtOptions { sign: signs, ..options };
+    let updated = match wallet.scripts() {
+        Some(wallet) => wallet.update_psbt(text.to_owned(), options).await?,
+        None => match psbt::decode(text) {
+            Ok((given, version)) => updating::without_engine(wallet.as_ref(), given, version, options).await?,
+            Err(error) => return Err(refusal(&ctx, text, &error).await),
+        },
+    };
+    let out = Value::obj().with("psbt", updated.base64).with("complete", updated.tx.is_some());
+    Ok(out.with_opt("hex", updated.tx.as_ref().map(serialize_hex)))
 }
 
 /// −22 in the words of Core's own reader.

@@ -2,6 +2,7 @@
 
 use bitcoin::hex::FromHex;
 use bitcoin::{PublicKey, ScriptBuf};
+use tss_wallet::wallet::engine::{EngineError, PublicDescriptor, ScriptEngine, Solver};
 use tss_wallet::wallet::solving::SolvingData;
 
 use crate::args;
@@ -13,7 +14,7 @@ use super::backend::Result;
 /// Lengths of a key in hex, compressed and not.
 const KEY_DIGITS: [usize; 2] = [66, 130];
 
-pub(super) fn data(value: &Value) -> Result<SolvingData> {
+pub(super) fn data(engine: Option<&dyn ScriptEngine>, value: &Value) -> Result<SolvingData> {
     if value.is_null() {
         return Ok(SolvingData::default());
     }
@@ -24,10 +25,28 @@ pub(super) fn data(value: &Value) -> Result<SolvingData> {
         ..SolvingData::default()
     };
     for text in each(value, "descriptors", |text| Ok(text.to_owned()))? {
-        data.add_descriptor(&text)
-            .map_err(|why| RpcError::invalid_parameter(format!("Unable to parse descriptor '{text}': {why}")))?;
+        match engine {
+            Some(engine) => add_descriptor(engine, &text, &mut data).map_err(|error| error.message),
+            None => data.add_descriptor(&text),
+        }
+        .map_err(|why| RpcError::invalid_parameter(format!("Unable to parse descriptor '{text}': {why}")))?;
     }
     Ok(data)
+}
+
+/// Adds the keys and scripts of a descriptor's first index.
+fn add_descriptor(
+    engine: &dyn ScriptEngine,
+    text: &str,
+    data: &mut SolvingData,
+) -> std::result::Result<(), EngineError> {
+    for branch in engine.inspect(text)? {
+        let descriptor = PublicDescriptor { text: branch.normalized, cache: Vec::new() };
+        let (keys, scripts) = engine.parts(&Solver::of(descriptor.into(), 0))?;
+        data.keys.extend(keys);
+        data.scripts.extend(scripts);
+    }
+    Ok(())
 }
 
 fn each<T>(value: &Value, name: &str, read: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {

@@ -109,7 +109,7 @@ pub(super) async fn fundrawtransaction(ctx: Ctx, args: Args) -> RpcResult {
         ..SpendRequest::default()
     };
     wallet.synced().await?;
-    options::apply(&mut request, options, network, true)?;
+    options::apply(wallet.as_ref(), &mut request, options, network, true)?;
     let mut funded = wallet.fund(&request).await?;
     // What others have signed stays.
     for before in tx.input.iter().filter(|input| !input.script_sig.is_empty() || !input.witness.is_empty()) {
@@ -149,7 +149,7 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
     };
     options::input_weights(&mut request, options.member("inputs"), &options)?;
     wallet.synced().await?;
-    options::apply(&mut request, &options, network, false)?;
+    options::apply(wallet.as_ref(), &mut request, &options, network, false)?;
     let own =
         select::query(wallet.as_ref(), |ledger| request.inputs.iter().all(|input| is_own(ledger, input.outpoint)))?;
     if own && is_sent_at_once(wallet.as_ref(), &options) {
@@ -168,7 +168,9 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
 pub(super) fn is_sent_at_once(wallet: &dyn WalletHandle, options: &Value) -> bool {
     let is_to_be =
         !options.member("psbt").as_bool().unwrap_or(false) && options.member("add_to_wallet").as_bool().unwrap_or(true);
-    is_to_be && wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok()
+    // A script that needs others' signatures yields a PSBT.
+    let signs_alone = select::query(wallet, |ledger| ledger.signs_alone()).unwrap_or(false);
+    is_to_be && signs_alone && wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok()
 }
 
 /// Whether a coin is the wallet's.
@@ -188,20 +190,18 @@ fn as_wallet_error(error: RpcError) -> RpcError {
 
 /// Core's `FinishTransaction`: signed; sent if it is complete and the options do not say otherwise, shown if not sent.
 pub(super) async fn finish(wallet: &dyn WalletHandle, tx: Transaction, options: &Value) -> RpcResult {
-    let blank = Psbt::from_unsigned_tx(tx)
-        .map_err(|error| RpcError::internal(format!("the funded transaction makes no PSBT: {error}")))?;
     // What a locked wallet cannot sign is handed out unsigned.
     let sign = wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok();
     let update = PsbtOptions { sign, sighash: None, bip32_derivs: true, finalize: true };
-    let processed = wallet.process_psbt(blank, update).await?;
+    let processed = super::updating::funded(wallet, tx, wallet.settings().psbt_version, update).await?;
+    let complete = processed.tx.is_some();
     let want_psbt = options.member("psbt").as_bool().unwrap_or(false);
     let add_to_wallet = options.member("add_to_wallet").as_bool().unwrap_or(true);
     let mut out = Value::obj();
-    if want_psbt || !processed.complete || !add_to_wallet {
-        let version = Version::of_new(wallet.settings().psbt_version, &processed.psbt);
-        out.push("psbt", psbt::encode(&processed.psbt, &version));
+    if want_psbt || !complete || !add_to_wallet {
+        out.push("psbt", processed.base64);
     }
-    if let Some(tx) = processed.tx.filter(|_| processed.complete) {
+    if let Some(tx) = processed.tx {
         out.push("txid", tx.compute_txid());
         if add_to_wallet && !want_psbt {
             wallet.commit(tx, &SendNote::default()).await?;
@@ -209,7 +209,7 @@ pub(super) async fn finish(wallet: &dyn WalletHandle, tx: Transaction, options: 
             out.push("hex", serialize_hex(&tx));
         }
     }
-    out.push("complete", processed.complete);
+    out.push("complete", complete);
     Ok(out)
 }
 

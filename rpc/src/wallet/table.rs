@@ -433,19 +433,19 @@ const KEYS: &[Method] = &[
     Method::wallet(
         "importdescriptors",
         &[Arg::req("requests", Kind::Arr).oneline("requests")],
-        "Adds public descriptors to a watch-only wallet.",
+        "Imports descriptors. Their private keys are dealt to the quorum.",
         local!(importing::importdescriptors),
     ),
     Method::wallet(
         "createwalletdescriptor",
         &[Arg::req("type", Kind::Str), Arg::opt("options", Kind::NamedObj).inner(options::CREATEWALLETDESCRIPTOR)],
-        "Not available: a threshold wallet has descriptors for every address type from the start.",
+        "Activates the descriptors of an address type for one of the wallet's HD keys.",
         local!(descriptors::createwalletdescriptor),
     ),
     Method::wallet(
         "addhdkey",
         &[Arg::opt("hdkey", Kind::Str)],
-        "Not available: a threshold wallet never holds a private key.",
+        "Deals the standard accounts of an HD key to the quorum, for createwalletdescriptor.",
         local!(descriptors::addhdkey),
     ),
     Method::wallet(

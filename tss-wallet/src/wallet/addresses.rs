@@ -82,10 +82,10 @@ impl Wallet {
 
     /// Addresses ready to be handed out, over the four address types.
     pub fn keypool_size(&self, branch: Branch) -> u32 {
-        if self.keys.is_watching() {
-            return self.imported_ahead(branch.is_change());
-        }
-        AddressType::ALL.into_iter().map(|kind| self.pool.available(ChainId::new(kind, branch))).sum()
+        let chains = AddressType::ALL.into_iter().map(|kind| ChainId::new(kind, branch));
+        let generated: u32 =
+            chains.filter(|chain| self.is_generated_active(*chain)).map(|chain| self.pool.available(chain)).sum();
+        generated.saturating_add(self.imported_ahead(branch.is_change()))
     }
 
     fn take(&mut self, chain: ChainId) -> Result<Reserved, AddressError> {

@@ -36,7 +36,8 @@ pub fn with_checksum(desc: String) -> String {
     }
 }
 
-fn wrap(address_type: AddressType, key: &str) -> String {
+/// The descriptor of an address type for one key expression, with its checksum.
+pub fn single_key_descriptor(address_type: AddressType, key: &str) -> String {
     with_checksum(match address_type {
         AddressType::Legacy => format!("pkh({key})"),
         AddressType::P2shSegwit => format!("sh(wpkh({key}))"),
@@ -48,7 +49,7 @@ fn wrap(address_type: AddressType, key: &str) -> String {
 /// The ranged descriptor of one branch of an account: `wpkh([fp/84/1/0]tpub…/0/*)#…`.
 pub fn branch_descriptor(account: &AccountXpub, branch: super::keychain::Branch) -> String {
     let origin = format!("[{}/{}]", account.fingerprint, account.path);
-    wrap(account.address_type, &format!("{origin}{}/{}/*", account.xpub, branch.number()))
+    single_key_descriptor(account.address_type, &format!("{origin}{}/{}/*", account.xpub, branch.number()))
 }
 
 /// The descriptor of one key: `wpkh([fp/84/1/0/0/5]03…)#…`.
@@ -58,7 +59,7 @@ pub fn key_descriptor(key: &KeyInfo) -> String {
         AddressType::Bech32m => key.internal_key().to_string(),
         _ => key.public_key.to_string(),
     };
-    wrap(key.address_type(), &format!("{origin}{shown}"))
+    single_key_descriptor(key.address_type(), &format!("{origin}{shown}"))
 }
 
 impl Wallet {
@@ -70,13 +71,14 @@ impl Wallet {
     /// The eight descriptors of the wallet, or those imported, ordered by their text as Core orders them.
     pub fn descriptors(&self) -> Vec<DescriptorInfo> {
         let mut rows: Vec<DescriptorInfo> = ChainId::all()
+            .filter(|chain| self.is_generated_listed(*chain))
             .filter_map(|chain| {
                 let desc = self.keys.descriptor(chain)?.to_owned();
                 let end = self.pool.shown_end(chain, self.options.keypool_size);
                 Some(DescriptorInfo {
                     desc,
                     timestamp: self.meta.created,
-                    active: true,
+                    active: self.is_generated_active(chain),
                     internal: chain.branch.is_change(),
                     range: Some((0, end.saturating_sub(1))),
                     next_index: self.pool.next_index(chain),

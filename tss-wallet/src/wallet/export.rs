@@ -3,6 +3,7 @@
 //! What others import of it derives the addresses that the quorum hands out. Source: Core's `wallet/export.cpp`.
 
 use super::imports::{Import, ImportFailure};
+use super::keychain::described::DescriptorKeys;
 use super::keychain::imported::Scripts;
 use super::storage::{Durability, Storage, Table, Write};
 use super::{Kind, Wallet, WalletError, WalletParams};
@@ -33,7 +34,8 @@ impl Wallet {
             avoid_reuse: self.meta.avoid_reuse,
             kind: Kind { watch_only: true, blank: self.kind.blank },
         };
-        let mut copy = Self::create(params, self.options, self.stored_tip(), storage)?;
+        let mut copy =
+            Self::create_with(params, self.options, self.stored_tip(), storage, self.keys.engine().cloned())?;
         for found in descriptors {
             let known = self.keys.imported().iter().find(|imported| imported.stored().desc == found.desc);
             let scripts = known.map_or_else(
@@ -41,18 +43,24 @@ impl Wallet {
                 |imported| imported.stored().scripts.clone(),
             );
             let (start, last) = found.range.unwrap_or((0, 0));
-            copy.import(Import {
-                desc: found.desc,
-                scripts,
-                timestamp: found.timestamp,
-                active: found.active,
-                internal: found.internal,
-                label: String::new(),
-                ranged: found.range.is_some(),
-                start,
-                end: last.saturating_add(1),
-                next_index: found.next_index,
-            })?;
+            let cached = known.and_then(|imported| imported.keys()).map(|keys| (keys.cache.clone(), keys.cache_end));
+            let (cache, cache_end) = cached.unwrap_or_default();
+            let keys = DescriptorKeys { cache, cache_end, ..DescriptorKeys::default() };
+            copy.import_with_keys(
+                Import {
+                    desc: found.desc,
+                    scripts,
+                    timestamp: found.timestamp,
+                    active: found.active,
+                    internal: found.internal,
+                    label: String::new(),
+                    ranged: found.range.is_some(),
+                    start,
+                    end: last.saturating_add(1),
+                    next_index: found.next_index,
+                },
+                keys,
+            )?;
         }
         let mut writes = Vec::new();
         for table in [Table::Tx, Table::Label, Table::Lock] {

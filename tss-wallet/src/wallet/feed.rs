@@ -332,14 +332,14 @@ impl Wallet {
     fn mark_seen_scripts(&mut self, tx: &Transaction) -> Result<Vec<Write>, StorageError> {
         let mut writes = Vec::new();
         for output in &tx.output {
-            let key = match self.keys.script_id(&output.script_pubkey) {
-                Some(ScriptId::Key(key)) => key,
-                Some(ScriptId::Imported { descriptor, index }) => {
-                    writes.extend(self.mark_imported(descriptor, index)?);
-                    continue;
+            let mut generated = None;
+            for id in self.keys.script_ids(&output.script_pubkey) {
+                match id {
+                    ScriptId::Key(key) => generated = Some(key),
+                    ScriptId::Imported { descriptor, index } => writes.extend(self.mark_imported(descriptor, index)?),
                 }
-                None => continue,
-            };
+            }
+            let Some(key) = generated else { continue };
             let before = self.pool.used_end(key.chain);
             let fresh = self.pool.seen(key.chain, key.index);
             if key.chain.branch == Branch::External {

@@ -1,4 +1,4 @@
-//! Importing public descriptors into a wallet that has no quorum, and handing out addresses from them.
+//! Importing descriptors, and handing out addresses from them.
 //!
 //! The caller has had Core's parser read the descriptor. A descriptor that is known already is updated; its range may
 //! only grow. What is imported is on the disk before the call returns; finding its transactions is the rescan's.
@@ -6,13 +6,18 @@
 
 use bitcoin::{Address, ScriptBuf};
 
-use super::keychain::AddressType;
-use super::keychain::imported::{ImportError, Imported, Scripts, StoredDescriptor};
+use super::keychain::described::DescriptorKeys;
+use super::keychain::imported::{ImportError, Imported, ScriptId, Scripts, StoredDescriptor};
+use super::keychain::{AddressType, Branch, ChainId};
 use super::labels::Purpose;
 use super::storage::{Durability, StorageError, Table, Write};
 use super::{CORRUPT_META, Wallet};
 
 pub(super) const DESCRIPTOR_PREFIX: &[u8] = b"descriptor/";
+/// The rows of [`DescriptorKeys`], by the same numbers.
+const KEYS_PREFIX: &[u8] = b"descriptor-keys/";
+/// The time from which the chain has yet to be scanned for adopted descriptors.
+const RESCAN_KEY: &[u8] = b"rescan-owed";
 const CORRUPT: StorageError = StorageError::Corrupt { what: "descriptor" };
 
 /// What is asked for with one descriptor.
@@ -53,7 +58,67 @@ pub enum Imports {
 impl Wallet {
     /// Takes in one descriptor. Ask for [`Wallet::look_again`] and a rescan afterwards.
     pub fn import(&mut self, request: Import) -> Result<Imports, ImportFailure> {
-        let mut imported = Imported::new(StoredDescriptor {
+        self.import_with_keys(request, DescriptorKeys::default())
+    }
+
+    /// The imported descriptor with this text.
+    pub fn imported(&self, desc: &str) -> Option<&Imported> {
+        self.keys.imported().iter().find(|imported| imported.stored().desc == desc)
+    }
+
+    /// Whether the wallet has any descriptor to list.
+    pub fn has_descriptors(&self) -> bool {
+        !self.keys.imported().is_empty() || ChainId::all().any(|chain| self.is_generated_listed(chain))
+    }
+
+    /// Checks that an import does not shrink the range of a known descriptor.
+    pub fn check_import(&self, request: &Import) -> Result<(), ImportError> {
+        match self.imported(&request.desc).map(Imported::stored) {
+            Some(before) if before.ranged && (request.start > before.start || request.end < before.end) => {
+                Err(ImportError::Range { start: before.start, last: before.end.saturating_sub(1) })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes in a descriptor that another member has imported, keeping any local state of it. The rescan that it needs is
+    /// recorded first: see [`Self::rescan_owed`].
+    pub fn adopt_import(&mut self, mut request: Import, keys: DescriptorKeys) -> Result<(), ImportFailure> {
+        if let Some(known) = self.imported(&request.desc).map(Imported::stored) {
+            (request.start, request.end) = (request.start.min(known.start), request.end.max(known.end));
+            (request.next_index, request.active) = (known.next_index, known.active.is_some());
+            request.internal = known.active.is_none_or(|(_, change)| change);
+        }
+        let since = self.rescan_owed()?.unwrap_or(u64::MAX).min(request.timestamp);
+        let owed = Write { table: Table::Meta, key: RESCAN_KEY.to_vec(), value: Some(since.to_be_bytes().to_vec()) };
+        self.store_changes(vec![owed], Durability::Promise)?;
+        self.import_with_keys(request, keys)?;
+        self.look_again();
+        Ok(())
+    }
+
+    /// The time from which the chain has yet to be scanned for adopted descriptors.
+    pub fn rescan_owed(&self) -> Result<Option<u64>, StorageError> {
+        let row = self.storage.rows(Table::Meta)?.into_iter().find(|(key, _)| key == RESCAN_KEY);
+        row.map(|(_, value)| value.try_into().map(u64::from_be_bytes).map_err(|_| CORRUPT)).transpose()
+    }
+
+    /// Records that the rescan of [`Self::rescan_owed`] is done.
+    pub fn rescan_paid(&mut self) -> Result<(), StorageError> {
+        self.store_changes(
+            vec![Write { table: Table::Meta, key: RESCAN_KEY.to_vec(), value: None }],
+            Durability::Promise,
+        )
+    }
+
+    /// Like [`Self::import`], for a descriptor whose private keys the quorum holds.
+    pub fn import_with_keys(&mut self, request: Import, keys: DescriptorKeys) -> Result<Imports, ImportFailure> {
+        self.check_import(&request)?;
+        let known = self.keys.imported().iter().position(|other| other.stored().desc == request.desc);
+        let before = known.and_then(|number| self.keys.imported().get(number));
+        let mut all_keys = before.and_then(Imported::keys).cloned().unwrap_or_default();
+        all_keys.merge(keys);
+        let stored = StoredDescriptor {
             desc: request.desc,
             scripts: request.scripts,
             timestamp: request.timestamp,
@@ -61,15 +126,11 @@ impl Wallet {
             start: request.start,
             end: request.end,
             next_index: request.next_index,
-            active: None,
-        })?;
-        let known = self.keys.imported().iter().position(|other| other.stored().desc == imported.stored().desc);
-        if let Some(before) = known.and_then(|number| self.keys.imported().get(number)).map(Imported::stored) {
-            if before.ranged && (imported.stored().start > before.start || imported.stored().end < before.end) {
-                return Err(ImportError::Range { start: before.start, last: before.end.saturating_sub(1) }.into());
-            }
-            imported.stored.active = before.active;
-        }
+            active: before.and_then(|before| before.stored().active),
+        };
+        let keys_value = postcard::to_stdvec(&all_keys).map_err(|_| CORRUPT)?;
+        let keys_value = (all_keys != DescriptorKeys::default()).then_some(keys_value);
+        let mut imported = Imported::new(&self.keys, stored, all_keys)?;
         imported.extend(self.options.keypool_size);
         let kind = imported.output_type();
         imported.stored.active = match kind {
@@ -77,7 +138,8 @@ impl Wallet {
             // An inactive import ends what was active on its side.
             _ => imported.stored.active.filter(|side| *side != (kind.unwrap_or(side.0), request.internal)),
         };
-        let mut changed = self.displace(imported.stored.active, known);
+        let active = imported.stored.active;
+        let mut changed = self.displace(active, known);
         let labelled: Vec<ScriptBuf> =
             if request.ranged || request.internal { Vec::new() } else { self.label_scripts(&imported) };
         let number = match known {
@@ -96,6 +158,11 @@ impl Wallet {
         self.keys.top_up(usize::MAX);
         changed.push(number);
         let mut writes = changed.iter().map(|number| self.descriptor_row(*number)).collect::<Result<Vec<_>, _>>()?;
+        writes.push(Write { table: Table::Meta, key: row_key(KEYS_PREFIX, number)?, value: keys_value });
+        if let Some((kind, change)) = active.filter(|_| !self.keys.is_watching()) {
+            self.inactive.insert(chain_of(kind, change));
+            writes.push(self.inactive_row()?);
+        }
         for script in labelled {
             self.book.set(&script, &request.label, Some(Purpose::Receive));
             writes.push(self.book.row(&script)?);
@@ -107,7 +174,7 @@ impl Wallet {
     }
 
     /// Another descriptor takes the place of the one that was active.
-    fn displace(&mut self, active: Option<(AddressType, bool)>, by: Option<usize>) -> Vec<usize> {
+    pub(super) fn displace(&mut self, active: Option<(AddressType, bool)>, by: Option<usize>) -> Vec<usize> {
         let mut changed = Vec::new();
         for (number, imported) in self.keys.imported_mut().iter_mut().enumerate() {
             if active.is_some() && imported.stored.active == active && Some(number) != by {
@@ -133,12 +200,12 @@ impl Wallet {
 
     /// Whether an address could be handed out at all.
     pub fn can_hand_out(&self, change: bool) -> bool {
-        !self.keys.is_watching() || AddressType::ALL.iter().any(|kind| self.keys.active_import(*kind, change).is_some())
+        AddressType::ALL.iter().any(|kind| self.hands_out(*kind, change))
     }
 
     /// Whether addresses of a type can be handed out.
     pub fn hands_out(&self, kind: AddressType, change: bool) -> bool {
-        !self.keys.is_watching() || self.keys.active_import(kind, change).is_some()
+        self.is_generated_active(chain_of(kind, change)) || self.keys.active_import(kind, change).is_some()
     }
 
     /// Scripts of active descriptors that are watched and not handed out.
@@ -179,6 +246,29 @@ impl Wallet {
         Ok(Some(script))
     }
 
+    /// Puts back the change script that [`Self::take_imported`] gave last, if no transaction pays it. Returns its type.
+    pub fn return_imported_change(&mut self, script: &bitcoin::Script) -> Option<AddressType> {
+        let ScriptId::Imported { descriptor, index } = self.keys.script_id(script)? else { return None };
+        let is_paid = self.has_been_paid(script);
+        let stored = &mut self.keys.imported_mut().get_mut(usize::try_from(descriptor).ok()?)?.stored;
+        let (kind, _) = stored.active.filter(|(_, change)| *change && !is_paid && stored.next_index == index + 1)?;
+        stored.next_index = index;
+        Some(kind)
+    }
+
+    /// Watches at least `size` scripts beyond the next index of each active descriptor.
+    pub fn extend_imported(&mut self, size: u32) -> Result<(), StorageError> {
+        let mut changed = Vec::new();
+        for (number, imported) in self.keys.imported_mut().iter_mut().enumerate() {
+            if imported.stored.active.is_some() {
+                imported.extend(size);
+                changed.push(number);
+            }
+        }
+        let writes = changed.into_iter().map(|number| self.descriptor_row(number)).collect::<Result<_, _>>()?;
+        self.store_changes(writes, Durability::Promise)
+    }
+
     /// An index was handed out or seen: the next one follows it.
     fn imported_used(&mut self, number: usize, index: u32) -> Result<Vec<Write>, StorageError> {
         let keypool = self.options.keypool_size;
@@ -200,9 +290,10 @@ impl Wallet {
         let (first, active) = (stored.next_index, stored.active);
         let mut writes = self.imported_used(number, index)?;
         if active.is_some_and(|(_, change)| !change) {
-            for index in first..=index {
-                let script = self.keys.imported().get(number).and_then(|imported| imported.script_at(index));
-                if let Some(script) = script.filter(|script| self.book.entry(script).is_none()) {
+            let used =
+                self.keys.imported().get(number).map(|imported| imported.scripts_in(first..index.saturating_add(1)));
+            for script in used.unwrap_or_default().concat() {
+                if self.book.entry(&script).is_none() {
                     self.book.set(&script, "", Some(Purpose::Receive));
                     writes.push(self.book.row(&script)?);
                 }
@@ -212,7 +303,7 @@ impl Wallet {
     }
 
     pub(super) fn descriptor_row(&self, number: usize) -> Result<Write, StorageError> {
-        let key = [DESCRIPTOR_PREFIX, &u32::try_from(number).map_err(|_| CORRUPT)?.to_be_bytes()].concat();
+        let key = row_key(DESCRIPTOR_PREFIX, number)?;
         let stored = self.keys.imported().get(number).ok_or(CORRUPT)?.stored();
         let value = postcard::to_stdvec(stored).map_err(|_| CORRUPT_META)?;
         Ok(Write { table: Table::Meta, key, value: Some(value) })
@@ -223,7 +314,10 @@ impl Wallet {
         for (key, value) in rows {
             if key.starts_with(DESCRIPTOR_PREFIX) {
                 let stored: StoredDescriptor = postcard::from_bytes(value).map_err(|_| CORRUPT)?;
-                self.keys.push_imported(stored).map_err(|_| CORRUPT)?;
+                let keys_key = row_key(KEYS_PREFIX, self.keys.imported().len())?;
+                let keys = rows.binary_search_by(|(key, _)| key.cmp(&keys_key)).ok().and_then(|at| rows.get(at));
+                let keys = keys.map(|(_, value)| postcard::from_bytes(value)).transpose().map_err(|_| CORRUPT)?;
+                self.keys.push_imported(stored, keys.unwrap_or_default()).map_err(|_| CORRUPT)?;
             }
         }
         let keypool = self.options.keypool_size;
@@ -232,4 +326,12 @@ impl Wallet {
         }
         Ok(())
     }
+}
+
+fn row_key(prefix: &[u8], number: usize) -> Result<Vec<u8>, StorageError> {
+    Ok([prefix, &u32::try_from(number).map_err(|_| CORRUPT)?.to_be_bytes()].concat())
+}
+
+fn chain_of(kind: AddressType, change: bool) -> ChainId {
+    ChainId::new(kind, if change { Branch::Change } else { Branch::External })
 }

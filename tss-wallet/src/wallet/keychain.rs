@@ -6,6 +6,7 @@
 //! what was derived is kept ([`stored`]).
 //! Source: BIP32, BIP44, BIP49, BIP84, BIP86.
 
+pub mod described;
 pub mod imported;
 mod lookahead;
 mod recent;
@@ -22,6 +23,7 @@ use bitcoin::{Address, CompressedPublicKey, Network, Script, ScriptBuf};
 use secp256k1::SECP256K1;
 use serde::{Deserialize, Serialize};
 
+use self::described::EngineIndex;
 use self::imported::{Imported, ScriptId};
 use self::lookahead::{Lookahead, row_start};
 use self::recent::RecentKeys;
@@ -276,6 +278,7 @@ pub struct Keychains {
     chains: Vec<Chain>,
     scripts: SpkTxOutIndex<ScriptId>,
     imported: Vec<Imported>,
+    index: EngineIndex,
     recent: Arc<RecentKeys>,
     lookahead: Lookahead,
 }
@@ -312,6 +315,7 @@ impl Keychains {
             chains,
             scripts: SpkTxOutIndex::default(),
             imported: Vec::new(),
+            index: EngineIndex::default(),
             recent: Arc::default(),
             lookahead: Lookahead::default(),
         })

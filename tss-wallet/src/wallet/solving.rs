@@ -9,7 +9,9 @@ use miniscript::descriptor::{DefiniteDescriptorKey, Descriptor, DescriptorPublic
 use miniscript::{Legacy, Miniscript, Segwitv0};
 use secp256k1::SECP256K1;
 
+use super::engine::{ScriptEngine, Solver};
 use super::keychain::AddressType;
+use super::keychain::described::spending_of;
 use super::keychain::imported::{BARE_INPUT_WEIGHT, Spending};
 
 /// Push of the longest signature.
@@ -36,6 +38,13 @@ impl SolvingData {
     /// What spending a script takes; none where that cannot be known.
     pub fn spending(&self, script: &Script) -> Option<Spending> {
         self.by_descriptor(script).or_else(|| self.by_parts(script))
+    }
+
+    /// Like [`Self::spending`], by the engine if there is one.
+    pub(super) fn spending_with(&self, engine: Option<&dyn ScriptEngine>, script: &Script) -> Option<Spending> {
+        let Some(engine) = engine else { return self.spending(script) };
+        let solver = Solver { descriptors: Vec::new(), keys: self.keys.clone(), scripts: self.scripts.clone() };
+        self.by_descriptor(script).or_else(|| spending_of(&engine.solve(&solver, script, false).ok()?, script))
     }
 
     fn by_descriptor(&self, script: &Script) -> Option<Spending> {

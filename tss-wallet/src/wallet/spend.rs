@@ -140,7 +140,7 @@ impl Wallet {
         let mut imported = None;
         let (script, fresh, missing) = match &params.change.script {
             Some(script) => (script.clone(), None, None),
-            None if self.keys.is_watching() => {
+            None if !self.is_generated_active(ChainId::new(self.change_type(params), Branch::Change)) => {
                 let kind = self.change_type(params);
                 match self.peek_imported(kind, true) {
                     Some(script) => {
@@ -206,7 +206,9 @@ impl Wallet {
                 None => SpendError::PresetNotFound(preset.outpoint),
             })?;
             let spending = self.keys.spending(&prevout.script_pubkey);
-            let spending = spending.or_else(|| params.solving.spending(&prevout.script_pubkey));
+            let spending = spending.or_else(|| {
+                params.solving.spending_with(self.keys.engine().map(AsRef::as_ref), &prevout.script_pubkey)
+            });
             let taproot = prevout.script_pubkey.is_p2tr().then(|| input_weight(AddressType::Bech32m));
             let weight = preset.weight.map(Weight::to_wu).or(spending.map(|spending| spending.weight)).or(taproot);
             let weight = weight.ok_or(SpendError::InputNotSolvable(preset.outpoint))?;

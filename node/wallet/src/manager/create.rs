@@ -84,7 +84,7 @@ impl Creator<'_> {
         let name = request.name.as_str();
         self.check_request(request)?;
         let _reservation = self.registry.reserve(name)?;
-        let has_no_keys = request.disable_private_keys || request.blank;
+        let has_no_keys = self.has_no_quorum(request);
         let networked = self.member.core().filter(|_| !has_no_keys && self.member.is_networked());
         // A networked key generation reserves the directory itself.
         let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(None) };
@@ -169,12 +169,19 @@ impl Creator<'_> {
         Ok(LoadOutcome { name: name.to_owned(), warnings })
     }
 
+    /// A blank wallet gets a quorum, to deal imported keys to, if this node can make one.
+    fn has_no_quorum(&self, request: &CreateWallet) -> bool {
+        let is_allowed = self.chain.network() != Network::Bitcoin || self.options.experimental_tss;
+        let has_cosigners = self.member.is_networked() || self.options.devquorum.is_some();
+        request.disable_private_keys || (request.blank && !(is_allowed && has_cosigners))
+    }
+
     fn check_request(&self, request: &CreateWallet) -> Result<(), CreateError> {
         if request.name.is_empty() {
             return Err(CreateError::EmptyName);
         }
         check_name(self.options, &request.name)?;
-        let networked = !request.disable_private_keys && !request.blank && self.member.is_networked();
+        let networked = !self.has_no_quorum(request) && self.member.is_networked();
         if networked {
             check_shared_name(&request.name)?;
         }
@@ -182,11 +189,11 @@ impl Creator<'_> {
             if request.disable_private_keys {
                 return Err(CreateError::PassphraseForWatchOnly);
             }
-            if request.blank {
+            if self.has_no_quorum(request) {
                 return Err(CreateError::PassphraseForBlank);
             }
         }
-        if request.disable_private_keys || request.blank {
+        if self.has_no_quorum(request) {
             return Ok(());
         }
         if self.chain.network() == Network::Bitcoin && !self.options.experimental_tss {

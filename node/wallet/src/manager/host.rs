@@ -11,9 +11,12 @@ use keyless_cosigner::{EpochState, Host};
 use tss_wallet::{WalletDb, WalletId};
 
 use crate::backup::last_backup;
+use crate::imports::record;
 use crate::manager::WalletManager;
 use crate::payments::idempotent::find_claimed;
 use crate::quorum::{Keys, Quorum};
+use bitcoin::secp256k1::PublicKey;
+use tss_wallet::keys::ImportRecord;
 
 #[async_trait(?Send)]
 impl Host for WalletManager {
@@ -37,9 +40,15 @@ impl Host for WalletManager {
 
     fn share_renewed(&self, wallet: WalletId) {
         // Fetching the current keys also drops the previous epoch's share from memory.
-        if let Some(keys) = self.registry.by_id(wallet).and_then(|loaded| loaded.keys()) {
+        let Some(loaded) = self.registry.by_id(wallet) else { return };
+        if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.share_state);
         }
+        loaded.importer.adopt_in_background();
+    }
+
+    fn describe_import(&self, keys: &[PublicKey], records: &[ImportRecord]) -> Result<String, String> {
+        record::describe(self.node.chain.scripts().as_ref(), keys, records)
     }
 
     fn name_is_free(&self, name: &str) -> bool {

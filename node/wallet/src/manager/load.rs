@@ -283,7 +283,6 @@ impl Loader<'_> {
         params.accounts = accounts.to_vec();
         params.birth_time = facts.birth_time;
         params.avoid_reuse = facts.avoid_reuse;
-        params.kind = Kind::default();
         Ok((params, facts.birth_height.min(self.node.chain.tip().height)))
     }
 
@@ -305,11 +304,13 @@ impl Loader<'_> {
             spend_zero_conf_change: self.node.options.spend_zero_conf_change,
         };
         let wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
-            Wallet::load(storage, options).map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
+            Wallet::load_with(storage, options, Some(self.node.chain.scripts()))
+                .map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
         } else {
             let (params, height) = self.ledger_params(name, keys.as_ref(), request)?;
             let tip = self.node.chain.active_hash(height).map(|hash| BlockId { height, hash });
-            Wallet::create(params, options, tip, storage).map_err(DatabaseError::from)?
+            Wallet::create_with(params, options, tip, storage, Some(self.node.chain.scripts()))
+                .map_err(DatabaseError::from)?
         };
         last_version::update(&db, name, &self.node.options.client_version).map_err(DatabaseError::from)?;
         let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
@@ -345,6 +346,7 @@ impl Loader<'_> {
             return Err(error);
         }
         loaded.gossip.request_missed();
+        loaded.importer.adopt_in_background();
         if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.share_state);
         }
@@ -374,7 +376,11 @@ impl Loader<'_> {
         let Some(lowest) = self.node.chain.prune_height() else { return true };
         let is_kept_after = |height: u32| height.saturating_add(1) >= lowest;
         // A ledger left by an earlier membership resumes from its last block.
-        let known = || Wallet::load(Box::new(Arc::clone(earlier?)), LedgerOptions::default()).ok()?.best_block();
+        let known = || {
+            Wallet::load_with(Box::new(Arc::clone(earlier?)), LedgerOptions::default(), Some(self.node.chain.scripts()))
+                .ok()?
+                .best_block()
+        };
         is_kept_after(birth_height) || known().is_some_and(|block| is_kept_after(block.height))
     }
 

@@ -47,8 +47,6 @@ pub enum FundingError {
     /// The pool has no change address, and `cause` says why it could not be refilled.
     #[error("{error}. {cause}")]
     ChangeNotLeased { error: Box<FundingError>, cause: Box<PoolError> },
-    #[error("Signing transaction failed")]
-    Unsignable,
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
@@ -218,6 +216,11 @@ pub(crate) fn draft(
     if let Some(change) = &first.change {
         wallet.return_change_address(change).map_err(DatabaseError::from)?;
     }
+    let imported = |draft: &Draft| {
+        let output = draft.tx.output.get(draft.change_position.filter(|_| params.change.script.is_none())?)?;
+        draft.change.is_none().then(|| output.script_pubkey.clone())
+    };
+    let imported_kind = imported(&first).and_then(|script| wallet.return_imported_change(&script));
     let grouped = SpendParams { avoid_partial_spends: true, ..params.clone() };
     let second = make(wallet, &grouped);
     let chosen = second.as_ref().is_ok_and(|second| second.fee <= first.fee + max_extra);
@@ -233,6 +236,12 @@ pub(crate) fn draft(
     match second {
         Ok(second) if chosen => Ok(second),
         other => {
+            if let Some(script) = other.as_ref().ok().and_then(imported) {
+                wallet.return_imported_change(&script);
+            }
+            if let Some(kind) = imported_kind {
+                wallet.take_imported(kind, true, None).map_err(DatabaseError::from)?;
+            }
             let taken = other.ok().and_then(|second| second.change);
             match (&first.change, taken) {
                 (None, Some(unused)) => wallet.return_change_address(&unused).map_err(DatabaseError::from)?,

@@ -224,7 +224,7 @@ impl Payer {
             self.funder.with_change(params, || self.draft_and_reserve(params, reservation.id, terms.coins)).await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
-        let sign = async || self.sign_and_commit(&draft.tx, coins, &items, note, terms).await;
+        let sign = async || self.sign_and_commit(&draft.tx, coins, items.as_deref(), note, terms).await;
         // A payment with an idempotency key or with caller-chosen coins already conflicts with its earlier attempts.
         let result = if terms.coins == CoinChoice::Caller || terms.idempotency_key.is_some() {
             sign().await
@@ -249,7 +249,7 @@ impl Payer {
         params: &SpendParams,
         reservation: ClaimId,
         coins: CoinChoice,
-    ) -> Result<(Draft, Vec<SigningItem>), FundingError> {
+    ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
         let mut wallet = self.ledger.lock();
         let mut params = Cow::Borrowed(params);
         // A fee bump is not a new payment and need not conflict with partially signed ones.
@@ -261,7 +261,7 @@ impl Payer {
             }
         }
         let draft = draft(&mut wallet, &params, self.options.max_aps_fee)?;
-        let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT).ok_or(FundingError::Unsignable)?;
+        let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.claim(&draft.outpoints(), reservation) {
             if let Some(change) = &draft.change {
                 wallet.return_change_address(change).map_err(DatabaseError::from)?;
@@ -288,14 +288,14 @@ impl Payer {
             let coins = inputs.iter().map(|coin| wallet.ledger().coin(*coin, wallet.keys()).cloned());
             let coins = coins.collect::<Option<Vec<TxOut>>>();
             let items = wallet.signing_items(tx, SighashChoice::DEFAULT);
-            let both = coins.zip(items).ok_or(PaymentError::Unsignable)?;
+            let both = (coins.ok_or(PaymentError::Unsignable)?, items);
             wallet.claim(&inputs, reservation.id)?;
             both
         };
         let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
         let deadline = Instant::now() + self.options.signing_timeout;
         let signed = loop {
-            let result = self.sign_and_commit(tx, coins.clone(), &items, &LedgerNote::default(), terms).await;
+            let result = self.sign_and_commit(tx, coins.clone(), items.as_deref(), &LedgerNote::default(), terms).await;
             match result.as_ref().err().and_then(PaymentError::contested_coin) {
                 // The other payment that uses the coin will soon finish or have to release it.
                 Some(coin) if Instant::now() < deadline && self.ledger.spender(&coin).is_none() => {
@@ -308,18 +308,24 @@ impl Payer {
         Ok(signed.compute_txid())
     }
 
+    /// `items` is set if all inputs belong to generated keys.
     async fn sign_and_commit(
         &self,
         tx: &Transaction,
         coins: Vec<TxOut>,
-        items: &[SigningItem],
+        items: Option<&[SigningItem]>,
         note: &LedgerNote,
         terms: Terms<'_>,
     ) -> Result<Transaction, PaymentError> {
         let coins: Vec<_> = coins.into_iter().map(Some).collect();
-        let signatures = self.signer.quorum_sign(tx, &coins, items, &[], terms).await?;
-        let mut tx = tx.clone();
-        apply_signatures(&mut tx, items, &signatures)?;
+        let tx = if let Some(items) = items {
+            let mut signed = tx.clone();
+            apply_signatures(&mut signed, items, &self.signer.sign_items(tx, &coins, items, terms).await?)?;
+            signed
+        } else {
+            let signed = self.signer.sign_transaction(tx, &coins, SighashChoice::DEFAULT.byte(), terms).await?;
+            signed.complete().then_some(signed.tx).ok_or(PaymentError::Unsignable)?
+        };
         if let Some(original) = note.replaces {
             // Check the original again: its state may have changed during a wait for operator approval.
             let wallet = self.ledger.lock();

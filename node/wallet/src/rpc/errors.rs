@@ -4,7 +4,6 @@ use keyless_cosigner::QuorumError;
 use keyless_rpc::error::{RpcError, code};
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
-use tss_wallet::wallet::psbt::PsbtError;
 
 use crate::address_pool::PoolError;
 use crate::backup::{BackupError, ExportError};
@@ -69,6 +68,7 @@ into_rpc_error!(
     RescanError,
     RestoreError,
     SignError,
+    SigningError,
     UnloadError,
     WithStaleNote<BumpError>,
     WithStaleNote<PaymentError>,
@@ -133,16 +133,6 @@ impl Code for QuorumError {
     }
 }
 
-impl Code for PsbtError {
-    fn code(&self) -> i32 {
-        match self {
-            Self::SighashMismatch => code::RPC_DESERIALIZATION_ERROR,
-            Self::MissingInputs => code::RPC_TRANSACTION_ERROR,
-            _ => code::RPC_WALLET_ERROR,
-        }
-    }
-}
-
 impl Code for MessageError {
     fn code(&self) -> i32 {
         match self {
@@ -177,8 +167,22 @@ impl Code for RescanError {
 impl Code for ImportError {
     fn code(&self) -> i32 {
         match self {
-            Self::Refused(_) => code::RPC_WALLET_ERROR,
-            Self::UnknownBlock | Self::NotInProof | Self::Unrelated => code::RPC_INVALID_ADDRESS_OR_KEY,
+            Self::Refused(_)
+            | Self::Engine(_)
+            | Self::NoQuorum
+            | Self::HdKeyExists
+            | Self::DescriptorExists
+            | Self::MissingBlocks
+            | Self::Rescan(_) => code::RPC_WALLET_ERROR,
+            Self::Dealing(error) => error.code(),
+            Self::NotAnHdKey
+            | Self::PublicHdKey
+            | Self::AmbiguousHdKey
+            | Self::UnknownHdKey(_)
+            | Self::NoAccounts(_)
+            | Self::UnknownBlock
+            | Self::NotInProof
+            | Self::Unrelated => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }
     }
@@ -187,6 +191,7 @@ impl Code for ImportError {
 impl Code for PoolError {
     fn code(&self) -> i32 {
         match self {
+            Self::HardenedRangeUsed => code::RPC_WALLET_KEYPOOL_RAN_OUT,
             Self::Lease(_) | Self::Address(_) => code::RPC_WALLET_KEYPOOL_RAN_OUT,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }
@@ -196,7 +201,8 @@ impl Code for PoolError {
 impl Code for SigningError {
     fn code(&self) -> i32 {
         match self {
-            Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::NoKeys(_) | Self::Musig2 { .. } => code::RPC_WALLET_ERROR,
+            Self::Engine(error) => error.code.unwrap_or(code::RPC_WALLET_ERROR),
             Self::Request(_) => code::RPC_INTERNAL_ERROR,
             Self::Quorum(error) => error.code(),
         }
@@ -208,8 +214,6 @@ impl Code for SignError {
         match self {
             Self::Sighash(_) => code::RPC_INVALID_PARAMETER,
             Self::ScriptMismatch { .. } => code::RPC_DESERIALIZATION_ERROR,
-            Self::Signatures(_) => code::RPC_INTERNAL_ERROR,
-            Self::Psbt(error) => error.code(),
             Self::Message(error) => error.code(),
             Self::Signing(error) => error.code(),
         }
@@ -317,7 +321,6 @@ impl Code for PolicyError {
         match self {
             Self::NoKeys(_) => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
-            Self::Psbt(error) => error.code(),
             Self::Request(error) => error.code(),
         }
     }

@@ -9,8 +9,8 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, T
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
-    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, Redealt, Rescanned, Result, Scanning, SendNote, Sent,
-    SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings,
+    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, Redealt, Rescanned, Result, Scanning, ScriptWallet,
+    SendNote, Sent, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings,
 };
 use tss_wallet::wallet::keychain::{AddressType, ChainId};
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -121,8 +121,7 @@ impl WalletHandle for Handle {
     }
 
     async fn keypool_refill(&self, size: Option<u32>) -> Result<()> {
-        let size = size.unwrap_or(self.node.options.leased);
-        self.run(async move |loaded| loaded.pool.fill(ChainId::all(), size).await).await
+        self.run(async move |loaded| loaded.pool.refill(size).await).await
     }
 
     async fn lock_coins(&self, coins: &[OutPoint], persistent: bool) -> Result<()> {
@@ -203,7 +202,13 @@ impl WalletHandle for Handle {
     }
 
     async fn process_psbt(&self, psbt: Psbt, options: PsbtOptions) -> Result<ProcessedPsbt> {
-        self.run(async move |loaded| loaded.signer.process_psbt(psbt, options).await).await
+        let updated = self.update_psbt(psbt.to_string(), options).await?;
+        let psbt = updated.base64.parse().map_err(|error| RpcError::internal(format!("the updated PSBT: {error}")))?;
+        Ok(ProcessedPsbt { psbt, complete: updated.tx.is_some(), tx: updated.tx })
+    }
+
+    fn scripts(&self) -> Option<&dyn ScriptWallet> {
+        Some(self)
     }
 
     async fn sign_message(&self, script: &Script, message: &str) -> Result<String> {

@@ -49,6 +49,8 @@ const ADDRESS_INFO: &[Field] = &[
     string("hdkeypath", "The derivation path of its key.").optional(),
     hex("hdseedid", "All zeros: a threshold wallet has no seed.").optional(),
     hex("hdmasterfingerprint", "The fingerprint of the key at the start of the path.").optional(),
+    boolean("imported_key", "Present if an imported private key signs for it. Every other copy of that key does too.")
+        .optional(),
     strings("labels", "Its label, if it has one."),
 ];
 

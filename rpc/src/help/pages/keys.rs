@@ -6,7 +6,7 @@ const DESCRIPTOR: Field = string("desc", "The descriptor, with its checksum.");
 const ACTIVE: Field = boolean("active", "Whether new addresses are derived from it.");
 
 const IMPORT: &[Field] = &[
-    string("desc", "A descriptor with its checksum and without private keys."),
+    string("desc", "A descriptor with its checksum. It needs a private key unless the wallet is watch-only."),
     number(
         "timestamp",
         "When it was first used (Unix time). The rescan starts two hours before the earliest timestamp. \"now\" \
@@ -27,7 +27,7 @@ pub(super) const PAGES: &[Page] = &[
     page("listdescriptors")
         .params(&[param(
             "private",
-            "true fails for any wallet that has descriptors, because there are no private keys to show.",
+            "true fails for any wallet that has descriptors, because private keys are never exported.",
         )
         .default("false")])
         .returns(&[record(&[
@@ -57,20 +57,21 @@ pub(super) const PAGES: &[Page] = &[
             param("active_only", "Consider only active descriptors.").default("false"),
             param(
                 "private",
-                "Adds nothing, because there are no private keys to show. true fails while this member's share is \
-                 locked.",
+                "true fails if the quorum holds any of the keys, because private keys are never exported.",
             )
             .default("false"),
         ])
         .returns(&[array(&[record(&[
             string("xpub", "The extended public key."),
-            boolean("has_private", "Always false."),
+            boolean("has_private", "Whether the quorum signs with keys derived from it."),
             list("descriptors", "The descriptors that contain the key.", &[record(&[DESCRIPTOR, ACTIVE])]),
         ])])])
         .examples(&["[]", r#"{"active_only":true}"#]),
     page("importdescriptors")
-        .details(&["The wallet must have been created with disable_private_keys. The call rescans the chain and \
-                    returns when the scan ends. A request that fails does not stop the others."])
+        .details(&["The call rescans the chain and returns when the scan ends. A request that fails does not stop the others.",
+            "Private keys are dealt to the quorum as shares and wiped. Every other copy of such a key can still spend alone. \
+             Except on regtest, this needs -allowkeyimport on every member and the approval of each operator; repeat the call \
+             once they have approved."])
         .params(&[param("requests", "The descriptors to import.").contents(Shape::List(&[record(IMPORT)]))])
         .returns(&[list(
             "",
@@ -91,12 +92,16 @@ pub(super) const PAGES: &[Page] = &[
         .params(&[
             param("type", "The address type: \"legacy\", \"p2sh-segwit\", \"bech32\" or \"bech32m\"."),
             OPTIONS,
-            param("internal", IGNORED),
-            param("hdkey", "The extended public key to derive from. It only affects which error is returned."),
+            param("internal", "Only the change descriptor (true) or only the receiving one (false).").default("both"),
+            param("hdkey", "An xpub from addhdkey, or one of the quorum's own.").default("the key of the active descriptors"),
         ])
-        .always_fails()
+        .returns(&[record(&[list("descs", "The descriptors that are now active.", &[string("", "A descriptor.")])])])
         .examples(&[r#"["bech32m"]"#]),
-    page("addhdkey").params(&[param("hdkey", IGNORED)]).always_fails(),
+    page("addhdkey")
+        .details(&["The key is imported as by importdescriptors. Without a key, a blank wallet returns the quorum's own \
+                    key, which never was in one place; any other wallet gets a random key, made on this node."])
+        .params(&[param("hdkey", "The extended private key (xprv).").default("a new key")])
+        .returns(&[record(&[string("xpub", "The extended public key.")])]),
     page("exportwatchonlywallet")
         .details(&["The file holds no share, so it cannot sign. Load it on a Keyless node with restorewallet."])
         .params(&[param("destination", "The path of the new file on the node's machine. It must not exist yet.")])

@@ -79,6 +79,7 @@ const QUORUM: &[Field] = &[
     object("ecdsa", "The key behind legacy, p2sh-segwit and bech32 addresses.", XPUB),
     object("schnorr", "The key behind taproot addresses.", XPUB),
     boolean("devquorum", "Whether the co-signers are embedded in this process (-devquorum)."),
+    strings("imported_keys", "The descriptors whose private keys were imported, if there are any.").optional(),
     string("refuses", "Why this node's own share signs nothing. Absent if it can sign.").optional(),
     number(
         "last_backup_epoch",

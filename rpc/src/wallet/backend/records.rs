@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bitcoin::bip32::Fingerprint;
 use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, SignedAmount, Transaction, Txid};
 
-use super::DEFAULT_MAX_DEPTH;
+use super::{DEFAULT_MAX_DEPTH, HdKeyView};
 use tss_wallet::wallet::keychain::imported::Spending;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,6 +258,38 @@ pub trait Ledger {
     fn label(&self, script: &Script) -> Option<String>;
     fn address_book(&self) -> Vec<BookEntry>;
     fn descriptors(&self) -> Vec<DescriptorView>;
+
+    /// All descriptors that a script belongs to.
+    fn parent_descs(&self, script: &Script) -> Vec<String> {
+        self.key(script).map(|key| key.parent_desc).into_iter().collect()
+    }
+
+    /// The extended keys of the descriptors.
+    fn hd_keys(&self) -> Vec<HdKeyView> {
+        let mut keys: BTreeMap<String, Vec<(String, bool)>> = BTreeMap::new();
+        for view in self.descriptors() {
+            let words = view.desc.split(|c: char| !c.is_ascii_alphanumeric());
+            for xpub in words.filter(|word| word.starts_with("xpub") || word.starts_with("tpub")) {
+                keys.entry(xpub.to_owned()).or_default().push((view.desc.clone(), view.active));
+            }
+        }
+        keys.into_iter().map(|(xpub, descriptors)| HdKeyView { xpub, has_private: false, descriptors }).collect()
+    }
+
+    /// The descriptors whose private keys were imported.
+    fn imported_key_descriptors(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Whether an imported private key signs for a script.
+    fn has_imported_key(&self, _script: &Script) -> bool {
+        false
+    }
+
+    /// False if a script of the wallet may need more than one signature of its own.
+    fn signs_alone(&self) -> bool {
+        true
+    }
     fn coin(&self, outpoint: &OutPoint) -> CoinState;
     fn locked_coins(&self) -> Vec<OutPoint>;
     /// What each of the wallet's addresses holds, by script.

@@ -1,8 +1,7 @@
-//! Descriptors that were imported: public ones, whose scripts are watched and spent from by PSBT.
+//! Imported descriptors: their scripts, and how they are spent.
 //!
-//! Core's parser has read them before they come here; `miniscript` derives from them. What miniscript does not know
-//! (`addr()`, `raw()`, `rawtr()`) comes as scripts, which are watched as they are. Source: Core's
-//! `DescriptorScriptPubKeyMan`.
+//! A wallet's engine reads them ([`super::described`]). Without one, `miniscript` does, and what it does not know (`addr()`,
+//! `raw()`, `rawtr()`) comes as a fixed list of scripts.
 
 use std::str::FromStr;
 
@@ -13,6 +12,7 @@ use miniscript::descriptor::{DefiniteDescriptorKey, Descriptor, DescriptorPublic
 use miniscript::{ForEachKey, ToPublicKey};
 use serde::{Deserialize, Serialize};
 
+use super::described::{Described, DescriptorKeys};
 use super::{AddressType, KeyId, Keychains};
 
 /// Outpoint, sequence, script length and the count of witness items of an input, as weight.
@@ -66,7 +66,9 @@ pub enum ImportError {
 #[derive(Debug, Clone)]
 pub struct Imported {
     pub(crate) stored: StoredDescriptor,
+    /// Empty if the wallet has an engine.
     forms: Vec<Descriptor<DescriptorPublicKey>>,
+    pub(super) described: Option<Described>,
     /// Scripts below this index are watched.
     derived: u32,
 }
@@ -97,7 +99,11 @@ pub struct Spending {
 }
 
 impl Imported {
-    pub(crate) fn new(stored: StoredDescriptor) -> Result<Self, ImportError> {
+    pub(crate) fn new(wallet: &Keychains, stored: StoredDescriptor, keys: DescriptorKeys) -> Result<Self, ImportError> {
+        if let Some(engine) = wallet.engine() {
+            let described = Some(Described::new(engine, &stored, keys)?);
+            return Ok(Self { derived: stored.start, stored, forms: Vec::new(), described });
+        }
         let forms = match &stored.scripts {
             Scripts::Forms(texts) => texts
                 .iter()
@@ -105,7 +111,7 @@ impl Imported {
                 .collect::<Result<_, _>>()?,
             Scripts::Fixed(_) => Vec::new(),
         };
-        Ok(Self { derived: stored.start, stored, forms })
+        Ok(Self { derived: stored.start, stored, forms, described: None })
     }
 
     pub fn stored(&self) -> &StoredDescriptor {
@@ -114,6 +120,9 @@ impl Imported {
 
     /// The type of address it stands for; none for `combo()`, bare scripts and keys.
     pub fn output_type(&self) -> Option<AddressType> {
+        if let Some(described) = &self.described {
+            return described.output_type;
+        }
         match (&self.stored.scripts, self.forms.as_slice()) {
             (Scripts::Fixed(scripts), _) => scripts.first().and_then(|script| kind_of_script(script)),
             (Scripts::Forms(_), [form]) => match form.desc_type() {
@@ -129,7 +138,15 @@ impl Imported {
         }
     }
 
-    fn scripts_at(&self, index: u32) -> Vec<ScriptBuf> {
+    /// The scripts of each index of a range.
+    pub(crate) fn scripts_in(&self, range: std::ops::Range<u32>) -> Vec<Vec<ScriptBuf>> {
+        match &self.described {
+            Some(described) => described.scripts(range),
+            None => range.map(|index| self.scripts_without_engine(index)).collect(),
+        }
+    }
+
+    fn scripts_without_engine(&self, index: u32) -> Vec<ScriptBuf> {
         match &self.stored.scripts {
             Scripts::Fixed(scripts) => {
                 let place = index.checked_sub(self.stored.start).and_then(|place| usize::try_from(place).ok());
@@ -144,12 +161,12 @@ impl Imported {
 
     /// All scripts of its range.
     pub(crate) fn all_scripts(&self) -> Vec<ScriptBuf> {
-        (self.stored.start..self.stored.end).flat_map(|index| self.scripts_at(index)).collect()
+        self.scripts_in(self.stored.start..self.stored.end).concat()
     }
 
     /// The script of an index, if there is exactly one.
     pub fn script_at(&self, index: u32) -> Option<ScriptBuf> {
-        self.scripts_at(index).pop()
+        self.scripts_in(index..index.checked_add(1)?).pop()?.pop()
     }
 
     fn definite(&self, index: u32, script: &Script) -> Option<Descriptor<DefiniteDescriptorKey>> {
@@ -159,6 +176,9 @@ impl Imported {
 
     /// Where no more than what was imported can be derived.
     fn last_end(&self) -> u32 {
+        if let Some(described) = &self.described {
+            return described.keys.cache_end.unwrap_or(1 << 31);
+        }
         match &self.stored.scripts {
             Scripts::Fixed(scripts) => {
                 self.stored.start.saturating_add(u32::try_from(scripts.len()).unwrap_or(u32::MAX))
@@ -181,7 +201,7 @@ impl Imported {
     }
 }
 
-fn kind_of_script(script: &Script) -> Option<AddressType> {
+pub(super) fn kind_of_script(script: &Script) -> Option<AddressType> {
     if script.is_p2wsh() { Some(AddressType::Bech32) } else { AddressType::of_script(script) }
 }
 
@@ -240,6 +260,7 @@ impl Keychains {
             chains: Vec::new(),
             scripts: Default::default(),
             imported: Vec::new(),
+            index: Default::default(),
             recent: Default::default(),
             lookahead: Default::default(),
         }
@@ -258,24 +279,37 @@ impl Keychains {
         &mut self.imported
     }
 
-    pub(crate) fn push_imported(&mut self, stored: StoredDescriptor) -> Result<(), ImportError> {
-        self.imported.push(Imported::new(stored)?);
+    pub(crate) fn push_imported(&mut self, stored: StoredDescriptor, keys: DescriptorKeys) -> Result<(), ImportError> {
+        let imported = Imported::new(self, stored, keys)?;
+        self.imported.push(imported);
         Ok(())
     }
 
     /// Derives what is still to be watched of imported descriptors.
     pub(super) fn top_up_imported(&mut self, left: &mut usize) -> bool {
         for (number, imported) in (0_u32..).zip(&mut self.imported) {
-            while imported.derived < imported.stored.end {
-                if *left == 0 {
-                    return false;
+            let count =
+                imported.stored.end.saturating_sub(imported.derived).min(u32::try_from(*left).unwrap_or(u32::MAX));
+            let range = imported.derived..imported.derived + count;
+            if count > 0 {
+                for (index, scripts) in range.clone().zip(imported.scripts_in(range.clone())) {
+                    let id = ScriptId::Imported { descriptor: number, index };
+                    for script in scripts {
+                        self.scripts.insert_spk(id, script.clone());
+                        if self.scripts.index_of_spk(script.clone()) != Some(&id) {
+                            let owners = self.index.shared.entry(script).or_default();
+                            owners.extend(Some(id).filter(|id| !owners.contains(id)));
+                        }
+                    }
                 }
-                *left -= 1;
-                let index = imported.derived;
-                imported.derived += 1;
-                for script in imported.scripts_at(index) {
-                    self.scripts.insert_spk(ScriptId::Imported { descriptor: number, index }, script);
+                if let Some(keys) = imported.keys() {
+                    self.index.add_signers(keys, range.clone(), range.start == imported.stored.start);
                 }
+            }
+            imported.derived = range.end;
+            *left -= count as usize;
+            if imported.derived < imported.stored.end {
+                return false;
             }
         }
         true
@@ -308,6 +342,9 @@ impl Keychains {
             redeem_script: None,
             witness_script: None,
         };
+        if imported.described.is_some() {
+            return Some(self.describe(script, out));
+        }
         let Some(definite) = imported.definite(index, script) else { return Some(out) };
         out.desc = Some(inferred(&definite));
         let mut keys = Vec::new();
@@ -345,6 +382,7 @@ impl Keychains {
                     address_type: kind,
                 })
             }
+            ScriptId::Imported { .. } if self.engine().is_some() => self.described_spending(script),
             ScriptId::Imported { .. } => {
                 let definite = self.definite(script)?;
                 let satisfied = definite.max_weight_to_satisfy().ok()?.to_wu();

@@ -1,0 +1,333 @@
+//! Descriptor imports. Private keys are dealt to the quorum first; only then does the ledger watch the descriptor.
+//!
+//! Owns the lock that serializes imports with the adoption of other members' imports.
+
+use std::sync::Arc;
+
+use keyless_cosigner::env::{Environment, entropy, sleep};
+use keyless_cosigner::protocol::key_import;
+use keyless_rpc::wallet::backend::DescriptorRequest;
+use tss_wallet::keys::PrivateKeyToDeal;
+use tss_wallet::wallet::descriptors::with_checksum;
+use tss_wallet::wallet::engine::{DescriptorFacts, ScriptEngine};
+use tss_wallet::wallet::imports::{Import, Imports};
+use tss_wallet::wallet::keychain::described::{DealtKey, DescriptorKeys};
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
+use zeroize::Zeroizing;
+
+use crate::chain_sync::rescan::{RescanError, Rescanner};
+use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::imports::record::DescriptorRecord;
+use crate::imports::{ImportError, ledger_import};
+use crate::ledger::SharedLedger;
+use crate::quorum::QuorumAccess;
+
+/// How long the rescan for an adopted descriptor waits for another rescan to end before it tries again.
+const RESCAN_RETRY: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// One descriptor, ready for the ledger.
+struct Prepared {
+    import: Import,
+    keys: DescriptorKeys,
+    dormant: bool,
+}
+
+/// The descriptors of one call, and the private keys to deal for them.
+#[derive(Default)]
+struct Batch {
+    descriptors: Vec<Prepared>,
+    secrets: Vec<PrivateKeyToDeal>,
+}
+
+/// Imports descriptors into one wallet.
+pub(crate) struct Importer {
+    ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
+    rescanner: Arc<Rescanner>,
+    chain: Arc<dyn ChainView>,
+    engine: Arc<dyn ScriptEngine>,
+    env: Environment,
+    importing: tokio::sync::Mutex<()>,
+}
+
+impl Importer {
+    pub(crate) fn new(
+        ledger: Arc<SharedLedger>,
+        quorum: Arc<QuorumAccess>,
+        rescanner: Arc<Rescanner>,
+        chain: Arc<dyn ChainView>,
+        env: Environment,
+    ) -> Self {
+        Self {
+            ledger,
+            quorum,
+            rescanner,
+            engine: chain.scripts(),
+            chain,
+            env,
+            importing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Imports one descriptor, with all its multipath branches. Does not rescan.
+    pub(crate) async fn import(&self, request: DescriptorRequest) -> Result<Imports, ImportError> {
+        let _importing = self.importing.lock().await;
+        let mut batch = Batch::default();
+        self.prepare(&request, false, &mut batch)?;
+        drop(request);
+        self.commit(batch).await
+    }
+
+    /// Imports several descriptors in one ceremony. A repeated call succeeds. Does not rescan.
+    pub(crate) async fn import_all(&self, requests: Vec<DescriptorRequest>) -> Result<(), ImportError> {
+        let _importing = self.importing.lock().await;
+        let mut batch = Batch::default();
+        for request in requests {
+            self.prepare(&request, false, &mut batch)?;
+        }
+        for Prepared { import, .. } in &mut batch.descriptors {
+            if let Some(known) = self.ledger.lock().imported(&import.desc).map(|known| known.stored()) {
+                (import.start, import.end) = (import.start.min(known.start), import.end.max(known.end));
+            }
+        }
+        self.commit(batch).await.map(|_| ())
+    }
+
+    fn prepare(&self, request: &DescriptorRequest, dormant: bool, batch: &mut Batch) -> Result<(), ImportError> {
+        let branches = self.engine.inspect(&request.desc)?;
+        let keypool = self.ledger.lock().options().keypool_size;
+        let ranged = branches.iter().any(|facts| facts.ranged);
+        let range = ranged.then(|| request.range.clone().unwrap_or(0..keypool));
+        let next_index = range.as_ref().map_or(0, |range| request.next_index.unwrap_or(range.start));
+        let watched =
+            range.as_ref().map_or(0..1, |range| range.start..range.end.max(next_index.saturating_add(keypool)));
+        let mut private = if branches.iter().any(|facts| facts.has_private_keys) {
+            self.engine.private_keys(&request.desc, watched.clone())?.into_iter()
+        } else {
+            Vec::new().into_iter()
+        };
+        let is_pair = branches.len() == 2;
+        for (branch, facts) in branches.into_iter().enumerate() {
+            let mut keys = DescriptorKeys { signs_alone: signs_alone(&facts), ..DescriptorKeys::default() };
+            let is_hd_root = !facts.has_scripts && !facts.hd_keys.is_empty();
+            // Of an HD root only the standard accounts are dealt, so that its other accounts stay out of the quorum.
+            if let Some(private) = private.next().filter(|_| !is_hd_root) {
+                let dealt = private.keys.iter();
+                keys.dealt = dealt
+                    .map(|(key, chain_code)| DealtKey { key: key.public_key(), chain_code: *chain_code })
+                    .collect();
+                keys.dealt.sort_unstable();
+                keys.cache_end = (!private.cache.is_empty()).then_some(watched.end);
+                keys.cache = private.cache;
+                batch.secrets.extend(private.keys.into_iter().map(|(key, _)| key));
+            }
+            if is_hd_root {
+                self.prepare_accounts(request, batch)?;
+            }
+            keys.hd_keys = facts.hd_keys;
+            let import = Import {
+                active: request.active,
+                // An internal descriptor gets no address book entry.
+                internal: if is_pair { branch == 1 } else { request.internal || (!ranged && request.label.is_none()) },
+                label: request.label.clone().unwrap_or_default(),
+                next_index,
+                ..ledger_import(&facts.normalized, request.timestamp, range.clone())
+            };
+            batch.descriptors.push(Prepared { import, keys, dormant });
+        }
+        Ok(())
+    }
+
+    /// Adds the four standard accounts of `unused(xprv)`, dormant.
+    fn prepare_accounts(&self, root: &DescriptorRequest, batch: &mut Batch) -> Result<(), ImportError> {
+        let key = root.desc.split(['(', ')']).nth(1).unwrap_or_default();
+        let coin = tss_wallet::keys::coin_type(self.chain.network());
+        for kind in AddressType::ALL {
+            let account = Zeroizing::new(format!("{key}/{}h/{coin}h/0h/<0;1>/*", kind.purpose()));
+            let desc = Zeroizing::new(tss_wallet::wallet::descriptors::single_key_descriptor(kind, &account));
+            self.prepare(&DescriptorRequest::inactive(desc, root.timestamp), true, batch)?;
+        }
+        Ok(())
+    }
+
+    async fn commit(&self, batch: Batch) -> Result<Imports, ImportError> {
+        let Batch { descriptors, secrets } = batch;
+        let mut records = Vec::new();
+        for Prepared { import, keys, dormant } in &descriptors {
+            let wallet = self.ledger.lock();
+            wallet.check_import(import).map_err(ImportError::Refused)?;
+            let is_private = !keys.dealt.is_empty() || keys.hd_keys.iter().any(|key| key.has_private);
+            let known = wallet.imported(&import.desc).and_then(|known| known.keys());
+            if is_private && !known.is_some_and(|known| keys.is_within(known)) {
+                records
+                    .push(DescriptorRecord::new(import, keys.clone(), *dormant).encode().map_err(DatabaseError::from)?);
+            }
+        }
+        if !records.is_empty() {
+            let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
+            key_import::import(keys.quorum.core(), &keys.share_state, secrets, records).await?;
+        }
+        let mut wallet = self.ledger.lock();
+        let mut outcome = Imports::Done;
+        for Prepared { import, keys, .. } in descriptors.into_iter().filter(|prepared| !prepared.dormant) {
+            if wallet.import_with_keys(import, keys)? == Imports::NotActive {
+                outcome = Imports::NotActive;
+            }
+        }
+        wallet.look_again();
+        Ok(outcome)
+    }
+
+    fn records(&self) -> Vec<DescriptorRecord> {
+        let imported = self.quorum.keys().map(|keys| keys.share_state.imported()).unwrap_or_default();
+        imported.records().iter().filter_map(DescriptorRecord::decode).collect()
+    }
+
+    /// `addhdkey`. Returns the xpub. Without a key, a blank wallet offers the quorum's own; any other gets a random one.
+    pub(crate) async fn add_hd_key(&self, xprv: Option<Zeroizing<String>>) -> Result<String, ImportError> {
+        let own =
+            self.quorum.keys().ok_or(ImportError::NoQuorum)?.share_state.public().ecdsa.xpub(self.chain.network());
+        let xprv = match xprv {
+            Some(xprv) => xprv,
+            None if self.ledger.lock().descriptors().is_empty() => return Ok(own.to_string()),
+            None => {
+                let seed = Zeroizing::new(entropy::bytes::<32>());
+                let key = bitcoin::bip32::Xpriv::new_master(self.chain.network(), seed.as_slice());
+                Zeroizing::new(key.map_err(|_| ImportError::NotAnHdKey)?.to_string())
+            }
+        };
+        let desc = Zeroizing::new(with_checksum(format!("unused({})", xprv.as_str())));
+        let facts = self.engine.inspect(&desc).ok().filter(|_| xprv.chars().all(|c| c.is_ascii_alphanumeric()));
+        let facts = facts.and_then(|facts| facts.into_iter().next()).ok_or(ImportError::NotAnHdKey)?;
+        let key = facts.hd_keys.first().ok_or(ImportError::NotAnHdKey)?;
+        if !key.has_private {
+            return Err(ImportError::PublicHdKey);
+        }
+        if self.ledger.lock().imported(&facts.normalized).is_some() {
+            return Err(ImportError::HdKeyExists);
+        }
+        self.import(DescriptorRequest::inactive(desc, self.chain.now())).await?;
+        Ok(key.xpub.clone())
+    }
+
+    /// `createwalletdescriptor`: activates accounts of an HD key, and returns their descriptors.
+    pub(crate) async fn create_descriptors(
+        &self,
+        kind: AddressType,
+        branches: &[Branch],
+        xpub: Option<String>,
+    ) -> Result<Vec<String>, ImportError> {
+        let _importing = self.importing.lock().await;
+        let created = match self.imported_root(xpub)? {
+            None => self.activate_generated(kind, branches)?,
+            Some(xpub) => self.activate_accounts(kind, branches, &xpub).await?,
+        };
+        if created.is_empty() { Err(ImportError::DescriptorExists) } else { Ok(created) }
+    }
+
+    /// The imported HD key that is meant, or `None` for the quorum's own keys.
+    fn imported_root(&self, asked: Option<String>) -> Result<Option<String>, ImportError> {
+        let roots = self.quorum.keys().map(|keys| {
+            let public = keys.share_state.public();
+            [public.ecdsa, public.schnorr].map(|group| group.xpub(public.network).to_string())
+        });
+        let wallet = self.ledger.lock();
+        if let Some(asked) = asked {
+            let accounts = wallet.accounts().iter().map(|account| account.xpub.to_string());
+            let is_own = roots.into_iter().flatten().chain(accounts).any(|own| own == asked);
+            return Ok((!is_own).then_some(asked));
+        }
+        let active = wallet.keys().imported().iter().filter(|imported| imported.stored().active.is_some());
+        let imported = active.filter_map(|imported| imported.keys()).flat_map(|keys| &keys.hd_keys);
+        let generated = ChainId::all().any(|chain| wallet.is_generated_active(chain)).then_some(None);
+        let mut all: std::collections::BTreeSet<_> =
+            imported.map(|key| Some(key.xpub.clone())).chain(generated).collect();
+        all.pop_first().filter(|_| all.is_empty()).ok_or(ImportError::AmbiguousHdKey)
+    }
+
+    fn activate_generated(&self, kind: AddressType, branches: &[Branch]) -> Result<Vec<String>, ImportError> {
+        let mut wallet = self.ledger.lock();
+        let mut created = Vec::new();
+        for chain in branches.iter().map(|branch| ChainId::new(kind, *branch)) {
+            if !wallet.is_generated_active(chain) {
+                wallet.activate_generated(chain).map_err(DatabaseError::from)?;
+                created.extend(wallet.keys().descriptor(chain).map(str::to_owned));
+            }
+        }
+        Ok(created)
+    }
+
+    async fn activate_accounts(
+        &self,
+        kind: AddressType,
+        branches: &[Branch],
+        xpub: &str,
+    ) -> Result<Vec<String>, ImportError> {
+        let is_of_key =
+            |record: &DescriptorRecord| record.keys.hd_keys.iter().any(|key| key.has_private && key.xpub == xpub);
+        let (dormant, watched): (Vec<_>, Vec<_>) =
+            self.records().into_iter().filter(is_of_key).partition(|record| record.dormant);
+        if dormant.is_empty() {
+            let xpub = xpub.to_owned();
+            return Err(if watched.is_empty() {
+                ImportError::UnknownHdKey(xpub)
+            } else {
+                ImportError::NoAccounts(xpub)
+            });
+        }
+        let mut batch = Batch::default();
+        for record in dormant {
+            let is_of_kind = self.engine.inspect(&record.desc)?.iter().any(|facts| facts.output_type == Some(kind));
+            let is_asked = is_of_kind && branches.iter().any(|branch| branch.is_change() == record.internal);
+            if is_asked && self.ledger.lock().imported(&record.desc).is_none() {
+                let import = Import { active: true, timestamp: self.chain.now(), ..record.import() };
+                batch.descriptors.push(Prepared { import, keys: record.keys, dormant: false });
+            }
+        }
+        let created = batch.descriptors.iter().map(|prepared| prepared.import.desc.clone()).collect();
+        self.commit(batch).await.map(|_| created)
+    }
+
+    /// Watches the descriptors that other members have imported, and scans the chain for them.
+    pub(crate) fn adopt_in_background(self: &Arc<Self>) {
+        if self.quorum.keys().is_none_or(|keys| keys.share_state.imported().records().is_empty()) {
+            return;
+        }
+        let this = Arc::clone(self);
+        self.env.spawn(async move || {
+            if let Err(error) = this.adopt().await {
+                let advice = "the wallet may miss coins of imported keys; run rescanblockchain";
+                tracing::error!(wallet = this.ledger.name(), error = error.to_string(), "{advice}");
+            }
+        });
+    }
+
+    async fn adopt(&self) -> Result<(), ImportError> {
+        let _importing = self.importing.lock().await;
+        for record in self.records().into_iter().filter(|record| !record.dormant) {
+            let mut wallet = self.ledger.lock();
+            let known = wallet.imported(&record.desc).and_then(|known| known.keys());
+            if !self.ledger.is_closed() && !known.is_some_and(|known| record.keys.is_within(known)) {
+                wallet.adopt_import(record.import(), record.keys)?;
+            }
+        }
+        let Some(since) = self.ledger.lock().rescan_owed().map_err(DatabaseError::from)? else { return Ok(()) };
+        while !self.ledger.is_closed() {
+            match self.rescanner.rescan_time(since) {
+                Err(RescanError::AlreadyRunning) => sleep(RESCAN_RETRY).await,
+                Ok(reached) if reached > since => return Err(ImportError::MissingBlocks),
+                Ok(_) => return Ok(self.ledger.lock().rescan_paid().map_err(DatabaseError::from)?),
+                Err(error) => return Err(ImportError::Rescan(error)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether one signature by a key of the descriptor spends each of its scripts.
+fn signs_alone(facts: &DescriptorFacts) -> bool {
+    let single = ["pk(", "pkh(", "wpkh(", "sh(wpkh(", "combo(", "tr(", "rawtr("];
+    let text = &facts.normalized;
+    facts.has_all_private_keys && !text.contains(',') && single.iter().any(|name| text.starts_with(name))
+}
