@@ -36,6 +36,8 @@ mod scene;
 mod stage;
 mod two;
 
+pub(crate) use self::{ceremonies::generated_shares, stage::packets};
+
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;

@@ -440,3 +440,27 @@ fn hours_that_end_where_they_begin_are_the_whole_day() {
     let policy = Policy { rules: vec![rule("only", conditions, Action::Sign)], ..open() };
     assert!(signs(&policy, &facts(1, spend(&[1], 1, 1_000)), &SpendBook::default()));
 }
+
+#[test]
+fn a_refusal_names_the_setting_that_would_allow_the_request() {
+    let missing = |what: &str| Denial::Missing { what: what.to_owned() };
+    for (denial, setting) in [
+        (Denial::Fee { fee: 2, cap: 1 }, "max_fee"),
+        (Denial::FeeRate { rate: 2, cap: 1 }, "max_feerate"),
+        (Denial::Limit { total: 2, limit: 1, seconds: 1 }, "limits"),
+        (Denial::Sighash(0), "any_sighash"),
+        (Denial::UnknownPrevout(0), "unknown_prevouts"),
+        (Denial::Messages, "messages"),
+        (Denial::NotCurrent, "max_tip_age"),
+        (Denial::NoRule, "rules"),
+        (Denial::Rule("a".to_owned()), "rules"),
+        (missing(FEE), "max_fee"),
+        (missing(SIZE), "max_feerate"),
+        (missing(BLOCK_TIME), "resign"),
+        (missing(TIME_OF_DAY), "hours"),
+    ] {
+        let text = denial.to_string();
+        let (_, remedy) = text.split_once("; to allow it, ").unwrap();
+        assert!(remedy.split([' ', ',']).any(|word| word == setting), "{text}");
+    }
+}

@@ -5,6 +5,9 @@
 //! [`SigningSession::start_any_key`](super::SigningSession::start_any_key) or
 //! [`Roast::for_any_key`](super::Roast::for_any_key). Source: BIP340, BIP341.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 
 use bitcoin::TapNodeHash;

@@ -68,6 +68,11 @@ pub fn generation(session: u8) -> Started<Dkg> {
     generation_of(3, session)
 }
 
+/// The shares of a 2-of-3 key generation, with their pair state.
+pub fn generated_shares() -> Vec<Arc<KeyShare>> {
+    super::stage::Stage::run(generation(1)).unwrap().shares
+}
+
 /// Everyone's machine of a key generation.
 pub fn generation_of(members: u8, session: u8) -> Started<Dkg> {
     let seeds: Vec<u8> = (1..=members).collect();

@@ -40,6 +40,7 @@ const MAX_LATE: usize = 256;
 
 /// An event received by a session.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly every value is a message, and none is stored")]
 pub enum Received {
     Message(MemberId, Message),
     /// A participant disconnected or was never connected; or it was banned and the session uses the pair.

@@ -56,6 +56,7 @@ mod policy {
     pub mod operator_visibility;
     pub mod refusal_coverage;
     pub mod request_validation;
+    pub mod script_validation;
 }
 
 mod reshare {
@@ -81,6 +82,7 @@ mod rollback {
 }
 
 mod signing {
+    pub mod any_script;
     pub mod byzantine_responses;
     pub mod member_faults;
     pub mod request_refusals;
