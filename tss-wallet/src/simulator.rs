@@ -16,6 +16,7 @@
 //! | [`two`] | two faulty members of five |
 //! | [`equivocation`] | two broadcasts in the place of one, also among five and seven |
 //! | [`exponent`] | a dealer that does not know what it deals |
+//! | [`imports`] | imported keys from epoch to epoch, and wrong dealings of them |
 //! | [`misdealt`] | a dealer with an error in its memory |
 //! | [`mutants`] | changed messages of every kind |
 //! | [`replays`] | messages in the place of others |
@@ -28,6 +29,7 @@ mod ceremonies;
 mod equivocation;
 mod exponent;
 mod faults;
+mod imports;
 mod misdealt;
 mod mutants;
 mod net;

@@ -52,6 +52,7 @@ struct Network {
     /// Links, by sender and receiver, that differ from the sender's others.
     of_pair: BTreeMap<(PeerId, PeerId), Link>,
     outdated: BTreeSet<PeerId>,
+    featureless: BTreeSet<PeerId>,
     arrived: BTreeMap<(PeerId, PeerId), Arrived>,
 }
 
@@ -85,6 +86,14 @@ pub fn set_outdated(member: PeerId, is_outdated: bool) {
     NETWORK.with(|network| {
         let outdated = &mut network.lock().outdated;
         if is_outdated { outdated.insert(member) } else { outdated.remove(&member) }
+    });
+}
+
+/// Makes a member negotiate no features with the newest protocol version, or again all of them.
+pub fn set_featureless(member: PeerId, is_featureless: bool) {
+    NETWORK.with(|network| {
+        let featureless = &mut network.lock().featureless;
+        if is_featureless { featureless.insert(member) } else { featureless.remove(&member) }
     });
 }
 
@@ -180,13 +189,14 @@ impl Carrier for Shaped {
         let network = self.network.lock();
         let (out, back) = (network.link(me, *peer), network.link(*peer, me));
         let is_outdated = network.outdated.contains(&me) || network.outdated.contains(peer);
-        if !is_online || !is_outdated && [out, back] == [Link::default(); 2] {
+        let is_featureless = is_outdated || network.featureless.contains(&me) || network.featureless.contains(peer);
+        if !is_online || !is_featureless && [out, back] == [Link::default(); 2] {
             return None;
         }
         let arrived = |from, to| network.arrived.get(&(from, to)).copied().unwrap_or_default();
         let mut status = LinkStatus::default();
-        (status.protocol, status.features) =
-            if is_outdated { (OLDEST_PROTOCOL, 0) } else { (CAPABILITIES.highest_protocol, CAPABILITIES.features) };
+        status.protocol = if is_outdated { OLDEST_PROTOCOL } else { CAPABILITIES.highest_protocol };
+        status.features = if is_featureless { 0 } else { CAPABILITIES.features };
         status.round_trip = out.latency + back.latency;
         (status.send_rate, status.receive_rate) = (out.bytes_per_second, back.bytes_per_second);
         status.bytes_received = arrived(*peer, me).total;

@@ -14,11 +14,12 @@ use frost_secp256k1_tr::keys::{SigningShare, VerifyingShare};
 use k256::Secp256k1;
 use k256::elliptic_curve::group::GroupEncoding;
 use keyless_golden::{check, variants};
+use zeroize::Zeroizing;
 
 use super::{decoded_from, dkls_index, identity, member, party, point, scalar};
-use crate::keys::{Certificate, DklsParty, FrostPackage, Scheme, frost_identifier};
+use crate::keys::{Certificate, DklsParty, FrostPackage, ImportRecord, ImportedKeys, Scheme, frost_identifier};
 use crate::seal::{self, KdfParams, Protection, SealContext, SealKey};
-use crate::store::Ban;
+use crate::store::{Ban, Batch, Sync};
 use crate::{Epoch, Family, GroupKey, KeyShare, PublicKeys, Roster, ShareStore, Split, WalletDb, WalletId};
 
 /// The ECDSA key's polynomial at `x`.
@@ -37,6 +38,10 @@ fn public_key(secret: u64) -> secp256k1::PublicKey {
 
 /// Certified keys of a 2-of-3 quorum, by the seeds of the members' identities.
 pub(super) fn public_keys(epoch: u32, members: [u8; 3], absent: &[u8], left: &[u8]) -> PublicKeys {
+    with_transcript([0x14; 32], epoch, members, absent, left)
+}
+
+fn with_transcript(transcript: [u8; 32], epoch: u32, members: [u8; 3], absent: &[u8], left: &[u8]) -> PublicKeys {
     let roster = Roster::new(2, members.map(member).to_vec(), Split::Refused).unwrap();
     let index_of = |seed: &u8| roster.index_of(&member(*seed)).unwrap();
     let mut keys = PublicKeys {
@@ -50,7 +55,7 @@ pub(super) fn public_keys(epoch: u32, members: [u8; 3], absent: &[u8], left: &[u
         schnorr: GroupKey { public_key: public_key(schnorr_secret(0)), chain_code: [0x13; 32] },
         ecdsa_shares: (1..=3).map(ecdsa_secret).map(public_key).collect(),
         schnorr_shares: (1..=3).map(schnorr_secret).map(public_key).collect(),
-        transcript: [0x14; 32],
+        transcript,
         certificate: Certificate::default(),
     };
     let statement = keys.statement();
@@ -193,4 +198,50 @@ fn share_store_rows() {
     assert_eq!(*store.identity(&key).unwrap(), [1; 32]);
     assert_eq!(store.bans().unwrap(), BTreeMap::from([(member(2), ban(2))]));
     assert_eq!(store.ended_bans().unwrap(), BTreeMap::from([(member(3), Epoch(6))]));
+}
+
+/// The first imported key raises the versions of the share and of its database. The recorded rows open on their own.
+#[test]
+fn share_store_rows_with_imported_keys() {
+    let secret = |x: u8| 3_000 + 17 * u64::from(x);
+    let (dealt, shares) = (public_key(secret(0)), (1..=3).map(secret).map(public_key).collect());
+    let imported = ImportedKeys::new([(dealt, shares)].into(), vec![ImportRecord(b"record".to_vec())]);
+    let imported = Arc::new(imported.of_ceremony([0x15; 32]));
+    let keys = with_transcript(imported.transcript(), 6, [1, 2, 3], &[], &[]);
+    let generated = share(&keys, 1);
+    let own = scalar(secret(generated.me().get()));
+    let with = |own| generated.with_imported(Arc::clone(&imported), [(dealt, Zeroizing::new(own))].into());
+
+    let dir = tempfile::tempdir().unwrap();
+    let open = |name: &str| {
+        let db = Arc::new(WalletDb::open(&dir.path().join(name)).unwrap());
+        (ShareStore::new(Arc::clone(&db), member(1)), db)
+    };
+    let ((store, db), key) = (open("written"), key_file(&dir));
+    let format = || db.get(Family::Keys, b"format").unwrap().unwrap();
+    store.put_active(&share(&public_keys(5, [1, 2, 3], &[], &[]), 1), &key, &[1; 24]).unwrap();
+    assert_eq!(format(), b"keyless-wallet-3");
+    store.put_pending(&with(own), &key, &[2; 24]).unwrap();
+    assert_eq!(format(), b"keyless-wallet-4");
+    store.switch(keys.certificate.clone(), &key, &[3; 24]).unwrap();
+    check("share-rows-imported", |golden| {
+        golden.bytes("secret", &with(own).secret_bytes().unwrap());
+        db.rows(Family::Share).unwrap().iter().for_each(|(key, value)| golden.row("share", key, value));
+    });
+
+    let (store, db) = open("recorded");
+    for (key, value) in keyless_golden::recorded_rows("share-rows-imported", "share") {
+        db.write(Batch::new().put(Family::Share, key, value), Sync::No).unwrap();
+    }
+    assert_eq!(store.imported().unwrap(), *imported);
+    assert_eq!(store.unlock(&key).unwrap().imported_secret(&dealt), Some(&own));
+
+    // Neither half opens with a change in the other.
+    let row = db.get(Family::Share, b"active/public").unwrap().unwrap();
+    for cut in [1, imported.to_bytes().len()] {
+        db.write(Batch::new().put(Family::Share, "active/public", &row[..row.len() - cut]), Sync::No).unwrap();
+        assert!(store.unlock(&key).is_err());
+    }
+    store.put_active(&with(own + own), &key, &[4; 24]).unwrap();
+    assert!(store.unlock(&key).is_err());
 }

@@ -169,7 +169,7 @@ impl Drop for Fragments {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use std::collections::BTreeSet;
     use std::sync::Arc;
@@ -184,7 +184,7 @@ mod tests {
     use crate::roster::{Roster, Split};
 
     /// Keys whose shares lie on 5 + 7x, for both schemes.
-    fn params(threshold: u8, count: u8) -> RedealParams {
+    pub fn params(threshold: u8, count: u8) -> RedealParams {
         let public = |scalar: Scalar| {
             let point = (ProjectivePoint::GENERATOR * scalar).to_affine();
             secp256k1::PublicKey::from_slice(&point.to_bytes()).unwrap()

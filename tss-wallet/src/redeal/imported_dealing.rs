@@ -110,17 +110,6 @@ impl ImportedDealing {
         let fragments = self.fragments.get(party.position()).ok_or_else(|| own("an index outside the roster"))?;
         Ok(fragments)
     }
-
-    /// Replaces the polynomial of the last key with the one through these values at 1 … n.
-    #[cfg(test)]
-    pub fn replace_last(&mut self, values: &[Scalar]) -> Result<(), DkgError> {
-        self.points.truncate(self.points.len() - values.len() * PUBLIC_KEY_SIZE);
-        for fragments in &mut self.fragments {
-            let length = fragments.len() - SECRET_KEY_SIZE;
-            fragments.truncate(length);
-        }
-        self.push(values)
-    }
 }
 
 /// Checks what follows a participant's commitment: one proof for each key that it adds, and nothing else.
@@ -238,4 +227,52 @@ pub(super) fn add_fragments(
         **sums.entry(*key).or_insert_with(|| Zeroizing::new(Scalar::ZERO)) += *value;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::golden::party;
+    use crate::redeal::KeyImport;
+    use crate::redeal::dealing::tests::params;
+
+    /// The dealing of one key whose polynomial has these values at 1, 2 and 3.
+    fn dealing(values: [u64; 3]) -> ImportedDealing {
+        let mut dealing =
+            ImportedDealing { fragments: vec![Zeroizing::default(); 3], points: Vec::new(), proofs: Vec::new() };
+        dealing.push(&values.map(Scalar::from)).unwrap();
+        dealing
+    }
+
+    #[test]
+    fn an_importer_is_named_unless_its_points_share_its_key_at_the_right_degree() {
+        let (params, member) = (params(2, 3), MemberId([1; 32]));
+        let key = times_generator(&Scalar::from(10_u64).to_bytes()).unwrap();
+        let added = KeyImport { importer: member, keys: [key].into(), records: Vec::new() };
+        let imports = RedealImports { held: Arc::default(), added: Some(added) };
+        let check = |points| public_shares(&params, &imports, &[DealerPoints { party: party(1), member, points }]);
+        assert!(check(dealing([12, 14, 16]).points).unwrap().contains_key(&key));
+        for (values, reason) in [([13, 15, 17], "another secret"), ([11, 14, 19], "right degree")] {
+            let Err(DkgError::InvalidShare { culprit, what }) = check(dealing(values).points) else {
+                panic!("{reason}")
+            };
+            assert!(culprit == party(1) && what.contains(reason), "{what}");
+        }
+        for points in [Vec::new(), vec![9; 3 * PUBLIC_KEY_SIZE]] {
+            assert_eq!(check(points), Err(DkgError::Malformed { culprit: party(1) }));
+        }
+    }
+
+    #[test]
+    fn fragments_fit_only_at_their_own_index_and_if_none_is_missing() {
+        let dealing = dealing([12, 14, 16]);
+        let (points, second) = (&dealing.points, dealing.fragments(party(2)).unwrap());
+        assert!(fits(party(2), 3, points, second));
+        assert!(!fits(party(3), 3, points, second) && !fits(party(4), 3, points, second));
+        assert!(!fits(party(2), 3, points, &[]) && !fits(party(2), 3, &points.repeat(2), second));
+        assert!(!fits(party(2), 3, points, &[second, &[0]].concat()) && !fits(party(2), 0, points, second));
+    }
 }

@@ -64,6 +64,7 @@ mod reshare {
     pub mod concurrent_payments;
     pub mod epoch_switch;
     pub mod forged_epochs;
+    pub mod key_import;
     pub mod leaving;
     pub mod lost_frames;
     pub mod missed_membership_change;

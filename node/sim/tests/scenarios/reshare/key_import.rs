@@ -1,0 +1,265 @@
+//! Key import: consent, and that every later epoch, restart and backup has the imported keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::Network;
+use bitcoin::secp256k1::PublicKey;
+use keyless_cosigner::embedded::{Devquorum, Embedded, Surroundings};
+use keyless_cosigner::error::{Absence, Obstacle};
+use keyless_cosigner::protocol::key_import;
+use keyless_cosigner::wire::imports::ProposedImports;
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::{Blob, Message, Proposal, ReshareKind};
+use keyless_cosigner::{MembershipConfig, QuorumError};
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, until};
+use keyless_sim::{links, runtime};
+use tokio::time::Instant;
+use tss_wallet::keys::{ImportRecord, PrivateKeyToDeal};
+
+use crate::backup::restore::{back_up, lose, restore};
+use crate::reshare::epoch_switch::{epochs, read};
+use crate::reshare::missed_membership_change::name;
+use crate::reshare::proposal_refusals::Proposer;
+use crate::rollback::detection::share_state;
+
+fn secret(number: u16) -> PrivateKeyToDeal {
+    PrivateKeyToDeal::from_slice(&number.to_be_bytes().repeat(16)).unwrap()
+}
+
+pub fn public_key(number: u16) -> PublicKey {
+    secret(number).public_key()
+}
+
+/// What the wallet service sends along with a key.
+fn record(number: u16) -> ImportRecord {
+    ImportRecord(format!("wpkh({})", public_key(number)).into_bytes())
+}
+
+fn request(keys: &[u16]) -> (Vec<PrivateKeyToDeal>, Vec<ImportRecord>) {
+    keys.iter().map(|number| (secret(*number), record(*number))).unzip()
+}
+
+pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(), QuorumError> {
+    let (keys, records) = request(keys);
+    key_import::import(cluster.nodes[index].manager.core().unwrap(), &share_state(cluster, index), keys, records).await
+}
+
+/// Whether a node is unlocked and has a share of exactly these keys, with their records in this order.
+fn holds(cluster: &Cluster, index: usize, keys: &[u16]) -> bool {
+    let share = cluster.nodes[index].manager.core().unwrap().state_by_name("w").and_then(|state| state.share());
+    share.is_some_and(|share| {
+        let imported = share.imported();
+        imported.keys().len() == keys.len()
+            && keys.iter().all(|number| imported.contains(&public_key(*number)))
+            && imported.records() == request(keys).1
+    })
+}
+
+async fn restart(cluster: &mut Cluster, index: usize) {
+    let node = cluster.nodes.remove(index).restart(&cluster.chain, Some(&cluster.hub)).await;
+    cluster.nodes.insert(index, node);
+}
+
+#[keyless_sim::test]
+async fn imports_in_a_row_add_only_what_is_missing_and_survive_a_restart() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let (wallet, started) = (cluster.nodes[0].wallet("w"), Instant::now());
+    let imports = async {
+        for (index, keys) in [(0, &[1, 2][..]), (0, &[2, 3, 3]), (1, &[4]), (2, &[1, 4])] {
+            import(&cluster, index, keys).await.unwrap();
+        }
+    };
+    tokio::join!(imports, wallet.keypool_refill(Some(100))).1.unwrap();
+    assert!(started.elapsed() < Duration::from_millis(400), "no import backed off");
+    assert_eq!(epochs(&cluster).await, [3, 3, 3]);
+    drop(wallet);
+    restart(&mut cluster, 1).await;
+    assert!((0..3).all(|index| holds(&cluster, index, &[1, 2, 3, 4])));
+    let entries = share_state(&cluster, 1).enforcer().entries(100, 0).unwrap();
+    assert!(entries.iter().any(|(_, _, entry)| entry.detail == "Import: epoch 3, 2 of 3, imported keys: 4"));
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn simultaneous_imports_by_two_members_both_take_effect() {
+    let cluster = Cluster::with_wallet(3).await;
+    let (first, second) = tokio::join!(import(&cluster, 0, &[1]), import(&cluster, 1, &[2]));
+    first.and(second).unwrap();
+    assert!((0..3).all(|index| holds(&cluster, index, &[1, 2]) || holds(&cluster, index, &[2, 1])));
+    cluster.shutdown().await;
+}
+
+/// More keys than fit the message sizes of a wallet without imported keys.
+#[keyless_sim::test]
+async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
+    let facts = {
+        let cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
+        let facts = share_state(&cluster, 0).invitation().clone();
+        cluster.shutdown().await;
+        facts
+    };
+    let surroundings = Surroundings {
+        signing_timeout: Duration::from_secs(10),
+        refresh_interval: None,
+        allows_key_import: true,
+        env: runtime::environment(),
+        chain: Arc::new(FakeChain::on(Network::Signet)),
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, first) = Embedded::create(dir.path(), Devquorum::default(), facts, &surroundings).await.unwrap();
+    for keys in [Vec::from_iter(1..=700), vec![701]] {
+        let (keys, records) = request(&keys);
+        key_import::import(embedded.own(), &first, keys, records).await.unwrap();
+    }
+    for cosigner in embedded.cores() {
+        assert_eq!(cosigner.state(&first.wallet()).unwrap().imported().keys().len(), 701);
+    }
+    embedded.stop().await;
+}
+
+#[keyless_sim::test]
+async fn an_encrypted_wallet_keeps_its_passphrase_and_shows_its_imported_keys_while_locked() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    cluster.nodes[0].wallet("w").encrypt("words").await.unwrap();
+    assert!(matches!(import(&cluster, 0, &[1]).await, Err(QuorumError::Locked)));
+    cluster.nodes[0].wallet("w").unlock("words", 600).await.unwrap();
+    import(&cluster, 0, &[1]).await.unwrap();
+    restart(&mut cluster, 0).await;
+    assert!(share_state(&cluster, 0).share().is_none());
+    assert_eq!(share_state(&cluster, 0).imported(), share_state(&cluster, 1).imported());
+    cluster.nodes[0].wallet("w").unlock("words", 600).await.unwrap();
+    assert!(holds(&cluster, 0, &[1]));
+    cluster.shutdown().await;
+}
+
+/// The member has stored its new share and signed, and stops before it sees the other signatures.
+#[keyless_sim::test]
+async fn a_member_that_stops_before_the_switch_gets_the_keys_after_its_restart() {
+    for stopped in [0, 2] {
+        let mut cluster = Cluster::with_wallet(3).await;
+        let deaf = cluster.nodes[stopped].options.identity.peer_id();
+        cluster.hub.set_rule(move |from, to, bytes| match read(from, to, bytes) {
+            Some((_, Message::Protocol(bodies))) if *to == deaf && bodies.iter().any(|body| body.0[0] == 7) => {
+                Fate::Drop
+            }
+            _ => Fate::Deliver,
+        });
+        tokio::select! {
+            biased;
+            result = import(&cluster, 0, &[1]) => panic!("{result:?}"),
+            () = until("the others have switched", || holds(&cluster, 1, &[1])) => {}
+        }
+        assert!(holds(&cluster, stopped, &[]));
+        restart(&mut cluster, stopped).await;
+        until("all have the key", || (0..3).all(|index| holds(&cluster, index, &[1]))).await;
+        import(&cluster, 0, &[1]).await.unwrap();
+        assert_eq!(epochs(&cluster).await, [1, 1, 1]);
+        cluster.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn an_import_leaves_out_no_holder_and_a_member_that_was_left_out_gets_the_keys_by_repair() {
+    let cluster = Cluster::with_wallet(3).await;
+    let away = cluster.nodes[2].options.identity.peer_id();
+    cluster.hub.detach(&away);
+    let error = import(&cluster, 0, &[1]).await.unwrap_err();
+    assert!(matches!(error, QuorumError::CannotImport { why: Obstacle::HolderAbsent, .. }), "{error}");
+    assert!(error.to_string().contains(&name(&cluster, 2)), "{error}");
+    cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    import(&cluster, 0, &[1, 2]).await.unwrap();
+    cluster.hub.attach(&away);
+    until("it is repaired", || holds(&cluster, 2, &[1, 2])).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_new_member_and_a_restored_backup_have_the_imported_keys() {
+    let mut cluster = Cluster::with_wallet_and_spares(FakeChain::new(), 3, 1, |_| {}).await;
+    import(&cluster, 0, &[1, 2]).await.unwrap();
+    let members = [0, 1, 2, 3].map(|index| name(&cluster, index));
+    cluster.nodes[0].wallet("w").reshare(3, &members).await.unwrap();
+    until("the new member has the wallet", || cluster.nodes[3].manager.get("w").is_some()).await;
+    assert!(holds(&cluster, 3, &[1, 2]));
+
+    let dir = tempfile::tempdir().unwrap();
+    let file = back_up(&cluster, dir.path(), "imported").await.remove(3);
+    assert_eq!(cluster.nodes[3].manager.verify_backup(&file, None).await.unwrap().reason, None);
+    let node = lose(cluster.nodes.remove(3), &cluster.chain, &cluster.hub).await;
+    restore(&node, &file, false).await.unwrap();
+    cluster.nodes.push(node);
+    assert!(holds(&cluster, 3, &[1, 2]));
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn outside_regtest_an_import_needs_the_option_everywhere_and_every_other_operator() {
+    let cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
+    let allow = |index: usize| {
+        let core = cluster.nodes[index].manager.core().unwrap();
+        core.set_membership(MembershipConfig { allows_key_import: true, ..core.membership() });
+    };
+    let error = import(&cluster, 0, &[1]).await.unwrap_err();
+    assert!(matches!(error, QuorumError::KeyImportDisabled) && error.to_string().contains("-allowkeyimport"));
+    [0, 1].into_iter().for_each(allow);
+    let error = import(&cluster, 0, &[1]).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("{} ({})", name(&cluster, 2), Refusal::KeyImportDisabled)), "{error}");
+    allow(2);
+
+    let wallets = [0, 1, 2].map(|index| cluster.nodes[index].wallet("w"));
+    for approver in [1, 2] {
+        let error = import(&cluster, 0, &[1]).await.unwrap_err();
+        assert!(matches!(error, QuorumError::CannotImport { why: Obstacle::ImportNotApproved, .. }), "{error}");
+        let [question] = &wallets[approver].pending_approvals().unwrap()[..] else { panic!("not one question") };
+        let text = question.text.as_ref().unwrap();
+        assert!(text.contains("every old copy") && text.contains(&public_key(1).to_string()), "{text}");
+        wallets[approver].answer_approval(&question.id, None).await.unwrap();
+    }
+    // The approvals outlast the epoch, and cover no other key.
+    wallets[0].refresh_shares().await.unwrap();
+    import(&cluster, 0, &[1, 2]).await.unwrap_err();
+    import(&cluster, 0, &[1]).await.unwrap();
+    assert!((0..3).all(|index| holds(&cluster, index, &[1])));
+    drop(wallets);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_member_without_the_feature_is_named_and_takes_part_only_without_imported_keys() {
+    let cluster = Cluster::with_wallet_and_spares(FakeChain::new(), 3, 1, |_| {}).await;
+    let peer = |index: usize| cluster.nodes[index].options.identity.peer_id();
+    let named = |index: usize| format!("{} ({})", peer(index), Absence::NoImportedKeys);
+    let wallet = cluster.nodes[0].wallet("w");
+    links::set_featureless(peer(2), true);
+    wallet.refresh_shares().await.unwrap();
+    let error = import(&cluster, 0, &[1]).await.unwrap_err().to_string();
+    assert!(error.contains(&named(2)), "{error}");
+
+    links::set_featureless(peer(2), false);
+    import(&cluster, 0, &[1]).await.unwrap();
+    links::set_featureless(peer(3), true);
+    let error = wallet.reshare(2, &[0, 1, 3].map(|index| name(&cluster, index))).await.unwrap_err();
+    assert!(error.message.contains(&named(3)), "{error}");
+    drop(wallet);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_proposed_import_that_leaves_out_a_holder_is_refused() {
+    let mut one = Proposer::over(FakeChain::new()).await;
+    one.asker.cluster.hub.detach(&one.asker.cluster.nodes[1].options.identity.peer_id());
+    let proposal = Proposal {
+        kind: ReshareKind::Import,
+        imports: ProposedImports { held: None, keys: vec![public_key(1)], records: vec![Blob(record(1).0)] },
+        dealers: vec![one.asker.victim, one.asker.raw.me],
+        absent: vec![one.third],
+        ..one.refresh()
+    };
+    let refusal = one.refused(proposal).await;
+    assert_eq!(refusal, Refusal::InvalidImport("it leaves out a member that holds a share".to_owned()));
+    one.asker.cluster.shutdown().await;
+}
