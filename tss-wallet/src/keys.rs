@@ -28,7 +28,7 @@ pub use share::KeyShare;
 pub(crate) use share::{
     DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier, scalar_from_bytes, times_generator,
 };
-pub(crate) use tree::{Child, KeyTree};
+pub(crate) use tree::{Child, KeyTree, SharedKey};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};
 use crate::roster::Roster;

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bitcoin::Network;
-use bitcoin::secp256k1::PublicKey;
+use bitcoin::key::TapTweak;
+use bitcoin::secp256k1::{PublicKey, SECP256K1};
+use bitcoin::sighash::{EcdsaSighashType, Prevouts, SighashCache, TapSighashType};
+use bitcoin::{CompressedPublicKey, Network, OutPoint, ScriptBuf};
 use keyless_cosigner::embedded::{Devquorum, Embedded, Surroundings};
 use keyless_cosigner::error::{Absence, Obstacle};
 use keyless_cosigner::protocol::key_import;
+use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::imports::ProposedImports;
 use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::{Blob, Message, Proposal, ReshareKind};
+use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
+use keyless_cosigner::wire::{Blob, Message, Proposal, ReshareKind, Subject};
 use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
@@ -18,9 +22,11 @@ use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_sim::{links, runtime};
 use tokio::time::Instant;
-use tss_wallet::keys::{ImportRecord, PrivateKeyToDeal};
+use tss_wallet::Signature;
+use tss_wallet::keys::{ImportRecord, ImportedKeyRef, KeyRef, PrivateKeyToDeal};
 
 use crate::backup::restore::{back_up, lose, restore};
+use crate::policy::request_validation::{COIN, FEE, burn_output, spending};
 use crate::reshare::epoch_switch::{epochs, read};
 use crate::reshare::missed_membership_change::name;
 use crate::reshare::proposal_refusals::Proposer;
@@ -262,4 +268,54 @@ async fn a_proposed_import_that_leaves_out_a_holder_is_refused() {
     let refusal = one.refused(proposal).await;
     assert_eq!(refusal, Refusal::InvalidImport("it leaves out a member that holds a share".to_owned()));
     one.asker.cluster.shutdown().await;
+}
+
+/// Has a member coordinate the spending of a P2WPKH and a taproot coin of imported key 1, and verifies with libsecp256k1.
+async fn spend_imported_coins(cluster: &Cluster, index: usize) {
+    let dealt = public_key(1);
+    let wpkh = ScriptBuf::new_p2wpkh(&CompressedPublicKey(dealt).wpubkey_hash());
+    let output_key = dealt.x_only_public_key().0.tap_tweak(SECP256K1, None).0;
+    let mined =
+        [wpkh.clone(), ScriptBuf::new_p2tr_tweaked(output_key)].map(|script| cluster.chain.mine(&script).remove(0));
+    for _ in 0..100 {
+        cluster.chain.mine(&ScriptBuf::new_op_return([]));
+    }
+    let spent = mined.each_ref().map(|coinbase| coinbase.output[0].clone());
+    let coins = mined.each_ref().map(|coinbase| OutPoint::new(coinbase.compute_txid(), 0));
+    let psbt = spending(&coins, vec![burn_output(COIN * 2 - FEE)]);
+    let key = KeyRef::Imported(ImportedKeyRef { dealt, child: None });
+    let inputs = vec![
+        ScriptInput { input: 0, key, path: SpendPath::Ecdsa, sighash: 1 },
+        ScriptInput { input: 1, key, path: SpendPath::TaprootKey, sighash: 0 },
+    ];
+    let subject = Subject::Scripts { psbt: Blob(psbt.serialize()), inputs, change: Vec::new(), first: 0, count: 2 };
+    let (core, state) = (cluster.nodes[index].manager.core().unwrap(), share_state(cluster, index));
+    let signatures = coordinator::sign(core, &state, &subject, Terms::default()).await.unwrap();
+    let [Signature::Ecdsa { signature, .. }, Signature::Schnorr(schnorr)] = &signatures[..] else {
+        panic!("{signatures:?}")
+    };
+    let mut hashes = SighashCache::new(&psbt.unsigned_tx);
+    let hash = hashes.p2wpkh_signature_hash(0, &wpkh, spent[0].value, EcdsaSighashType::All).unwrap();
+    SECP256K1.verify_ecdsa(&hash.into(), signature, &dealt).unwrap();
+    let hash = hashes.taproot_key_spend_signature_hash(1, &Prevouts::All(&spent), TapSighashType::Default).unwrap();
+    SECP256K1.verify_schnorr(schnorr, &hash.into(), &output_key.into()).unwrap();
+}
+
+#[keyless_sim::test]
+async fn an_imported_key_signs_after_a_refresh_a_reshare_and_a_repair() {
+    let mut cluster = Cluster::with_wallet_and_spares(FakeChain::new(), 3, 1, |_| {}).await;
+    import(&cluster, 0, &[1]).await.unwrap();
+    cluster.nodes[1].wallet("w").refresh_shares().await.unwrap();
+    spend_imported_coins(&cluster, 1).await;
+
+    let members = [0, 1, 2, 3].map(|index| name(&cluster, index));
+    cluster.nodes[0].wallet("w").reshare(3, &members).await.unwrap();
+    until("the new member has the wallet", || cluster.nodes[3].manager.get("w").is_some()).await;
+    spend_imported_coins(&cluster, 3).await;
+
+    let node = lose(cluster.nodes.remove(0), &cluster.chain, &cluster.hub).await;
+    node.manager.repair_share("w", None).await.unwrap();
+    cluster.nodes.insert(0, node);
+    spend_imported_coins(&cluster, 0).await;
+    cluster.shutdown().await;
 }
