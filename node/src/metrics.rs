@@ -27,9 +27,7 @@ pub struct Label(pub &'static str, pub String);
 impl EncodeLabelSet for Label {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> Result<(), std::fmt::Error> {
         use prometheus_client::encoding::EncodeLabel;
-        // The library does not escape values, and a wallet's name may hold any character.
-        let value = self.1.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
-        (self.0, value.as_str()).encode(encoder.encode_label())
+        (self.0, self.1.as_str()).encode(encoder.encode_label())
     }
 }
 
