@@ -25,6 +25,7 @@ pub use shares::{Ban, ShareStore, ShareStoreError};
 pub use watermark::WATERMARK_FILE;
 
 use self::lock::{ProcessLock, RecoveryLock};
+use self::recovery::Creation;
 use self::schema::Migration;
 use self::watermark::Watermark;
 use crate::wallet::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
@@ -210,7 +211,20 @@ impl WalletDb {
         Self::open_with(path, schema::MIGRATIONS)
     }
 
+    /// Like [`Self::open`], but creates a database in half the time. That one holds ten more file descriptors until it is
+    /// closed.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_quickly(path: &Path) -> Result<Self, StoreError> {
+        Self::open_as(path, schema::MIGRATIONS, Creation::Once)
+    }
+
     fn open_with(path: &Path, migrations: &[Migration]) -> Result<Self, StoreError> {
+        Self::open_as(path, migrations, Creation::Reopen)
+    }
+
+    fn open_as(path: &Path, migrations: &[Migration], creation: Creation) -> Result<Self, StoreError> {
         use std::os::unix::fs::DirBuilderExt;
         std::fs::DirBuilder::new()
             .recursive(true)
@@ -220,7 +234,7 @@ impl WalletDb {
         let lock = ProcessLock::acquire(path)?;
         let _recovering = RecoveryLock::acquire(path)?;
         let watermark = Watermark::new(path);
-        let db = recovery::open(path, &watermark, migrations)?;
+        let db = recovery::open(path, &watermark, migrations, creation)?;
         let (path, unsynced, scrubbing) = (path.to_owned(), AtomicBool::new(false), Mutex::new(()));
         let store = Self { db, _lock: lock, watermark, path, unsynced, scrubbing };
         schema::upgrade(&store, migrations)?;

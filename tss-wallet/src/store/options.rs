@@ -11,7 +11,7 @@ const WRITE_BUFFER_BYTES: usize = 2 << 20;
 const MAX_OPEN_FILES: i32 = 32;
 
 /// One cache for all databases. By default, each column family has 32 MiB of its own.
-static BLOCK_CACHE: LazyLock<Cache> = LazyLock::new(|| Cache::new_lru_cache(16 << 20));
+static BLOCK_CACHE: LazyLock<Cache> = LazyLock::new(|| Cache::new_lru_cache(8 << 20));
 
 pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, rocksdb::Error> {
     // Preallocation reserves 6 MB for the manifest and the log. The option has no setter.
@@ -21,6 +21,8 @@ pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, roc
     options.set_table_cache_num_shard_bits(0);
     // The default starts 15 threads for each column family, at each opening.
     options.set_max_file_opening_threads(1);
+    // The log and the manifest each keep such a buffer.
+    options.set_writable_file_max_buffer_size(16 << 10);
     options.increase_parallelism(1);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);

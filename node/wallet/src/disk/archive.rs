@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
-use keyless_cosigner::env::{Disk, Instant, Store, sleep};
+use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use serde::{Deserialize, Serialize};
@@ -198,12 +198,12 @@ pub(crate) fn part_dirs(dir: &Path) -> std::io::Result<Vec<(String, PathBuf)>> {
 }
 
 /// Why a backup is being unpacked.
-#[derive(Clone, Copy)]
-pub(crate) enum Unpack<'a> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unpack {
     /// To inspect or restore it. Any kind of wallet is accepted.
     Restore,
-    /// To open a closed wallet in place, in this store. The wallet must be self-contained.
-    OpenClosed(&'a dyn Store),
+    /// To open a closed wallet in place. The wallet must be self-contained.
+    OpenClosed,
 }
 
 /// Unpacks a backup into a wallet directory, and returns its open databases. The caller writes the `complete` marker.
@@ -213,11 +213,9 @@ pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc
         .parts
         .first()
         .is_some_and(|part| part.files.iter().any(|(name, _)| SELF_CONTAINED_FILES.contains(&name.as_str())));
-    let store = match purpose {
-        Unpack::Restore => &Disk,
-        Unpack::OpenClosed(store) if own => store,
-        Unpack::OpenClosed(_) => return Err(ArchiveError::NotSelfContained),
-    };
+    if purpose == Unpack::OpenClosed && !own {
+        return Err(ArchiveError::NotSelfContained);
+    }
     let is_valid =
         |part: &Part| is_part(&part.dir) && part.files.iter().all(|(name, _)| FILES.contains(&name.as_str()));
     if !archive.parts.iter().all(is_valid) {
@@ -229,7 +227,7 @@ pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc
     }
     // Concurrently, because half of the time is spent waiting for the disk.
     std::thread::scope(|scope| {
-        let writers: Vec<_> = archive.parts.iter().map(|part| scope.spawn(|| write_part(store, part, dir))).collect();
+        let writers: Vec<_> = archive.parts.iter().map(|part| scope.spawn(|| write_part(part, dir))).collect();
         writers
             .into_iter()
             .map(|writer| writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -238,9 +236,12 @@ pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc
 }
 
 /// Writes one co-signer's database and files under the wallet's directory.
-fn write_part(store: &dyn Store, part: &Part, wallet_dir: &Path) -> Result<Arc<WalletDb>, ArchiveError> {
+fn write_part(part: &Part, wallet_dir: &Path) -> Result<Arc<WalletDb>, ArchiveError> {
     let dir = wallet_dir.join(&part.dir);
-    let db = store.open(&dir.join("db"))?;
+    // An embedded quorum has a database for each member, and creating them takes most of its loading time.
+    let open =
+        if part.files.iter().any(|(name, _)| name == "keyless") { WalletDb::open } else { WalletDb::open_quickly };
+    let db = Arc::new(open(&dir.join("db"))?);
     let mut batch = Batch::new();
     for (number, rows) in &part.rows {
         let family = Family::ALL.get(usize::from(*number)).ok_or(ArchiveError::Damaged)?;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_cosigner::env::{Disk, Instant, Store, open_when_free};
+use keyless_cosigner::env::{Disk, Instant, open_when_free};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
@@ -135,7 +135,7 @@ impl Location {
     }
 
     /// Unpacks the wallet into its directory if it is packed. Returns the databases that this has opened.
-    pub async fn unpack(&self, store: &dyn Store) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+    pub async fn unpack(&self) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
         self.recover().await?;
         if directory::is_complete(&self.dir) {
             // No file should exist: a networked member's share has none, and a wallet that was not closed had its file
@@ -146,7 +146,7 @@ impl Location {
             return Ok(Vec::new());
         }
         self.clear().await?;
-        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed(store)) {
+        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed) {
             Ok(databases) => databases,
             Err(error) => {
                 self.clear().await?;

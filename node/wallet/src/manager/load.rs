@@ -158,7 +158,7 @@ impl Loader<'_> {
         if !location.is_taken() && !dir.exists() {
             return Err(missing(if name.is_empty() { UnusableCause::UnknownFormat } else { UnusableCause::Missing }));
         }
-        let unpacked = location.unpack(self.node.env.store.as_ref()).await.map_err(|error| match error {
+        let unpacked = location.unpack().await.map_err(|error| match error {
             ContainerError::Archive(ArchiveError::Newer(newer)) => {
                 VerificationError::NewerFormat { file: location.file.clone(), newer }.into()
             }
