@@ -3,18 +3,13 @@
 //! Owns no state. Calls that fail because the node is stopping answer as if nothing were known; what depends on them
 //! fails then, and loses nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use bitcoin::bip158::BlockFilter;
-use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::hashes::Hash;
 use bitcoin::p2p::message_filter::CFilter;
-use bitcoin::{
-    Amount, Block, BlockHash, Denomination, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxIn, TxOut,
-    Txid,
-};
+use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
 use keyless_kernel::mempool::{Acceptance, RejectKind};
 use keyless_kernel::{Args, Kernel, KernelError, MempoolAncestry, RpcCall};
@@ -271,6 +266,25 @@ impl ChainView for KernelView {
             return Err("it is named in the configuration too (-cosigner), which is read again at the next start");
         }
         Ok(())
+    }
+}
+
+impl KernelView {
+    fn listed(&self, setting: &str) -> Vec<String> {
+        settings_list(&self.args, setting)
+    }
+
+    fn write_list(&self, setting: &str, values: Vec<String>) -> bool {
+        let written = self.args.write_setting(setting, &Value::from(values).to_string());
+        // Whoever was taken off the list must not be on it after a power failure.
+        let file =
+            self.args.datadir_net().join(self.args.get("-settings").unwrap_or_else(|| "settings.json".to_owned()));
+        if written.is_ok()
+            && let Err(error) = durable::sync(&file)
+        {
+            tracing::warn!(file = %file.display(), %error, "settings.json is not on the disk yet");
+        }
+        written.inspect_err(|error| tracing::warn!(%error, "settings.json could not be written")).is_ok()
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Source: Core's `bumpfee_helper` of `wallet/rpc/spend.cpp`: the same checks in the same order.
 
-use bitcoin::psbt::Psbt;
 use bitcoin::{Network, TxOut};
 
 use crate::args::{self, Args};
@@ -13,7 +12,7 @@ use crate::table::RpcResult;
 
 use super::backend::{BumpRequest, PsbtOptions, Replacement, Result};
 use super::params::{self, MemberType};
-use super::psbt::{self, Version};
+use super::psbt::Version;
 use super::select;
 
 const KNOWN: &[(&str, MemberType)] = &[

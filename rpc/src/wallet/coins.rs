@@ -111,16 +111,17 @@ struct KnownCoin {
     coin: Unspent,
     label: Option<String>,
     key: Option<KeyView>,
+    parent_descs: Vec<String>,
 }
 
 fn known_coin(ledger: &dyn Ledger, coin: Unspent) -> KnownCoin {
     let label = ledger.label(&coin.script);
     let key = ledger.key(&coin.script);
-    KnownCoin { coin, label, key }
+    KnownCoin { parent_descs: ledger.parent_descs(&coin.script), coin, label, key }
 }
 
 fn unspent_row(known: &KnownCoin, ancestry: Option<Ancestry>, show_reused: bool, network: bitcoin::Network) -> Value {
-    let KnownCoin { coin, label, key } = known;
+    let KnownCoin { coin, label, key, parent_descs } = known;
     let mut row = Value::obj().with("txid", coin.outpoint.txid).with("vout", coin.outpoint.vout);
     if let Some(address) = params::address_of(&coin.script, network) {
         row.push("address", address);
@@ -147,7 +148,7 @@ fn unspent_row(known: &KnownCoin, ancestry: Option<Ancestry>, show_reused: bool,
     if let Some(desc) = key.as_ref().and_then(|key| key.desc.as_ref()).filter(|_| coin.solvable) {
         row.push("desc", desc);
     }
-    row.push("parent_descs", Value::arr(ledger.parent_descs(&coin.script)));
+    row.push("parent_descs", Value::arr(parent_descs));
     if show_reused {
         row.push("reused", coin.reused);
     }

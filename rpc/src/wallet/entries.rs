@@ -6,7 +6,7 @@ use bitcoin::{Network, SignedAmount, Txid};
 
 use crate::json::Value;
 
-use super::backend::{KeyView, Ledger, WalletTx};
+use super::backend::{Ledger, WalletTx};
 use super::params;
 
 /// How transactions are shown.

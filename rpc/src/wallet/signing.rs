@@ -1,7 +1,6 @@
 //! Raw transactions, PSBTs and messages that the quorum signs.
 
 use bitcoin::consensus::encode::serialize_hex;
-use bitcoin::psbt::Psbt;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction};
 
 use crate::amount;

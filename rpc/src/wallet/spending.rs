@@ -1,7 +1,6 @@
 //! Payments: sendtoaddress, sendmany, send, and fundrawtransaction.
 
 use bitcoin::consensus::encode::serialize_hex;
-use bitcoin::psbt::Psbt;
 use bitcoin::{OutPoint, Transaction};
 
 use crate::args::Args;
@@ -14,7 +13,6 @@ use super::backend::{
     ChosenInput, FeeChoice, Ledger, PsbtOptions, Recipient, Result, SendNote, Sent, SpendRequest, WalletHandle,
 };
 use super::params::{self, Forms};
-use super::psbt::{self, Version};
 use super::{options, select};
 
 pub(super) async fn sendtoaddress(ctx: Ctx, args: Args) -> RpcResult {

@@ -160,7 +160,7 @@ fn wallet_rows(golden: &mut Golden) {
     let tip = Some(BlockId { height: 1_900, hash: BlockHash::from_byte_array([20; 32]) });
     let mut wallet = Wallet::create(params, WalletOptions::default(), tip, Box::new(store.clone())).unwrap();
     wallet.meta.birth_time = 1_700;
-    wallet.keys.push_imported(descriptor()).unwrap();
+    wallet.keys.push_imported(descriptor(), Default::default()).unwrap();
     let txid = record().txid;
     wallet.ledger.restore(record(), &mut wallet.keys);
     let writes = [wallet.meta_row().unwrap(), wallet.descriptor_row(0).unwrap(), wallet.tx_row(txid).unwrap()];

@@ -24,7 +24,7 @@ pub trait ImportedKeySet: Sync {
 
 impl ImportedKeySet for EpochState {
     fn contains(&self, key: &PublicKey) -> bool {
-        self.share().is_some_and(|share| share.imported().contains(key))
+        self.imported().contains(key)
     }
 }
 

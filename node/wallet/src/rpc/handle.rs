@@ -12,7 +12,7 @@ use keyless_rpc::wallet::backend::{
     Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, Redealt, Rescanned, Result, Scanning, ScriptWallet,
     SendNote, Sent, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings,
 };
-use tss_wallet::wallet::keychain::{AddressType, ChainId};
+use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 
 use crate::database::DatabaseError;
