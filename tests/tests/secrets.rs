@@ -9,6 +9,8 @@
 //! One member has a passphrase, which is looked for in files and answers alone: a thread's stack may still have it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "secrets/imported.rs"]
+mod imported;
 #[path = "secrets/process.rs"]
 mod process;
 

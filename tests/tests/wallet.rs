@@ -5,6 +5,8 @@
 
 #[path = "wallet/client.rs"]
 mod client;
+#[path = "wallet/descriptors.rs"]
+mod descriptors;
 #[path = "wallet/libraries.rs"]
 mod libraries;
 #[path = "wallet/loading.rs"]

@@ -64,6 +64,7 @@ mod status;
 
 pub use chain_view::ChainView;
 pub use feed::{ChainFeed, FeedEvent};
+pub use imports::record::DescriptorRecord;
 pub use loaded_wallet::LoadedWallet;
 pub use manager::{StartError, WalletManager};
 pub use options::WalletOptions;

@@ -25,8 +25,9 @@ enum Versioned {
     One(DescriptorRecord),
 }
 
+/// A descriptor whose private keys the quorum holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DescriptorRecord {
+pub struct DescriptorRecord {
     pub desc: String,
     pub range: Option<(u32, u32)>,
     pub timestamp: u64,
@@ -104,4 +105,20 @@ pub(crate) fn describe(
         return Err(format!("the key {stray} belongs to no descriptor"));
     }
     Ok(records.iter().map(|record| record.desc.as_str()).collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_does_not_change() {
+        let keys =
+            DescriptorKeys { cache: vec![9], cache_end: Some(2), signs_alone: true, ..DescriptorKeys::default() };
+        let desc = "d".to_owned();
+        let record = DescriptorRecord { desc, range: Some((1, 2)), timestamp: 3, internal: true, dormant: false, keys };
+        let stored = ImportRecord(vec![0, 1, b'd', 1, 1, 2, 3, 1, 0, 0, 0, 1, 9, 1, 2, 1]);
+        assert_eq!(record.encode().unwrap(), stored);
+        assert_eq!(DescriptorRecord::decode(&stored), Some(record));
+    }
 }

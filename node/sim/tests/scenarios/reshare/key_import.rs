@@ -21,9 +21,12 @@ use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_sim::{links, runtime};
+use keyless_wallet::DescriptorRecord;
 use tokio::time::Instant;
 use tss_wallet::Signature;
 use tss_wallet::keys::{ImportRecord, ImportedKeyRef, KeyRef, PrivateKeyToDeal};
+use tss_wallet::wallet::descriptors::with_checksum;
+use tss_wallet::wallet::keychain::described::{DealtKey, DescriptorKeys};
 
 use crate::backup::restore::{back_up, lose, restore};
 use crate::policy::request_validation::{COIN, FEE, burn_output, spending};
@@ -42,7 +45,10 @@ pub fn public_key(number: u16) -> PublicKey {
 
 /// What the wallet service sends along with a key.
 fn record(number: u16) -> ImportRecord {
-    ImportRecord(format!("wpkh({})", public_key(number)).into_bytes())
+    let key = public_key(number);
+    let keys = DescriptorKeys { dealt: vec![DealtKey { key, chain_code: None }], ..DescriptorKeys::default() };
+    let desc = with_checksum(format!("wpkh({key})"));
+    DescriptorRecord { desc, range: None, timestamp: 0, internal: false, dormant: false, keys }.encode().unwrap()
 }
 
 fn request(keys: &[u16]) -> (Vec<PrivateKeyToDeal>, Vec<ImportRecord>) {
