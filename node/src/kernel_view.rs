@@ -29,8 +29,10 @@ use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 /// Core's reason when signatures or scripts alone fail; everything else is checked before them.
 const SCRIPTS_FAIL: &str = "mempool-script-verify-flag-failed";
 
-/// The list of wallets to load at start, in `settings.json`.
-const WALLET_SETTING: &str = "wallet";
+/// The list of wallets that Keyless loads at start, in `settings.json`.
+const WALLET_SETTING: &str = "keylesswallet";
+/// The list that bitcoind loads. Keyless loads it too, and never adds to it.
+pub const BITCOIND_WALLET_SETTING: &str = "wallet";
 /// What `addcosigner` has put on the allow-list, there too.
 pub const COSIGNER_SETTING: &str = "cosigner";
 
@@ -267,17 +269,29 @@ impl ChainView for KernelView {
 
     fn set_load_on_startup(&self, wallet: &str, load: bool) -> bool {
         let _alone = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut names = self.listed(WALLET_SETTING);
-        let present = names.iter().any(|name| name == wallet);
-        if load == present {
-            return true;
-        }
+        let is_in = |setting: &&str| self.listed(setting).iter().any(|name| name == wallet);
+        let mut lists = [WALLET_SETTING, BITCOIND_WALLET_SETTING].into_iter().filter(is_in);
         if load {
-            names.push(wallet.to_owned());
-        } else {
-            names.retain(|name| name != wallet);
+            let add =
+                || self.write_list(WALLET_SETTING, [self.listed(WALLET_SETTING), vec![wallet.to_owned()]].concat());
+            return lists.next().is_some() || add();
         }
-        self.write_list(WALLET_SETTING, names)
+        lists.all(|list| self.write_list(list, self.listed(list).into_iter().filter(|name| name != wallet).collect()))
+    }
+
+    fn take_from_bitcoind_list(&self, matches: &dyn Fn(&str) -> bool) {
+        let _alone = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut taken, left): (Vec<_>, Vec<_>) =
+            self.listed(BITCOIND_WALLET_SETTING).into_iter().partition(|name| matches(name));
+        if taken.is_empty() {
+            return;
+        }
+        let own = self.listed(WALLET_SETTING);
+        taken.retain(|name| !own.contains(name));
+        // In this order, a crash leaves a wallet on both lists and never on neither.
+        if self.write_list(WALLET_SETTING, [taken, own].concat()) {
+            self.write_list(BITCOIND_WALLET_SETTING, left);
+        }
     }
 
     fn set_cosigner(&self, peer: &str, cosigner: Option<&str>) -> Result<(), &'static str> {

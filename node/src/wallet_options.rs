@@ -18,6 +18,7 @@ use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
 use crate::cosigner_options::CosignerOptions;
+use crate::kernel_view::{BITCOIND_WALLET_SETTING, settings_list};
 use crate::rpc_backend::CLIENT_VERSION_NUMBER;
 
 /// Core's defaults, in sat/kvB.
@@ -98,7 +99,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         wallets_fallback,
         files: NodeFiles::new(net_dir),
         client_version: format!("{CLIENT_VERSION_NUMBER} (Keyless {})", env!("CARGO_PKG_VERSION")),
-        unnamed_by_default: !args.is_set("-wallet") && !load.is_empty(),
+        unnamed_by_default: !lists_wallets(args) && !load.is_empty(),
         load,
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
         leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
@@ -207,17 +208,24 @@ fn wallets_dir(args: &Args) -> Result<(PathBuf, Option<PathBuf>), String> {
     Ok((dir, None))
 }
 
+/// Whether the options or `settings.json` say which wallets to load, even if they say none.
+fn lists_wallets(args: &Args) -> bool {
+    args.is_set("-wallet") || args.is_set("-keylesswallet")
+}
+
 /// The wallets to load at startup. Duplicates and missing wallets are skipped with a warning.
 fn to_load(args: &Args, wallets: &Path) -> Vec<String> {
-    if args.is_negated("-wallet") {
-        return Vec::new();
-    }
-    if !args.is_set("-wallet") {
+    if !lists_wallets(args) {
         // The unnamed wallet, if it exists, is loaded unless other wallets are listed.
         return if WalletOptions::has_unnamed_wallet(wallets) { vec![String::new()] } else { Vec::new() };
     }
     let mut names: Vec<String> = Vec::new();
-    for name in args.get_all("-wallet") {
+    let listed = |option: &str| if args.is_negated(option) { Vec::new() } else { args.get_all(option) };
+    let (shared, mut own) = (listed("-wallet"), listed("-keylesswallet"));
+    // bitcoind adds a wallet to its list without looking at Keyless's.
+    let of_bitcoind = settings_list(args, BITCOIND_WALLET_SETTING);
+    own.retain(|name| !(of_bitcoind.contains(name) && shared.contains(name)));
+    for name in shared.into_iter().chain(own) {
         let path = wallets.join(&name);
         if names.contains(&name) {
             args.init_warning(&format!("Ignoring duplicate -wallet {name}."));

@@ -24,9 +24,11 @@
 //! | [`signing`], [`psbt`], [`message`] | what must be signed, and where signatures go |
 //! | [`descriptors`] | descriptors as others import them |
 //! | [`imports`] | public descriptors that a wallet without a quorum watches |
+//! | [`adopt`] | history and labels taken over from another wallet program |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
 pub mod addresses;
+pub mod adopt;
 pub mod balance;
 pub mod coins;
 pub mod descriptors;

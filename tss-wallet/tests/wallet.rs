@@ -3,6 +3,8 @@
 
 #[path = "wallet/addresses.rs"]
 mod addresses;
+#[path = "wallet/adopt.rs"]
+mod adopt;
 #[path = "wallet/database.rs"]
 mod database;
 #[path = "wallet/imports.rs"]

@@ -51,6 +51,7 @@ const Option WALLET_OPTIONS[]{
     {"-disablewallet", "Do not load any wallet, disable wallet RPC calls and open no co-signer socket", ANY},
     {"-discardfee=<amt>", "The fee rate (in BTC/kvB) that indicates your tolerance for discarding change by adding it to the fee", ANY},
     {"-fallbackfee=<amt>", "A fee rate (in BTC/kvB) that will be used when fee estimation has insufficient data. 0 to disable (default: 0)", ANY},
+    {"-keylesswallet=<path>", "Like -wallet, but bitcoind ignores it. Use it in a configuration file that bitcoind also reads: bitcoind does not start if -wallet names a Keyless wallet", ANY | ArgsManager::NETWORK_ONLY},
     {"-keypool=<n>", "Number of scripts watched ahead for each descriptor, up to 1000000 (default: 1000). If set, also the number of addresses leased ahead from the quorum, up to 10000 (default: 20)", ANY},
     {"-maxapsfee=<n>", "Spend up to this amount in additional (absolute) fees (in BTC) if it allows the use of partial spend avoidance", ANY},
     {"-maxtxfee=<amt>", "Maximum total fees (in BTC) to use in a single wallet transaction (default: 0.10)", ANY | ArgsManager::DEBUG_ONLY},
@@ -119,6 +120,7 @@ public:
     {
         if (gArgs.GetBoolArg("-disablewallet", false)) {
             for (const std::string& wallet : gArgs.GetArgs("-wallet")) LogInfo("parameter interaction: -disablewallet -> ignoring -wallet=%s", wallet);
+            for (const std::string& wallet : gArgs.GetArgs("-keylesswallet")) LogInfo("parameter interaction: -disablewallet -> ignoring -wallet=%s", wallet);
             return true;
         }
         if (gArgs.GetBoolArg("-blocksonly", false) && gArgs.SoftSetBoolArg("-walletbroadcast", false)) {
@@ -172,6 +174,14 @@ bool ParseAll(std::vector<const char*>& argv)
     if (!gArgs.ParseParameters(static_cast<int>(argv.size()), argv.data(), error)) {
         return InitError(Untranslated(strprintf("Error parsing command line arguments: %s", error)));
     }
+    // -nowallet on the command line also cancels Keyless's own list of wallets in settings.json.
+    gArgs.LockSettings([](common::Settings& settings) {
+        auto& options{settings.command_line_options};
+        if (const auto wallets{options.find("wallet")}; wallets != options.end() && common::SettingsSpan{wallets->second}.negated() > 0) {
+            auto& own{options["keylesswallet"]};
+            own.insert(own.begin(), common::SettingsValue{false});
+        }
+    });
     if (auto failure{common::InitConfig(gArgs)}) return InitError(failure->message, failure->details);
     for (size_t i{1}; i < argv.size(); ++i) {
         if (!IsSwitchChar(argv[i][0])) {

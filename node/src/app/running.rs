@@ -218,6 +218,7 @@ impl Node {
             }
         };
         let feed = runtime.block_on(wallets.start(carrier)).map_err(|error| error.to_string())?;
+        wallets.startup_warnings().iter().for_each(|warning| args.init_warning(warning));
         let warnings = wallets.warnings().join("\n");
         if !warnings.is_empty() {
             wallets.list().iter().for_each(|_| args.init_warning(&warnings));

@@ -16,7 +16,7 @@ use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::backup::last_backup::BackupStamp;
-use crate::disk::archive::{self, ArchiveError, FILE, Part, SEAL_KEY};
+use crate::disk::archive::{self, ArchiveError, FILE, FILE_BESIDE_CORE, Part, SEAL_KEY};
 use crate::disk::container::{self, Location, PART};
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::durable;
@@ -192,7 +192,8 @@ fn ensure_overwritable(file: &Path, files: &NodeFiles, own: [&Path; 2]) -> Resul
         files.owns(&file) || own.iter().filter_map(|dir| dir.canonicalize().ok()).any(|dir| file.starts_with(dir));
     // The file is beside a wallet's database directory or inside it.
     let is_of_wallet = file.ancestors().skip(1).take(2).any(directory::is_ours);
-    let is_closed_wallet = file.file_name().is_some_and(|name| name == FILE || name == PART);
+    let is_closed_wallet =
+        file.file_name().is_some_and(|name| name == FILE || name == FILE_BESIDE_CORE || name == PART);
     let is_backup = || !is_closed_wallet && container::is_container(&file).unwrap_or(false);
     if (is_own || is_of_wallet) && !is_backup() { Err(BackupError::NodeFile(file)) } else { Ok(()) }
 }

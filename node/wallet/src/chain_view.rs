@@ -94,6 +94,9 @@ pub trait ChainView: Chain {
     /// Adds a wallet to the load-on-startup list in settings.json, or removes it. Returns false on failure.
     fn set_load_on_startup(&self, wallet: &str, load: bool) -> bool;
 
+    /// Moves the matching wallets from bitcoind's load-on-startup list in settings.json to Keyless's.
+    fn take_from_bitcoind_list(&self, _matches: &dyn Fn(&str) -> bool) {}
+
     /// Replaces all `-cosigner` entries for a peer in settings.json; `None` removes them. The error tells the operator
     /// what will happen at the next start.
     fn set_cosigner(&self, peer: &str, cosigner: Option<&str>) -> Result<(), &'static str>;

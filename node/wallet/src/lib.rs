@@ -11,6 +11,7 @@
 //! | --- | --- |
 //! | `durable` | atomic and synced file writes |
 //! | `node_files` | the node's own files in the data directory |
+//! | `core_wallet` | the reader of Bitcoin Core's wallet files |
 //! | `chain_view` | the interface to the node's chain and mempool |
 //! | `feed` | the queue of chain events |
 //! | `database` | the error for failures of a wallet's database |
@@ -32,7 +33,7 @@
 //! | `membership` | refresh, reshare and suspension |
 //! | `status` | readiness to sign, and metrics |
 //! | `loaded_wallet` | one loaded wallet, composed of the components above |
-//! | `manager` | the set of wallets: start, create, load, restore, repair, delete |
+//! | `manager` | the set of wallets: start, create, load, restore, migrate, repair, delete |
 //! | `rpc` | the traits of `keyless_rpc`, its result types and all RPC error codes |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
@@ -41,6 +42,7 @@ mod backup;
 mod broadcast;
 mod chain_sync;
 pub mod chain_view;
+mod core_wallet;
 mod database;
 mod disk;
 pub mod durable;

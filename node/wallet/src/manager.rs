@@ -6,12 +6,15 @@
 
 pub(crate) mod allowlist;
 pub(crate) mod checks;
+pub(crate) mod core_copy;
+pub(crate) mod core_files;
 pub(crate) mod create;
 pub(crate) mod delete;
 mod host;
 mod last_version;
 pub(crate) mod load;
 pub(crate) mod member;
+pub(crate) mod migrate;
 pub(crate) mod registry;
 pub(crate) mod repair;
 pub(crate) mod restore;
@@ -39,6 +42,7 @@ use crate::manager::create::Creator;
 use crate::manager::delete::ShareDeletion;
 use crate::manager::load::{LoadError, Loader};
 use crate::manager::member::LocalMember;
+use crate::manager::migrate::Migrator;
 use crate::manager::registry::Registry;
 use crate::manager::repair::ShareRepair;
 use crate::manager::restore::Restorer;
@@ -74,6 +78,8 @@ pub struct WalletManager {
     pub(crate) startup: StartupList,
     /// The task that applies the chain events.
     event_task: Mutex<Option<Task<()>>>,
+    /// What the operator must be told about the wallets that were to be loaded at startup.
+    startup_warnings: Mutex<Vec<String>>,
     this: Weak<Self>,
 }
 
@@ -102,6 +108,7 @@ impl WalletManager {
             startup: StartupList::new(chain.clone(), options.unnamed_by_default),
             node: NodeServices { options, chain, env, feed: ChainFeed::default() },
             event_task: Mutex::default(),
+            startup_warnings: Mutex::default(),
             this: Weak::clone(this),
         }))
     }
@@ -109,6 +116,11 @@ impl WalletManager {
     /// Warnings about the options, reported each time a wallet is opened.
     pub fn warnings(&self) -> &[String] {
         &self.node.options.warnings
+    }
+
+    /// Warnings of the start: wallets that were skipped, or that differ from Bitcoin Core's file beside them.
+    pub fn startup_warnings(&self) -> Vec<String> {
+        self.startup_warnings.lock().clone()
     }
 
     /// Joins the co-signer network, loads the startup wallets and begins to follow the chain. Attach the returned feed
@@ -140,12 +152,20 @@ impl WalletManager {
         if let Some((carrier, events)) = carrier {
             self.member.join_network(Arc::downgrade(self) as _, carrier, events, &shares).await;
         }
+        self.startup.hide_from_bitcoind(&self.node.options);
         for name in &self.node.options.load {
-            match self.loader().load_at_start(name).await {
-                Ok(()) => {}
-                Err(LoadError::Unusable(error)) => tracing::warn!("Skipping -wallet path that doesn't exist. {error}"),
+            let warnings = match self.loader().load_at_start(name).await {
+                Ok(warnings) => warnings.iter().map(|warning| format!("Wallet \"{name}\": {warning}")).collect(),
+                // The node must run for the operator to migrate or restore such a wallet.
+                Err(error @ (LoadError::Unusable(_) | LoadError::CoreCopy(_))) => {
+                    vec![match self.node.options.location(name).core_file() {
+                        Some(_) => format!("Skipping -wallet \"{name}\". {error}"),
+                        None => format!("Skipping -wallet path that doesn't exist. {error}"),
+                    }]
+                }
                 Err(error) => return Err(StartError::Wallet(Box::new(error))),
-            }
+            };
+            self.startup_warnings.lock().extend(warnings);
         }
         self.schedule_first_loads();
         let weak = Arc::downgrade(self);
@@ -269,6 +289,8 @@ impl WalletManager {
                 let location = this.node.options.location(wallet.name());
                 wallet.close(&location, this.node.options.signing_timeout + REFILL_TIMEOUT).await;
             }
+            // The operator may have removed Core's file of a migrated wallet.
+            this.startup.hide_from_bitcoind(&this.node.options);
         });
         if let Err(error) = ended.await {
             tracing::error!(%error, "the wallets did not end as they should");
@@ -309,6 +331,10 @@ impl WalletManager {
             startup: &self.startup,
             loader: self.loader(),
         }
+    }
+
+    pub(crate) fn migrator(&self) -> Migrator<'_> {
+        Migrator { creator: self.creator(), loader: self.loader() }
     }
 
     pub(crate) fn share_repair(&self) -> ShareRepair<'_> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::embedded::Devquorum;
-use keyless_cosigner::share::directory;
 use keyless_p2p::cosigners::Identity;
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
@@ -80,7 +79,7 @@ impl WalletOptions {
     /// Whether the wallets directory holds the wallet without a name.
     pub fn has_unnamed_wallet(wallets: &Path) -> bool {
         let unnamed = Location::of(wallets, "");
-        unnamed.is_packed() || directory::is_complete(&unnamed.dir)
+        unnamed.has_wallet() || unnamed.core_file().is_some()
     }
 
     /// The wallets directory currently in effect.

@@ -78,6 +78,15 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
+/// `migratewallet`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Migrated {
+    pub name: String,
+    /// Bitcoin Core's file, which is unchanged.
+    pub original: PathBuf,
+    pub warnings: Vec<String>,
+}
+
 /// One entry of `listwalletdir`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WalletOnDisk {
@@ -166,6 +175,16 @@ pub trait Wallets: Send + Sync {
     async fn unload(&self, name: &str, load_on_startup: Option<bool>) -> Result<Loaded>;
     /// Makes a wallet of a copy and loads it; that of another node's share is loaded at the next start, as a warning says.
     async fn restore(&self, request: RestoreWallet) -> Result<Loaded>;
+    /// Moves a wallet of Bitcoin Core into a wallet of the same name, which stays loaded if `load` is set. By default
+    /// there are no such wallets.
+    async fn migrate(&self, name: &str, _passphrase: Option<&str>, _load: bool) -> Result<Migrated> {
+        let exists = self.get(name).is_some() || self.list_dir().await?.iter().any(|wallet| wallet.name == name);
+        Err(RpcError::wallet(if exists {
+            "Error: This wallet is already a descriptor wallet"
+        } else {
+            "Error: Wallet does not exist"
+        }))
+    }
     /// Names of the loaded wallets, in the order they were loaded.
     fn list(&self) -> Vec<String>;
     async fn list_dir(&self) -> Result<Vec<WalletOnDisk>>;

@@ -106,6 +106,13 @@ pub(super) async fn unloadwallet(ctx: Ctx, args: Args) -> RpcResult {
     Ok(with_warnings(Value::obj(), &unloaded.warnings))
 }
 
+pub(super) async fn migratewallet(ctx: Ctx, args: Args) -> RpcResult {
+    let name = select::unique_name(&ctx, &args, 0)?;
+    let migrated = ctx.wallets()?.migrate(&name, args.opt_str(1)?, args.opt_bool(2)?.unwrap_or(true)).await?;
+    let original = migrated.original.display().to_string();
+    Ok(with_warnings(Value::obj().with("wallet_name", migrated.name).with("backup_path", original), &migrated.warnings))
+}
+
 pub(super) fn loaded_value(loaded: &Loaded) -> Value {
     with_warnings(Value::obj().with("name", &loaded.name), &loaded.warnings)
 }

@@ -479,8 +479,8 @@ const KEYS: &[Method] = &[
             Arg::opt("passphrase", Kind::Str).text(),
             Arg::opt("load_wallet", Kind::Bool),
         ],
-        "Not available: every Keyless wallet is already a descriptor wallet.",
-        local!(unavailable::migratewallet),
+        "Moves a descriptor wallet of Bitcoin Core into a quorum.",
+        local!(manage::migratewallet),
     ),
     Method::wallet(
         "encryptwallet",

@@ -29,6 +29,8 @@ use crate::durable;
 
 /// The file name of a closed wallet, as in Core.
 pub(crate) const FILE: &str = "wallet.dat";
+/// The file name of a closed wallet if `wallet.dat` is Bitcoin Core's.
+pub(crate) const FILE_BESIDE_CORE: &str = "keyless.dat";
 /// A file starts with this tag, `KLBACK01`, and the SHA-256 of the rest.
 pub(crate) const FORMAT: Format = Format::new("wallet file", "KLBACK", 2, 1);
 /// Marker file: the directory holds a complete wallet.
@@ -172,7 +174,7 @@ fn holds_wallet(part: &Path) -> bool {
                 // A co-signer's directory has only the subdirectory `db`, and a database has no subdirectories.
                 part.ends_with("db") || name != "db" || holds_wallet(&path)
             } else {
-                name.to_string_lossy().starts_with(FILE)
+                name.to_string_lossy().starts_with(FILE) || name == FILE_BESIDE_CORE
             }
         })
 }

@@ -7,6 +7,8 @@
 //! The `complete` marker in the directory decides which form is authoritative: the directory if the marker exists,
 //! otherwise the file. `wallet.dat.part` exists during a transition. Without the marker it is the wallet; with the
 //! marker it is a leftover.
+//!
+//! A `wallet.dat` in any other format, such as Bitcoin Core's, is never replaced. Beside it the file is `keyless.dat`.
 
 use std::fs;
 use std::io::Read;
@@ -20,7 +22,8 @@ use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
 use tss_wallet::store::StoreError;
 
-use crate::disk::archive::{self, ArchiveError, FILE, FORMAT};
+use crate::core_wallet::Format;
+use crate::disk::archive::{self, ArchiveError, FILE, FILE_BESIDE_CORE, FORMAT};
 use crate::durable;
 
 /// The name of the file while the wallet is packed or unpacked.
@@ -44,6 +47,8 @@ pub enum ContainerError {
          two away."
     )]
     Both(PathBuf),
+    #[error("{0} and the wallet.dat beside it are both Keyless wallets. Move one of the two away.")]
+    TwoFiles(PathBuf),
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error(transparent)]
@@ -86,16 +91,28 @@ pub(crate) struct Location {
     pub dir: PathBuf,
     /// The wallet's file, used while it is closed.
     pub file: PathBuf,
+    /// A file in the wallet's place that Keyless did not write.
+    foreign: Option<PathBuf>,
 }
 
 impl Location {
     /// The location of a wallet under the wallets directory. `name` may also be an absolute path.
     pub fn of(wallets: &Path, name: &str) -> Self {
         let dir = wallets.join(name);
-        if name.is_empty() {
-            return Self { file: wallets.join(FILE), dir: wallets.join(UNNAMED) };
-        }
-        Self { file: dir.join(FILE), dir }
+        let (usual, beside_core) = (dir.join(FILE), dir.join(FILE_BESIDE_CORE));
+        // The name of a legacy wallet can be that of its file.
+        let foreign = if Format::of(&dir) == Some(Format::Berkeley) {
+            Some(dir.clone())
+        } else {
+            Some(usual.clone()).filter(|file| file.is_file() && !is_container(file).unwrap_or(false))
+        };
+        let file = if foreign.is_some() || beside_core.is_file() { beside_core } else { usual };
+        Self { dir: if name.is_empty() { wallets.join(UNNAMED) } else { dir }, file, foreign }
+    }
+
+    /// Bitcoin Core's wallet at this location. It may be damaged beyond recognition.
+    pub fn core_file(&self) -> Option<&Path> {
+        self.foreign.as_deref()
     }
 
     fn part(&self) -> PathBuf {
@@ -104,6 +121,16 @@ impl Location {
 
     /// Whether wallet data exists here, complete or not.
     pub fn is_taken(&self) -> bool {
+        self.foreign.is_some() || self.has_own_data()
+    }
+
+    /// Whether a complete Keyless wallet exists here, open or closed.
+    pub fn has_wallet(&self) -> bool {
+        directory::is_complete(&self.dir) || self.is_packed()
+    }
+
+    /// Whether data of a Keyless wallet exists here, complete or not.
+    pub fn has_own_data(&self) -> bool {
         self.file.symlink_metadata().is_ok() || self.part().exists() || directory::is_ours(&self.dir)
     }
 
@@ -136,6 +163,10 @@ impl Location {
 
     /// Unpacks the wallet into its directory if it is packed. Returns the databases that this has opened.
     pub async fn unpack(&self, store: &dyn Store) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+        let usual = self.file.with_file_name(FILE);
+        if usual != self.file && is_container(&usual).unwrap_or(false) {
+            return Err(ContainerError::TwoFiles(self.file.clone()));
+        }
         self.recover().await?;
         if directory::is_complete(&self.dir) {
             // No file should exist: a networked member's share has none, and a wallet that was not closed had its file

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use keyless_cosigner::share::directory;
 
+use crate::core_wallet::Format;
 use crate::disk::archive::FILE;
 use crate::disk::container::{self, Location};
 
@@ -99,10 +100,15 @@ pub(crate) fn directories(wallets: &Path) -> Vec<String> {
     names
 }
 
-/// Names of all wallets under a directory, at any depth.
+/// Whether a location holds a wallet of Keyless or of Bitcoin Core.
+pub(crate) fn is_wallet(location: &Location) -> bool {
+    location.has_wallet() || location.core_file().and_then(Format::of).is_some()
+}
+
+/// Names of all wallets under a directory, at any depth. Bitcoin Core's are included.
 pub(crate) fn list(wallets: &Path) -> Vec<String> {
     let mut found = Vec::new();
-    if Location::of(wallets, "").is_packed() || directory::is_complete(&Location::of(wallets, "").dir) {
+    if is_wallet(&Location::of(wallets, "")) {
         found.push(String::new());
     }
     if let Err(error) = scan(wallets, wallets, 0, &mut found) {
@@ -123,13 +129,17 @@ fn scan(wallets: &Path, dir: &Path, depth: usize, found: &mut Vec<String>) -> st
 }
 
 fn scan_entry(wallets: &Path, path: &Path, depth: usize, found: &mut Vec<String>) -> std::io::Result<()> {
-    if !fs::metadata(path)?.is_dir() {
-        return Ok(());
-    }
     let name = path.strip_prefix(wallets).ok().and_then(Path::to_str);
     let Some(name) = name.filter(|name| *name != container::UNNAMED) else { return Ok(()) };
+    if !fs::metadata(path)?.is_dir() {
+        // A legacy wallet can be a file of any name. Core does not list its own backups, which end in `.bak`.
+        if depth == 0 && name != FILE && !name.ends_with(".bak") && Format::of(path) == Some(Format::Berkeley) {
+            found.push(name.to_owned());
+        }
+        return Ok(());
+    }
     let is_complete = directory::is_complete(path);
-    if is_complete || container::is_container(&path.join(FILE))? || Location::of(wallets, name).is_packed() {
+    if is_complete || container::is_container(&path.join(FILE))? || is_wallet(&Location::of(wallets, name)) {
         found.push(name.to_owned());
     }
     // Do not descend into a wallet, whose components are not wallets themselves, or into a symlink, which may lead

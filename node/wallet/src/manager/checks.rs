@@ -14,6 +14,7 @@ use tss_wallet::format::NewerFormat;
 use tss_wallet::text::{escape_controls, is_display_control};
 
 use crate::chain_view::ChainView;
+use crate::core_wallet::CoreWalletError;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
 use crate::disk::container::{ContainerError, UNNAMED};
@@ -61,6 +62,20 @@ pub enum UnusableCause {
     Missing,
     #[error("Data is not in recognized format.")]
     UnknownFormat,
+    #[error(
+        "Data is not in recognized format. Its wallet.dat is damaged or is no wallet: move the file away, and restore \
+         a backup."
+    )]
+    UnknownFile,
+    #[error("It is a Bitcoin Core wallet with private keys. Move it into a quorum with migratewallet.")]
+    NotMigrated,
+    #[error(
+        "The backup is a Bitcoin Core wallet with private keys. Copy it into that directory as wallet.dat, then move \
+         it into a quorum with migratewallet."
+    )]
+    BackupNotMigrated,
+    #[error(transparent)]
+    Core(#[from] CoreWalletError),
     #[error("It is a wallet of another chain.")]
     OtherChain,
     #[error("It is the copy of a share of wallet \"{0}\": restore it under that name.")]

@@ -81,16 +81,33 @@ pub(crate) struct Creator<'a> {
 impl Creator<'_> {
     /// `createwallet`.
     pub(crate) async fn create(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
-        let name = request.name.as_str();
+        if request.name.is_empty() {
+            return Err(CreateError::EmptyName);
+        }
         self.check_request(request)?;
-        let _reservation = self.registry.reserve(name)?;
+        let _reservation = self.registry.reserve(&request.name)?;
+        let location = self.options.location(&request.name);
+        if location.core_file().is_some() {
+            return Err(VerificationError::AlreadyExists(location.dir).into());
+        }
+        self.create_reserved(request).await
+    }
+
+    /// Creates the wallet that a Core wallet of the same name migrates into. The caller has reserved the name.
+    pub(crate) async fn create_beside_core_wallet(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
+        self.check_request(request)?;
+        self.create_reserved(request).await
+    }
+
+    async fn create_reserved(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
+        let name = request.name.as_str();
         let has_no_keys = request.disable_private_keys || request.blank;
         let networked = self.member.core().filter(|_| !has_no_keys && self.member.is_networked());
         // A networked key generation reserves the directory itself.
         let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(None) };
         let location = self.options.location(name);
         let dir = location.dir.clone();
-        if location.is_taken() || self.registry.get(name).is_some() {
+        if location.has_own_data() || self.registry.get(name).is_some() {
             return Err(VerificationError::AlreadyExists(dir).into());
         }
         let _directory = directory?;
@@ -170,9 +187,6 @@ impl Creator<'_> {
     }
 
     fn check_request(&self, request: &CreateWallet) -> Result<(), CreateError> {
-        if request.name.is_empty() {
-            return Err(CreateError::EmptyName);
-        }
         check_name(self.options, &request.name)?;
         let networked = !request.disable_private_keys && !request.blank && self.member.is_networked();
         if networked {
@@ -243,5 +257,8 @@ fn split(spec: &QuorumSpec) -> Split {
 }
 
 fn last_component(name: &str) -> &str {
+    if name.is_empty() {
+        return "default_wallet";
+    }
     name.trim_end_matches('/').rsplit('/').next().unwrap_or(name)
 }

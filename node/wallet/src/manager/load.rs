@@ -26,11 +26,13 @@ use crate::database::DatabaseError;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
 use crate::disk::container::ContainerError;
-use crate::disk::without_keys::has_no_keys;
+use crate::disk::without_keys::{CreateDirError, has_no_keys};
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, unusable,
 };
+use crate::manager::core_copy::CopyError;
+use crate::manager::core_files;
 use crate::manager::last_version;
 use crate::manager::member::{LocalMember, RestartPending};
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
@@ -88,6 +90,10 @@ pub enum LoadError {
     #[error("Error: {0}")]
     Sync(#[from] SyncError),
     #[error(transparent)]
+    CoreCopy(#[from] CopyError),
+    #[error(transparent)]
+    CreateDir(#[from] CreateDirError),
+    #[error(transparent)]
     PaymentState(#[from] BackgroundError),
     #[error(transparent)]
     Database(#[from] DatabaseError),
@@ -118,18 +124,22 @@ impl Loader<'_> {
     }
 
     /// Loads a wallet at startup. A quorum wallet without a local share is skipped and removed from the startup list:
-    /// the share may have been erased while the wallet was not loaded, or just before a crash.
-    pub(crate) async fn load_at_start(&self, name: &str) -> Result<(), LoadError> {
+    /// the share may have been erased while the wallet was not loaded, or just before a crash. Returns
+    /// warnings for the operator.
+    pub(crate) async fn load_at_start(&self, name: &str) -> Result<Vec<String>, LoadError> {
         // A message from another member may have triggered the load already.
-        let Ok(reservation) = self.registry.reserve(name) else { return Ok(()) };
-        if self.registry.get(name).is_some() || self.load_reserved(&reservation).await?.is_some() {
-            return Ok(());
+        let Ok(reservation) = self.registry.reserve(name) else { return Ok(Vec::new()) };
+        if self.registry.get(name).is_some() {
+            return Ok(Vec::new());
+        }
+        if let Some(warnings) = self.load_any(&reservation).await? {
+            return Ok(warnings);
         }
         tracing::warn!("Skipping -wallet {name}: this node has left its quorum, or has lost its share (repairshare)");
         let mut warnings = Vec::new();
         self.startup.set(name, Some(false), &mut warnings);
         warnings.iter().for_each(|warning| tracing::warn!(wallet = name, warning));
-        Ok(())
+        Ok(Vec::new())
     }
 
     /// Loads a wallet whose name is already reserved. Returns `None` for a quorum wallet of which this node holds no
@@ -138,20 +148,44 @@ impl Loader<'_> {
         &self,
         reservation: &NameReservation<'_>,
     ) -> Result<Option<LoadOutcome>, LoadError> {
+        Ok(self.load_any(reservation).await?.map(|warnings| LoadOutcome {
+            name: reservation.name.clone(),
+            warnings: [self.node.options.warnings.clone(), warnings].concat(),
+        }))
+    }
+
+    /// Loads a wallet of Keyless or of Bitcoin Core. Returns the warnings about Core's file.
+    async fn load_any(&self, reservation: &NameReservation<'_>) -> Result<Option<Vec<String>>, LoadError> {
         let name = reservation.name.as_str();
         if self.registry.get(name).is_some() {
             return Err(LoadError::AlreadyLoaded(name.to_owned()));
         }
         check_name(&self.node.options, name)?;
         let location = self.node.options.location(name);
+        let Some(file) = location.core_file() else { return Ok(self.open(reservation).await?.map(|_| Vec::new())) };
+        if !location.has_wallet() {
+            let core = core_files::read_watch_only(self.node, file, UnusableCause::NotMigrated);
+            let core = core.map_err(|cause| self.unusable(name, cause))?;
+            return core_files::load_watch_only(self, reservation, &location, core).await.map(Some);
+        }
+        let Some(wallet) = self.open(reservation).await? else { return Ok(None) };
+        Ok(Some(core_files::follow(self.node, &wallet, file).await))
+    }
+
+    fn unusable(&self, name: &str, cause: UnusableCause) -> LoadError {
+        let mut path = self.node.options.wallets_dir().to_owned();
+        if !name.is_empty() {
+            path.push(name);
+        }
+        unusable(&path, cause).into()
+    }
+
+    /// Loads a Keyless wallet that is not loaded. Returns `None` if this node holds no share of it.
+    pub(crate) async fn open(&self, reservation: &NameReservation<'_>) -> Result<Option<Arc<LoadedWallet>>, LoadError> {
+        let name = reservation.name.as_str();
+        let location = self.node.options.location(name);
         let dir = location.dir.clone();
-        let missing = |cause: UnusableCause| {
-            let mut path = self.node.options.wallets_dir().to_owned();
-            if !name.is_empty() {
-                path.push(name);
-            }
-            LoadError::from(unusable(&path, cause))
-        };
+        let missing = |cause: UnusableCause| self.unusable(name, cause);
         if dir.is_file() {
             return Err(missing(UnusableCause::UnknownFormat));
         }
@@ -176,7 +210,7 @@ impl Loader<'_> {
             ensure_same_chain(self.node.chain.as_ref(), &db).map_err(missing)?;
             store.keep(db);
         }
-        if has_no_keys(&dir) {
+        let wallet = if has_no_keys(&dir) {
             let db = Self::open_without_keys(store.as_ref(), &dir).await?;
             let network = Wallet::stored_network(&db).map_err(DatabaseError::from)?;
             if network.is_some_and(|network| network != self.node.chain.network()) {
@@ -189,16 +223,17 @@ impl Loader<'_> {
             {
                 tracing::warn!(wallet = name, %error, "the wallet could not be flushed; keep its *.log files");
             }
+            loaded
         } else {
             let Some(keys) = self.open_quorum(name, &dir, store).await? else { return Ok(None) };
             if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
-            self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None)?;
-        }
+            self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None)?
+        };
         // Return the memory used for the raw database rows to the OS.
         self.node.chain.release_memory();
-        Ok(Some(LoadOutcome { name: name.to_owned(), warnings: self.node.options.warnings.clone() }))
+        Ok(Some(wallet))
     }
 
     /// Opens the database of a wallet without keys.
@@ -380,7 +415,11 @@ impl Loader<'_> {
 
     /// Removes a wallet from the loaded set and closes it.
     pub(crate) async fn unload(&self, name: &str) -> Result<(), UnloadError> {
-        let _reservation = self.registry.reserve(name)?;
+        self.unload_reserved(&self.registry.reserve(name)?).await
+    }
+
+    pub(crate) async fn unload_reserved(&self, reservation: &NameReservation<'_>) -> Result<(), UnloadError> {
+        let name = reservation.name.as_str();
         let wallet = self.registry.remove(name).ok_or(UnloadError::NotLoaded)?;
         // No timeout is needed: no new payment can start, and each running one has its own deadlines.
         wallet.close(&self.node.options.location(name), Duration::MAX).await;

@@ -13,6 +13,7 @@
 //! If the other members never confirm a restored share, restoring the same backup again with force activates the share
 //! in place.
 
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -30,13 +31,16 @@ use tss_wallet::store::LET_GO;
 use tss_wallet::{MemberId, WalletId};
 
 use crate::chain_view::ChainView;
+use crate::core_wallet::Format;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, Unpack};
 use crate::disk::names::{self, directories};
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
+use crate::durable;
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, ensure_vacant, unusable,
 };
+use crate::manager::core_files;
 use crate::manager::load::{LoadError, Loader, UnloadError};
 use crate::manager::member::{DirectoryReserved, LocalMember, RestartPending};
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
@@ -142,7 +146,7 @@ impl Restorer<'_> {
                 drop((directory, reservation));
                 return self.force_activate(waiting, request).await;
             }
-            return Err(RestoreError::AlreadyExists(location.file));
+            return Err(RestoreError::AlreadyExists(location.core_file().unwrap_or(&location.file).to_owned()));
         }
         let _directory = directory?;
         ensure_vacant(dir)?;
@@ -164,6 +168,9 @@ impl Restorer<'_> {
         reservation: &NameReservation<'_>,
         request: &RestoreWallet,
     ) -> Result<LoadOutcome, RestoreError> {
+        if Format::of(&request.file).is_some() {
+            return self.restore_core_wallet(dir, reservation, request).await;
+        }
         archive::begin_restore(dir).map_err(|error| unusable(dir, error))?;
         archive::unpack(&request.file, dir, Unpack::Restore).map_err(|error| unusable(dir, error))?;
         if archive::is_self_contained(dir) {
@@ -204,6 +211,33 @@ impl Restorer<'_> {
         // Load on startup by default, so that a member resumes work after a restart without operator action.
         self.startup.set(&request.name, Some(request.load_on_startup.unwrap_or(true)), &mut loaded.warnings);
         Ok(loaded)
+    }
+
+    /// Restores a watch-only wallet of Bitcoin Core as Core does, by copying the file, and loads it. With that file in
+    /// place, the next load finishes what a crash interrupts.
+    async fn restore_core_wallet(
+        &self,
+        dir: &Path,
+        reservation: &NameReservation<'_>,
+        request: &RestoreWallet,
+    ) -> Result<LoadOutcome, RestoreError> {
+        let core = core_files::read_watch_only(self.loader.node, &request.file, UnusableCause::BackupNotMigrated);
+        let core = core.map_err(|cause| unusable(dir, cause))?;
+        let file = dir.join(archive::FILE);
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)
+            .and_then(|()| durable::replace(&file, &[&std::fs::read(&request.file)?]))
+            .map_err(|error| unusable(dir, error))?;
+        let location = self.options.location(&request.name);
+        let loaded = core_files::load_watch_only(&self.loader, reservation, &location, core).await;
+        if loaded.is_err() {
+            std::fs::remove_file(&file).map_err(|error| unusable(dir, error))?;
+        }
+        let mut warnings = [self.options.warnings.clone(), loaded?].concat();
+        self.startup.set(&request.name, request.load_on_startup, &mut warnings);
+        Ok(LoadOutcome { name: request.name.clone(), warnings })
     }
 
     /// Loads a restored wallet. On failure the co-signer releases the share, because its files are about to be removed.

@@ -1,9 +1,14 @@
 //! The list of wallets that the node loads at startup, which is kept in settings.json.
+//!
+//! bitcoind refuses to start if its `wallet` list names a wallet that it cannot open. Keyless therefore loads the wallets
+//! of that list, but adds only to a list of its own, which bitcoind ignores.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::chain_view::ChainView;
+use crate::core_wallet::Format;
+use crate::options::WalletOptions;
 
 /// Writes the load-on-startup list.
 pub(crate) struct StartupList {
@@ -15,6 +20,14 @@ pub(crate) struct StartupList {
 impl StartupList {
     pub(crate) fn new(chain: Arc<dyn ChainView>, unnamed_by_default: bool) -> Self {
         Self { chain, unnamed_by_default: AtomicBool::new(unnamed_by_default) }
+    }
+
+    /// Moves the wallets that only Keyless can open from bitcoind's list to Keyless's.
+    pub(crate) fn hide_from_bitcoind(&self, options: &WalletOptions) {
+        self.chain.take_from_bitcoind_list(&|name| {
+            let location = options.location(name);
+            location.has_own_data() && location.core_file().and_then(Format::of).is_none()
+        });
     }
 
     /// Adds a wallet to the list or removes it; `None` changes nothing. A failure adds a warning.

@@ -14,9 +14,11 @@ use crate::disk::without_keys::CreateDirError;
 use crate::fees::FeeError;
 use crate::imports::ImportError;
 use crate::manager::allowlist::AllowlistError;
+use crate::manager::core_copy::CopyError;
 use crate::manager::create::CreateError;
 use crate::manager::delete::DeleteError;
 use crate::manager::load::{LoadError, UnloadError};
+use crate::manager::migrate::MigrateError;
 use crate::manager::repair::RepairError;
 use crate::manager::restore::RestoreError;
 use crate::manager::verify::NoBackupFile;
@@ -59,6 +61,7 @@ into_rpc_error!(
     ImportError,
     LoadError,
     MembershipError,
+    MigrateError,
     NoBackupFile,
     NoKeysError,
     PassphraseError,
@@ -364,7 +367,25 @@ impl Code for LoadError {
             Self::Accounts(_) => code::RPC_INTERNAL_ERROR,
             Self::DamagedLedger(_) | Self::Sync(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::PaymentState(error) => error.code(),
+            Self::CoreCopy(error) => error.code(),
+            Self::CreateDir(error) => error.code(),
         }
+    }
+}
+
+impl Code for CopyError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Pruned | Self::Import(_) | Self::Rescan(_) => code::RPC_WALLET_ERROR,
+            Self::Mempool(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+        }
+    }
+}
+
+impl Code for MigrateError {
+    /// Core has one code for every failure of `migratewallet`.
+    fn code(&self) -> i32 {
+        code::RPC_WALLET_ERROR
     }
 }
 

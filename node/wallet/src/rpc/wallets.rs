@@ -13,12 +13,12 @@ use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_p2p::cosigners::{Carrier, fingerprint};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, Loaded as LoadOutcome, PendingApproval, Redealt,
-    RestoreWallet, Result, SigningSession, WalletHandle, WalletOnDisk, Wallets,
+    BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, Loaded as LoadOutcome, Migrated, PendingApproval,
+    Redealt, RestoreWallet, Result, SigningSession, WalletHandle, WalletOnDisk, Wallets,
 };
+use zeroize::Zeroizing;
 
-use crate::disk::names;
-use crate::manager::WalletManager;
+use crate::manager::{WalletManager, core_files};
 use crate::rpc::handle::Handle;
 use crate::rpc::{blocking, views};
 
@@ -66,16 +66,20 @@ impl Wallets for WalletManager {
         run(self, async move |this| this.restorer().restore(&request).await).await
     }
 
+    async fn migrate(&self, name: &str, passphrase: Option<&str>, load: bool) -> Result<Migrated> {
+        let (name, passphrase) = (name.to_owned(), passphrase.map(|text| Zeroizing::new(text.to_owned())));
+        run(self, async move |this| {
+            this.migrator().migrate(&name, passphrase.as_deref().map(String::as_str), load).await
+        })
+        .await
+    }
+
     fn list(&self) -> Vec<String> {
         self.registry.names()
     }
 
     async fn list_dir(&self) -> Result<Vec<WalletOnDisk>> {
-        run(self, async move |this| {
-            let names = names::list(this.node.options.wallets_dir());
-            Ok::<_, RpcError>(names.into_iter().map(|name| WalletOnDisk { name, warnings: Vec::new() }).collect())
-        })
-        .await
+        run(self, async move |this| Ok::<_, RpcError>(core_files::list(&this.node))).await
     }
 
     fn get(&self, name: &str) -> Option<Arc<dyn WalletHandle>> {

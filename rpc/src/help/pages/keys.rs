@@ -122,7 +122,8 @@ pub(super) const PAGES: &[Page] = &[
             param("wallet_name", "The name of the restored wallet."),
             param(
                 "backup_file",
-                "The path, on the node's machine, of a file from backupwallet or exportwatchonlywallet.",
+                "The path, on the node's machine, of a file from backupwallet or exportwatchonlywallet, or of a \
+                 watch-only wallet of Bitcoin Core.",
             ),
             LOAD_ON_STARTUP,
             param(
@@ -142,14 +143,28 @@ pub(super) const PAGES: &[Page] = &[
             r#"{"wallet_name":"treasury","backup_file":"/mnt/backup/treasury.bak","passphrase":"<passphrase>"}"#,
         ]),
     page("migratewallet")
+        .details(&[
+            "Creates a quorum wallet of the same name, and imports the keys, labels and transactions of Bitcoin Core's \
+             wallet into it. New addresses and change belong to the quorum. Outside regtest, every member needs \
+             -allowkeyimport and its operator's approval.",
+            "Core's file is not changed, and can still spend the coins on the old addresses alone. Move them with \
+             sendall to an address from getnewaddress.",
+            "If the call fails or is interrupted, call it again: it continues. Another call also adds what bitcoind has \
+             written to the file since. A watch-only wallet needs no migration, and a legacy wallet needs bitcoind's \
+             migratewallet first.",
+        ])
         .params(&[
             param("wallet_name", "The wallet. If the request path also names a wallet, the two must match.")
                 .default("the wallet in the request path"),
-            param("passphrase", IGNORED),
-            param("load_wallet", IGNORED),
+            param("passphrase", "The passphrase of an encrypted wallet. It also encrypts this member's share."),
+            param("load_wallet", "Leave the wallet loaded.").default("true"),
         ])
-        .always_fails()
-        .examples(&[r#"["treasury"]"#]),
+        .returns(&[record(&[
+            string("wallet_name", "The wallet's name."),
+            string("backup_path", "The path of Bitcoin Core's unchanged file."),
+            WARNINGS,
+        ])])
+        .examples(&[r#"["treasury"]"#, r#"["treasury","<passphrase>"]"#]),
     page("encryptwallet")
         .details(&[
             "The share is locked afterwards. It takes part in no signature and no change of shares until \

@@ -106,7 +106,7 @@ pub(super) const PAGES: &[Page] = &[
         "One entry for each wallet.",
         &[record(&[
             string("name", "The name to pass to loadwallet."),
-            strings("warnings", "Problems with this wallet. Usually empty."),
+            strings("warnings", "Why the wallet cannot be loaded as it is, and what to do. Usually empty."),
         ])],
     )])]),
     page("getwalletinfo").returns(&[record(WALLET_INFO)]),
