@@ -21,7 +21,7 @@ use keyless_wallet::chain_view::{
 use keyless_wallet::{ChainFeed, FeedEvent};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
-use tss_wallet::wallet::signing::PrevCoin;
+use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 #[derive(Default)]
@@ -369,6 +369,11 @@ impl Chain for FakeChain {
         if state.mempool.values().any(|tx| tx.compute_wtxid() == transaction.compute_wtxid()) {
             return Tested::Refused("txn-already-in-mempool".to_owned());
         }
+        let lock = transaction.lock_time;
+        let is_early = lock.is_block_height() && lock.to_consensus_u32() as usize >= state.blocks.len();
+        if is_early && transaction.is_lock_time_enabled() {
+            return Tested::Refused("non-final".to_owned());
+        }
         let there = |spent: &OutPoint| state.coins.contains_key(spent) || state.mempool.contains_key(&spent.txid);
         if !transaction.input.iter().all(|input| there(&input.previous_output)) {
             let txid = transaction.compute_txid();
@@ -406,12 +411,8 @@ impl ChainView for FakeChain {
         Some(self.lowest.load(Ordering::Relaxed)).filter(|lowest| *lowest > 0)
     }
 
-    fn verify_inputs(&self, transaction: &Transaction, _: &BTreeMap<OutPoint, PrevCoin>) -> Vec<Result<(), String>> {
-        vec![Err("Operation not valid with the current stack size".to_owned()); transaction.input.len()]
-    }
-
-    fn verifies(&self, transaction: &Transaction, _: &BTreeMap<OutPoint, PrevCoin>) -> bool {
-        transaction.input.iter().all(|input| !input.script_sig.is_empty() || !input.witness.is_empty())
+    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
+        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts"))
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {

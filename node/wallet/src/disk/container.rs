@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_cosigner::env::{Disk, Instant, Store, open_when_free};
+use keyless_cosigner::env::{Disk, Instant, open_when_free};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use tss_wallet::WalletDb;
@@ -162,7 +162,7 @@ impl Location {
     }
 
     /// Unpacks the wallet into its directory if it is packed. Returns the databases that this has opened.
-    pub async fn unpack(&self, store: &dyn Store) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+    pub async fn unpack(&self) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
         let usual = self.file.with_file_name(FILE);
         if usual != self.file && is_container(&usual).unwrap_or(false) {
             return Err(ContainerError::TwoFiles(self.file.clone()));
@@ -177,7 +177,7 @@ impl Location {
             return Ok(Vec::new());
         }
         self.clear().await?;
-        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed(store)) {
+        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed) {
             Ok(databases) => databases,
             Err(error) => {
                 self.clear().await?;
