@@ -25,9 +25,11 @@
 //! | [`descriptors`] | descriptors as others import them |
 //! | [`imports`] | imported descriptors |
 //! | [`engine`] | the interface to Core's descriptor and PSBT code |
+//! | [`adopt`] | history and labels taken over from another wallet program |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
 pub mod addresses;
+pub mod adopt;
 pub mod balance;
 pub mod coins;
 pub mod descriptors;

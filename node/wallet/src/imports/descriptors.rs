@@ -89,6 +89,7 @@ impl Importer {
         for Prepared { import, .. } in &mut batch.descriptors {
             if let Some(known) = self.ledger.lock().imported(&import.desc).map(|known| known.stored()) {
                 (import.start, import.end) = (import.start.min(known.start), import.end.max(known.end));
+                import.next_index = import.next_index.max(known.next_index);
             }
         }
         self.commit(batch).await.map(|_| ())
