@@ -31,6 +31,9 @@ use crate::ledger::SharedLedger;
 /// to the active chain by height.
 const MAX_WALK_BACK: u32 = 1_000_000;
 
+/// How many blocks are scanned again when the node does not have a wallet's last block: the coinbase maturity.
+const ASSUMED_FORK_DEPTH: u32 = 100;
+
 /// Why a wallet could not be synchronized with the chain.
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
@@ -204,10 +207,10 @@ impl ChainSync {
                 Some(block) if walked < MAX_WALK_BACK => {
                     self.ledger.lock().block_disconnected(&block, tip.height, self.chain.now())?;
                 }
-                // The node does not know the block, because it crashed before flushing it or has not synced that far.
-                // Step down by height.
+                // The node does not know the block, because it crashed before flushing it, has not synced that far, or
+                // never saw that branch.
                 _ => {
-                    let below = tip.height.checked_sub(1).map(|height| height.min(self.chain.tip().height));
+                    let below = tip.height.checked_sub(1).map(|height| self.assumed_fork(height));
                     let parent =
                         below.and_then(|height| self.chain.active_hash(height).map(|hash| BlockId { height, hash }));
                     let mut wallet = self.ledger.lock();
@@ -218,6 +221,18 @@ impl ChainSync {
             walked += 1;
         }
         Ok(walked)
+    }
+
+    /// A height at which a wallet's unknown branch, which reaches `height`, has not yet left the active chain. The blocks
+    /// after it are available.
+    fn assumed_fork(&self, height: u32) -> u32 {
+        let highest = height.min(self.chain.tip().height);
+        let pruned = self.chain.prune_height().map_or(0, |lowest| lowest.saturating_sub(1));
+        let lowest = highest.saturating_sub(ASSUMED_FORK_DEPTH).max(pruned).min(highest);
+        let is_missing = |height: &u32| {
+            self.chain.active_hash(*height).is_some_and(|hash| self.chain.background_sync_target(&hash).is_some())
+        };
+        (lowest..=highest).rev().find(is_missing).unwrap_or(lowest)
     }
 
     /// Connects the blocks up to the node's tip. Those from before the wallet's birth are not read.

@@ -122,3 +122,15 @@ fn block_filters_skip_blocks_and_follow_the_lookahead() {
     assert_eq!(node.log().matches("fast variant using block filters").count(), 2);
     assert!(node.log().contains("inspect block 8 ") && node.log().matches("(filter matched)").count() < 12);
 }
+
+#[test]
+fn a_backup_from_a_branch_that_the_node_never_saw_finds_the_payments_of_its_chain() {
+    let [first, second] = [(); 2].map(|()| Daemon::start_new(Options::keyless().conf("keypool=1")));
+    let address = create(&first, "w", false).call("getnewaddress", json!([]));
+    mine(&first, 5, AWAY);
+    mine(&second, 3, address);
+    let backup = first.datadir().join("backup");
+    first.call("backupwallet", json!([backup]));
+    second.call("restorewallet", json!(["w", backup]));
+    assert_eq!(second.call("getwalletinfo", json!([]))["txcount"], 3);
+}

@@ -194,7 +194,13 @@ impl Loader<'_> {
             if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
-            self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None)?;
+            let quorum = keys.quorum.clone();
+            if let Err(error) = self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None) {
+                if let Quorum::Embedded(embedded) = quorum {
+                    embedded.stop().await;
+                }
+                return Err(error);
+            }
         }
         // Return the memory used for the raw database rows to the OS.
         self.node.chain.release_memory();
