@@ -56,6 +56,7 @@ mod policy {
     pub mod operator_visibility;
     pub mod refusal_coverage;
     pub mod request_validation;
+    pub mod script_validation;
 }
 
 mod reshare {
@@ -64,6 +65,7 @@ mod reshare {
     pub mod concurrent_payments;
     pub mod epoch_switch;
     pub mod forged_epochs;
+    pub mod key_import;
     pub mod leaving;
     pub mod lost_frames;
     pub mod missed_membership_change;
@@ -81,6 +83,7 @@ mod rollback {
 }
 
 mod signing {
+    pub mod any_script;
     pub mod byzantine_responses;
     pub mod member_faults;
     pub mod request_refusals;
