@@ -229,7 +229,12 @@ impl Loader<'_> {
             if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
-            self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None)?
+            let quorum = keys.quorum.clone();
+            let opened = self.open_ledger(name, Arc::clone(keys.share_state.db()), Some(keys), None);
+            if let (Err(_), Quorum::Embedded(embedded)) = (&opened, quorum) {
+                embedded.stop().await;
+            }
+            opened?
         };
         // Return the memory used for the raw database rows to the OS.
         self.node.chain.release_memory();
