@@ -2,6 +2,8 @@
 //!
 //! Source: Core's `DescribeAddress` and `DescribeWalletAddressVisitor`.
 
+use bitcoin::opcodes::all::OP_CHECKMULTISIG;
+use bitcoin::script::Instruction;
 use bitcoin::{Network, Script, ScriptBuf};
 
 use crate::backend::Ctx;
@@ -13,6 +15,7 @@ use super::params;
 
 /// The seed's identifier, which no threshold wallet has: as Core shows it where there is none.
 const NO_SEED: &str = "0000000000000000000000000000000000000000";
+const MAX_MULTISIG_KEYS: u8 = 20;
 
 /// −5 with the reason Core's own decoder gives.
 pub(super) async fn refusal(ctx: &Ctx, text: &str) -> RpcError {
@@ -127,12 +130,15 @@ fn kind_name(script: &Script) -> &'static str {
 
 /// How many signatures a bare multisignature script asks for, and of which keys.
 fn multisig(script: &Script) -> Option<(u8, Vec<String>)> {
-    if !script.is_multisig() {
-        return None;
-    }
-    let needed = script.as_bytes().first()?.checked_sub(0x50)?;
-    let keys = script.instructions().filter_map(|step| step.ok()?.push_bytes().map(|push| hex(push.as_bytes())));
-    Some((needed, keys.filter(|key| !key.is_empty()).collect()))
+    let steps: Vec<Instruction<'_>> = script.instructions_minimal().collect::<Result<_, _>>().ok()?;
+    let [needed, keys @ .., count, Instruction::Op(OP_CHECKMULTISIG)] = &steps[..] else { return None };
+    let key = |step: &Instruction<'_>| {
+        step.push_bytes().filter(|push| matches!(push.len(), 33 | 65)).map(|push| hex(push.as_bytes()))
+    };
+    let keys: Vec<String> = keys.iter().map(key).collect::<Option<_>>()?;
+    let [needed, count] = [needed, count].map(|step| u8::try_from(step.script_num()?).ok());
+    let count = count.filter(|count| usize::from(*count) == keys.len() && *count <= MAX_MULTISIG_KEYS)?;
+    Some((needed.filter(|needed| (1..=count).contains(needed))?, keys))
 }
 
 fn hex(bytes: &[u8]) -> String {

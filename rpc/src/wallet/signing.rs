@@ -149,7 +149,15 @@ pub(super) async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
         },
     };
     let out = Value::obj().with("psbt", updated.base64).with("complete", updated.tx.is_some());
-    Ok(out.with_opt("hex", updated.tx.as_ref().map(serialize_hex)))
+    Ok(out.with_opt("hex", updated.tx.as_ref().map(transaction_hex)))
+}
+
+/// The `bitcoin` crate gives a transaction without inputs a witness marker, and Core does not.
+fn transaction_hex(tx: &Transaction) -> String {
+    if tx.input.is_empty() {
+        return serialize_hex(&(tx.version, &tx.input, &tx.output, tx.lock_time));
+    }
+    serialize_hex(tx)
 }
 
 /// −22 in the words of Core's own reader.
