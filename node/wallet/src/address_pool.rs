@@ -39,10 +39,12 @@ pub enum PoolError {
     #[error("Error: Keypool ran out, please call keypoolrefill first ({0})")]
     Lease(#[from] QuorumError),
     #[error(
-        "Error: Keypool ran out, please call keypoolrefill first (the active descriptor has a hardened wildcard, whose \
-         range cannot grow: import it again with a larger range)"
+        "Error: Keypool ran out, please call keypoolrefill first (the active descriptor has a hardened wildcard; if a refill \
+         does not help, import it again with a larger range)"
     )]
     HardenedRangeUsed,
+    #[error("No addresses available: the active descriptor has a hardened wildcard, and its exported range is used up")]
+    WatchedRangeUsed,
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(transparent)]
@@ -218,11 +220,25 @@ impl AddressPool {
         self.with_pool(chain, |wallet| wallet.change_address(kind)).await.map(|reserved| reserved.address)
     }
 
+    /// Extends a used-up hardened range into the keys that were dealt ahead. As in Core, a locked wallet does not.
+    fn top_up_imported(&self, kind: AddressType, change: bool) -> Result<(), DatabaseError> {
+        let is_used_up = self.ledger.lock().is_import_used_up(kind, change);
+        if is_used_up && self.quorum.keys().is_some_and(|keys| keys.share_state.share().is_some()) {
+            self.ledger.lock().extend_imported(self.options.keypool)?;
+        }
+        Ok(())
+    }
+
     /// Hands out the next address of an active imported descriptor.
     fn take_imported(&self, kind: AddressType, change: bool, label: Option<&str>) -> Result<Address, PoolError> {
+        self.top_up_imported(kind, change)?;
         let taken = self.ledger.lock().take_imported(kind, change, label).map_err(DatabaseError::from)?;
         if taken.is_none() && self.ledger.lock().hands_out(kind, change) {
-            return Err(PoolError::HardenedRangeUsed);
+            return Err(if self.quorum.keys().is_some() {
+                PoolError::HardenedRangeUsed
+            } else {
+                PoolError::WatchedRangeUsed
+            });
         }
         let address = taken.and_then(|script| Address::from_script(&script, self.chain.network()).ok());
         address.ok_or(PoolError::Address(AddressError::NoAddresses(kind)))
@@ -231,6 +247,7 @@ impl AddressPool {
     /// Ensures that a change address of this type is available, leasing more if needed.
     pub(crate) async fn ensure_change(&self, kind: AddressType) -> Result<(), PoolError> {
         let chain = ChainId::new(kind, Branch::Change);
+        self.top_up_imported(kind, true)?;
         if self.quorum.keys().is_none() || self.ledger.lock().pool_available(chain) > 0 {
             return Ok(());
         }

@@ -104,7 +104,10 @@ impl Broadcaster {
                     "CommitTransaction(): Transaction cannot be broadcast immediately, {error}"
                 );
                 // The parent transaction, made by another member, may not have arrived yet. Retry at the next block.
-                self.deferred.lock().insert(txid);
+                // As in Core, a postdated transaction waits for the user or for the periodic rebroadcast.
+                if !error.to_string().contains("non-final") {
+                    self.deferred.lock().insert(txid);
+                }
             }
         }
     }

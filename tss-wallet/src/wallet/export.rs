@@ -45,7 +45,11 @@ impl Wallet {
             let (start, last) = found.range.unwrap_or((0, 0));
             let cached = known.and_then(|imported| imported.keys()).map(|keys| (keys.cache.clone(), keys.cache_end));
             let (cache, cache_end) = cached.unwrap_or_default();
-            let keys = DescriptorKeys { cache, cache_end, ..DescriptorKeys::default() };
+            let keys = DescriptorKeys {
+                cache,
+                cache_end: cache_end.map(|_| last.saturating_add(1)),
+                ..DescriptorKeys::default()
+            };
             copy.import_with_keys(
                 Import {
                     desc: found.desc,

@@ -224,7 +224,8 @@ impl Wallet {
     fn next_unpaid(&self, number: usize) -> Option<(u32, ScriptBuf)> {
         let imported = self.keys.imported().get(number)?;
         let stored = imported.stored();
-        let mut scripts = (stored.next_index..).map_while(|index| Some((index, imported.script_at(index)?)));
+        let end = if imported.has_hardened_wildcard() { stored.end } else { u32::MAX };
+        let mut scripts = (stored.next_index..end).map_while(|index| Some((index, imported.script_at(index)?)));
         scripts.find(|(_, script)| !stored.ranged || !self.has_been_paid(script))
     }
 
@@ -237,7 +238,9 @@ impl Wallet {
     ) -> Result<Option<ScriptBuf>, StorageError> {
         let Some(number) = self.keys.active_import(kind, change) else { return Ok(None) };
         let Some((next, script)) = self.next_unpaid(number) else { return Ok(None) };
-        let mut writes = self.imported_used(number, next)?;
+        // As in Core, the range of a hardened wildcard grows only by a refill.
+        let is_hardened = self.keys.imported().get(number).is_some_and(Imported::has_hardened_wildcard);
+        let mut writes = self.imported_used(number, next, if is_hardened { 0 } else { self.options.keypool_size })?;
         if let Some(label) = label {
             self.book.set(&script, label, Some(Purpose::Receive));
             writes.push(self.book.row(&script)?);
@@ -256,6 +259,11 @@ impl Wallet {
         Some(kind)
     }
 
+    /// Whether an active imported descriptor has handed out its whole range.
+    pub fn is_import_used_up(&self, kind: AddressType, change: bool) -> bool {
+        self.keys.active_import(kind, change).is_some_and(|number| self.next_unpaid(number).is_none())
+    }
+
     /// Watches at least `size` scripts beyond the next index of each active descriptor.
     pub fn extend_imported(&mut self, size: u32) -> Result<(), StorageError> {
         let mut changed = Vec::new();
@@ -270,8 +278,7 @@ impl Wallet {
     }
 
     /// An index was handed out or seen: the next one follows it.
-    fn imported_used(&mut self, number: usize, index: u32) -> Result<Vec<Write>, StorageError> {
-        let keypool = self.options.keypool_size;
+    fn imported_used(&mut self, number: usize, index: u32, keypool: u32) -> Result<Vec<Write>, StorageError> {
         if let Some(imported) = self.keys.imported_mut().get_mut(number) {
             imported.stored.next_index = imported.stored.next_index.max(index.saturating_add(1));
             imported.extend(keypool);
@@ -288,7 +295,7 @@ impl Wallet {
             return Ok(Vec::new());
         }
         let (first, active) = (stored.next_index, stored.active);
-        let mut writes = self.imported_used(number, index)?;
+        let mut writes = self.imported_used(number, index, self.options.keypool_size)?;
         if active.is_some_and(|(_, change)| !change) {
             let used =
                 self.keys.imported().get(number).map(|imported| imported.scripts_in(first..index.saturating_add(1)));

@@ -26,6 +26,9 @@ use crate::quorum::QuorumAccess;
 /// How long the rescan for an adopted descriptor waits for another rescan to end before it tries again.
 const RESCAN_RETRY: std::time::Duration = std::time::Duration::from_secs(1);
 
+/// Children of a hardened wildcard that are dealt beyond its next index, however small `-keypool` is.
+const MIN_HARDENED_CHILDREN: u32 = 200;
+
 /// One descriptor, ready for the ledger.
 struct Prepared {
     import: Import,
@@ -101,8 +104,9 @@ impl Importer {
         let ranged = branches.iter().any(|facts| facts.ranged);
         let range = ranged.then(|| request.range.clone().unwrap_or(0..keypool));
         let next_index = range.as_ref().map_or(0, |range| request.next_index.unwrap_or(range.start));
-        let watched =
-            range.as_ref().map_or(0..1, |range| range.start..range.end.max(next_index.saturating_add(keypool)));
+        let watched = range.as_ref().map_or(0..1, |range| {
+            range.start..range.end.max(next_index.saturating_add(keypool.max(MIN_HARDENED_CHILDREN)))
+        });
         let mut private = if branches.iter().any(|facts| facts.has_private_keys) {
             self.engine.private_keys(&request.desc, watched.clone())?.into_iter()
         } else {

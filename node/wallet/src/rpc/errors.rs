@@ -194,7 +194,7 @@ impl Code for ImportError {
 impl Code for PoolError {
     fn code(&self) -> i32 {
         match self {
-            Self::HardenedRangeUsed => code::RPC_WALLET_KEYPOOL_RAN_OUT,
+            Self::HardenedRangeUsed | Self::WatchedRangeUsed => code::RPC_WALLET_KEYPOOL_RAN_OUT,
             Self::Lease(_) | Self::Address(_) => code::RPC_WALLET_KEYPOOL_RAN_OUT,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }

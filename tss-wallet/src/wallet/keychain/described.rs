@@ -151,6 +151,11 @@ impl Imported {
         self.described.as_ref().map(|described| &described.keys)
     }
 
+    /// Its range cannot grow beyond the keys that were dealt.
+    pub fn has_hardened_wildcard(&self) -> bool {
+        self.keys().is_some_and(|keys| keys.cache_end.is_some())
+    }
+
     /// False for `unused()`.
     pub fn has_scripts(&self) -> bool {
         self.described.as_ref().is_none_or(|described| described.has_scripts)
