@@ -41,7 +41,9 @@ pub(super) fn open(
     let accepts_loss = accept_loss.exists();
     let mode = if path.join("CURRENT").exists() {
         let synced = if accepts_loss { Some(0) } else { watermark.read().map_err(io_error)? };
-        check(path, synced, migrations)?
+        // The check takes no lock. If another process has the database open, it may replace the log meanwhile.
+        let check = || check(path, synced, migrations);
+        check().or_else(|_| check()).or_else(|_| check())?
     } else {
         watermark.reset(0).map_err(io_error)?;
         if creation == Creation::Reopen {
