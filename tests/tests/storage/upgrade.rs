@@ -199,3 +199,21 @@ fn a_node_killed_at_any_disk_write_of_the_migration_keeps_its_identity_and_signs
         assert!(kills >= 2, "too few kills at {calls}");
     }
 }
+
+/// The fixture is the backup of a blank embedded wallet with two active descriptors of BIP32's first test vector.
+#[test]
+fn a_backup_with_imported_keys_opens_and_signs() {
+    let node = keyless_tests::Daemon::start_new(keyless_tests::Options::keyless());
+    let file = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("fixtures/imported-keys.dat");
+    node.call("restorewallet", json!(["restored", file]));
+    let wallet = node.rpc().wallet("restored");
+    assert_eq!(wallet.call("listdescriptors", json!([]))["descriptors"].as_array().unwrap().len(), 2);
+    for kind in ["bech32", "bech32m"] {
+        let address = wallet.call("getnewaddress", json!(["", kind]));
+        assert_eq!(wallet.call("getaddressinfo", json!([address]))["hdmasterfingerprint"], "3442193e");
+        node.call("generatetoaddress", json!([1, address]));
+    }
+    node.call("generatetoaddress", json!([100, AWAY]));
+    let sent = wallet.call("sendall", json!({"recipients": [AWAY], "fee_rate": 2}));
+    assert_eq!(node.call("getrawtransaction", json!([sent["txid"], 1]))["vin"].as_array().unwrap().len(), 2);
+}
