@@ -52,8 +52,9 @@ pub fn replay_hint(seed: u64) -> String {
 
 /// Runs a scenario in virtual time, and returns the panic if it or any task that it spawned has one.
 pub fn try_seed<T: Send>(seed: u64, scenario: impl AsyncFnOnce() -> T + Send) -> std::thread::Result<T> {
-    // The first user of this context randomizes it. That must not be a simulation, or its first run would differ.
+    // The first user of these contexts randomizes them. That must not be a simulation, or its first run would differ.
     let _ = &**bitcoin::secp256k1::SECP256K1;
+    keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts");
     // A simulated disk needs no real syncs.
     if Path::new(MEMORY_DISK).is_dir() {
         let _ = tempfile::env::override_temp_dir(Path::new(MEMORY_DISK));

@@ -189,11 +189,8 @@ async fn import_one(
     let range = range_of(wallet, request, parsed.ranged, warnings)?;
     let takes_keys = wallet.scripts().is_some() && wallet.settings().private_keys_enabled;
     refuse_combinations(text, &wanted, &parsed, takes_keys)?;
-    let not_added = |error: RpcError| {
-        // The text may hold private keys, which clients tend to log with the error.
-        let shown = parsed.descs.first().filter(|_| parsed.private).map_or(text, String::as_str);
-        RpcError::new(error.code, format!("Could not add descriptor '{shown}': {}", error.message))
-    };
+    let not_added =
+        |error: RpcError| RpcError::new(error.code, format!("Could not add descriptor '{text}': {}", error.message));
     if let Some(scripts) = wallet.scripts() {
         branches.iter().try_for_each(|branch| check_branch(wallet, branch, warnings))?;
         let request = DescriptorRequest {

@@ -10,7 +10,9 @@ use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{InputError, PrevOut, PsbtOptions, Result, SighashType, SignedTransaction, SpendRequest};
+use super::backend::{
+    InputError, PrevOut, PsbtOptions, Result, SighashType, SignedTransaction, SpendRequest, WalletHandle,
+};
 use super::params::{self, Forms};
 use super::psbt::{self, Version};
 use super::spending::change_position;
@@ -130,15 +132,11 @@ pub(super) async fn walletcreatefundedpsbt(ctx: Ctx, args: Args) -> RpcResult {
 pub(super) async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let text = args.str(0)?;
-    let options = PsbtOptions {
-        sign: args.opt_bool(1)?.unwrap_or(true),
-        sighash: params::sighash(args.get(2))?,
-        bip32_derivs: args.opt_bool(3)?.unwrap_or(true),
-        finalize: args.opt_bool(4)?.unwrap_or(true),
+    let options = match processing_options(wallet.as_ref(), &args) {
+        Ok(options) => options,
+        // As in Core, an invalid PSBT is reported first.
+        Err(error) => return Err(ctx.kernel("decodepsbt", Value::arr([text]).compact()).await.err().unwrap_or(error)),
     };
-    if options.sign {
-        select::ensure_unlocked(wallet.as_ref())?;
-    }
     let signs = options.sign && wallet.settings().private_keys_enabled;
     let options = PsbtOptions { sign: signs, ..options };
     let updated = match wallet.scripts() {
@@ -150,6 +148,19 @@ pub(super) async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
     };
     let out = Value::obj().with("psbt", updated.base64).with("complete", updated.tx.is_some());
     Ok(out.with_opt("hex", updated.tx.as_ref().map(transaction_hex)))
+}
+
+fn processing_options(wallet: &dyn WalletHandle, args: &Args) -> Result<PsbtOptions> {
+    let options = PsbtOptions {
+        sign: args.opt_bool(1)?.unwrap_or(true),
+        sighash: params::sighash(args.get(2))?,
+        bip32_derivs: args.opt_bool(3)?.unwrap_or(true),
+        finalize: args.opt_bool(4)?.unwrap_or(true),
+    };
+    if options.sign {
+        select::ensure_unlocked(wallet)?;
+    }
+    Ok(options)
 }
 
 /// The `bitcoin` crate gives a transaction without inputs a witness marker, and Core does not.

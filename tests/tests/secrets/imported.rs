@@ -48,7 +48,10 @@ fn spend_from(quorum: &Quorum, member: usize, addresses: &[Value]) {
     let wallet = quorum.wallet(member, WALLET);
     let coin = |address: &Value| {
         let unspent = || wallet.try_call("listunspent", json!([1, 9999, [address]])).ok()?.get(0).cloned();
-        let coin = until("the member sees a coin of the imported key", DEADLINE, unspent);
+        // The member scans the chain for the descriptor in the background.
+        until("the member sees a coin of the imported key", DEADLINE, unspent);
+        until_true("its scan ends", DEADLINE, || wallet.call("getwalletinfo", json!([]))["scanning"] == false);
+        let coin = unspent().unwrap();
         json!({"txid": coin["txid"], "vout": coin["vout"]})
     };
     let inputs: Vec<Value> = addresses.iter().map(coin).collect();

@@ -175,10 +175,8 @@ fn small_answers_are_cores() {
     let null = wallet.fail("fundrawtransaction", json!([raw, {"change_type": null}]));
     assert_eq!((null.code, null.message.as_str()), (-3, "JSON value of type null is not of expected type string"));
     let private = wallet.fail("listdescriptors", json!([true]));
-    assert_eq!(
-        (private.code, private.message.as_str()),
-        (-4, "Can't get private descriptor string for watch-only wallets")
-    );
+    assert_eq!(private.code, -4);
+    assert!(private.message.starts_with("Can't export private keys: the quorum holds them as shares"), "{private}");
     node.call("createwallet", json!(["blank", false, true]));
     let blank = node.rpc().wallet("blank");
     assert_eq!(blank.call("listdescriptors", json!([true]))["descriptors"], json!([]));

@@ -189,7 +189,11 @@ impl Creator<'_> {
     /// A blank wallet gets a quorum, to deal imported keys to, if this node can make one.
     fn has_no_quorum(&self, request: &CreateWallet) -> bool {
         let is_allowed = self.chain.network() != Network::Bitcoin || self.options.experimental_tss;
-        let has_cosigners = self.member.is_networked() || self.options.devquorum.is_some();
+        let has_cosigners = if self.member.is_networked() {
+            check_shared_name(&request.name).is_ok()
+        } else {
+            self.options.devquorum.is_some()
+        };
         request.disable_private_keys || (request.blank && !(is_allowed && has_cosigners))
     }
 

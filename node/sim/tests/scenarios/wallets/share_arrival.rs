@@ -38,9 +38,9 @@ fn is_in_ceremony(core: &Cosigner) -> bool {
 
 /// Returns the errors from restoring `file` as `name` and from creating a wallet called `name`.
 async fn refusals(node: &Node, name: &str, file: &Path) -> [String; 2] {
-    let blank = CreateWallet { name: name.to_owned(), blank: true, ..CreateWallet::default() };
+    let watching = CreateWallet { name: name.to_owned(), disable_private_keys: true, ..CreateWallet::default() };
     let copy = RestoreWallet { name: name.to_owned(), file: file.to_owned(), ..RestoreWallet::default() };
-    [node.manager.restore(copy).await, node.manager.create(blank).await].map(|made| {
+    [node.manager.restore(copy).await, node.manager.create(watching).await].map(|made| {
         let error = made.unwrap_err();
         assert_eq!(error.code, -4, "{error}");
         error.message
@@ -66,7 +66,7 @@ async fn wallet_path_cannot_overlap_existing_or_node_files() {
     std::fs::create_dir_all(&begun).unwrap();
     std::fs::write(begun.join("LOCK"), []).unwrap();
     // Unpacking a closed wallet overwrites any files that have the names of its parts.
-    let blank = CreateWallet { name: "blank".to_owned(), blank: true, ..CreateWallet::default() };
+    let blank = CreateWallet { name: "blank".to_owned(), disable_private_keys: true, ..CreateWallet::default() };
     node.manager.create(blank).await.unwrap();
     node.wallet("blank").backup(&own.join("wallet.dat")).await.unwrap();
     let seal_key = node.options.files.seal_key();
