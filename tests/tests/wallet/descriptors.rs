@@ -117,6 +117,18 @@ fn imported_keys_sign_every_script_after_a_reload_and_are_never_exported() {
 }
 
 #[test]
+fn the_range_of_a_hardened_wildcard_can_be_widened_downward() {
+    let node = start();
+    let wallet = blank(&node, "w", false);
+    let desc = with_checksum(format!("wpkh({}/*h)", xprv(1)));
+    for range in [[5, 10], [0, 10]] {
+        let request = json!({"desc": desc, "timestamp": "now", "active": true, "range": range});
+        assert_eq!(wallet.call("importdescriptors", json!([[request]]))[0]["success"], true);
+    }
+    assert_eq!(wallet.call("getnewaddress", json!([])), node.call("deriveaddresses", json!([desc, 0]))[0]);
+}
+
+#[test]
 fn a_blank_wallet_gets_descriptors_from_an_hd_key_or_from_the_quorum() {
     let node = start();
     let wallet = blank(&node, "blank", false);

@@ -107,6 +107,9 @@ impl Importer {
         let watched = range.as_ref().map_or(0..1, |range| {
             range.start..range.end.max(next_index.saturating_add(keypool.max(MIN_HARDENED_CHILDREN)))
         });
+        // A new cache replaces the stored one, so it must reach at least as far.
+        let cached = |facts: &DescriptorFacts| self.ledger.lock().imported(&facts.normalized)?.keys()?.cache_end;
+        let watched = watched.start..branches.iter().filter_map(cached).fold(watched.end, u32::max);
         let mut private = if branches.iter().any(|facts| facts.has_private_keys) {
             self.engine.private_keys(&request.desc, watched.clone())?.into_iter()
         } else {
