@@ -1,4 +1,4 @@
-//! The kernel's notifications, handed on: to the Bitcoin network, to the wallets, and to whoever subscribed by ZMQ.
+//! The kernel's notifications, handed on: to the Bitcoin network, to the wallets, and to subscribers by ZMQ or WebSocket.
 //!
 //! Called on Core's threads: copies, queues and returns. The receivers attach when they start; what happened before
 //! they did, they read from the chain.
@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bitcoin::consensus::deserialize;
 use bitcoin::{Block, BlockHash};
+use keyless_console::Feed;
 use keyless_kernel::chain::BlockVerdictKind;
 use keyless_kernel::{Notification, Notifications};
 use keyless_p2p::bitcoin::{ChainEvent, Handle};
@@ -21,6 +22,8 @@ pub struct Events {
     network: OnceLock<Handle>,
     wallets: OnceLock<ChainFeed>,
     publisher: OnceLock<Arc<Publisher>>,
+    /// For the subscribers of `/ws`.
+    pub feed: Arc<Feed>,
 }
 
 impl Events {
@@ -83,6 +86,9 @@ impl Notifications for Events {
         match event {
             Notification::TipChanged { tip, fork, initial_download } => {
                 self.publish(|publisher| publisher.tip_changed(tip.hash, fork, initial_download));
+                if !initial_download {
+                    self.feed.tip_changed(tip.hash, tip.height);
+                }
                 self.tell_network(ChainEvent::TipChanged { hash: tip.hash, height: tip.height, initial_download });
                 self.tell_wallets(FeedEvent::TipChanged { height: tip.height });
             }

@@ -12,10 +12,11 @@
 //! | [`events`] | the kernel's notifications, handed on |
 //! | [`bitcoin_chain`], [`kernel_view`] | the kernel as the Bitcoin network sees it, and as wallets do |
 //! | [`rpc_backend`] | the kernel, the process and the network as RPC sees them |
+//! | `console` | the options of the web console, and the RPC server as the console sees it |
 //! | [`publisher`] | what happens, published by ZMQ |
 //! | [`alerts`] | telling the operator what waits for approval |
 //! | [`metrics`] | what Prometheus reads |
-//! | `reporter` | the co-signers' events, passed to metrics and alerts |
+//! | `reporter` | the co-signers' events, passed to metrics, alerts and subscribers |
 //!
 //! Start with `ARCHITECTURE.md`.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
@@ -23,6 +24,7 @@
 pub mod alerts;
 pub mod app;
 pub mod bitcoin_chain;
+mod console;
 pub mod cosigner_options;
 pub mod events;
 pub mod kernel_view;

@@ -1,7 +1,10 @@
-//! Passes the co-signers' events on to the metrics and to the operator's alerts.
+//! Passes the co-signers' events on to the metrics, the operator's alerts and the console's subscribers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use bitcoin::Txid;
+use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::schema::approval::Approval;
 use keyless_wallet::pending_approval;
@@ -10,7 +13,10 @@ use tss_wallet::MemberId;
 use crate::alerts::Alerts;
 use crate::metrics::metrics;
 
-pub struct Reporter(pub Alerts);
+pub struct Reporter {
+    pub alerts: Alerts,
+    pub feed: Arc<Feed>,
+}
 
 impl Observer for Reporter {
     fn signing_ended(&self, result: &'static str, took: Duration) {
@@ -30,6 +36,11 @@ impl Observer for Reporter {
     }
 
     fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
-        self.0.tell(wallet, || Some(pending_approval(member, id, approval)));
+        self.alerts.tell(wallet, || Some(pending_approval(member, id, approval)));
+        self.feed.approval_requested();
+    }
+
+    fn transaction_changed(&self, wallet: &str, txid: Txid) {
+        self.feed.transaction_changed(wallet, txid);
     }
 }

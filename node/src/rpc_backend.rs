@@ -4,11 +4,12 @@
 pub mod network;
 
 use crate::metrics::Snapshot;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use async_trait::async_trait;
 use bitcoin::Network;
+use keyless_console::Links;
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
 use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
@@ -54,12 +55,20 @@ pub struct Process {
     args: Args,
     wallets: Option<Arc<WalletManager>>,
     publisher: Arc<Publisher>,
+    /// Set once the web console runs.
+    console: Arc<OnceLock<Links>>,
     started: Instant,
 }
 
 impl Process {
-    pub fn new(kernel: Kernel, args: Args, wallets: Option<Arc<WalletManager>>, publisher: Arc<Publisher>) -> Self {
-        Self { kernel, args, wallets, publisher, started: Instant::now() }
+    pub fn new(
+        kernel: Kernel,
+        args: Args,
+        wallets: Option<Arc<WalletManager>>,
+        publisher: Arc<Publisher>,
+        console: Arc<OnceLock<Links>>,
+    ) -> Self {
+        Self { kernel, args, wallets, publisher, console, started: Instant::now() }
     }
 }
 
@@ -99,6 +108,10 @@ impl Control for Process {
             high_water_mark: wanted.high_water_mark,
         };
         self.publisher.active().into_iter().map(shown).collect()
+    }
+
+    fn console_link(&self, user: &str) -> Option<String> {
+        Some(self.console.get()?.create(user))
     }
 
     fn metrics(&self) -> Option<String> {

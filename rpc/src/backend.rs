@@ -56,6 +56,11 @@ pub trait Control: Send + Sync {
     fn metrics(&self) -> Option<String> {
         None
     }
+
+    /// A one-time URL that logs `user` in to the web console; `None` if the console is off.
+    fn console_link(&self, _user: &str) -> Option<String> {
+        None
+    }
 }
 
 /// One row of `getzmqnotifications`.

@@ -9,7 +9,7 @@
 //! | [`convert`] | words to JSON parameters, by the method table |
 //! | [`http`] | one POST |
 //! | [`call`] | credentials, address, waiting, errors of transport |
-//! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate |
+//! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate, -ui |
 //! | `audit` | -verifyauditlog, which needs no node |
 //! | [`help`], [`names`] | -help, -version; what the program calls itself |
 
@@ -108,9 +108,10 @@ fn complain(text: &str) {
 
 fn run(options: &mut Options, mut words: Vec<String>) -> Result<Outcome, CliError> {
     read_secrets(options, &mut words)?;
-    let special: Vec<&str> = ["-addrinfo", "-generate", "-getinfo", "-netinfo", "-quorum"]
+    let special: Vec<&str> = ["-addrinfo", "-generate", "-getinfo", "-netinfo", "-quorum", "-ui"]
         .into_iter()
-        .filter(|name| options.bool(name, false))
+        // `ui=1` in the configuration file is meant for the node.
+        .filter(|name| options.bool(name, false) && (*name != "-ui" || options.is_on_command_line(name)))
         .collect();
     if special.len() > 1 {
         return Err(CliError::other(format!("Only one of {} may be specified.", special.join(", "))));
@@ -121,6 +122,7 @@ fn run(options: &mut Options, mut words: Vec<String>) -> Result<Outcome, CliErro
         Some("-quorum") => quorum::run(&client, options, &words),
         Some("-netinfo") => netinfo::run(&client, options, &words),
         Some("-addrinfo") => shortcuts::addrinfo(&client, &words),
+        Some("-ui") => shortcuts::console_link(&client, &words),
         Some(_) => shortcuts::generate(&client, options, words),
         None => plain(&client, options, words),
     }

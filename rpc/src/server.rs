@@ -11,6 +11,7 @@ mod connection;
 mod dispatch;
 mod envelope;
 mod gate;
+mod gateway;
 mod http1;
 mod listen;
 mod rest;
@@ -34,6 +35,7 @@ use auth::Access;
 pub use auth::COOKIE_USER;
 use dispatch::Dispatcher;
 use gate::Gate;
+pub use gateway::Gateway;
 
 /// Connections open at once; more wait to be accepted.
 pub const MAX_CONNECTIONS: usize = 2048;
@@ -179,6 +181,11 @@ impl Server {
     /// The addresses it listens on.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
+    }
+
+    /// A handle through which another listener uses this server's credentials and methods.
+    pub fn gateway(&self) -> Gateway {
+        Gateway::new(&self.shared)
     }
 
     /// Refuses new calls from now on (503); running ones go on.

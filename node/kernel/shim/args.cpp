@@ -100,6 +100,11 @@ const Option COSIGNER_OPTIONS[]{
     {"-threshold=<n>", "How many members must take part in a signature of a new wallet; at least 2 (default: the smallest majority of the members)", ANY | ArgsManager::NETWORK_ONLY},
 };
 
+const Option CONSOLE_OPTIONS[]{
+    {"-ui", "Serve the web console, and JSON-RPC with subscriptions at /ws, on a second port. keyless-cli -ui prints a login link (default: 1 if -uibind is set, otherwise 0)", ANY},
+    {"-uibind=<addr>[:port]", "Serve the web console on this IP address. An address other than loopback needs -rpcallowip, and its traffic is not encrypted (default: 127.0.0.1:8337, testnet3: 18337, testnet4: 48337, signet: 38337, regtest: 18448)", ANY | ArgsManager::NETWORK_ONLY},
+};
+
 class KeylessWalletInit final : public WalletInitInterface
 {
 public:
@@ -167,6 +172,7 @@ bool ParseAll(std::vector<const char*>& argv)
 {
     SetupServerArgs(gArgs);
     for (const Option& option : ZMQ_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::ZMQ);
+    for (const Option& option : CONSOLE_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::RPC);
     std::string error;
     if (!gArgs.ParseParameters(static_cast<int>(argv.size()), argv.data(), error)) {
         return InitError(Untranslated(strprintf("Error parsing command line arguments: %s", error)));

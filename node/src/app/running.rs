@@ -1,8 +1,9 @@
 //! The running node: what was started, in order, and how it ends, in reverse.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use keyless_console::{Console, Links};
 use keyless_cosigner::env::Environment;
 use keyless_kernel::log::CoreLog;
 use keyless_kernel::{Args, InitError, Kernel, memory};
@@ -27,7 +28,7 @@ use crate::publisher::{self, Publisher};
 use crate::reporter::Reporter;
 use crate::rpc_backend::network::{NetworkBackend, NetworkFacts};
 use crate::rpc_backend::{KernelBackend, Process};
-use crate::{proxy_options, rpc_options, wallet_options};
+use crate::{console, proxy_options, rpc_options, wallet_options};
 
 /// How long tasks that ignore the end may run on.
 pub const LAST_TASKS: Duration = Duration::from_secs(5);
@@ -47,6 +48,9 @@ pub struct Node {
     wallets: Option<Arc<WalletManager>>,
     /// With the threads that serve its connections, and wait for the kernel where the answer is a brief one.
     server: Option<(Runtime, Server)>,
+    /// Runs on the RPC server's threads.
+    console: Option<Console>,
+    console_links: Arc<OnceLock<Links>>,
     up: bool,
     /// Asked to stop while loading: not up, and no failure.
     interrupted: bool,
@@ -92,6 +96,8 @@ pub fn start(args: &Args, runtime: &Runtime, cosigning: CosignerOptions) -> Resu
         network_backend,
         wallets: None,
         server: None,
+        console: None,
+        console_links: Arc::default(),
         up: false,
         interrupted: false,
     };
@@ -132,7 +138,8 @@ impl Node {
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
             let options = wallet_options::read(args, &cosigning).map_err(&print)?;
-            let env = Environment::threaded(runtime.handle().clone(), Arc::new(Reporter(self.alerts.clone())));
+            let reporter = Reporter { alerts: self.alerts.clone(), feed: self.events.feed.clone() };
+            let env = Environment::threaded(runtime.handle().clone(), Arc::new(reporter));
             let view = Arc::new(KernelView::new(self.kernel.clone(), *args));
             let manager = WalletManager::new(options, view, env);
             self.wallets = Some(manager.map_err(|error| print(error.to_string()))?);
@@ -140,6 +147,7 @@ impl Node {
         if args.get_bool("-server", false) {
             self.server = Some(self.start_server(args, runtime, rpc).map_err(&print)?);
         }
+        self.start_console(args).map_err(&print)?;
         // The kernel prints its own errors.
         if let Err(error) = self.kernel.load() {
             self.interrupted = error == InitError::Interrupted;
@@ -177,11 +185,28 @@ impl Node {
         }
     }
 
+    fn start_console(&mut self, args: &Args) -> Result<(), String> {
+        let Some(config) = console::config(args).map_err(|error| error.0)? else { return Ok(()) };
+        let (threads, server) = self.server.as_ref().ok_or("-ui needs the RPC server. Remove -server=0.")?;
+        let backend = Arc::new(console::Backend(server.gateway()));
+        let started = threads.block_on(Console::start(config, backend, self.events.feed.clone()));
+        let console = started.map_err(|error| error.to_string())?;
+        self.console_links.get_or_init(|| console.links());
+        self.console = Some(console);
+        Ok(())
+    }
+
     fn services(&self, args: &Args) -> Arc<Services> {
         Arc::new(Services {
             kernel: Arc::new(KernelBackend::new(self.kernel.clone())),
             network: self.network_backend.clone(),
-            control: Arc::new(Process::new(self.kernel.clone(), *args, self.wallets.clone(), self.publisher.clone())),
+            control: Arc::new(Process::new(
+                self.kernel.clone(),
+                *args,
+                self.wallets.clone(),
+                self.publisher.clone(),
+                self.console_links.clone(),
+            )),
             wallets: self.wallets.clone().map(|wallets| wallets as _),
         })
     }
@@ -259,6 +284,9 @@ impl Node {
         }
         runtime.block_on(self.alerts.close());
         if let Some((threads, server)) = self.server.take() {
+            if let Some(console) = self.console.take() {
+                threads.block_on(console.stop());
+            }
             threads.block_on(server.stop());
             threads.shutdown_timeout(LAST_TASKS);
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bitcoin::{OutPoint, Transaction};
+use keyless_cosigner::env::Observer;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::WalletDb;
 use tss_wallet::wallet::Wallet;
@@ -20,12 +21,19 @@ pub(crate) struct SharedLedger {
     wallet: Mutex<Wallet>,
     /// `-walletnotify`.
     notify_command: Option<String>,
+    observer: Arc<dyn Observer>,
     closed: AtomicBool,
 }
 
 impl SharedLedger {
-    pub(crate) fn new(name: String, db: Arc<WalletDb>, wallet: Wallet, notify_command: Option<String>) -> Self {
-        Self { name, db, wallet: Mutex::new(wallet), notify_command, closed: AtomicBool::new(false) }
+    pub(crate) fn new(
+        name: String,
+        db: Arc<WalletDb>,
+        wallet: Wallet,
+        notify_command: Option<String>,
+        observer: Arc<dyn Observer>,
+    ) -> Self {
+        Self { name, db, wallet: Mutex::new(wallet), notify_command, observer, closed: AtomicBool::new(false) }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -50,8 +58,9 @@ impl SharedLedger {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Runs `-walletnotify`, if set, for each changed transaction. `wallet` is the locked ledger.
+    /// Reports each changed transaction to the observer and to `-walletnotify`. `wallet` is the locked ledger.
     pub(crate) fn notify(&self, wallet: &Wallet, touched: &Touched) {
+        touched.iter().for_each(|txid| self.observer.transaction_changed(&self.name, *txid));
         if let Some(template) = self.notify_command.as_ref().filter(|_| !touched.is_empty()) {
             notify::run(template, &self.name, wallet, touched);
         }

@@ -59,7 +59,8 @@ pub struct LoadedWallet {
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
         let NodeServices { options, chain, env, feed } = node.clone();
-        let ledger = Arc::new(SharedLedger::new(name.to_owned(), db, wallet, options.notify.clone()));
+        let ledger =
+            Arc::new(SharedLedger::new(name.to_owned(), db, wallet, options.notify.clone(), env.observer.clone()));
         let quorum = Arc::new(QuorumAccess::new(ledger.clone(), keys));
         let gossip = Arc::new(Gossip::new(ledger.clone(), quorum.clone()));
         let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));

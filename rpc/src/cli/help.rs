@@ -17,6 +17,7 @@ pub fn text(version_only: bool) -> String {
 /// The options that bitcoin-cli does not have, with their help. They end the list in [`USAGE`].
 pub const OWN_OPTIONS: &[(&str, &str)] = &[
     ("-quorum", "show the wallet's members, their state, block height and links, and the sessions in progress"),
+    ("-ui", "print a one-time link that logs you in to the node's web console"),
     ("-verifyauditlog=<file>", "check the hash chain in saved output of getauditlog; needs no running node"),
 ];
 

@@ -55,6 +55,7 @@ const KNOWN: &[(&str, Rule)] = &[
     ("stdinwalletpassphrase", Rule::Any),
     ("testnet", Rule::Any),
     ("testnet4", Rule::Any),
+    ("ui", Rule::Any),
     ("verifyauditlog", Rule::NeedsValue),
     ("version", Rule::Any),
 ];
@@ -134,6 +135,10 @@ impl Options {
     /// Whether the value that wins is a negation.
     pub fn is_negated(&self, option: &str) -> bool {
         self.winner(option) == Some(None)
+    }
+
+    pub fn is_on_command_line(&self, option: &str) -> bool {
+        self.line.contains_key(option.trim_start_matches('-'))
     }
 
     /// A switch: on when given without a value or with a number that is not zero.

@@ -1,4 +1,4 @@
-//! -addrinfo and -generate.
+//! -addrinfo, -generate and -ui.
 
 use super::call::{Client, request};
 use super::names::names;
@@ -30,6 +30,14 @@ pub fn addrinfo(client: &Client<'_>, words: &[String]) -> Result<Outcome, CliErr
     }
     let result = Value::obj().with("addresses_known", known);
     Ok(shown(&Value::obj().with("result", result)))
+}
+
+/// A one-time link to the web console.
+pub fn console_link(client: &Client<'_>, words: &[String]) -> Result<Outcome, CliError> {
+    if !words.is_empty() {
+        return Err(CliError::other("-ui takes no arguments"));
+    }
+    Ok(shown(&client.call(request("createconsolelink", Value::Null, 1.into()), None)?))
 }
 
 /// getnewaddress, then generatetoaddress.

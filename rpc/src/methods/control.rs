@@ -60,6 +60,15 @@ pub static METHODS: &[Method] = &[
         handler: local!(uptime),
     },
     Method {
+        name: "createconsolelink",
+        category: Category::Hidden,
+        args: &[],
+        summary: "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five \
+                  minutes.",
+        new: true,
+        handler: local!(create_console_link),
+    },
+    Method {
         name: "enumeratesigners",
         category: Category::Hidden,
         args: &[],
@@ -96,6 +105,11 @@ async fn stop(ctx: Ctx, args: Args) -> RpcResult {
 
 async fn uptime(ctx: Ctx, _args: Args) -> RpcResult {
     Ok(ctx.services.control.uptime_secs().into())
+}
+
+async fn create_console_link(ctx: Ctx, _args: Args) -> RpcResult {
+    let link = ctx.services.control.console_link(&ctx.user);
+    link.map(Value::from).ok_or_else(|| RpcError::misc("The web console is off. Restart the node with -ui."))
 }
 
 async fn enumerate_signers(_ctx: Ctx, _args: Args) -> RpcResult {

@@ -74,8 +74,12 @@ impl Access {
         let decoded = base64::engine::general_purpose::STANDARD.decode(encoded).ok()?;
         let decoded = String::from_utf8(decoded).ok()?;
         let (user, password) = decoded.split_once(':')?;
-        let known = self.entries.iter().filter(|entry| same(&entry.user, user)).any(|entry| entry.accepts(password));
-        known.then(|| user.to_owned())
+        self.accepts(user, password).then(|| user.to_owned())
+    }
+
+    /// Whether these are a known user's credentials.
+    pub fn accepts(&self, user: &str, password: &str) -> bool {
+        self.entries.iter().filter(|entry| same(&entry.user, user)).any(|entry| entry.accepts(password))
     }
 
     /// Whether a user may call anything at all.

@@ -22,6 +22,9 @@ pub trait Observer: Send + Sync + 'static {
 
     /// A request has begun to wait for the operator of `member`.
     fn approval_requested(&self, _wallet: &str, _member: &MemberId, _id: &[u8; 32], _approval: &Approval) {}
+
+    /// A wallet transaction is new or has changed its state. The wallet's ledger is locked during the call.
+    fn transaction_changed(&self, _wallet: &str, _txid: bitcoin::Txid) {}
 }
 
 /// Ignores every event.

@@ -1,0 +1,179 @@
+// Live updates, local times, copy buttons and the theme switch. Every page is rendered by the node: this script fetches
+// the current page again when a subscription reports a change, and patches the differences into the document.
+"use strict";
+
+(() => {
+  const TOPICS = ["blocks", "transactions", "approvals", "members", "progress"];
+  /** The shortest time between two refreshes. */
+  const THROTTLE_MS = 400;
+  /** Peers and the mempool have no subscription. */
+  const POLL_MS = 10_000;
+  const RECONNECT_MS = 2_000;
+  /** When a request leaves the list, the next one may slide under the pointer. Clicks are ignored for this long. */
+  const SETTLE_MS = 1_000;
+  /** @type {[Intl.RelativeTimeFormatUnit, number][]} */
+  const UNITS = [["day", 86_400], ["hour", 3_600], ["minute", 60]];
+
+  const root = document.documentElement;
+  let refreshing = false;
+  let stale = false;
+  let settlesAt = 0;
+
+  // Before the first paint.
+  root.dataset.theme = localStorage.getItem("theme") ?? "system";
+
+  /**
+   * Rewrites UTC times for the reader.
+   * @param {Document} page
+   */
+  function localizeTimes(page) {
+    for (const element of page.querySelectorAll("time")) {
+      const date = new Date(element.dateTime);
+      element.textContent = element.title = date.toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+      if (element.hasAttribute("data-relative")) {
+        const seconds = (date.getTime() - Date.now()) / 1000;
+        const unit = UNITS.find(([, length]) => Math.abs(seconds) >= length);
+        element.textContent = unit
+          ? new Intl.RelativeTimeFormat("en").format(Math.round(seconds / unit[1]), unit[0])
+          : "just now";
+      }
+    }
+  }
+
+  /**
+   * Whether `current` may be updated to show `next`. A form is never changed in place, so that a button cannot come to
+   * mean something else.
+   * @param {Node} current
+   * @param {Node} next
+   * @returns {boolean}
+   */
+  function corresponds(current, next) {
+    if (current instanceof HTMLFormElement) return current.isEqualNode(next) || current.ariaBusy === "true";
+    const id = (/** @type {Node} */ node) => (node instanceof Element ? node.getAttribute("id") : null);
+    return current.nodeName === next.nodeName && id(current) === id(next);
+  }
+
+  /**
+   * Makes `current` look like `next`, and keeps focus, typed text and open panels.
+   * @param {Node} current
+   * @param {Node} next
+   */
+  function patch(current, next) {
+    if (!(current instanceof Element && next instanceof Element)) {
+      if (current.nodeValue !== next.nodeValue) current.nodeValue = next.nodeValue;
+      return;
+    }
+    if (current.matches("form, #menu, #offline")) return;
+    for (const name of new Set([...current.getAttributeNames(), ...next.getAttributeNames()])) {
+      const value = next.getAttribute(name);
+      if (name === "open" || value === current.getAttribute(name)) continue;
+      if (value === null) current.removeAttribute(name);
+      else current.setAttribute(name, value);
+    }
+    const remaining = [...current.childNodes];
+    for (const child of [...next.childNodes]) {
+      const index = remaining.findIndex((old) => old.nodeName === child.nodeName && corresponds(old, child));
+      if (index < 0) {
+        current.insertBefore(child, remaining[0] ?? null);
+        continue;
+      }
+      for (const skipped of remaining.splice(0, index)) skipped.remove();
+      patch(/** @type {Node} */ (remaining.shift()), child);
+    }
+    for (const old of remaining) old.remove();
+  }
+
+  /** @param {boolean} offline */
+  function showOffline(offline) {
+    document.getElementById("offline")?.toggleAttribute("hidden", !offline);
+  }
+
+  async function refresh() {
+    stale = true;
+    if (refreshing) return;
+    refreshing = true;
+    while (stale) {
+      stale = false;
+      try {
+        const response = await fetch(location.href);
+        if (response.status === 401) return location.reload();
+        const next = new DOMParser().parseFromString(await response.text(), "text/html");
+        localizeTimes(next);
+        document.title = next.title;
+        const requests = [...document.querySelectorAll(".request")];
+        patch(document.body, next.body);
+        if (requests.some((request) => !request.isConnected)) settlesAt = Date.now() + SETTLE_MS;
+        showOffline(false);
+      } catch {
+        showOffline(true);
+      }
+      await new Promise((resolve) => setTimeout(resolve, THROTTLE_MS));
+    }
+    refreshing = false;
+  }
+
+  function subscribe() {
+    const socket = new WebSocket(`ws://${location.host}/ws`);
+    socket.onopen = () => {
+      TOPICS.forEach((topic, id) => socket.send(JSON.stringify({ jsonrpc: "2.0", id, method: `subscribe${topic}` })));
+    };
+    socket.onmessage = refresh;
+    socket.onclose = () => {
+      setTimeout(() => {
+        void refresh();
+        subscribe();
+      }, RECONNECT_MS);
+    };
+  }
+
+  /** @param {HTMLElement} button */
+  async function copy(button) {
+    const text = button.dataset.copy ?? "";
+    // Browsers offer the clipboard only on loopback and over TLS.
+    if (!window.isSecureContext) return void prompt("Copy this:", text);
+    await navigator.clipboard.writeText(text);
+    const label = button.querySelector("span");
+    if (!label || label.textContent === "Copied") return;
+    const original = label.textContent;
+    label.textContent = "Copied";
+    setTimeout(() => (label.textContent = original), 1_500);
+  }
+
+  function switchTheme() {
+    const dark = getComputedStyle(root).colorScheme === "dark";
+    localStorage.setItem("theme", (root.dataset.theme = dark ? "light" : "dark"));
+  }
+
+  document.addEventListener("click", (event) => {
+    const button = event.target instanceof Element ? event.target.closest("button") : null;
+    if (!button) return;
+    if (button.closest(".request") && Date.now() < settlesAt) event.preventDefault();
+    else if (button.dataset.confirm && !confirm(button.dataset.confirm)) event.preventDefault();
+    else if (button.hasAttribute("data-copy")) void copy(button);
+    else if (button.hasAttribute("data-switch-theme")) switchTheme();
+    else if (button.id === "menu") button.ariaExpanded = String(button.ariaExpanded !== "true");
+  });
+
+  document.addEventListener("keydown", (event) => {
+    if (event.key === "Escape") document.querySelector(".popover[open], .switcher[open]")?.removeAttribute("open");
+  });
+
+  // A ceremony can take minutes. Its form shows that it is busy and cannot be submitted twice.
+  document.addEventListener("submit", (event) => {
+    const form = event.target;
+    if (!(form instanceof HTMLFormElement) || event.submitter?.hasAttribute("data-download")) return;
+    if (form.ariaBusy === "true") event.preventDefault();
+    form.ariaBusy = "true";
+  });
+
+  window.addEventListener("pageshow", () => {
+    for (const form of document.forms) form.ariaBusy = null;
+  });
+
+  document.addEventListener("DOMContentLoaded", () => {
+    localizeTimes(document);
+    if (!document.body.hasAttribute("data-live")) return;
+    subscribe();
+    setInterval(refresh, POLL_MS);
+  });
+})();

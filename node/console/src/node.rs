@@ -1,0 +1,129 @@
+//! What the console needs from the node.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+
+/// The node's RPC server, as the console uses it.
+#[async_trait]
+pub trait Node: Send + Sync + 'static {
+    /// Whether `-rpcallowip` admits a client at this address.
+    fn admits(&self, client: IpAddr) -> bool;
+
+    /// Whether these are valid RPC credentials.
+    fn check_password(&self, user: &str, password: &str) -> bool;
+
+    /// Whether `-rpcwhitelist` lets the user call the method.
+    fn may_call(&self, user: &str, method: &str) -> bool;
+
+    /// The names of all RPC methods.
+    fn methods(&self) -> Vec<&'static str>;
+
+    /// Calls a method, and refuses if the user may not. The parameters and the result are JSON text.
+    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError>;
+
+    /// The fingerprint of a peer ID, or `None` if the text is not a peer ID.
+    fn fingerprint(&self, peer_id: &str) -> Option<String>;
+}
+
+/// A failed call, with its RPC error code.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct CallError {
+    pub code: i32,
+    pub message: String,
+}
+
+impl CallError {
+    pub(crate) const INVALID_INPUT: i32 = -8;
+    pub(crate) const NOT_FOUND: i32 = -5;
+    pub(crate) const NO_WALLET: i32 = -18;
+    pub(crate) const WARMING_UP: i32 = -28;
+    pub(crate) const UNKNOWN_METHOD: i32 = -32601;
+    const INTERNAL: i32 = -32603;
+    /// `-rpcwhitelist` forbids the call. Over HTTP this is status 403.
+    pub const FORBIDDEN: i32 = -32001;
+
+    pub fn forbidden(user: &str, method: &str) -> Self {
+        Self {
+            code: Self::FORBIDDEN,
+            message: format!("-rpcwhitelist does not allow the user {user} to call {method}."),
+        }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self { code: Self::INVALID_INPUT, message: message.into() }
+    }
+
+    pub(crate) fn internal(message: impl Into<String>) -> Self {
+        Self { code: Self::INTERNAL, message: message.into() }
+    }
+}
+
+pub(crate) type CallResult<T = Value> = Result<T, CallError>;
+
+/// Makes calls as one user, for one wallet or none.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub node: Arc<dyn Node>,
+    pub user: String,
+    pub wallet: Option<String>,
+}
+
+impl Client {
+    pub fn for_wallet(&self, wallet: Option<&str>) -> Self {
+        Self { wallet: wallet.map(str::to_owned), ..self.clone() }
+    }
+
+    pub fn may_call(&self, method: &str) -> bool {
+        self.node.may_call(&self.user, method)
+    }
+
+    pub async fn call_raw(&self, method: &str, params: &str) -> CallResult<String> {
+        self.node.call(&self.user, self.wallet.as_deref(), method, params).await
+    }
+
+    pub async fn call(&self, method: &str, params: Value) -> CallResult {
+        let result = self.call_raw(method, &params.to_string()).await?;
+        serde_json::from_str(&result).map_err(|error| CallError::internal(format!("Bad result of {method}: {error}")))
+    }
+
+    /// Calls a method without parameters.
+    pub async fn get(&self, method: &str) -> CallResult {
+        self.call(method, json!([])).await
+    }
+
+    /// The loaded wallets. With `-disablewallet` there are none.
+    pub async fn loaded_wallets(&self) -> CallResult<Vec<String>> {
+        match self.get("listwallets").await {
+            Ok(names) => Ok(serde_json::from_value(names).unwrap_or_default()),
+            Err(error) if error.code == CallError::UNKNOWN_METHOD => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The pending approvals of these wallets, each with a `wallet` field, and with `invitations` also the requests to
+    /// join a wallet. The oldest comes first.
+    pub async fn pending_approvals(&self, wallets: &[String], invitations: bool) -> CallResult<Vec<Value>> {
+        let mut requests: Vec<Value> = Vec::new();
+        // Without a wallet the call also lists the requests of the only loaded wallet, so it comes last.
+        for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(invitations.then_some(None)) {
+            let rows = match self.for_wallet(wallet).get("listpendingapprovals").await {
+                Ok(Value::Array(rows)) => rows,
+                Err(error) if error.code == CallError::FORBIDDEN => return Err(error),
+                // A wallet without a share has no requests, and neither has a node without a wallet.
+                _ => continue,
+            };
+            for mut row in rows {
+                if !requests.iter().any(|known| known["id"] == row["id"]) {
+                    row["wallet"] = json!(wallet);
+                    requests.push(row);
+                }
+            }
+        }
+        requests.sort_by_key(|row| row["asked"].as_i64());
+        Ok(requests)
+    }
+}

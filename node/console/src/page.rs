@@ -1,0 +1,209 @@
+//! The context of a request for a page, or of a submitted form.
+//!
+//! Extracting a [`Page`] requires a session, and for a POST also its CSRF token. A form is answered with a redirect. Its
+//! [`Outcome`] stays in the session, so reloading the next page never repeats the action.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequest, Request};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Redirect, Response};
+use bitcoin::{Amount, Denomination, Network};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::json::Fields as _;
+use crate::login;
+use crate::node::{CallError, CallResult, Client};
+use crate::server::App;
+use crate::sessions::{Session, same_token};
+use crate::view::{Tone, layout};
+
+const MAX_FORM_BYTES: usize = 256 << 10;
+
+/// The fields of a form or a query string.
+#[derive(Clone, Default)]
+pub struct Form(Vec<(String, String)>);
+
+impl Form {
+    pub fn parse(encoded: &[u8]) -> Self {
+        Self(form_urlencoded::parse(encoded).into_owned().collect())
+    }
+
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub fn find(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// A field exactly as typed, or "".
+    pub fn verbatim(&self, name: &str) -> &str {
+        self.find(name).unwrap_or_default()
+    }
+
+    /// A field without surrounding white space, or "".
+    pub fn get(&self, name: &str) -> &str {
+        self.verbatim(name).trim()
+    }
+
+    pub fn number(&self, name: &str) -> CallResult<u32> {
+        self.get(name).parse().map_err(|_| CallError::invalid(format!("Enter a whole number for the {name}.")))
+    }
+
+    /// A positive amount in BTC, in the string form that RPC methods take.
+    pub fn btc(&self, name: &str) -> CallResult<String> {
+        let text = self.get(name);
+        match Amount::from_str_in(text, Denomination::Bitcoin) {
+            Ok(amount) if amount > Amount::ZERO => Ok(amount.to_string_in(Denomination::Bitcoin)),
+            _ => Err(CallError::invalid(format!(
+                "\"{text}\" is not an amount. Enter BTC above zero with a decimal point and at most 8 decimals, such \
+                 as 0.015."
+            ))),
+        }
+    }
+
+    fn without_secrets(&self) -> Self {
+        Self(self.0.iter().filter(|(key, _)| !key.starts_with("passphrase")).cloned().collect())
+    }
+}
+
+/// What came of a form.
+#[derive(Default)]
+pub struct Outcome {
+    pub notices: Vec<(Tone, String)>,
+    /// The submitted fields, if the next page is to show them again.
+    pub fields: Form,
+    /// A result for the next page to show.
+    pub result: Value,
+}
+
+impl Outcome {
+    /// A confirmation, followed by the `warnings` of an RPC result.
+    pub fn done(message: impl Into<String>, result: &Value) -> Self {
+        let warnings = result["warnings"].items().iter().map(|warning| (Tone::Warn, warning.text().to_owned()));
+        Self { notices: [(Tone::Good, message.into())].into_iter().chain(warnings).collect(), ..Self::default() }
+    }
+}
+
+pub struct Page {
+    pub app: Arc<App>,
+    pub session: Arc<Session>,
+    /// Calls as the session's user, for the wallet in the URL or else the first loaded one.
+    pub rpc: Client,
+    pub wallets: Vec<String>,
+    pub path: String,
+    pub query: Form,
+    pub form: Form,
+    /// The outcome of the form that led here.
+    pub outcome: Arc<Outcome>,
+}
+
+impl FromRequest<Arc<App>> for Page {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, Response> {
+        let (head, body) = request.into_parts();
+        let session = login::session(app, &head.headers).ok_or_else(|| login::required(app, None))?;
+        let mut form = Form::default();
+        if head.method == Method::POST {
+            let refuse = |status, text| (status, layout::refusal(app, text)).into_response();
+            let body = axum::body::to_bytes(body, MAX_FORM_BYTES).await;
+            form = Form::parse(&body.map_err(|_| refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large."))?);
+            if !same_token(form.get("csrf"), &session.csrf) {
+                return Err(refuse(
+                    StatusCode::FORBIDDEN,
+                    "The form belongs to another login. Reload it and try again.",
+                ));
+            }
+        }
+        let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
+        let outcome = query.number("outcome").ok().and_then(|id| session.outcome(id)).unwrap_or_default();
+        let rpc = Client { node: app.node.clone(), user: session.user.clone(), wallet: None };
+        let wallets = rpc.loaded_wallets().await.unwrap_or_default();
+        let rpc = rpc.for_wallet(query.find("wallet").or(wallets.first().map(String::as_str)));
+        Ok(Self { app: app.clone(), session, rpc, wallets, path: head.uri.path().to_owned(), query, form, outcome })
+    }
+}
+
+impl Page {
+    pub fn is_regtest(&self) -> bool {
+        self.app.config.network == Network::Regtest
+    }
+
+    /// Fails unless the page has a wallet.
+    pub async fn require_wallet(&self) -> CallResult<&str> {
+        if let Some(wallet) = &self.rpc.wallet {
+            return Ok(wallet);
+        }
+        // The list may be empty because it could not be read.
+        self.rpc.get("listwallets").await?;
+        Err(CallError { code: CallError::NO_WALLET, message: "No wallet is loaded.".to_owned() })
+    }
+
+    /// A URL that keeps the current wallet.
+    pub fn url(&self, path: &str) -> String {
+        self.url_with(path, &[])
+    }
+
+    pub fn url_with(&self, path: &str, pairs: &[(&str, &str)]) -> String {
+        url(path, self.rpc.wallet.as_deref(), pairs)
+    }
+
+    /// A form that posts to `path` for the current wallet.
+    pub fn post(&self, path: &str, class: &str, fields: Markup) -> Markup {
+        self.post_to(&self.url(path), class, fields)
+    }
+
+    pub fn post_to(&self, url: &str, class: &str, fields: Markup) -> Markup {
+        html! {
+            form class=(class) method="post" action=(url) autocomplete="off" {
+                input type="hidden" name="csrf" value=(self.session.csrf);
+                (fields)
+            }
+        }
+    }
+
+    /// What was typed into a field of the form that led here.
+    pub fn typed(&self, name: &str) -> &str {
+        self.outcome.fields.verbatim(name)
+    }
+
+    pub fn typed_or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
+        self.outcome.fields.find(name).unwrap_or(default)
+    }
+
+    /// The page number in the URL, from 0.
+    pub fn page_number(&self) -> usize {
+        self.query.get("page").parse::<u16>().map_or(0, usize::from)
+    }
+
+    /// An outcome that shows a result beside the submitted fields.
+    pub fn preview(&self, result: Value) -> Outcome {
+        Outcome { notices: Vec::new(), fields: self.form.without_secrets(), result }
+    }
+
+    /// Answers a form by a redirect to `path`, which shows the outcome or the error.
+    pub fn finish(&self, path: &str, outcome: CallResult<Outcome>) -> Response {
+        let outcome = outcome
+            .unwrap_or_else(|error| Outcome { notices: vec![(Tone::Bad, error.message)], ..self.preview(Value::Null) });
+        let id = self.session.keep(outcome).to_string();
+        Redirect::to(&self.url_with(path, &[("outcome", &id)])).into_response()
+    }
+
+    pub fn redirect(&self, path: &str, pairs: &[(&str, &str)]) -> Response {
+        Redirect::to(&self.url_with(path, pairs)).into_response()
+    }
+
+    /// Renders the content, or the error in its place, inside the layout.
+    pub async fn show(&self, title: &str, content: CallResult<Markup>) -> Response {
+        layout::page(self, title, content).await
+    }
+}
+
+pub fn url(path: &str, wallet: Option<&str>, pairs: &[(&str, &str)]) -> String {
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    let query = query.extend_pairs(wallet.map(|name| ("wallet", name))).extend_pairs(pairs).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+}

@@ -1,0 +1,91 @@
+//! The routes. Each module shows one part of the console and handles its forms.
+
+mod approvals;
+mod audit;
+mod explorer;
+mod faucet;
+mod members;
+mod overview;
+mod policy;
+mod receive;
+mod send;
+mod setup;
+mod share;
+mod wallet;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::middleware::from_fn_with_state;
+use axum::response::Response;
+use axum::routing::{MethodRouter, get, post};
+use bitcoin::Network;
+
+use crate::node::CallError;
+use crate::page::Page;
+use crate::server::App;
+use crate::{guard, login, socket};
+
+pub fn router(app: Arc<App>) -> Router {
+    let mut router = Router::new()
+        .route("/assets/console.css", asset("text/css; charset=utf-8", include_str!("../assets/console.css")))
+        .route("/assets/console.js", asset("text/javascript; charset=utf-8", include_str!("../assets/console.js")))
+        .route("/assets/icon.svg", asset("image/svg+xml", include_str!("../assets/icon.svg")))
+        .route("/login", get(login::show).post(login::by_password))
+        .route("/login/{token}", get(login::by_link))
+        .route("/logout", post(login::log_out))
+        .route("/ws", get(socket::upgrade))
+        .route("/ws/wallet/{name}", get(socket::upgrade))
+        .route("/", get(overview::show))
+        .route("/wallet", get(wallet::show))
+        .route("/wallet/transaction", get(wallet::show_transaction))
+        .route("/receive", get(receive::show).post(receive::create))
+        .route("/send", get(send::show).post(send::prepare))
+        .route("/send/review", get(send::show_review))
+        .route("/send/confirm", post(send::confirm))
+        .route("/send/status", get(send::show_status))
+        .route("/sessions/abort", post(send::abort))
+        .route("/approvals", get(approvals::show))
+        .route("/approvals/approve", post(approvals::approve))
+        .route("/approvals/reject", post(approvals::reject))
+        .route("/policy", get(policy::show).post(policy::save))
+        .route("/policy/template", post(policy::apply_template))
+        .route("/policy/test", post(policy::dry_run))
+        .route("/audit", get(audit::show).post(audit::verify))
+        .route("/members", get(members::show))
+        .route("/members/suspend", post(members::suspend))
+        .route("/members/resume", post(members::resume))
+        .route("/members/refresh", post(members::refresh))
+        .route("/members/reshare", post(members::reshare))
+        .route("/members/repair", post(members::repair))
+        .route("/share", get(share::show))
+        .route("/share/backup", post(share::download))
+        .route("/share/encrypt", post(share::encrypt))
+        .route("/share/unlock", post(share::unlock))
+        .route("/share/lock", post(share::lock))
+        .route("/setup", get(setup::show))
+        .route("/setup/add", post(setup::add))
+        .route("/setup/remove", post(setup::remove))
+        .route("/setup/create", post(setup::create))
+        .route("/setup/recover", post(setup::recover));
+    if app.config.network == Network::Regtest {
+        router = router
+            .route("/faucet", get(faucet::show).post(faucet::pay))
+            .route("/faucet/mine", post(faucet::mine))
+            .route("/faucet/fund", post(faucet::fund))
+            .route("/blocks", get(explorer::show_blocks))
+            .route("/blocks/search", get(explorer::search))
+            .route("/blocks/block", get(explorer::show_block))
+            .route("/blocks/transaction", get(explorer::show_transaction));
+    }
+    router.fallback(not_found).layer(from_fn_with_state(app.clone(), guard::check)).with_state(app)
+}
+
+fn asset(content_type: &'static str, content: &'static str) -> MethodRouter<Arc<App>> {
+    get(move || async move { ([(CONTENT_TYPE, content_type)], content) })
+}
+
+async fn not_found(page: Page) -> Response {
+    page.show("Unknown page", Err(CallError::invalid("The console has no page at this address."))).await
+}

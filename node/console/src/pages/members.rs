@@ -1,0 +1,148 @@
+//! The wallet's members: their state, suspension, and changes of shares.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::json::Fields as _;
+use crate::node::CallResult;
+use crate::page::{Outcome, Page};
+use crate::view::format::{grouped, relative_time};
+use crate::view::member::{Name, chip, prose};
+use crate::view::quorum::{self, MemberState, Quorum};
+use crate::view::{Tone, badge, banner, card, card_with, hidden, layout, table};
+
+pub async fn show(page: Page) -> Response {
+    page.show("Members", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
+    let (tone, verdict) = quorum.verdict();
+    let title = format!("{} of {} must sign", quorum.threshold(), quorum.members().len());
+    let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
+    Ok(html! {
+        div #members { (card_with(&title, badge(tone, verdict), html! {
+            (table(&["Fingerprint", "State", "Link", "Block", "Version", ">Action"], rows))
+            p.muted {
+                "Epoch " (quorum.info["epoch"].int()) ". The quorum's fingerprint is " code { (quorum.info["fingerprint"].text()) }
+                ". It must be the same on every member."
+            }
+            @for warning in quorum.info["warnings"].items() { (banner(Tone::Warn, prose(page, warning.text()))) }
+        })) }
+        (quorum::sessions(page).await)
+        div #changes .columns {
+            (card("Change the members", reshare_form(page, &quorum)))
+            div.stack {
+                (card("Refresh the shares", page.post("/members/refresh", "stack", html! {
+                    p.muted { "Every member gets a new share of the same keys, so a share stolen earlier becomes useless. All backups become outdated." }
+                    button data-confirm="Refresh the shares? Every member will need a new backup." { "Refresh shares" }
+                })))
+                (card("Repair this node's share", page.post("/members/repair", "stack", html! {
+                    p.muted { "Ask the others for a new share if this node missed a change of shares. All backups become outdated." }
+                    button data-confirm="Repair the share? Every member will need a new backup." { "Repair share" }
+                })))
+            }
+        }
+    })
+}
+
+fn row(page: &Page, quorum: &Quorum, member: &Value) -> Markup {
+    let (id, state) = (member["peerid"].text(), quorum.state(member));
+    let own = quorum.members().iter().find(|own| own["self"].is_true() && *own != member);
+    let (tone, text) = state.describe();
+    html! {
+        tr id={ "member-" (id) } {
+            td { (Name::of(page, id).full_chip()) }
+            td {
+                (badge(tone, text))
+                @if let (MemberState::Offline, Some(seen)) = (state, member["lastseen"].as_i64()) { p.muted { "Seen " (relative_time(seen)) } }
+                @if let Some(reason) = quorum.refusal(member) { p.muted { (prose(page, reason)) } }
+                @for other in member["suspended_by"].items() { p.muted { "Suspended by " (chip(page, other.text())) } }
+            }
+            td { @match own { None => "This node", Some(_) if quorum.is_embedded() => "In process", Some(own) => (quorum.link(own, member).label()) } }
+            td data-label="Block" { @if let Some(height) = member["blocks"].as_i64() { (grouped(height)) } }
+            td.muted data-label="Version" { (quorum.cosigner(member)["software_version"].text()) }
+            td.right {
+                @if state == MemberState::Suspended {
+                    (page.post("/members/resume", "", html! { (hidden("peerid", id)) button.small { "Resume" } }))
+                } @else {
+                    details.popover {
+                        summary.button.small { "Suspend…" }
+                        (page.post("/members/suspend", "stack", html! {
+                            (hidden("peerid", id))
+                            p.muted { "This node will join no session that includes this member. The others decide for themselves." }
+                            label { "Reason" input name="reason" placeholder="Optional"; }
+                            button.danger { "Suspend" }
+                        }))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
+    let members: Vec<&str> = quorum.members().iter().map(|member| member["peerid"].text()).collect();
+    let newcomers =
+        quorum.cosigners.items().iter().map(|peer| peer["peerid"].text()).filter(|id| !members.contains(id));
+    // A reshare that needs approval is submitted twice, so the form keeps its choices.
+    let retyped: Vec<&str> = page.outcome.fields.all("member").collect();
+    let chosen = if retyped.is_empty() { &members } else { &retyped };
+    let own = quorum.members().iter().find(|member| member["self"].is_true()).map(|member| member["peerid"].text());
+    page.post("/members/reshare", "stack", html! {
+        p.muted { "Addresses stay the same. To offer a new member here, first " a href=(page.url("/setup")) { "add its code" } "." }
+        fieldset {
+            legend { "Members from now on" }
+            @for id in members.iter().copied().chain(newcomers) {
+                label.choice {
+                    input type="checkbox" name="member" value=(id) checked[chosen.contains(&id)];
+                    (Name::of(page, id).full_chip())
+                    @if own == Some(id) { span.muted { "this node" } } @else if !members.contains(&id) { span.muted { "new" } }
+                }
+            }
+        }
+        label {
+            "Members that must sign"
+            input name="threshold" type="number" min="2" max="15" required value=(page.typed_or("threshold", &quorum.threshold().to_string()));
+            small { "If the other operators must approve, submit this again once they have." }
+        }
+        button data-confirm="Reshare the wallet? Members that are not ticked leave the quorum." { "Reshare" }
+    })
+}
+
+pub fn new_epoch(result: &Value) -> Outcome {
+    Outcome::done(
+        format!("The shares of epoch {} are in force. Make a new backup on every member.", result["epoch"]),
+        result,
+    )
+}
+
+pub async fn suspend(page: Page) -> Response {
+    let result = page.rpc.call("suspendcosigner", json!([page.form.get("peerid"), page.form.get("reason")])).await;
+    page.finish("/members", result.map(|result| Outcome::done("The member is suspended on this node.", &result)))
+}
+
+pub async fn resume(page: Page) -> Response {
+    let result = page.rpc.call("resumecosigner", json!([page.form.get("peerid")])).await;
+    page.finish("/members", result.map(|result| Outcome::done("The suspension has ended.", &result)))
+}
+
+pub async fn refresh(page: Page) -> Response {
+    page.finish("/members", page.rpc.get("refreshshares").await.map(|result| new_epoch(&result)))
+}
+
+pub async fn reshare(page: Page) -> Response {
+    let reshared = async {
+        let members: Vec<&str> = page.form.all("member").collect();
+        Ok(new_epoch(&page.rpc.call("resharequorum", json!([page.form.number("threshold")?, members])).await?))
+    };
+    page.finish("/members", reshared.await)
+}
+
+pub async fn repair(page: Page) -> Response {
+    page.finish(
+        "/members",
+        page.rpc.call("repairshare", json!([page.rpc.wallet])).await.map(|result| new_epoch(&result)),
+    )
+}

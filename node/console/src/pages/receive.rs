@@ -1,0 +1,84 @@
+//! New addresses, with a QR code of their BIP21 URI.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use serde_json::json;
+
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::Page;
+use crate::view::format::{self, btc};
+use crate::view::icon::Icon;
+use crate::view::{Tone, banner, card, empty, qr};
+
+const ADDRESS_TYPES: [(&str, &str); 5] = [
+    ("", "The wallet's default"),
+    ("bech32m", "Taproot"),
+    ("bech32", "Native SegWit"),
+    ("p2sh-segwit", "Nested SegWit"),
+    ("legacy", "Legacy"),
+];
+
+pub async fn show(page: Page) -> Response {
+    page.show("Receive", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    page.require_wallet().await?;
+    let request = match page.query.find("address") {
+        Some(address) => request(page, address).await?,
+        None => empty(Icon::Receive, "No address yet", html! { p { "Create a new address for each payment." } }),
+    };
+    Ok(html! {
+        div.columns {
+            section #request .card { (request) }
+            (card("New address", page.post("/receive", "stack", html! {
+                label { "Label" input name="label" value=(page.typed("label")) placeholder="Optional"; small { "The other members see it too." } }
+                label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="Optional"; }
+                label {
+                    "Address type"
+                    select name="type" {
+                        @for (value, name) in ADDRESS_TYPES { option value=(value) selected[page.typed("type") == value] { (name) } }
+                    }
+                }
+                button.primary { "Create address" }
+            })))
+        }
+    })
+}
+
+async fn request(page: &Page, address: &str) -> CallResult<Markup> {
+    // The address comes from the URL, which anyone could have written.
+    let info = page.rpc.call("getaddressinfo", json!([address])).await?;
+    if !info["ismine"].is_true() {
+        return Err(CallError::invalid("This address does not belong to the wallet."));
+    }
+    let amount = page.query.btc("amount").ok();
+    let uri =
+        format!("bitcoin:{address}{}", amount.as_ref().map_or(String::new(), |amount| format!("?amount={amount}")));
+    let received = page.rpc.call("getreceivedbyaddress", json!([address, 0])).await.unwrap_or_default().amount();
+    let label = info["labels"][0].text();
+    Ok(html! {
+        div.centered {
+            h2 #label { @if label.is_empty() { "Your address" } @else { bdi { (label) } } }
+            @if let Some(code) = qr::code(&uri) { (code) }
+            @if let Some(amount) = &amount { p { "Requests " (amount) " BTC" } }
+            p #address { (format::address(address)) }
+            div.actions {
+                button type="button" data-copy=(address) { (Icon::Copy) span { "Copy address" } }
+                button type="button" data-copy=(uri) { (Icon::Copy) span { "Copy payment link" } }
+            }
+        }
+        @if received.is_positive() { (banner(Tone::Good, html! { "Received " (btc(received)) })) }
+    })
+}
+
+pub async fn create(page: Page) -> Response {
+    let created = async {
+        let amount = if page.form.get("amount").is_empty() { String::new() } else { page.form.btc("amount")? };
+        let kind = Some(page.form.get("type")).filter(|kind| !kind.is_empty());
+        let address = page.rpc.call("getnewaddress", json!([page.form.get("label"), kind])).await?;
+        Ok(page.redirect("/receive", &[("address", address.text()), ("amount", &amount)]))
+    };
+    created.await.unwrap_or_else(|error| page.finish("/receive", Err(error)))
+}

@@ -1,0 +1,118 @@
+//! This member's share: its passphrase and its backup.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
+use serde_json::json;
+
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::{Outcome, Page};
+use crate::view::format::{duration, relative_time};
+use crate::view::quorum::Quorum;
+use crate::view::{Tone, badge, banner, card, card_with, layout};
+
+const UNLOCK_SECS: [i64; 4] = [900, 3_600, 86_400, 30 * 86_400];
+
+pub fn backup_state(quorum: &Quorum) -> (Tone, String) {
+    match (quorum.info["last_backup_epoch"].as_i64(), quorum.info["backup_outdated"].is_true()) {
+        (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
+        (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
+        (Some(epoch), false) => (Tone::Good, format!("The backup of epoch {epoch} is current.")),
+    }
+}
+
+pub async fn show(page: Page) -> Response {
+    page.show("Share and backup", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
+    let (tone, state) = backup_state(&quorum);
+    Ok(html! {
+        p.lead { "This node holds one share of the wallet's keys. There is no seed phrase." }
+        div.columns {
+            (passphrase_card(page, &quorum))
+            (card("Backup", html! {
+                (banner(tone, html! { (state) }))
+                p.muted {
+                    "The file holds this node's share and identity. Keep it apart from the other members' backups. "
+                    @if quorum.is_encrypted() { "The passphrase protects it." } @else { strong { "Without a passphrase, anyone who has the file has the share." } }
+                }
+                (page.post("/share/backup", "stack", html! { button.primary data-download { "Download a backup" } }))
+            }))
+        }
+    })
+}
+
+fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
+    let (state, form) = if !quorum.is_encrypted() {
+        (badge(Tone::Warn, "Not set"), page.post("/share/encrypt", "stack", html! {
+            p.muted { "Without a passphrase, a stolen disk is a stolen share. A forgotten passphrase cannot be reset." }
+            label { "New passphrase" input name="passphrase" type="password" autocomplete="new-password" required; }
+            label { "Repeat it" input name="passphrase2" type="password" autocomplete="new-password" required; }
+            button { "Encrypt the share" }
+        }))
+    } else if quorum.is_locked() {
+        (badge(Tone::Warn, "Locked"), page.post("/share/unlock", "stack", html! {
+            p.muted { "A locked share does not sign, and its operator is not asked to approve." }
+            label { "Passphrase" input name="passphrase" type="password" required; }
+            label { "Unlock for" select name="duration" { @for seconds in UNLOCK_SECS { option value=(seconds) { (duration(seconds)) } } } }
+            button.primary { "Unlock" }
+        }))
+    } else {
+        (badge(Tone::Good, "Unlocked"), page.post("/share/lock", "stack", html! {
+            p.muted { "The share locks itself " (relative_time(quorum.wallet["unlocked_until"].int())) ", or at the next restart." }
+            button { "Lock now" }
+        }))
+    };
+    card_with("Passphrase", state, form)
+}
+
+pub async fn encrypt(page: Page) -> Response {
+    let encrypted = async {
+        let passphrase = page.form.verbatim("passphrase");
+        if passphrase != page.form.verbatim("passphrase2") {
+            return Err(CallError::invalid("The two passphrases differ. Nothing was changed."));
+        }
+        let result = page.rpc.call("encryptwallet", json!([passphrase])).await?;
+        Ok(Outcome::done("The share is encrypted. Make a new backup, and destroy the unencrypted ones.", &result))
+    };
+    page.finish("/share", encrypted.await)
+}
+
+pub async fn unlock(page: Page) -> Response {
+    let unlocked = async {
+        let params = json!([page.form.verbatim("passphrase"), page.form.number("duration")?]);
+        Ok(Outcome::done("The share is unlocked.", &page.rpc.call("walletpassphrase", params).await?))
+    };
+    page.finish("/share", unlocked.await)
+}
+
+pub async fn lock(page: Page) -> Response {
+    page.finish("/share", page.rpc.get("walletlock").await.map(|result| Outcome::done("The share is locked.", &result)))
+}
+
+pub async fn download(page: Page) -> Response {
+    backup(&page).await.unwrap_or_else(|error| page.finish("/share", Err(error)))
+}
+
+async fn backup(page: &Page) -> CallResult<Response> {
+    let failed = |error: std::io::Error| CallError::internal(format!("The backup could not be written: {error}"));
+    let quorum = page.rpc.get("getquoruminfo").await?;
+    let private = std::fs::Permissions::from_mode(0o700);
+    let folder =
+        tempfile::Builder::new().prefix("console-download-").permissions(private).tempdir_in(&page.app.config.data_dir);
+    let folder = folder.map_err(failed)?;
+    let file = folder.path().join("backup");
+    page.rpc.call("backupwallet", json!([file.to_string_lossy()])).await?;
+    let bytes = tokio::fs::read(&file).await.map_err(failed)?;
+    let wallet = quorum["wallet"].text().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+    let member =
+        quorum["members"].items().iter().find(|member| member["self"].is_true()).map_or(0, |own| own["index"].int());
+    let disposition = format!("attachment; filename=\"{wallet}-member{member}-epoch{}.bak\"", quorum["epoch"].int());
+    Ok(([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes)
+        .into_response())
+}

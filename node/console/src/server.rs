@@ -1,0 +1,178 @@
+//! The listener, its connections, and the state that all requests share.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::Request;
+use bitcoin::Network;
+use jsonrpsee::Methods;
+use jsonrpsee::core::RegisterMethodError;
+use jsonrpsee::server::{ServerHandle, StopHandle, serve_with_graceful_shutdown, stop_channel};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{JoinHandle, JoinSet};
+use tower::ServiceExt as _;
+use tracing::{debug, info};
+
+use crate::sessions::Sessions;
+use crate::{Feed, Node, pages, socket};
+
+/// Connections open at once, WebSockets included. More wait to be accepted.
+const MAX_CONNECTIONS: usize = 256;
+/// An HTTP connection of this age is closed as soon as it is idle.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
+/// The pause after a failed accept, which usually means that file descriptors have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long a stop waits for responses in progress.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub bind: SocketAddr,
+    pub network: Network,
+    /// Holds a backup between its creation and its download, in a private subdirectory.
+    pub data_dir: PathBuf,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("Unable to bind the web console to {0}: {1}. Choose another address with -uibind.")]
+    Bind(SocketAddr, #[source] std::io::Error),
+    #[error("Unable to register the web console's RPC methods: {0}")]
+    Methods(#[from] RegisterMethodError),
+}
+
+/// What all requests share.
+pub(crate) struct App {
+    pub config: Config,
+    pub node: Arc<dyn Node>,
+    pub sessions: Arc<Sessions>,
+    pub methods: Methods,
+    pub stop: StopHandle,
+}
+
+/// A client's TCP connection. Every request carries it as an extension.
+pub(crate) struct Connection {
+    pub peer: SocketAddr,
+    socket: std::net::TcpStream,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    /// Closes the connection, even while a write to it is blocked.
+    pub fn hang_up(&self) {
+        // Fails only if the connection is closed already.
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
+}
+
+/// A running console.
+pub struct Console {
+    links: Links,
+    handle: ServerHandle,
+    acceptor: JoinHandle<()>,
+}
+
+impl Console {
+    /// Binds the address and serves on the current runtime.
+    pub async fn start(config: Config, node: Arc<dyn Node>, feed: Arc<Feed>) -> Result<Self, StartError> {
+        let failed = |error| StartError::Bind(config.bind, error);
+        let listener = TcpListener::bind(config.bind).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        let (stop, handle) = stop_channel();
+        let links = Links { address: reachable(address), sessions: Arc::default() };
+        let methods = socket::methods(&node.methods(), feed)?;
+        let app = App { config, node, sessions: links.sessions.clone(), methods, stop: stop.clone() };
+        let acceptor = tokio::spawn(accept(listener, pages::router(Arc::new(app)), stop));
+        info!(target: "http", "Web console at http://{}/; keyless-cli -ui prints a login link", links.address);
+        Ok(Self { links, handle, acceptor })
+    }
+
+    /// The address at which a browser on this machine reaches the console.
+    pub fn address(&self) -> SocketAddr {
+        self.links.address
+    }
+
+    pub fn links(&self) -> Links {
+        self.links.clone()
+    }
+
+    /// Closes the listener and all connections.
+    pub async fn stop(mut self) {
+        let _ = self.handle.stop();
+        if tokio::time::timeout(STOP_PATIENCE, &mut self.acceptor).await.is_err() {
+            self.acceptor.abort();
+        }
+    }
+}
+
+/// Issues one-time login links.
+#[derive(Clone)]
+pub struct Links {
+    address: SocketAddr,
+    sessions: Arc<Sessions>,
+}
+
+impl Links {
+    /// A URL that logs its first visitor in as `user`.
+    pub fn create(&self, user: &str) -> String {
+        format!("http://{}/login/{}", self.address, self.sessions.issue_link(user))
+    }
+}
+
+fn reachable(mut address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    address
+}
+
+async fn accept(listener: TcpListener, router: Router, stop: StopHandle) {
+    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut connections = JoinSet::new();
+    let accepting = async {
+        while let Ok(slot) = slots.clone().acquire_owned().await {
+            while connections.try_join_next().is_some() {}
+            match listener.accept().await.and_then(|(stream, peer)| open(stream, peer, slot)) {
+                Ok((stream, connection)) => {
+                    connections.spawn(serve(stream, Arc::new(connection), router.clone(), stop.clone()));
+                }
+                Err(error) => {
+                    debug!(target: "http", %error, "accepting a console connection failed");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = accepting => {}
+        () = stop.clone().shutdown() => {}
+    }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+fn open(stream: TcpStream, peer: SocketAddr, slot: OwnedSemaphorePermit) -> std::io::Result<(TcpStream, Connection)> {
+    stream.set_nodelay(true)?;
+    let stream = stream.into_std()?;
+    let connection = Connection { peer, socket: stream.try_clone()?, _slot: slot };
+    Ok((TcpStream::from_std(stream)?, connection))
+}
+
+async fn serve(stream: TcpStream, connection: Arc<Connection>, router: Router, stop: StopHandle) {
+    let service = router.map_request(move |mut request: Request<_>| {
+        request.extensions_mut().insert(connection.clone());
+        request
+    });
+    let retire = async {
+        let _ = tokio::time::timeout(CONNECTION_LIFETIME, stop.shutdown()).await;
+    };
+    if let Err(error) = serve_with_graceful_shutdown(stream, service, retire).await {
+        debug!(target: "http", %error, "a console connection failed");
+    }
+}

@@ -1,0 +1,154 @@
+//! Login sessions and one-time links. Both exist only in memory, so a restart logs everyone out.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::hex::DisplayHex as _;
+use parking_lot::Mutex;
+use rand::RngCore as _;
+use subtle::ConstantTimeEq as _;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::page::Outcome;
+
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
+/// The most sessions, and the most unused links, of one user. A further one replaces that user's oldest.
+const MAX_PER_USER: usize = 32;
+/// How many form outcomes a session keeps.
+const MAX_OUTCOMES: usize = 32;
+
+/// 256 random bits in hex.
+pub fn random_token() -> String {
+    let mut bytes = [0; 32];
+    rand::rngs::OsRng.fill_bytes(&mut bytes);
+    bytes.to_lower_hex_string()
+}
+
+pub fn same_token(left: &str, right: &str) -> bool {
+    left.as_bytes().ct_eq(right.as_bytes()).into()
+}
+
+pub struct Session {
+    pub user: String,
+    /// The cookie's value.
+    pub token: String,
+    /// Every form carries this.
+    pub csrf: String,
+    expires: Instant,
+    closed: watch::Sender<bool>,
+    outcomes: Mutex<VecDeque<(u32, Arc<Outcome>)>>,
+}
+
+impl Session {
+    pub fn close(&self) {
+        self.closed.send_replace(true);
+    }
+
+    /// Returns at logout or expiry.
+    pub async fn ended(&self) {
+        let _ = tokio::time::timeout_at(self.expires, self.closed.subscribe().wait_for(|closed| *closed)).await;
+    }
+
+    /// Keeps a form's outcome for the page that the browser is redirected to, and returns its ID.
+    pub fn keep(&self, outcome: Outcome) -> u32 {
+        let (mut outcomes, id) = (self.outcomes.lock(), rand::random());
+        outcomes.truncate(MAX_OUTCOMES - 1);
+        outcomes.push_front((id, Arc::new(outcome)));
+        id
+    }
+
+    pub fn outcome(&self, id: u32) -> Option<Arc<Outcome>> {
+        self.outcomes.lock().iter().find(|(kept, _)| *kept == id).map(|(_, outcome)| outcome.clone())
+    }
+
+    fn is_open(&self) -> bool {
+        !*self.closed.borrow() && Instant::now() < self.expires
+    }
+}
+
+struct Link {
+    token: String,
+    user: String,
+    expires: Instant,
+}
+
+/// Both lists are ordered oldest first.
+#[derive(Default)]
+pub struct Sessions {
+    sessions: Mutex<Vec<Arc<Session>>>,
+    links: Mutex<Vec<Link>>,
+}
+
+impl Sessions {
+    pub fn open(&self, user: &str) -> Arc<Session> {
+        let session = Arc::new(Session {
+            user: user.to_owned(),
+            token: random_token(),
+            csrf: random_token(),
+            expires: Instant::now() + SESSION_LIFETIME,
+            closed: watch::Sender::new(false),
+            outcomes: Mutex::default(),
+        });
+        let mut sessions = self.sessions.lock();
+        sessions.retain(|session| session.is_open());
+        if let Some(oldest) = make_room(&mut sessions, |session| session.user == user) {
+            oldest.close();
+        }
+        sessions.push(session.clone());
+        session
+    }
+
+    pub fn find(&self, token: &str) -> Option<Arc<Session>> {
+        self.sessions.lock().iter().find(|session| same_token(&session.token, token) && session.is_open()).cloned()
+    }
+
+    pub fn issue_link(&self, user: &str) -> String {
+        let (mut links, token) = (self.links.lock(), random_token());
+        make_room(&mut links, |link| link.user == user);
+        links.push(Link { token: token.clone(), user: user.to_owned(), expires: Instant::now() + LINK_LIFETIME });
+        token
+    }
+
+    /// Uses up a link and opens a session for its user.
+    pub fn redeem_link(&self, token: &str) -> Option<Arc<Session>> {
+        let mut links = self.links.lock();
+        let position = links.iter().position(|link| same_token(&link.token, token))?;
+        let link = links.remove(position);
+        (Instant::now() < link.expires).then(|| self.open(&link.user))
+    }
+}
+
+/// Removes a user's oldest entry if the user has reached the limit.
+fn make_room<T>(entries: &mut Vec<T>, is_users: impl Fn(&T) -> bool) -> Option<T> {
+    let oldest = entries.iter().position(&is_users)?;
+    (entries.iter().filter(|entry| is_users(entry)).count() >= MAX_PER_USER).then(|| entries.remove(oldest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn links_and_sessions_expire() {
+        let sessions = Sessions::default();
+        let (link, session) = (sessions.issue_link("u"), sessions.open("u"));
+        tokio::time::advance(LINK_LIFETIME).await;
+        assert!(sessions.redeem_link(&link).is_none());
+        assert!(sessions.find(&session.token).is_some());
+        session.ended().await;
+        assert!(sessions.find(&session.token).is_none());
+    }
+
+    #[tokio::test]
+    async fn many_logins_displace_only_the_same_user() {
+        let sessions = Sessions::default();
+        let (other, first) = (sessions.open("other"), sessions.open("u"));
+        for _ in 0..MAX_PER_USER {
+            sessions.open("u");
+        }
+        assert!(sessions.find(&first.token).is_none() && sessions.find(&other.token).is_some());
+    }
+}

@@ -1,0 +1,90 @@
+//! The wallet's balance over time, as a step chart.
+
+use std::collections::HashSet;
+use std::fmt::Write as _;
+
+use bitcoin::SignedAmount;
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::format::{btc_text, time};
+use crate::json::Fields as _;
+
+const WIDTH: f64 = 1000.0;
+const HEIGHT: f64 = 200.0;
+/// The flat stretches before the first change and after the last one.
+const LEAD: f64 = 30.0;
+
+/// Whether an entry of `listtransactions` has no effect on the balance.
+pub fn is_void(entry: &Value) -> bool {
+    let confirmations = entry["confirmations"].int();
+    let replaced = !entry["replaced_by_txid"].is_null() || !entry["mempoolconflicts"].items().is_empty();
+    confirmations < 0 || confirmations == 0 && replaced || entry["abandoned"].is_true() || entry["category"] == "orphan"
+}
+
+/// The balance before the first entry, and after each second in which it changed. It is worked out backwards from the
+/// current balance, so the entries may be only the newest ones.
+fn history(entries: &[Value], current: SignedAmount) -> (SignedAmount, Vec<(i64, SignedAmount)>) {
+    let mut charged = HashSet::new();
+    let mut changes = Vec::new();
+    for entry in entries.iter().filter(|entry| !is_void(entry)) {
+        // Every payment of a transaction repeats its fee.
+        let pays_fee = entry["category"] == "send" && charged.insert(entry["txid"].text());
+        let fee = if pays_fee { entry["fee"].amount() } else { SignedAmount::ZERO };
+        changes.push((entry["time"].int(), entry["amount"].amount() + fee));
+    }
+    changes.sort_by_key(|(time, _)| *time);
+    let (mut balance, mut steps) = (current, Vec::new());
+    for (time, change) in changes.into_iter().rev() {
+        if steps.last().is_none_or(|(later, _)| *later != time) {
+            steps.push((time, balance));
+        }
+        balance -= change;
+    }
+    steps.reverse();
+    (balance, steps)
+}
+
+/// `None` if the balance has never changed.
+pub fn balance(entries: &[Value], current: SignedAmount) -> Option<Markup> {
+    let (initial, steps) = history(entries, current);
+    let (first, last) = (steps.first()?.0, steps.last()?.0);
+    let top = steps.iter().map(|(_, balance)| *balance).fold(initial, Ord::max).max(SignedAmount::ONE_SAT);
+    // The axis ends at the next number with two significant digits.
+    let step = 10_i64.pow(top.to_sat().ilog10().saturating_sub(1));
+    let top = SignedAmount::from_sat((top.to_sat() + step - 1) / step * step);
+    let y = |balance: SignedAmount| HEIGHT * (1.0 - (balance.to_btc() / top.to_btc()).max(0.0));
+    let mut line = format!("M0 {:.1}", y(initial));
+    for (time, balance) in &steps {
+        let x = LEAD + (WIDTH - 2.0 * LEAD) * (time - first) as f64 / (last - first).max(1) as f64;
+        let _ = write!(line, "H{x:.1}V{:.1}", y(*balance));
+    }
+    Some(html! {
+        figure.chart {
+            div.scale aria-hidden="true" { span { (btc_text(top)) } span { "0" } }
+            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
+                aria-label={ "The balance went from " (btc_text(initial)) " to " (btc_text(current)) " BTC" } {
+                path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2.0) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
+                path.area d={ (line) "H" (WIDTH) "V" (HEIGHT) "H0z" } {}
+                path.line d={ (line) "H" (WIDTH) } {}
+            }
+            figcaption { (time(first)) @if last > first { (time(last)) } }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_fee_counts_once_and_replaced_payments_not_at_all() {
+        let send = |txid, amount, confirmations| json!({"category": "send", "txid": txid, "time": 20, "amount": amount, "fee": -1, "confirmations": confirmations});
+        let receive = json!({"category": "receive", "txid": "a", "time": 10, "amount": 10, "confirmations": 2});
+        let entries = [receive, send("b", -2, 1), send("b", -3, 1), send("c", -5, -1)];
+        let btc = |whole: i64| SignedAmount::ONE_BTC * whole;
+        assert_eq!(history(&entries, btc(11)), (btc(7), vec![(10, btc(17)), (20, btc(11))]));
+    }
+}

@@ -1,0 +1,137 @@
+//! Amounts, numbers, times and hashes as people read them.
+
+use bitcoin::SignedAmount;
+use maud::{Markup, html};
+
+const DAY_SECS: i64 = 86_400;
+
+/// `1,234,567`
+pub fn grouped(number: i64) -> String {
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::from(if number < 0 { "−" } else { "" });
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// `1 block`, `2 blocks`
+pub fn count(number: i64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
+}
+
+/// An amount in BTC without trailing zeros, but with at least two decimals.
+pub fn btc_text(amount: SignedAmount) -> String {
+    let sat = amount.to_sat().abs();
+    let decimals = format!("{:08}", sat % 100_000_000);
+    let sign = if amount.is_negative() { "−" } else { "" };
+    format!("{sign}{}.{:0<2}", grouped(sat / 100_000_000), decimals.trim_end_matches('0'))
+}
+
+pub fn btc(amount: SignedAmount) -> Markup {
+    html! { span.amount { (btc_text(amount)) " " span.unit { "BTC" } } }
+}
+
+/// A change of balance, with its sign.
+pub fn btc_change(amount: SignedAmount) -> Markup {
+    html! { @if amount.is_positive() { span.incoming { "+" (btc(amount)) } } @else { (btc(amount)) } }
+}
+
+pub fn bytes(size: i64) -> String {
+    match size {
+        ..1_000 => format!("{size} B"),
+        1_000..1_000_000 => format!("{:.1} kB", size as f64 / 1e3),
+        1_000_000..1_000_000_000 => format!("{:.1} MB", size as f64 / 1e6),
+        _ => format!("{:.1} GB", size as f64 / 1e9),
+    }
+}
+
+/// A length of time in the largest unit that divides it.
+pub fn duration(seconds: i64) -> String {
+    let units = [(DAY_SECS, "day"), (3_600, "hour"), (60, "minute")];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds % length == 0).unwrap_or((1, "second"));
+    count(seconds / length, unit)
+}
+
+pub fn round_trip(milliseconds: f64) -> String {
+    if milliseconds < 1.0 { "<1 ms".to_owned() } else { format!("{milliseconds:.0} ms") }
+}
+
+/// A Unix time in the form `2024-02-29T12:00:00Z`.
+fn iso_time(unix: i64) -> String {
+    let is_leap = |year: i64| year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let unix = unix.clamp(0, u32::MAX.into());
+    let (mut day, mut year, mut month) = (unix / DAY_SECS, 1970, 1);
+    while day >= 365 + i64::from(is_leap(year)) {
+        day -= 365 + i64::from(is_leap(year));
+        year += 1;
+    }
+    for length in [31, 28 + i64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30] {
+        if day < length {
+            break;
+        }
+        day -= length;
+        month += 1;
+    }
+    format!("{year}-{month:02}-{:02}T{:02}:{:02}:{:02}Z", day + 1, unix / 3_600 % 24, unix / 60 % 60, unix % 60)
+}
+
+fn time_element(unix: i64, relative: bool) -> Markup {
+    let iso = iso_time(unix);
+    html! { time datetime=(iso) data-relative[relative] { (iso.replace('T', " ").replace('Z', " UTC")) } }
+}
+
+/// A time in UTC, which the script rewrites in the browser's time zone.
+pub fn time(unix: i64) -> Markup {
+    time_element(unix, false)
+}
+
+/// A time in UTC, which the script rewrites as "3 minutes ago".
+pub fn relative_time(unix: i64) -> Markup {
+    time_element(unix, true)
+}
+
+/// The ends of a hash or an address. Not for anything that the operator must verify.
+pub fn abbreviated(text: &str) -> Markup {
+    let ends = text.get(..10).zip(text.get(text.len().saturating_sub(6)..)).filter(|_| text.len() > 20);
+    html! { code.nowrap title=(text) { @match ends { Some((start, end)) => { (start) "…" (end) }, None => (text) } } }
+}
+
+/// A whole address, in groups of four for comparing. Selecting it copies no spaces.
+pub fn address(text: &str) -> Markup {
+    let characters: Vec<char> = text.chars().collect();
+    html! { code.address { @for group in characters.chunks(4) { span { (String::from_iter(group)) } } } }
+}
+
+pub fn capitalized(text: &str) -> String {
+    let mut characters = text.chars();
+    characters.next().into_iter().flat_map(char::to_uppercase).chain(characters).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::json::Fields as _;
+
+    #[test]
+    fn amounts_keep_every_satoshi() {
+        for (btc, text) in
+            [(0.0, "0.00"), (0.00000001, "0.00000001"), (-0.1, "−0.10"), (20_999_999.99999999, "20,999,999.99999999")]
+        {
+            assert_eq!(btc_text(json!(btc).amount()), text);
+        }
+    }
+
+    #[test]
+    fn times_follow_the_calendar() {
+        assert_eq!(iso_time(1_231_006_505), "2009-01-03T18:15:05Z");
+        assert_eq!(iso_time(1_709_251_199), "2024-02-29T23:59:59Z");
+        assert_eq!(iso_time(1_735_689_599), "2024-12-31T23:59:59Z");
+        assert_eq!(iso_time(4_107_542_400), "2100-03-01T00:00:00Z");
+    }
+}

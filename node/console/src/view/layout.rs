@@ -1,0 +1,187 @@
+//! The document around every page: head, navigation, notices and error states.
+
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse as _, Response};
+use bitcoin::Network;
+use maud::{DOCTYPE, Markup, html};
+
+use super::format::capitalized;
+use super::icon::Icon;
+use super::member::prose;
+use super::{banner, empty};
+use crate::node::{CallError, CallResult};
+use crate::page::{Page, url};
+use crate::server::App;
+
+/// A path, its icon and its label.
+type Entry = (&'static str, Icon, &'static str);
+
+const OVERVIEW: &[Entry] = &[("/", Icon::Overview, "Overview")];
+const WALLET: &[Entry] =
+    &[("/wallet", Icon::Wallet, "Balance"), ("/receive", Icon::Receive, "Receive"), ("/send", Icon::Send, "Send")];
+const QUORUM: &[Entry] = &[
+    ("/approvals", Icon::Approvals, "Approvals"),
+    ("/members", Icon::Members, "Members"),
+    ("/policy", Icon::Policy, "Policy"),
+    ("/share", Icon::Backup, "Share and backup"),
+    ("/audit", Icon::Audit, "Audit log"),
+    ("/setup", Icon::Setup, "Set up"),
+];
+const REGTEST: &[Entry] = &[("/faucet", Icon::Faucet, "Mine and faucet"), ("/blocks", Icon::Block, "Blocks")];
+
+fn network_name(app: &App) -> String {
+    match app.config.network {
+        Network::Bitcoin => "Mainnet".to_owned(),
+        other => capitalized(&other.to_string()),
+    }
+}
+
+fn brand(app: &App) -> Markup {
+    html! {
+        div.brand {
+            img src="/assets/icon.svg" alt="" width="28" height="28";
+            strong { "Keyless" }
+            span.network.mainnet[app.config.network == Network::Bitcoin] { (network_name(app)) }
+        }
+    }
+}
+
+fn document(title: &str, body: Markup) -> Html<String> {
+    let markup = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Keyless" }
+                link rel="icon" href="/assets/icon.svg";
+                link rel="stylesheet" href="/assets/console.css";
+                script src="/assets/console.js" {}
+            }
+            (body)
+        }
+    };
+    Html(reveal_bidi_controls(markup.into_string()))
+}
+
+/// Spells out the characters that reorder the text around them. In a label or a message to sign they could disguise an
+/// address or an amount. The notation is JSON's, so a policy in the editor keeps its meaning.
+fn reveal_bidi_controls(html: String) -> String {
+    let is_control = |character| matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let controls: std::collections::BTreeSet<char> = html.chars().filter(|character| is_control(*character)).collect();
+    controls.into_iter().fold(html, |html, control| html.replace(control, &format!("\\u{:04x}", u32::from(control))))
+}
+
+/// A page without navigation, which reveals nothing about the node but its network.
+pub fn standalone(app: &App, title: &str, content: Markup) -> Html<String> {
+    document(title, html! { body.standalone { main { (brand(app)) div.card { (content) } } } })
+}
+
+pub fn refusal(app: &App, reason: &str) -> Html<String> {
+    standalone(app, "Refused", html! { h1 { "Refused" } p { (reason) } a.button href="/" { "Back to the console" } })
+}
+
+pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Response {
+    let (status, content) = content.map_or_else(|error| failure(page, &error), |content| (StatusCode::OK, content));
+    let pending = page.rpc.pending_approvals(&page.wallets, true).await.map_or(0, |requests| requests.len());
+    let body = html! {
+        body data-live {
+            a.skip href="#content" { "Skip to content" }
+            aside.sidebar {
+                div.topbar {
+                    (brand(&page.app))
+                    button #menu type="button" aria-expanded="false" aria-controls="navigation" { (Icon::Menu) "Menu" }
+                }
+                (navigation(page, pending))
+            }
+            div.pane {
+                p #offline role="status" hidden { "The connection to the node is lost. This page is out of date." }
+                main #content tabindex="-1" {
+                    h1 { (title) }
+                    div #notices .stack {
+                        @for (tone, text) in &page.outcome.notices { (banner(*tone, prose(page, text))) }
+                    }
+                    (content)
+                }
+            }
+        }
+    };
+    let title = if pending > 0 { format!("({pending}) {title}") } else { title.to_owned() };
+    (status, document(&title, body)).into_response()
+}
+
+fn navigation(page: &Page, pending: usize) -> Markup {
+    let groups = [("", OVERVIEW), ("Wallet", WALLET), ("Quorum", QUORUM)];
+    let is_current = |path: &str| page.path == path || page.path.starts_with(&format!("{path}/")) && path != "/";
+    let mut entries = groups.iter().flat_map(|(_, entries)| *entries).chain(REGTEST);
+    let section = entries.find(|(path, ..)| is_current(path)).map_or("/", |(path, ..)| path);
+    html! {
+        nav #navigation aria-label="Console" {
+            @if let Some(current) = &page.rpc.wallet {
+                details.switcher {
+                    summary { small { "Wallet" } strong { (wallet_name(current)) } }
+                    @for name in &page.wallets { a href=(url(section, Some(name), &[])) { (wallet_name(name)) } }
+                    a href=(page.url("/setup")) { "New wallet…" }
+                }
+            }
+            @for (heading, entries) in groups.into_iter().chain(page.is_regtest().then_some(("Regtest", REGTEST))) {
+                div.group {
+                    @if !heading.is_empty() { p { (heading) } }
+                    @for (path, icon, label) in entries {
+                        a href=(page.url(path)) aria-current=[is_current(path).then_some("page")] {
+                            (icon) (label)
+                            @if *path == "/approvals" && pending > 0 { span.count { (pending) } }
+                        }
+                    }
+                }
+            }
+            div.account {
+                button.small type="button" data-switch-theme aria-label="Switch between light and dark" {
+                    (Icon::Theme) "Theme"
+                }
+                (page.post_to("/logout", "", html! {
+                    button.small title={ "Logged in as " (page.session.user) } { "Log out" }
+                }))
+            }
+        }
+    }
+}
+
+fn wallet_name(name: &str) -> &str {
+    if name.is_empty() { "(unnamed)" } else { name }
+}
+
+fn failure(page: &Page, error: &CallError) -> (StatusCode, Markup) {
+    let message = html! { p { (prose(page, &error.message)) } };
+    let (status, content) = match error.code {
+        CallError::NO_WALLET if page.rpc.wallet.is_none() => (StatusCode::OK, no_wallet()),
+        CallError::NO_WALLET => {
+            let explanation = html! { (message) a.button href="/" { "Go to the overview" } };
+            (StatusCode::NOT_FOUND, empty(Icon::Wallet, "This wallet is not loaded", explanation))
+        }
+        CallError::WARMING_UP => (StatusCode::SERVICE_UNAVAILABLE, empty(Icon::Info, "The node is starting", message)),
+        CallError::FORBIDDEN => (StatusCode::FORBIDDEN, empty(Icon::Backup, "Not allowed", message)),
+        CallError::NOT_FOUND | CallError::INVALID_INPUT => {
+            (StatusCode::NOT_FOUND, empty(Icon::Info, "Not found", message))
+        }
+        CallError::UNKNOWN_METHOD => {
+            let explanation = html! { p { "The node was started with " code { "-disablewallet" } "." } };
+            (StatusCode::OK, empty(Icon::Wallet, "Wallets are turned off", explanation))
+        }
+        _ => (StatusCode::INTERNAL_SERVER_ERROR, empty(Icon::Warning, "This page cannot be shown", message)),
+    };
+    (status, html! { div.card { (content) } })
+}
+
+pub fn no_wallet() -> Markup {
+    let explanation = html! {
+        p { "Exchange codes with the other members, then create a wallet together." }
+        a.button.primary href="/setup" { "Set up a quorum" }
+    };
+    empty(Icon::Members, "No wallet yet", explanation)
+}
+
+pub fn watch_only() -> Markup {
+    let explanation = html! { p { "This node holds no share of it, so it has no quorum here and cannot sign." } };
+    html! { div.card { (empty(Icon::Wallet, "This wallet is watch-only", explanation)) } }
+}

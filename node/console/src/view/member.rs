@@ -1,0 +1,61 @@
+//! How a member is named: by the start of its fingerprint.
+
+use maud::{Markup, html};
+
+use crate::page::Page;
+
+/// The number of member colours in the style sheet.
+const COLOURS: u32 = 8;
+/// Every peer ID starts with this.
+const PEER_ID_PREFIX: &str = "12D3KooW";
+
+pub struct Name {
+    peer_id: String,
+    pub fingerprint: String,
+}
+
+impl Name {
+    pub fn of(page: &Page, peer_id: &str) -> Self {
+        let fingerprint = page.app.node.fingerprint(peer_id).unwrap_or_else(|| peer_id.to_owned());
+        Self { peer_id: peer_id.to_owned(), fingerprint }
+    }
+
+    /// The first two groups of the fingerprint.
+    pub fn short(&self) -> &str {
+        self.fingerprint.get(..9).unwrap_or(&self.fingerprint)
+    }
+
+    /// A CSS class that gives the member the same colour on every console.
+    pub fn colour(&self) -> String {
+        format!("hue{}", self.fingerprint.bytes().map(u32::from).sum::<u32>() % COLOURS)
+    }
+
+    pub fn chip(&self) -> Markup {
+        self.chip_with(self.short())
+    }
+
+    /// With the whole fingerprint, for decisions about trust.
+    pub fn full_chip(&self) -> Markup {
+        self.chip_with(&self.fingerprint)
+    }
+
+    fn chip_with(&self, text: &str) -> Markup {
+        html! { span class={ "member " (self.colour()) } title=(self.peer_id) { (text) } }
+    }
+}
+
+pub fn chip(page: &Page, peer_id: &str) -> Markup {
+    Name::of(page, peer_id).chip()
+}
+
+/// A message from the node, with fingerprints in place of its peer IDs.
+pub fn prose(page: &Page, text: &str) -> Markup {
+    html! {
+        @for piece in text.split_inclusive(|character: char| !character.is_ascii_alphanumeric()) {
+            @let word = piece.trim_end_matches(|character: char| !character.is_ascii_alphanumeric());
+            @if word.starts_with(PEER_ID_PREFIX) && page.app.node.fingerprint(word).is_some() {
+                (Name::of(page, word).full_chip()) (piece.strip_prefix(word).unwrap_or_default())
+            } @else { (piece) }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The web console's options, `-ui` and `-uibind`, and the RPC server as the console sees it.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use async_trait::async_trait;
+use keyless_console::{CallError, Config, Node};
+use keyless_kernel::Args;
+use keyless_p2p::cosigners::{self, address};
+use keyless_rpc::server::Gateway;
+use keyless_rpc::subnet::parse_address;
+
+use crate::p2p_options::OptionError;
+
+/// Reads the options, and warns if the console is reachable beyond loopback. `None` if the console is off.
+pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
+    let given = args.get("-uibind").filter(|_| !args.is_negated("-uibind"));
+    if !args.get_bool("-ui", given.is_some()) {
+        return Ok(None);
+    }
+    // The port after the co-signers' default.
+    let port = address::default_port(args.chain()) + 1;
+    let bind = given.map_or(Ok((Ipv4Addr::LOCALHOST, port).into()), |text| parse_bind(&text, port))?;
+    if !bind.ip().is_loopback() {
+        if args.get_all("-rpcallowip").is_empty() {
+            return Err(OptionError(format!(
+                "-uibind={bind} is not a loopback address. Name the clients that may connect with -rpcallowip, or keep \
+                 the console on loopback and use an SSH tunnel."
+            )));
+        }
+        args.init_warning(&format!(
+            "The web console at {bind} has no TLS. Passwords, passphrases and backups cross the network unencrypted. \
+             Use it only on a network that you trust."
+        ));
+    }
+    Ok(Some(Config { bind, network: args.chain(), data_dir: args.datadir_net() }))
+}
+
+fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> {
+    let bind = text.parse().ok().or_else(|| Some(SocketAddr::new(parse_address(text)?, default_port)));
+    bind.ok_or_else(|| {
+        OptionError(format!("Invalid -uibind address '{text}': use an IP address, such as 127.0.0.1:{default_port}"))
+    })
+}
+
+pub struct Backend(pub Gateway);
+
+#[async_trait]
+impl Node for Backend {
+    fn admits(&self, client: IpAddr) -> bool {
+        self.0.admits(client)
+    }
+
+    fn check_password(&self, user: &str, password: &str) -> bool {
+        self.0.check_password(user, password)
+    }
+
+    fn may_call(&self, user: &str, method: &str) -> bool {
+        self.0.may_call(user, method)
+    }
+
+    fn methods(&self) -> Vec<&'static str> {
+        self.0.methods()
+    }
+
+    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError> {
+        let result =
+            self.0.call(user, wallet, method, params).await.ok_or_else(|| CallError::forbidden(user, method))?;
+        result.map_err(|error| CallError { code: error.code, message: error.message })
+    }
+
+    fn fingerprint(&self, peer_id: &str) -> Option<String> {
+        cosigners::public_key_of(&peer_id.parse().ok()?).map(cosigners::fingerprint)
+    }
+}

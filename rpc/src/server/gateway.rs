@@ -1,0 +1,83 @@
+//! The server's credentials, whitelist, work queue and methods, for another listener in the same process.
+
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use super::Shared;
+use super::connection::LONG_CALL;
+use crate::backend::Ctx;
+use crate::error::{RpcError, code};
+use crate::json::Value;
+use crate::methods;
+
+/// Made by [`Server::gateway`](super::Server::gateway). It refuses everything once the server has stopped.
+#[derive(Clone)]
+pub struct Gateway(Weak<Shared>);
+
+impl Gateway {
+    pub(super) fn new(shared: &Arc<Shared>) -> Gateway {
+        Gateway(Arc::downgrade(shared))
+    }
+
+    /// Whether `-rpcallowip` admits a client at this address.
+    pub fn admits(&self, client: IpAddr) -> bool {
+        self.0.upgrade().is_some_and(|shared| shared.allowed.iter().any(|subnet| subnet.contains(client)))
+    }
+
+    pub fn check_password(&self, user: &str, password: &str) -> bool {
+        self.0.upgrade().is_some_and(|shared| shared.access.accepts(user, password))
+    }
+
+    /// Whether `-rpcwhitelist` lets the user call the method.
+    pub fn may_call(&self, user: &str, method: &str) -> bool {
+        self.0.upgrade().is_some_and(|shared| shared.access.may_call(user, method))
+    }
+
+    /// The names of all methods.
+    pub fn methods(&self) -> Vec<&'static str> {
+        let wallets = self.0.upgrade().is_some_and(|shared| shared.dispatcher.services().wallets.is_some());
+        methods::all(wallets).map(|method| method.name).collect()
+    }
+
+    /// Calls a method for an authenticated user. The parameters and the result are JSON text. `None` if the whitelist
+    /// forbids the call.
+    pub async fn call(
+        &self,
+        user: &str,
+        wallet: Option<&str>,
+        method: &str,
+        params: &str,
+    ) -> Option<Result<String, RpcError>> {
+        let Some(shared) = self.0.upgrade().filter(|shared| !shared.interrupted.load(Ordering::Relaxed)) else {
+            return Some(Err(RpcError::misc("The node is shutting down")));
+        };
+        if !shared.access.may_call(user, method) {
+            return None;
+        }
+        let ctx = Ctx {
+            services: Arc::clone(shared.dispatcher.services()),
+            user: user.to_owned(),
+            wallet: wallet.map(str::to_owned),
+            uri: "/".to_owned(),
+        };
+        Some(dispatch(&shared, method, params, ctx).await)
+    }
+}
+
+async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Result<String, RpcError> {
+    let params = match Value::parse(params) {
+        Ok(params @ (Value::Arr(_) | Value::Obj(_))) => params,
+        Ok(Value::Null) => Value::Arr(Vec::new()),
+        _ => return Err(RpcError::new(code::RPC_INVALID_REQUEST, "Params must be an array or object")),
+    };
+    let place = shared.gate.enter().await.ok_or_else(|| RpcError::misc("Work queue depth exceeded"))?;
+    // As over HTTP, a long call gives its place back.
+    let mut call = pin!(shared.dispatcher.call(method, &params, ctx));
+    if let Ok(result) = tokio::time::timeout(LONG_CALL, &mut call).await {
+        return result;
+    }
+    drop(place);
+    call.await
+}
