@@ -71,8 +71,8 @@ fn admit(app: &App, client: IpAddr, request: &Request) -> Result<(), Refusal> {
     if own_origin { Ok(()) } else { Err(Refusal::Origin) }
 }
 
-/// Host names other than `localhost` are refused, because their owner could rebind them to this machine. The port is not
-/// checked, because a tunnel or a container may change it.
+/// Host names other than `localhost` are refused, because their owner could rebind them to this machine. The port is
+/// not checked, because a tunnel or a container may change it.
 fn is_own_host(host: &str, bound: IpAddr) -> bool {
     let Some(authority) = host.parse::<Authority>().ok().filter(|_| !host.contains('@')) else { return false };
     match authority.host().trim_matches(['[', ']']).parse::<IpAddr>() {

@@ -1,7 +1,7 @@
 //! The context of a request for a page, or of a submitted form.
 //!
-//! Extracting a [`Page`] requires a session, and for a POST also its CSRF token. A form is answered with a redirect. Its
-//! [`Outcome`] stays in the session, so reloading the next page never repeats the action.
+//! Extracting a [`Page`] requires a session, and for a POST also its CSRF token. A form is answered with a redirect.
+//! Its [`Outcome`] stays in the session, so reloading the next page never repeats the action.
 
 use std::sync::Arc;
 

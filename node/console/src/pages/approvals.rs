@@ -66,18 +66,26 @@ fn card(page: &Page, request: &Value) -> Markup {
                 dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) }
                 @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }
                 @if is_payment {
-                    dt { "Fee" } dd { @if request["fee"].is_null() { (badge(Tone::Bad, "Unknown")) } @else { (btc(request["fee"].amount())) } }
+                    dt { "Fee" }
+                    dd {
+                        @if request["fee"].is_null() { (badge(Tone::Bad, "Unknown")) } @else {
+                            (btc(request["fee"].amount()))
+                        }
+                    }
                     dt { "Change" } dd { (btc(request["change"].amount())) }
                 }
                 dt { "Rule or reason" } dd { (prose(page, request["rule"].text())) }
                 @if !request["agreed"].items().is_empty() {
-                    dt { "Said to have agreed" } dd { @for member in request["agreed"].items() { (chip(page, member.text())) " " } }
+                    dt { "Said to have agreed" }
+                    dd { @for member in request["agreed"].items() { (chip(page, member.text())) " " } }
                 }
                 dt { "You answer for" } dd { (chip(page, request["member"].text())) }
                 dt { "Expires" } dd { (relative_time(request["expires"].int())) }
             }
             footer {
-                (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! { (hidden("id", id)) button.primary { "Approve" } }))
+                (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
+                    (hidden("id", id)) button.primary { "Approve" }
+                }))
                 (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
                     (hidden("id", id))
                     input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";

@@ -10,7 +10,7 @@ use crate::page::{Outcome, Page};
 use crate::view::format::{abbreviated, capitalized, count, time};
 use crate::view::icon::Icon;
 use crate::view::member::{chip, prose};
-use crate::view::{Tone, badge, card_with, empty, pager, table};
+use crate::view::{Tone, badge, card_with, empty, layout, pager, table};
 
 const PAGE_SIZE: usize = 30;
 
@@ -20,6 +20,9 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     page.require_wallet().await?;
+    if page.rpc.get("getwalletinfo").await.is_ok_and(|wallet| wallet["quorum"].is_null()) {
+        return Ok(layout::watch_only());
+    }
     let entries = page.rpc.call("getauditlog", json!([PAGE_SIZE, page.page_number() * PAGE_SIZE])).await?;
     let rows = html! {
         @for entry in entries.items().iter().rev() {
@@ -46,7 +49,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
         p.lead { "What this node was asked to sign, what it decided and what it signed." }
         (card_with("Entries", verify, html! {
             @if entries.items().is_empty() {
-                (empty(Icon::Audit, "No entries yet", html! { p { "Requests, approvals and changes of policy will appear here." } }))
+                (empty(Icon::Audit, "No entries yet", html! {
+                    p { "Requests, approvals and changes of policy will appear here." }
+                }))
             } @else {
                 (table(&["No.", "Time", "Event", "Member", "Detail"], rows))
             }

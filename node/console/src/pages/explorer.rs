@@ -19,7 +19,11 @@ fn block_link(page: &Page, hash: &Value, text: Markup) -> Markup {
 }
 
 fn transaction_link(page: &Page, txid: &Value, block: &Value) -> Markup {
-    html! { a href=(page.url_with("/blocks/transaction", &[("txid", txid.text()), ("block", block.text())])) { (abbreviated(txid.text())) } }
+    html! {
+        a href=(page.url_with("/blocks/transaction", &[("txid", txid.text()), ("block", block.text())])) {
+            (abbreviated(txid.text()))
+        }
+    }
 }
 
 pub async fn show_blocks(page: Page) -> Response {
@@ -37,12 +41,15 @@ async fn blocks(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         form.inline action="/blocks/search" role="search" {
             @if let Some(wallet) = &page.rpc.wallet { (hidden("wallet", wallet)) }
-            input name="q" placeholder="Height, block hash or transaction ID" aria-label="Height, block hash or transaction ID" required;
+            input name="q" placeholder="Height, block hash or transaction ID"
+                aria-label="Height, block hash or transaction ID" required;
             button { "Search" }
         }
         @if !mempool.items().is_empty() {
             (card_with("Mempool", badge(Tone::Warn, &count(mempool.items().len() as i64, "transaction")), html! {
-                div.actions { @for txid in mempool.items().iter().take(PAGE_SIZE) { (transaction_link(page, txid, &Value::Null)) } }
+                div.actions {
+                    @for txid in mempool.items().iter().take(PAGE_SIZE) { (transaction_link(page, txid, &Value::Null)) }
+                }
             }))
         }
         (card("Newest blocks", html! {
@@ -93,7 +100,11 @@ pub async fn show_block(page: Page) -> Response {
                 @for tx in block["tx"].items() {
                     tr {
                         td { (transaction_link(&page, &tx["txid"], &block["hash"])) }
-                        td.muted { @if tx["vin"][0]["coinbase"].is_string() { "Block reward" } @else { (btc(tx["fee"].amount())) } }
+                        td.muted {
+                            @if tx["vin"][0]["coinbase"].is_string() { "Block reward" } @else {
+                                (btc(tx["fee"].amount()))
+                            }
+                        }
                         td.right { (btc(tx["vout"].items().iter().map(|output| output["value"].amount()).sum())) }
                     }
                 }
@@ -128,7 +139,11 @@ async fn find_transaction(page: &Page, txid: &str) -> CallResult {
 fn output(output: &Value) -> Markup {
     let script = &output["scriptPubKey"];
     html! {
-        td { @match script["address"].as_str() { Some(text) => (address(text)), None => span.muted { (script["type"].text()) } } }
+        td {
+            @match script["address"].as_str() {
+                Some(text) => (address(text)), None => span.muted { (script["type"].text()) }
+            }
+        }
         td.right { @if !output.is_null() { (btc(output["value"].amount())) } }
     }
 }
@@ -157,12 +172,18 @@ pub async fn show_transaction(page: Page) -> Response {
                 dt { "ID" } dd { (copyable(tx["txid"].text())) }
                 dt { "Size" } dd { (grouped(tx["vsize"].int())) " vB" }
                 @if !tx["fee"].is_null() { dt { "Fee" } dd { (btc(tx["fee"].amount())) } }
-                @if let Some(hash) = tx["blockhash"].as_str() { dt { "Block" } dd { (block_link(&page, &tx["blockhash"], abbreviated(hash))) } }
+                @if let Some(hash) = tx["blockhash"].as_str() {
+                    dt { "Block" } dd { (block_link(&page, &tx["blockhash"], abbreviated(hash))) }
+                }
             } }))
             (card("Inputs", table(&["Spends", "Address", ">Amount"], html! {
                 @for input in tx["vin"].items() {
                     tr {
-                        td.nowrap { @if input["coinbase"].is_string() { "Block reward" } @else { (transaction_link(&page, &input["txid"], &Value::Null)) ":" (input["vout"].int()) } }
+                        td.nowrap {
+                            @if input["coinbase"].is_string() { "Block reward" } @else {
+                                (transaction_link(&page, &input["txid"], &Value::Null)) ":" (input["vout"].int())
+                            }
+                        }
                         (output(&input["prevout"]))
                     }
                 }

@@ -29,26 +29,41 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 (card_with("Mine", html! { span.muted { "Height " (grouped(chain["blocks"].int())) } }, html! {
                     p.muted { (count(mempool["size"].int(), "transaction")) " in the mempool." }
                     (page.post("/faucet/mine", "inline", html! {
-                        input name="blocks" type="number" min="1" max=(MAX_BLOCKS) value="1" aria-label="Number of blocks" required;
+                        input name="blocks" type="number" min="1" max=(MAX_BLOCKS) value="1"
+                            aria-label="Number of blocks" required;
                         button.primary { "Mine blocks" }
                     }))
                 }))
                 @if balance.is_some() {
                     (card("Fund this wallet", page.post("/faucet/fund", "stack", html! {
-                        p.muted { "Mines one block to this wallet, and " (MATURITY) " more so that its reward can be spent." }
+                        p.muted {
+                            "Mines one block to this wallet, and " (MATURITY) " more so that its reward can be spent."
+                        }
                         button { "Mine a reward" }
                     })))
                 }
             }
             @if let Some(balance) = balance {
-                (card_with("Faucet", html! { span.muted { (btc(balance)) " available" } }, page.post("/faucet", "stack", html! {
-                    p.muted { "Pays from this wallet, subject to the members' policies, and confirms the payment with a block." }
-                    label { "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false"; }
-                    label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed_or("amount", "1")) required; }
+                (card_with("Faucet", html! {
+                    span.muted { (btc(balance)) " available" }
+                }, page.post("/faucet", "stack", html! {
+                    p.muted {
+                        "Pays from this wallet, subject to the members' policies, and confirms the payment with a \
+                         block."
+                    }
+                    label {
+                        "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false";
+                    }
+                    label {
+                        "Amount in BTC"
+                        input name="amount" inputmode="decimal" value=(page.typed_or("amount", "1")) required;
+                    }
                     button { "Pay and confirm" }
                 })))
             } @else {
-                (card("Faucet", html! { p.muted { "The faucet pays from a wallet. " a href="/setup" { "Create one" } " first." } }))
+                (card("Faucet", html! {
+                    p.muted { "The faucet pays from a wallet. " a href="/setup" { "Create one" } " first." }
+                }))
             }
         }
     })

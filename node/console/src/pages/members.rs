@@ -25,7 +25,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div #members { (card_with(&title, badge(tone, verdict), html! {
             (table(&["Fingerprint", "State", "Link", "Block", "Version", ">Action"], rows))
             p.muted {
-                "Epoch " (quorum.info["epoch"].int()) ". The quorum's fingerprint is " code { (quorum.info["fingerprint"].text()) }
+                "Epoch " (quorum.info["epoch"].int()) ". The quorum's fingerprint is "
+                code { (quorum.info["fingerprint"].text()) }
                 ". It must be the same on every member."
             }
             @for warning in quorum.info["warnings"].items() { (banner(Tone::Warn, prose(page, warning.text()))) }
@@ -35,11 +36,17 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (card("Change the members", reshare_form(page, &quorum)))
             div.stack {
                 (card("Refresh the shares", page.post("/members/refresh", "stack", html! {
-                    p.muted { "Every member gets a new share of the same keys, so a share stolen earlier becomes useless. All backups become outdated." }
+                    p.muted {
+                        "Every member gets a new share of the same keys, so a share stolen earlier becomes useless. \
+                         All backups become outdated."
+                    }
                     button data-confirm="Refresh the shares? Every member will need a new backup." { "Refresh shares" }
                 })))
                 (card("Repair this node's share", page.post("/members/repair", "stack", html! {
-                    p.muted { "Ask the others for a new share if this node missed a change of shares. All backups become outdated." }
+                    p.muted {
+                        "Ask the others for a new share if this node missed a change of shares. All backups become \
+                         outdated."
+                    }
                     button data-confirm="Repair the share? Every member will need a new backup." { "Repair share" }
                 })))
             }
@@ -56,11 +63,19 @@ fn row(page: &Page, quorum: &Quorum, member: &Value) -> Markup {
             td { (Name::of(page, id).full_chip()) }
             td {
                 (badge(tone, text))
-                @if let (MemberState::Offline, Some(seen)) = (state, member["lastseen"].as_i64()) { p.muted { "Seen " (relative_time(seen)) } }
+                @if let (MemberState::Offline, Some(seen)) = (state, member["lastseen"].as_i64()) {
+                    p.muted { "Seen " (relative_time(seen)) }
+                }
                 @if let Some(reason) = quorum.refusal(member) { p.muted { (prose(page, reason)) } }
                 @for other in member["suspended_by"].items() { p.muted { "Suspended by " (chip(page, other.text())) } }
             }
-            td { @match own { None => "This node", Some(_) if quorum.is_embedded() => "In process", Some(own) => (quorum.link(own, member).label()) } }
+            td {
+                @match own {
+                    None => "This node",
+                    Some(_) if quorum.is_embedded() => "In process",
+                    Some(own) => (quorum.link(own, member).label())
+                }
+            }
             td data-label="Block" { @if let Some(height) = member["blocks"].as_i64() { (grouped(height)) } }
             td.muted data-label="Version" { (quorum.cosigner(member)["software_version"].text()) }
             td.right {
@@ -71,7 +86,10 @@ fn row(page: &Page, quorum: &Quorum, member: &Value) -> Markup {
                         summary.button.small { "Suspend…" }
                         (page.post("/members/suspend", "stack", html! {
                             (hidden("peerid", id))
-                            p.muted { "This node will join no session that includes this member. The others decide for themselves." }
+                            p.muted {
+                                "This node will join no session that includes this member. The others decide for \
+                                 themselves."
+                            }
                             label { "Reason" input name="reason" placeholder="Optional"; }
                             button.danger { "Suspend" }
                         }))
@@ -91,20 +109,26 @@ fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
     let chosen = if retyped.is_empty() { &members } else { &retyped };
     let own = quorum.members().iter().find(|member| member["self"].is_true()).map(|member| member["peerid"].text());
     page.post("/members/reshare", "stack", html! {
-        p.muted { "Addresses stay the same. To offer a new member here, first " a href=(page.url("/setup")) { "add its code" } "." }
+        p.muted {
+            "Addresses stay the same. To offer a new member here, first " a href=(page.url("/setup")) { "add its code" }
+            "."
+        }
         fieldset {
             legend { "Members from now on" }
             @for id in members.iter().copied().chain(newcomers) {
                 label.choice {
                     input type="checkbox" name="member" value=(id) checked[chosen.contains(&id)];
                     (Name::of(page, id).full_chip())
-                    @if own == Some(id) { span.muted { "this node" } } @else if !members.contains(&id) { span.muted { "new" } }
+                    @if own == Some(id) {
+                        span.muted { "this node" }
+                    } @else if !members.contains(&id) { span.muted { "new" } }
                 }
             }
         }
         label {
             "Members that must sign"
-            input name="threshold" type="number" min="2" max="15" required value=(page.typed_or("threshold", &quorum.threshold().to_string()));
+            input name="threshold" type="number" min="2" max="15" required
+                value=(page.typed_or("threshold", &quorum.threshold().to_string()));
             small { "If the other operators must approve, submit this again once they have." }
         }
         button data-confirm="Reshare the wallet? Members that are not ticked leave the quorum." { "Reshare" }

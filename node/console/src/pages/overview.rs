@@ -110,7 +110,8 @@ async fn quorum_section(page: &Page, quorum: &Quorum) -> Markup {
     ];
     html! {
         div #quorum .columns.wide-first {
-            (card_with(&format!("{}-of-{total} quorum", quorum.threshold()), badge(tone, verdict), graph::draw(page, quorum)))
+            @let title = format!("{}-of-{total} quorum", quorum.threshold());
+            (card_with(&title, badge(tone, verdict), graph::draw(page, quorum)))
             (card("Health", html! {
                 div.checks {
                     @for (title, path, (tone, text)) in &checks {
@@ -120,7 +121,9 @@ async fn quorum_section(page: &Page, quorum: &Quorum) -> Markup {
                     }
                 }
                 @if let Some(fraction) = quorum.wallet["scanning"]["progress"].as_f64() {
-                    p.muted { (format!("Rescanning the chain, {:.0}%", fraction * 100.0)) (progress("Rescan", fraction)) }
+                    p.muted {
+                        (format!("Rescanning the chain, {:.0}%", fraction * 100.0)) (progress("Rescan", fraction))
+                    }
                 }
                 @if quorum.is_embedded() {
                     (banner(Tone::Plain, html! { "All members run in this process, which protects nothing." }))

@@ -30,7 +30,10 @@ async fn content(page: &Page) -> CallResult<Markup> {
         (card_with("Rules in force", version, summary(page, policy)))
         div.columns {
             (card("Set a simple policy", page.post("/policy/template", "stack", html! {
-                p.muted { "Sign small payments automatically and ask about the rest. Leave both fields empty to be asked about every payment." }
+                p.muted {
+                    "Sign small payments automatically and ask about the rest. Leave both fields empty to be asked \
+                     about every payment."
+                }
                 div.pair {
                     label { "BTC per payment" input name="small" inputmode="decimal" value=(page.typed("small")); }
                     label { "BTC per day" input name="daily" inputmode="decimal" value=(page.typed("daily")); }
@@ -39,13 +42,19 @@ async fn content(page: &Page) -> CallResult<Markup> {
             })))
             (card("Dry run", html! {
                 (page.post("/policy/test", "stack", html! {
-                    label { "Address or PSBT" input.mono name="subject" value=(page.typed("subject")) required spellcheck="false"; }
+                    label {
+                        "Address or PSBT"
+                        input.mono name="subject" value=(page.typed("subject")) required spellcheck="false";
+                    }
                     div.pair {
                         label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")); }
                         label { "Requested by" select name="coordinator" {
                             option value="" { "This node" }
-                            @for id in quorum.members().iter().filter(|member| !member["self"].is_true()).map(|member| member["peerid"].text()) {
-                                option value=(id) selected[page.typed("coordinator") == id] { (Name::of(page, id).short()) }
+                            @for member in quorum.members().iter().filter(|member| !member["self"].is_true()) {
+                                @let id = member["peerid"].text();
+                                option value=(id) selected[page.typed("coordinator") == id] {
+                                    (Name::of(page, id).short())
+                                }
                             }
                         } }
                     }
@@ -101,8 +110,10 @@ fn summary(page: &Page, policy: &Value) -> Markup {
             tr.muted { td { "Otherwise" } td { "Requests that match no rule" } td.right { (action("refuse")) } }
         }))
         dl {
-            dt { "Highest fee" } dd { @if policy["max_fee"].is_null() { "No cap" } @else { (btc(policy["max_fee"].amount())) } }
-            dt { "Highest fee rate" } dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
+            dt { "Highest fee" }
+            dd { @if policy["max_fee"].is_null() { "No cap" } @else { (btc(policy["max_fee"].amount())) } }
+            dt { "Highest fee rate" }
+            dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
             @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limit(cap)) } }
         }
     }
@@ -118,11 +129,17 @@ fn action(name: &str) -> Markup {
 
 fn conditions(page: &Page, rule: &Value) -> Markup {
     html! {
-        @if rule["max_amount"].is_null() { "Payments of any amount" } @else { "Payments of up to " (btc(rule["max_amount"].amount())) }
+        @if rule["max_amount"].is_null() { "Payments of any amount" } @else {
+            "Payments of up to " (btc(rule["max_amount"].amount()))
+        }
         @if rule["limit"].is_object() { ", within " (limit(&rule["limit"])) }
         @if let Some(hours) = rule["hours"].as_str() { ", during " (hours) " UTC" }
-        @if rule["coordinators"].is_array() { ", requested by " @for id in rule["coordinators"].items() { (chip(page, id.text())) " " } }
-        @if rule["recipients"].is_array() { ", to:" @for recipient in rule["recipients"].items() { br; code { (recipient.text()) } } }
+        @if rule["coordinators"].is_array() {
+            ", requested by " @for id in rule["coordinators"].items() { (chip(page, id.text())) " " }
+        }
+        @if rule["recipients"].is_array() {
+            ", to:" @for recipient in rule["recipients"].items() { br; code { (recipient.text()) } }
+        }
     }
 }
 

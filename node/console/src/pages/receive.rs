@@ -33,12 +33,20 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div.columns {
             section #request .card { (request) }
             (card("New address", page.post("/receive", "stack", html! {
-                label { "Label" input name="label" value=(page.typed("label")) placeholder="Optional"; small { "The other members see it too." } }
-                label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="Optional"; }
+                label {
+                    "Label" input name="label" value=(page.typed("label")) placeholder="Optional";
+                    small { "The other members see it too." }
+                }
+                label {
+                    "Amount in BTC"
+                    input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="Optional";
+                }
                 label {
                     "Address type"
                     select name="type" {
-                        @for (value, name) in ADDRESS_TYPES { option value=(value) selected[page.typed("type") == value] { (name) } }
+                        @for (value, name) in ADDRESS_TYPES {
+                            option value=(value) selected[page.typed("type") == value] { (name) }
+                        }
                     }
                 }
                 button.primary { "Create address" }

@@ -30,23 +30,40 @@ async fn form(page: &Page) -> CallResult<Markup> {
     let available = html! { span.muted { (btc(balances["mine"]["trusted"].amount())) " available" } };
     Ok(html! {
         @if quorum.is_locked() {
-            (banner(Tone::Warn, html! { "This node's share is locked. " a href=(page.url("/share")) { "Unlock it" } " to send." }))
+            (banner(Tone::Warn, html! {
+                "This node's share is locked. " a href=(page.url("/share")) { "Unlock it" } " to send."
+            }))
         } @else if quorum.ready() < quorum.threshold() {
             (banner(Tone::Warn, html! { "Too few " a href=(page.url("/members")) { "members" } " are ready to sign." }))
         }
         div #payment .narrow {
             (card_with("New payment", available, page.post("/send", "stack", html! {
-                label { "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false" autocapitalize="none"; }
-                label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="0.00" required; }
-                label.choice { input type="checkbox" name="subtract" checked[!page.typed("subtract").is_empty()]; "Subtract the fee from the amount" }
+                label {
+                    "Address"
+                    input.mono name="address" value=(page.typed("address")) required spellcheck="false"
+                        autocapitalize="none";
+                }
+                label {
+                    "Amount in BTC"
+                    input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="0.00" required;
+                }
+                label.choice {
+                    input type="checkbox" name="subtract" checked[!page.typed("subtract").is_empty()];
+                    "Subtract the fee from the amount"
+                }
                 div.pair {
                     label {
                         "Speed"
                         select name="target" {
-                            @for (blocks, name) in TARGETS { option value=(blocks) selected[page.typed("target") == blocks] { (name) } }
+                            @for (blocks, name) in TARGETS {
+                                option value=(blocks) selected[page.typed("target") == blocks] { (name) }
+                            }
                         }
                     }
-                    label { "Or a fee rate in sat/vB" input name="rate" inputmode="decimal" value=(page.typed("rate")) placeholder="Optional"; }
+                    label {
+                        "Or a fee rate in sat/vB"
+                        input name="rate" inputmode="decimal" value=(page.typed("rate")) placeholder="Optional";
+                    }
                 }
                 label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional"; }
                 button.primary { "Review payment" }
@@ -116,7 +133,9 @@ fn review(page: &Page) -> CallResult<Markup> {
                 dt { "Estimated fee" }
                 dd #fee {
                     (btc(fee))
-                    @if let Some(vsize) = draft["vsize"].as_f64() { span.muted { (format!(" · {:.1} sat/vB", fee.to_sat() as f64 / vsize)) } }
+                    @if let Some(vsize) = draft["vsize"].as_f64() {
+                        span.muted { (format!(" · {:.1} sat/vB", fee.to_sat() as f64 / vsize)) }
+                    }
                 }
                 dt { "Total" } dd { strong { (btc(paid + fee)) } }
                 @if params["comment"] != "" { dt { "Note" } dd { bdi { (params["comment"].text()) } } }
@@ -176,22 +195,34 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         li.done[index < current] aria-current=[(index == current).then_some("step")] {
                             strong { (name) }
                             @if index == current && !payment["waiting_for"].items().is_empty() {
-                                p.muted { "Waiting for " @for member in payment["waiting_for"].items() { (chip(page, member.text())) " " } }
+                                p.muted {
+                                    "Waiting for "
+                                    @for member in payment["waiting_for"].items() { (chip(page, member.text())) " " }
+                                }
                             }
                         }
                     }
                 }
                 @if current == steps.len() {
                     (copyable(txid))
-                    div.actions { a.button.primary href=(page.url_with("/wallet/transaction", &[("txid", txid)])) { "View transaction" } }
+                    div.actions {
+                        a.button.primary href=(page.url_with("/wallet/transaction", &[("txid", txid)])) {
+                            "View transaction"
+                        }
+                    }
                 } @else {
                     @if asks_operator {
                         (banner(Tone::Warn, html! {
                             "This node's policy asks you too. " a href=(page.url("/approvals")) { "Answer the request" }
                         }))
                     }
-                    p.muted { "You can leave this page. The payment stays open and expires " (relative_time(payment["expires"].int())) "." }
-                    (page.post("/sessions/abort", "actions", html! { (hidden("id", id)) button.danger { "Cancel payment" } }))
+                    p.muted {
+                        "You can leave this page. The payment stays open and expires "
+                        (relative_time(payment["expires"].int())) "."
+                    }
+                    (page.post("/sessions/abort", "actions", html! {
+                        (hidden("id", id)) button.danger { "Cancel payment" }
+                    }))
                 }
             }
         })) }

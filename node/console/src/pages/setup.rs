@@ -32,17 +32,28 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let (codes, cosigners) = (own_codes(&info), cosigners.items());
     let invitations = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
     Ok(html! {
-        p.lead { "Every operator does steps 1 and 2. One of you then creates the wallet for all." }
-        @if invitations.iter().any(|request| request["wallet"].is_null()) {
-            (banner(Tone::Warn, html! { "Another member invites this node to a wallet. " a href=(page.url("/approvals")) { "Review the invitation" } }))
+        @if !codes.is_empty() {
+            p.lead { "Every operator does steps 1 and 2. One of you then creates the wallet for all." }
         }
-        div #codes { (card("1. Give your code to the others", html! {
+        @if invitations.iter().any(|request| request["wallet"].is_null()) {
+            (banner(Tone::Warn, html! {
+                "Another member invites this node to a wallet. "
+                a href=(page.url("/approvals")) { "Review the invitation" }
+            }))
+        }
+        div #codes { (card(if codes.is_empty() { "Your code" } else { "1. Give your code to the others" }, html! {
             @if let Some((code, others)) = codes.split_first() {
                 (copyable(code))
                 @if !others.is_empty() {
-                    details { summary { "Codes for this node's other addresses" } div.stack { @for code in others { (copyable(code)) } } }
+                    details {
+                        summary { "Codes for this node's other addresses" }
+                        div.stack { @for code in others { (copyable(code)) } }
+                    }
                 }
-                p.muted { "Your fingerprint is " (Name::of(page, info["peerid"].text()).full_chip()) ". Read it to the others in person or by voice." }
+                p.muted {
+                    "Your fingerprint is " (Name::of(page, info["peerid"].text()).full_chip())
+                    ". Read it to the others in person or by voice."
+                }
             } @else {
                 (banner(Tone::Plain, html! {
                     "This node does not listen for other members. To get a code, restart it with "
@@ -53,22 +64,34 @@ async fn content(page: &Page) -> CallResult<Markup> {
         @if !codes.is_empty() {
             div #cosigners { (card("2. Add their codes and compare fingerprints", html! {
                 (page.post("/setup/add", "inline", html! {
-                    input.mono name="code" value=(page.typed("code")) placeholder="12D3KooW…@address" aria-label="Another member's code" required spellcheck="false";
+                    input.mono name="code" value=(page.typed("code")) placeholder="12D3KooW…@address"
+                        aria-label="Another member's code" required spellcheck="false";
                     button { "Add member" }
                 }))
                 @if !cosigners.is_empty() {
-                    (table(&["Fingerprint", "State", ">Action"], html! { @for peer in cosigners { (cosigner_row(page, peer)) } }))
+                    (table(&["Fingerprint", "State", ">Action"], html! {
+                        @for peer in cosigners { (cosigner_row(page, peer)) }
+                    }))
                 }
             })) }
         }
-        div #create { (card(if codes.is_empty() { "Create a wallet" } else { "3. Create the wallet" }, create_form(page, cosigners, codes.is_empty()))) }
+        div #create {
+            @let title = if codes.is_empty() { "Create a wallet" } else { "3. Create the wallet" };
+            (card(title, create_form(page, cosigners, codes.is_empty())))
+        }
         (quorum::sessions(page).await)
         details #recover .card open[!page.typed("recovered").is_empty()] {
             summary { h2 { "Recover a lost share" } }
             (page.post("/setup/recover", "stack", html! {
-                p.muted { "After exchanging codes, the other members can deal this node a new share. If their operators must approve, submit this again once they have." }
+                p.muted {
+                    "After exchanging codes, the other members can deal this node a new share. If their operators \
+                     must approve, submit this again once they have."
+                }
                 label { "Wallet name" input name="recovered" value=(page.typed("recovered")) required; }
-                label { "Peer ID of the lost member" input.mono name="lost" value=(page.typed("lost")); small { "Only if this node has a new identity." } }
+                label {
+                    "Peer ID of the lost member" input.mono name="lost" value=(page.typed("lost"));
+                    small { "Only if this node has a new identity." }
+                }
                 button { "Ask for a new share" }
             }))
         }
@@ -89,7 +112,10 @@ fn cosigner_row(page: &Page, peer: &Value) -> Markup {
                 @if peer["wallets"].items().is_empty() {
                     (page.post("/setup/remove", "", html! { (hidden("peerid", id)) button.small { "Remove" } }))
                 } @else {
-                    span.muted { "Member of " bdi { (peer["wallets"].items().iter().map(|name| name.text()).collect::<Vec<_>>().join(", ")) } }
+                    span.muted {
+                        "Member of "
+                        bdi { (peer["wallets"].items().iter().map(|name| name.text()).collect::<Vec<_>>().join(", ")) }
+                    }
                 }
             }
         }
@@ -98,7 +124,11 @@ fn cosigner_row(page: &Page, peer: &Value) -> Markup {
 
 fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
     if cosigners.is_empty() && !standalone {
-        return html! { p.muted { "Add at least one other member first. With two others, the wallet survives the loss of any one member." } };
+        return html! {
+            p.muted {
+                "Add at least one other member first. With two others, the wallet survives the loss of any one member."
+            }
+        };
     }
     let members = cosigners.len() + 1;
     page.post("/setup/create", "stack", html! {
@@ -117,7 +147,11 @@ fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
         }
         // The wallet gets exactly the members that the operator saw.
         @for peer in cosigners { (hidden("member", peer["peerid"].text())) }
-        @if !standalone { label.choice { input type="checkbox" name="compared" required; "I have compared every fingerprint with its operator" } }
+        @if !standalone {
+            label.choice {
+                input type="checkbox" name="compared" required; "I have compared every fingerprint with its operator"
+            }
+        }
         button.primary { "Create wallet" }
     })
 }

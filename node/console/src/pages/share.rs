@@ -39,7 +39,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 (banner(tone, html! { (state) }))
                 p.muted {
                     "The file holds this node's share and identity. Keep it apart from the other members' backups. "
-                    @if quorum.is_encrypted() { "The passphrase protects it." } @else { strong { "Without a passphrase, anyone who has the file has the share." } }
+                    @if quorum.is_encrypted() { "The passphrase protects it." } @else {
+                        strong { "Without a passphrase, anyone who has the file has the share." }
+                    }
                 }
                 (page.post("/share/backup", "stack", html! { button.primary data-download { "Download a backup" } }))
             }))
@@ -56,17 +58,39 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
             button { "Encrypt the share" }
         }))
     } else if quorum.is_locked() {
-        (badge(Tone::Warn, "Locked"), page.post("/share/unlock", "stack", html! {
-            p.muted { "A locked share does not sign, and its operator is not asked to approve." }
-            label { "Passphrase" input name="passphrase" type="password" required; }
-            label { "Unlock for" select name="duration" { @for seconds in UNLOCK_SECS { option value=(seconds) { (duration(seconds)) } } } }
-            button.primary { "Unlock" }
-        }))
+        (
+            badge(Tone::Warn, "Locked"),
+            page.post(
+                "/share/unlock",
+                "stack",
+                html! {
+                    p.muted { "A locked share does not sign, and its operator is not asked to approve." }
+                    label { "Passphrase" input name="passphrase" type="password" required; }
+                    label {
+                        "Unlock for"
+                        select name="duration" {
+                            @for seconds in UNLOCK_SECS { option value=(seconds) { (duration(seconds)) } }
+                        }
+                    }
+                    button.primary { "Unlock" }
+                },
+            ),
+        )
     } else {
-        (badge(Tone::Good, "Unlocked"), page.post("/share/lock", "stack", html! {
-            p.muted { "The share locks itself " (relative_time(quorum.wallet["unlocked_until"].int())) ", or at the next restart." }
-            button { "Lock now" }
-        }))
+        (
+            badge(Tone::Good, "Unlocked"),
+            page.post(
+                "/share/lock",
+                "stack",
+                html! {
+                    p.muted {
+                        "The share locks itself " (relative_time(quorum.wallet["unlocked_until"].int()))
+                        ", or at the next restart."
+                    }
+                    button { "Lock now" }
+                },
+            ),
+        )
     };
     card_with("Passphrase", state, form)
 }

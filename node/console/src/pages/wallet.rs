@@ -78,7 +78,11 @@ fn row(page: &Page, entry: &Value) -> Markup {
     let note = [&entry["comment"], &entry["label"]].into_iter().map(|note| note.text()).find(|note| !note.is_empty());
     html! {
         tr {
-            td { a.with-icon href=(page.url_with("/wallet/transaction", &[("txid", entry["txid"].text())])) { (icon) (kind) } }
+            td {
+                a.with-icon href=(page.url_with("/wallet/transaction", &[("txid", entry["txid"].text())])) {
+                    (icon) (kind)
+                }
+            }
             td { @match note { Some(note) => bdi { (note) }, None => (abbreviated(entry["address"].text())) } }
             td.muted { (time(entry["time"].int())) }
             td { (status(entry)) }

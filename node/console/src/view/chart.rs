@@ -81,7 +81,12 @@ mod tests {
 
     #[test]
     fn a_fee_counts_once_and_replaced_payments_not_at_all() {
-        let send = |txid, amount, confirmations| json!({"category": "send", "txid": txid, "time": 20, "amount": amount, "fee": -1, "confirmations": confirmations});
+        let send = |txid, amount, confirmations| {
+            json!({
+                "category": "send", "txid": txid, "time": 20, "amount": amount, "fee": -1,
+                "confirmations": confirmations
+            })
+        };
         let receive = json!({"category": "receive", "txid": "a", "time": 10, "amount": 10, "confirmations": 2});
         let entries = [receive, send("b", -2, 1), send("b", -3, 1), send("c", -5, -1)];
         let btc = |whole: i64| SignedAmount::ONE_BTC * whole;

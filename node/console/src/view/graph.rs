@@ -34,6 +34,7 @@ pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
     let height = points.iter().map(|(_, y)| *y).fold(0.0, f64::max) + MARGIN;
     let pairs = (0..count).flat_map(|a| (a + 1..count).map(move |b| (a, b)));
     let links: Vec<_> = pairs.map(|(a, b)| (a, b, quorum.link(members[a], members[b]))).collect();
+    let is_labelled = |from: usize| !quorum.is_embedded() && (from == 0 || count <= MAX_FULLY_LABELLED);
     let class = |link: &Link| match link {
         Link::Up { route, .. } if matches!(route.as_str(), "" | "direct") => "up",
         Link::Up { .. } => "indirect",
@@ -49,12 +50,12 @@ pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
                     title { (names[*a].short()) " to " (names[*b].short()) ": " (link.label()) }
                 }
             }
-            @for (a, b, link) in links.iter().filter(|(a, ..)| *a == 0 || count <= MAX_FULLY_LABELLED) {
+            @for (a, b, link) in links.iter().filter(|(a, ..)| is_labelled(*a)) {
                 // Off the middle in larger quorums, where links cross there.
                 @let along = if count == 4 && b - a == 2 || count > MAX_FULLY_LABELLED { 0.68 } else { 0.5 };
                 @let x = (points[*a].0 + (points[*b].0 - points[*a].0) * along).round();
                 @let y = (points[*a].1 + (points[*b].1 - points[*a].1) * along).round();
-                @let label = if quorum.is_embedded() { "in process".to_owned() } else { link.label() };
+                @let label = link.label();
                 @let width = label.len() as f64 * 6.5 + 16.0;
                 g class={ "label " (class(link)) } transform={ "translate(" (x) " " (y) ")" } aria-hidden="true" {
                     rect x=(-width / 2.0) y="-11" width=(width) height="22" rx="11" {}

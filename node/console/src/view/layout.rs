@@ -1,5 +1,7 @@
 //! The document around every page: head, navigation, notices and error states.
 
+use std::collections::BTreeSet;
+
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
 use bitcoin::Network;
@@ -67,8 +69,9 @@ fn document(title: &str, body: Markup) -> Html<String> {
 /// Spells out the characters that reorder the text around them. In a label or a message to sign they could disguise an
 /// address or an amount. The notation is JSON's, so a policy in the editor keeps its meaning.
 fn reveal_bidi_controls(html: String) -> String {
-    let is_control = |character| matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let controls: std::collections::BTreeSet<char> = html.chars().filter(|character| is_control(*character)).collect();
+    let is_control =
+        |character| matches!(u32::from(character), 0x61c | 0x200e | 0x200f | 0x202a..=0x202e | 0x2066..=0x2069);
+    let controls: BTreeSet<char> = html.chars().filter(|character| is_control(*character)).collect();
     controls.into_iter().fold(html, |html, control| html.replace(control, &format!("\\u{:04x}", u32::from(control))))
 }
 
