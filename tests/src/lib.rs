@@ -5,6 +5,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
+//! | [`browser`] | headless Chromium |
 //! | [`daemon`] | one node process, `keylessd` or `bitcoind` |
 //! | [`disk`] | a small disk that fills up or turns read-only |
 //! | [`fixture`] | data directories that a release wrote |
@@ -20,6 +21,7 @@
 //! | [`wait`] | conditions with a deadline |
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+pub mod browser;
 pub mod daemon;
 pub mod disk;
 pub mod fixture;

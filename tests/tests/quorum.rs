@@ -1,6 +1,8 @@
 //! Three `keylessd` processes that are one wallet, beside a bitcoind that knows nothing of quorums.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "quorum/console.rs"]
+mod console;
 #[path = "quorum/kills.rs"]
 mod kills;
 #[path = "quorum/operator.rs"]

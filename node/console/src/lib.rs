@@ -32,3 +32,6 @@ mod view;
 pub use feed::Feed;
 pub use node::{CallError, Node};
 pub use server::{Config, Console, Links, StartError};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+//! Headless Chromium, driven through the DevTools protocol on a pipe.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(100);
+/// The browser resolves no name and reaches nothing but loopback.
+const FLAGS: &[&str] = &[
+    "--headless",
+    "--remote-debugging-pipe",
+    // The sandbox does not start as root or in most containers. The browser loads only the pages under test.
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-extensions",
+    "--disable-sync",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    // Every tab runs at full speed.
+    "--disable-background-timer-throttling",
+    "--disable-renderer-backgrounding",
+];
+
+pub struct Browser {
+    process: Child,
+    messages: Receiver<Value>,
+    last_id: u64,
+    profile: TempDir,
+    /// Uncaught exceptions and violations of the content security policy, in any tab.
+    pub problems: Vec<Value>,
+}
+
+/// The DevTools session of one tab.
+pub struct Tab(Value);
+
+impl Browser {
+    pub fn start() -> Self {
+        let profile = TempDir::new().expect("a temporary directory");
+        let mut command = Command::new("sh");
+        // Chromium reads commands from descriptor 3 and answers on descriptor 4.
+        command.args(["-c", r#"exec chromium "$@" 3<&0 4>&1 </dev/null >&2"#, "sh"]).args(FLAGS);
+        command.arg(format!("--user-data-dir={}", profile.path().display())).env("HOME", profile.path());
+        let log = File::create(profile.path().join("stderr")).expect("a file for stderr");
+        // Chromium ends when the pipe closes, so it does not outlive a test that is killed.
+        let mut process = command
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .spawn()
+            .expect("sh starts");
+        let (sender, messages) = channel();
+        let output = BufReader::new(process.stdout.take().expect("a pipe"));
+        std::thread::spawn(move || {
+            let mut parsed = output.split(0).map_while(|message| serde_json::from_slice(&message.ok()?).ok());
+            parsed.try_for_each(|message| sender.send(message))
+        });
+        Self { process, messages, last_id: 0, profile, problems: Vec::new() }
+    }
+
+    /// Sends a command and returns its reply, which has a `result` or an `error`.
+    fn command(&mut self, tab: Option<&Tab>, method: &str, params: Value) -> Value {
+        self.last_id += 1;
+        let mut message = json!({"id": self.last_id, "method": method, "params": params});
+        if let Some(Tab(session)) = tab {
+            message["sessionId"] = session.clone();
+        }
+        // If Chromium has ended, the wait below says why.
+        let _ = self.process.stdin.as_mut().expect("a pipe").write_all(format!("{message}\0").as_bytes());
+        loop {
+            let reply = self.messages.recv_timeout(DEADLINE).unwrap_or_else(|error| {
+                let log = std::fs::read_to_string(self.profile.path().join("stderr")).unwrap_or_default();
+                panic!("Chromium (contrib/install-deps --tests) did not answer {method}: {error}\n{log}")
+            });
+            if reply["id"] == self.last_id {
+                return reply;
+            }
+            if reply["method"] == "Runtime.exceptionThrown" || reply["params"]["entry"]["source"] == "security" {
+                self.problems.push(reply);
+            }
+        }
+    }
+
+    pub fn open(&mut self, url: &str) -> Tab {
+        let target = self.command(None, "Target.createTarget", json!({"url": "about:blank"}));
+        let params = json!({"targetId": target["result"]["targetId"], "flatten": true});
+        let tab = Tab(self.command(None, "Target.attachToTarget", params)["result"]["sessionId"].take());
+        for method in ["Runtime.enable", "Log.enable"] {
+            self.command(Some(&tab), method, json!({}));
+        }
+        self.command(Some(&tab), "Page.navigate", json!({"url": url}));
+        tab
+    }
+
+    /// The value of a JavaScript expression. It is null if the expression throws or the page is being replaced.
+    pub fn evaluate(&mut self, tab: &Tab, expression: &str) -> Value {
+        let params = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
+        self.command(Some(tab), "Runtime.evaluate", params)["result"]["result"]["value"].clone()
+    }
+
+    /// Waits until the page has loaded and the expression is truthy, and returns its value.
+    pub fn until(&mut self, tab: &Tab, expression: &str) -> Value {
+        let started = Instant::now();
+        loop {
+            let ready = "document.readyState === 'complete' && !window.leaving";
+            let value = self.evaluate(tab, &format!("{ready} && ({expression}) || null"));
+            if !value.is_null() {
+                return value;
+            }
+            if started.elapsed() > DEADLINE {
+                panic!("never true: {expression}\n{}", self.evaluate(tab, "document.body.innerText"));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Waits until the first element that matches the selector contains the text, and returns all of its text.
+    pub fn wait_for(&mut self, tab: &Tab, selector: &str, text: &str) -> String {
+        let content = format!("document.querySelector({}).textContent", json!(selector));
+        let found = self.until(tab, &format!("{content}.includes({}) && {content}", json!(text)));
+        found.as_str().expect("text").to_owned()
+    }
+
+    /// Types into the field of this name, or ticks it if it is a checkbox.
+    pub fn fill(&mut self, tab: &Tab, name: &str, text: &str) {
+        let set = format!("(field => (field.value = {}, field.checked = true))", json!(text));
+        self.until(tab, &format!("{set}(document.getElementsByName({})[0])", json!(name)));
+    }
+
+    /// Clicks the link or button with this text. Later steps wait for the page that it leads to.
+    pub fn click(&mut self, tab: &Tab, text: &str) {
+        let controls = "[...document.querySelectorAll('a, button')]";
+        let control = format!("{controls}.find(control => control.textContent.startsWith({}))", json!(text));
+        // The click comes after the reply, which a navigation could otherwise cut off.
+        let click = "(control => control && (window.leaving = true) && setTimeout(() => control.click()))";
+        self.until(tab, &format!("{click}({control})"));
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        let group = i32::try_from(self.process.id()).expect("a pid fits");
+        // SAFETY: plain kill(2) on the process group of a child that has not been waited for.
+        unsafe { libc::kill(-group, libc::SIGKILL) };
+        let _ = self.process.wait();
+    }
+}
