@@ -6,11 +6,12 @@ pub mod network;
 pub(crate) use network::CLIENT_VERSION_NUMBER;
 
 use crate::metrics::Snapshot;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use async_trait::async_trait;
 use bitcoin::Network;
+use keyless_console::Links;
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
 use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
@@ -56,12 +57,20 @@ pub struct Process {
     args: Args,
     wallets: Option<Arc<WalletManager>>,
     publisher: Arc<Publisher>,
+    /// Set once the web console runs.
+    console: Arc<OnceLock<Links>>,
     started: Instant,
 }
 
 impl Process {
-    pub fn new(kernel: Kernel, args: Args, wallets: Option<Arc<WalletManager>>, publisher: Arc<Publisher>) -> Self {
-        Self { kernel, args, wallets, publisher, started: Instant::now() }
+    pub fn new(
+        kernel: Kernel,
+        args: Args,
+        wallets: Option<Arc<WalletManager>>,
+        publisher: Arc<Publisher>,
+        console: Arc<OnceLock<Links>>,
+    ) -> Self {
+        Self { kernel, args, wallets, publisher, console, started: Instant::now() }
     }
 }
 
@@ -101,6 +110,10 @@ impl Control for Process {
             high_water_mark: wanted.high_water_mark,
         };
         self.publisher.active().into_iter().map(shown).collect()
+    }
+
+    fn console_link(&self, user: &str) -> Option<String> {
+        Some(self.console.get()?.create(user))
     }
 
     fn metrics(&self) -> Option<String> {
