@@ -65,6 +65,7 @@ const Option WALLET_OPTIONS[]{
     {"-walletcrosschain", "Ignored, with a warning: a wallet loads only on its own chain", ANY | ArgsManager::DEBUG_ONLY},
     {"-walletdir=<dir>", "Specify directory to hold wallets (default: <datadir>/wallets)", ANY | ArgsManager::NETWORK_ONLY},
     {"-walletnotify=<cmd>", "Execute command when a wallet transaction changes. %s in cmd is replaced by TxID, %w by wallet name, %b by the hash of the block including the transaction, %h by its height", ANY},
+    {"-walletpassphrasefile=<file>", "Unlock wallets with the passphrase in this file when they load, until walletlock or shutdown. Can be used multiple times; each wallet tries every file (default: the systemd credential keyless-passphrase, if there is one)", ANY},
     {"-walletpsbtversion=<n>", "The version of new PSBTs when a call does not choose one: 2, or 0 for software that cannot read BIP370 (default: 2)", ANY},
     {"-walletrbf", "Send transactions with full-RBF opt-in enabled (RPC only, default: 1)", ANY},
     {"-walletrejectlongchains", "Wallet will not create transactions that violate mempool chain limits (default: 1)", ANY | ArgsManager::DEBUG_ONLY},
@@ -90,9 +91,10 @@ const Option COSIGNER_OPTIONS[]{
     {"-allowkeyimport", "Take part in importing private keys into threshold wallets. Every member needs this option, and the other members' operators must approve each import. Every old copy of an imported key can still spend alone. Not needed on regtest (default: 0)", ANY},
     {"-approvalwebhook=<url>", "Send each request that starts waiting for this node's operator to this http:// URL, as a JSON POST. The connection is not encrypted, so use a service on this machine or on a trusted network (default: off)", ANY},
     {"-coredumps", "Allow core dumps, within the limit that the process was started with. A core dump contains this node's key shares (default: 0)", ANY},
-    {"-cosigner=<peerid>[@<addr>]", "Add this co-signer to the allow-list, and connect to it at the address if one is given: host[:port] or a multiaddress. The form <multiaddr>/p2p/<peerid> works too. Can be used multiple times. Unless createwallet names the members, a new wallet has all listed co-signers and this node (default: none)", ANY | ArgsManager::NETWORK_ONLY},
+    {"-cosigner=<peerid>[@<addr>]", "Add this co-signer to the allow-list, and connect to it at the address if one is given: host[:port] or a multiaddress. A setup code or the form <multiaddr>/p2p/<peerid> works too. Can be used multiple times. Unless createwallet names the members, a new wallet has all listed co-signers and this node (default: none)", ANY | ArgsManager::NETWORK_ONLY},
     {"-cosignerbind=<addr>", "Listen for co-signers on this address: ip[:port] or a multiaddress. Can be used multiple times (default when a co-signer is configured: /ip4/0.0.0.0/tcp/<the chain's default P2P port + 3>)", ANY | ArgsManager::NETWORK_ONLY},
     {"-cosignerdiscovery=<list>", "How to find the addresses of co-signers: a comma-separated list of static, mdns and dht. Discovery never adds a peer to the allow-list (default: static,mdns,dht; without mdns if a proxy is set or the node listens for co-signers only on loopback)", ANY},
+    {"-cosignername=<name>", "The name that this node puts into its setup code. Other members show it with a fingerprint of this node's peer ID (default: the name given to setcosignername, or none)", ANY},
     {"-devquorum=<t/n>", "Run n co-signers with threshold t inside this process, for development. Not allowed on mainnet or together with -cosigner or -cosignerbind (default: 2/3 on regtest without those options, otherwise off)", ANY | ArgsManager::NETWORK_ONLY},
     {"-experimental=<what>", "Enable a feature that has had no independent review. Can be used multiple times. Creating a threshold wallet on mainnet requires 'tss' (default: none)", ANY},
     {"-printcosignerid", "Print this node's co-signer peer ID and exit. Creates the node's identity if it has none", ANY},
@@ -105,6 +107,12 @@ const Option COSIGNER_OPTIONS[]{
 const Option CONSOLE_OPTIONS[]{
     {"-ui", "Serve the web console, and JSON-RPC with subscriptions at /ws, on a second port. keyless-cli -ui prints a login link (default: 1 if -uibind is set, otherwise 0)", ANY},
     {"-uibind=<addr>[:port]", "Serve the web console on this IP address. An address other than loopback needs -rpcallowip, and its traffic is not encrypted (default: 127.0.0.1:8337, testnet3: 18337, testnet4: 48337, signet: 38337, regtest: 18448)", ANY | ArgsManager::NETWORK_ONLY},
+};
+
+const Option REGTEST_OPTIONS[]{
+    {"-automine", "Mine a block whenever a transaction enters the mempool. Regtest only (default: 1 with -dev, otherwise 0)", ANY},
+    {"-blockinterval=<seconds>", "Mine a block every this many seconds; 0 disables this. Regtest only (default: 0)", ANY},
+    {"-dev", "Start with a loaded wallet named dev that holds at least 1,000 spendable BTC, and turn on -fallbackfee, -automine and -ui unless they are set. Regtest only (default: 0)", ANY},
 };
 
 class KeylessWalletInit final : public WalletInitInterface
@@ -176,6 +184,7 @@ bool ParseAll(std::vector<const char*>& argv)
     SetupServerArgs(gArgs);
     for (const Option& option : ZMQ_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::ZMQ);
     for (const Option& option : CONSOLE_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::RPC);
+    for (const Option& option : REGTEST_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::BLOCK_CREATION);
     std::string error;
     if (!gArgs.ParseParameters(static_cast<int>(argv.size()), argv.data(), error)) {
         return InitError(Untranslated(strprintf("Error parsing command line arguments: %s", error)));
