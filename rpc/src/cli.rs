@@ -10,24 +10,36 @@
 //! | [`http`] | one POST |
 //! | [`call`] | credentials, address, waiting, errors of transport |
 //! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate, -ui |
+//! | `setup`, `approve`, `progress` | -setup, -approve, -progress, and the status line beside slow calls |
+//! | `node`, `members`, `checklist`, `passphrase`, `policy_file`, `format`, `terminal` | what those commands share |
 //! | `audit` | -verifyauditlog, which needs no node |
 //! | [`help`], [`names`] | -help, -version; what the program calls itself |
 
+mod approve;
 mod audit;
 mod call;
+mod checklist;
 mod config;
 pub(crate) mod convert;
+mod format;
 mod getinfo;
 pub(crate) mod help;
 mod http;
+mod members;
 mod names;
 mod netinfo;
+mod node;
 mod options;
+mod passphrase;
+mod policy_file;
+mod progress;
 mod quorum;
+mod setup;
 mod shortcuts;
+mod terminal;
 
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
-use std::process::{Command, ExitCode};
+use std::io::{BufRead as _, Write as _};
+use std::process::ExitCode;
 
 use tss_wallet::text::is_display_control;
 
@@ -35,7 +47,9 @@ use crate::code;
 use crate::json::Value;
 use call::Client;
 use names::names;
+use node::Node;
 use options::Options;
+use terminal::{NoEcho, secret_line};
 
 /// Why nothing came back that could be printed. Shown as `error: ...`, exit code 1.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -108,18 +122,23 @@ fn complain(text: &str) {
 
 fn run(options: &mut Options, mut words: Vec<String>) -> Result<Outcome, CliError> {
     read_secrets(options, &mut words)?;
-    let special: Vec<&str> = ["-addrinfo", "-generate", "-getinfo", "-netinfo", "-quorum", "-ui"]
-        .into_iter()
-        // `ui=1` in the configuration file is meant for the node.
-        .filter(|name| options.bool(name, false) && (*name != "-ui" || options.is_on_command_line(name)))
-        .collect();
+    let special: Vec<&str> =
+        ["-addrinfo", "-approve", "-generate", "-getinfo", "-netinfo", "-progress", "-quorum", "-setup", "-ui"]
+            .into_iter()
+            // `ui=1` in the configuration file is meant for the node.
+            .filter(|name| options.bool(name, false) && (*name != "-ui" || options.is_on_command_line(name)))
+            .collect();
     if special.len() > 1 {
         return Err(CliError::other(format!("Only one of {} may be specified.", special.join(", "))));
     }
     let client = Client::new(options);
+    let node = Node::new(&client, options);
     match special.first().copied() {
         Some("-getinfo") => getinfo::run(&client, options, &words),
-        Some("-quorum") => quorum::run(&client, options, &words),
+        Some("-quorum") => quorum::run(&node, &words),
+        Some("-setup") => setup::run(&node, &words),
+        Some("-approve") => approve::run(&node, &words),
+        Some("-progress") => progress::run(&node, &words),
         Some("-netinfo") => netinfo::run(&client, options, &words),
         Some("-addrinfo") => shortcuts::addrinfo(&client, &words),
         Some("-ui") => shortcuts::console_link(&client, &words),
@@ -133,13 +152,17 @@ fn plain(client: &Client<'_>, options: &Options, mut words: Vec<String>) -> Resu
         return Err(CliError::other("too few parameters (need at least command)"));
     }
     let method = words.remove(0);
-    let params = if options.bool("-named", false) {
+    let params = if let Some(policy) = policy_argument(options, &method, &words) {
+        Value::arr([policy_file::argument(&policy)?])
+    } else if options.bool("-named", false) {
         convert::named(&method, &words)?
     } else {
         convert::positional(&method, &words)?
     };
     let id = options.get("-rpcid").unwrap_or_else(|| "1".to_owned());
-    let reply = client.call(call::request(&method, params, id.into()), options.wallet().as_deref())?;
+    let node = Node::new(client, options).for_wallet(options.wallet().as_deref());
+    let call = || client.call(call::request(&method, params, id.into()), node.wallet.as_deref());
+    let reply = progress::beside(&node, &method, call)?;
     let mut outcome = shown(&reply);
     // Results of Keyless's own methods quote other members. Core's methods print exactly what bitcoin-cli prints.
     let is_own = convert::method(&method).is_some_and(|method| method.new);
@@ -147,6 +170,15 @@ fn plain(client: &Client<'_>, options: &Options, mut words: Vec<String>) -> Resu
         outcome.text = escape_json_controls(&outcome.text);
     }
     Ok(outcome)
+}
+
+/// The one argument of `setsigningpolicy`, which may name a file or span several lines of `-stdin`.
+fn policy_argument(options: &Options, method: &str, words: &[String]) -> Option<String> {
+    if method != "setsigningpolicy" || words.is_empty() || (words.len() > 1 && !options.bool("-stdin", false)) {
+        return None;
+    }
+    let word = words.join("\n");
+    Some(word.strip_prefix("policy=").filter(|_| options.bool("-named", false)).unwrap_or(&word).to_owned())
 }
 
 /// Writes the control characters that JSON allows inside strings as `\uXXXX`. The JSON value stays the same.
@@ -226,41 +258,6 @@ fn read_secrets(options: &mut Options, words: &mut Vec<String>) -> Result<(), Cl
         words.extend(std::io::stdin().lock().lines().map_while(Result::ok));
     }
     Ok(())
-}
-
-/// One line of standard input, prompted for and not echoed where that is a terminal.
-fn secret_line(prompt: &str) -> Option<String> {
-    let _echo = NoEcho::start();
-    if std::io::stdin().is_terminal() {
-        let _ = write!(std::io::stderr(), "{prompt}");
-    }
-    let mut line = String::new();
-    let read = std::io::stdin().lock().read_line(&mut line).ok()?;
-    (read > 0).then(|| line.trim_end_matches(['\n', '\r']).to_owned())
-}
-
-/// Turns a terminal's echo off, and on again when dropped.
-struct NoEcho {
-    terminal: bool,
-}
-
-impl NoEcho {
-    fn start() -> NoEcho {
-        let terminal = std::io::stdin().is_terminal();
-        if terminal {
-            let _ = Command::new("stty").arg("-echo").status();
-        }
-        NoEcho { terminal }
-    }
-}
-
-impl Drop for NoEcho {
-    fn drop(&mut self) {
-        if self.terminal {
-            let _ = Command::new("stty").arg("echo").status();
-            print("\n");
-        }
-    }
 }
 
 #[cfg(test)]

@@ -96,10 +96,12 @@ pub fn free_port() -> u16 {
 /// How to start a node.
 #[derive(Debug, Clone)]
 pub struct Options {
+    /// `regtest` or `signet`.
+    pub chain: &'static str,
     pub kind: Kind,
     /// Another binary than that of the kind.
     pub program: Option<PathBuf>,
-    /// Lines of the `[regtest]` section.
+    /// Lines of the chain's section.
     pub conf: Vec<String>,
     /// Arguments after `-datadir`.
     pub args: Vec<String>,
@@ -110,6 +112,7 @@ pub struct Options {
 impl Options {
     pub fn keyless() -> Self {
         Self {
+            chain: "regtest",
             kind: Kind::Keyless,
             program: None,
             conf: vec!["fallbackfee=0.0002".into()],
@@ -119,7 +122,7 @@ impl Options {
     }
 
     pub fn core() -> Self {
-        Self { kind: Kind::Core, program: None, conf: Vec::new(), args: Vec::new(), env: Vec::new() }
+        Self { kind: Kind::Core, conf: Vec::new(), ..Self::keyless() }
     }
 
     #[must_use]
@@ -163,8 +166,8 @@ impl Daemon {
     /// Writes `bitcoin.conf` anew from the options.
     pub fn configure(&self) {
         let mut lines = vec![
-            "regtest=1".to_owned(),
-            "[regtest]".to_owned(),
+            format!("{}=1", self.options.chain),
+            format!("[{}]", self.options.chain),
             format!("rpcport={}", self.rpc_port),
             format!("bind=127.0.0.1:{}", self.p2p_port),
             "listenonion=0".to_owned(),
@@ -183,7 +186,7 @@ impl Daemon {
 
     /// The network's folder.
     pub fn net_dir(&self) -> PathBuf {
-        self.datadir().join("regtest")
+        self.datadir().join(self.options.chain)
     }
 
     fn stderr_file(&self) -> PathBuf {

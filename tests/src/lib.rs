@@ -18,6 +18,7 @@
 //! | [`rpc`] | JSON-RPC over HTTP, and amounts |
 //! | [`quorum`] | three and more `keylessd` that are one quorum |
 //! | [`script`] | scripts for a command-line client, and their transcripts |
+//! | [`terminal`] | a program on a pseudo-terminal |
 //! | [`wait`] | conditions with a deadline |
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -34,6 +35,7 @@ pub mod rogue;
 pub mod router;
 pub mod rpc;
 pub mod script;
+pub mod terminal;
 pub mod wait;
 
 pub use daemon::{Daemon, Kind, Options};

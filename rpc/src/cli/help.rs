@@ -16,7 +16,13 @@ pub fn text(version_only: bool) -> String {
 
 /// The options that bitcoin-cli does not have, with their help. They end the list in [`USAGE`].
 pub const OWN_OPTIONS: &[(&str, &str)] = &[
-    ("-quorum", "show the wallet's members, their state, block height and links, and the sessions in progress"),
+    (
+        "-approve [id|code]",
+        "answer the pending requests, or one of them; with a setup code, admit that machine as a member",
+    ),
+    ("-progress", "follow payments, changes of shares, rescans and the initial sync until they end"),
+    ("-quorum", "show each wallet's members, their state and links, the sessions in progress, and what to do next"),
+    ("-setup", "create, join or recover a wallet step by step, then set a policy and a passphrase and make a backup"),
     ("-ui", "print a one-time link that logs you in to the node's web console"),
     ("-verifyauditlog=<file>", "check the hash chain in saved output of getauditlog; needs no running node"),
 ];

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::CliError;
+use super::format::shell_word;
+use super::names::names;
 
 /// How an option may be given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,7 @@ enum Rule {
 
 const KNOWN: &[(&str, Rule)] = &[
     ("addrinfo", Rule::Any),
+    ("approve", Rule::Any),
     ("chain", Rule::Any),
     ("color", Rule::NoNegation),
     ("conf", Rule::Any),
@@ -35,6 +38,7 @@ const KNOWN: &[(&str, Rule)] = &[
     ("ipcconnect", Rule::Any),
     ("named", Rule::Any),
     ("netinfo", Rule::Any),
+    ("progress", Rule::Any),
     ("quorum", Rule::Any),
     ("regtest", Rule::Any),
     ("rpcclienttimeout", Rule::Any),
@@ -47,6 +51,7 @@ const KNOWN: &[(&str, Rule)] = &[
     ("rpcwait", Rule::Any),
     ("rpcwaittimeout", Rule::NoNegation),
     ("rpcwallet", Rule::Any),
+    ("setup", Rule::Any),
     ("signet", Rule::Any),
     ("signetchallenge", Rule::Any),
     ("signetseednode", Rule::Any),
@@ -58,6 +63,21 @@ const KNOWN: &[(&str, Rule)] = &[
     ("ui", Rule::Any),
     ("verifyauditlog", Rule::NeedsValue),
     ("version", Rule::Any),
+];
+
+/// The options that select the node and the wallet. Credentials are left out: they must not be printed.
+const CONNECTION: [&str; 11] = [
+    "chain",
+    "regtest",
+    "signet",
+    "testnet",
+    "testnet4",
+    "datadir",
+    "conf",
+    "rpcconnect",
+    "rpcport",
+    "rpccookiefile",
+    "rpcwallet",
 ];
 
 fn rule(name: &str) -> Option<Rule> {
@@ -158,6 +178,19 @@ impl Options {
     /// The wallet that `-rpcwallet` names.
     pub fn wallet(&self) -> Option<String> {
         if self.is_negated("-rpcwallet") { None } else { self.get("-rpcwallet") }
+    }
+
+    /// A command line that ends in `words` and reaches the same node and wallet as this one.
+    pub fn command(&self, words: &str) -> String {
+        let options = CONNECTION.into_iter().filter_map(|name| {
+            let value = self.line.get(name)?.last()?.as_ref()?;
+            Some(shell_word(&if value.is_empty() && name != "rpcwallet" {
+                format!("-{name}")
+            } else {
+                format!("-{name}={value}")
+            }))
+        });
+        [names().program.to_owned()].into_iter().chain(options).chain([words.to_owned()]).collect::<Vec<_>>().join(" ")
     }
 
     /// Overrides whatever was given.
@@ -273,6 +306,9 @@ pub fn parse(words: &[String]) -> Result<(Options, Vec<String>), CliError> {
         if value.is_none() && rule == Rule::NeedsValue {
             let text = format!("Can not set -{name} with no value. Please specify value with -{name}=value.");
             return Err(CliError::other(text));
+        }
+        if name == "approve" && value.is_some_and(|value| !matches!(value, "0" | "1")) {
+            return Err(CliError::other("Put a space, not \"=\", between -approve and the request's ID or setup code"));
         }
         options.line.entry(name.to_owned()).or_default().push(given(negated, value));
     }

@@ -1,0 +1,129 @@
+//! A pending request in plain words.
+
+use crate::cli::format::{ago, btc, duration};
+use crate::cli::members::Members;
+use crate::cli::node::{items, text};
+use crate::json::Value;
+
+const SHORT_REQUEST_ID: usize = 8;
+
+/// The lines that describe a row of `listpendingapprovals`.
+pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
+    let id: String = text(request, "id").chars().take(SHORT_REQUEST_ID).collect();
+    let wallet = request.member("wallet").as_str().map(|name| format!(" for wallet \"{name}\"")).unwrap_or_default();
+    let coordinator = text(request, "coordinator");
+    let asker = if members.is_own(coordinator) { "This member".to_owned() } else { members.short(coordinator) };
+    let (wish, mut facts) = if !request.member("txid").is_null() {
+        ("make a payment", payment(request))
+    } else if text(request, "kind") == "message" {
+        (
+            "sign a message",
+            vec![
+                ("Message", format!("\"{}\"", text(request, "message"))),
+                ("Address", text(request, "address").to_owned()),
+            ],
+        )
+    } else {
+        (wish(text(request, "kind")), change(request, members))
+    };
+    facts.push(("Agreed", members.list(request.member("agreed"))));
+    facts.push(("Rule", text(request, "rule").to_owned()));
+    let time = |key: &str| request.member(key).as_i64().unwrap_or(now);
+    facts.push(("Asked", format!("{}; expires in {}", ago(now - time("asked")), duration(time("expires") - now))));
+    let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
+    let facts = facts.map(|(label, value)| format!("  {:<11}{value}", format!("{label}:")));
+    [format!("Request {id}{wallet}: {asker} asks to {wish}.")].into_iter().chain(facts).collect()
+}
+
+fn wish(kind: &str) -> &'static str {
+    match kind {
+        "newwallet" => "create a wallet with this member",
+        "takeshare" => "give this member a share",
+        "refresh" => "refresh the shares",
+        "reshare" => "change the members or the threshold",
+        "repair" => "repair a member's share",
+        "replace" => "replace a lost member with a new machine",
+        "import" => "import private keys",
+        _ => "approve the following",
+    }
+}
+
+fn payment(request: &Value) -> Vec<(&'static str, String)> {
+    let paid = |payment: &Value| {
+        let script = || format!("the script {}", text(payment, "scriptPubKey"));
+        let recipient = payment.member("address").as_str().map_or_else(script, str::to_owned);
+        ("Pays", format!("{} to {recipient}", btc(payment.member("amount"))))
+    };
+    let mut facts: Vec<_> = items(request.member("payments")).iter().map(paid).collect();
+    if facts.is_empty() {
+        facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
+    }
+    let fee = request.member("fee");
+    facts.push(("Fee", if fee.is_null() { "UNKNOWN; it could be any amount".to_owned() } else { btc(fee) }));
+    facts.push(("Change", format!("{} back to this wallet", btc(request.member("change")))));
+    facts.extend(items(request.member("sighash")).iter().map(|input| {
+        let (index, kind) = (text(input, "input"), text(input, "type"));
+        ("WARNING", format!("input {index} is signed with {kind}, so the payment can be changed afterwards"))
+    }));
+    facts.push(("Txid", text(request, "txid").to_owned()));
+    facts
+}
+
+fn change(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::new();
+    for (label, key) in [("Joins", "joins"), ("Leaves", "leaves")] {
+        facts.extend(items(request.member(key)).iter().map(|id| (label, members.full(id.val_str()))));
+    }
+    if let Some(threshold) = request.member("threshold").as_i64() {
+        let before = request.member("old_threshold").as_i64().filter(|before| *before != threshold);
+        let before = before.map(|before| format!(" (the threshold was {before})")).unwrap_or_default();
+        facts.push(("Quorum", format!("any {threshold} of {}{before}", members.list(request.member("members")))));
+    }
+    facts.push(("Details", text(request, "message").to_owned()));
+    facts
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn shown(request: &str) -> Vec<String> {
+        let member = |id: &str, name: &str| {
+            Value::obj().with("peerid", id).with("name", name).with("fingerprint", "0a1b 2c3d 4e5f 6a7b")
+        };
+        let members = Members { own: member("A", "alice"), others: vec![member("B", "bob"), member("D", "dave")] };
+        lines(&Value::parse(request).unwrap(), &members, 1_000)
+    }
+
+    #[test]
+    fn a_payment_shows_every_recipient_and_what_is_unknown() {
+        let request = r#"{"id":"0123456789abcdef","wallet":"vault","coordinator":"B","txid":"ff00","kind":"transaction",
+            "payments":[{"address":"tb1qx","amount":10.00000000},{"scriptPubKey":"6a00","amount":0.00000000}],
+            "change":0.25000000,"fee":null,"sighash":[{"input":1,"type":"NONE"}],"agreed":["B"],"rule":"all",
+            "asked":700,"expires":87100}"#;
+        let expected = [
+            "Request 01234567 for wallet \"vault\": bob (0a1b 2c3d) asks to make a payment.",
+            "  Pays:      10 BTC to tb1qx",
+            "  Pays:      0 BTC to the script 6a00",
+            "  Fee:       UNKNOWN; it could be any amount",
+            "  Change:    0.25 BTC back to this wallet",
+            "  WARNING:   input 1 is signed with NONE, so the payment can be changed afterwards",
+            "  Txid:      ff00",
+            "  Agreed:    bob (0a1b 2c3d)",
+            "  Rule:      all",
+            "  Asked:     5 min ago; expires in 23 h",
+        ];
+        assert_eq!(shown(request), expected);
+    }
+
+    #[test]
+    fn a_reshare_shows_who_joins_and_leaves_with_whole_fingerprints() {
+        let lines = shown(
+            r#"{"id":"01","coordinator":"B","kind":"reshare","joins":["D"],"leaves":["C"],"members":["A","B","D"],
+                "threshold":3,"old_threshold":2,"message":"text"}"#,
+        );
+        assert_eq!(lines[1..3], ["  Joins:     dave, fingerprint 0a1b 2c3d 4e5f 6a7b", "  Leaves:    C"]);
+        assert!(lines[3].contains("any 3 of alice (0a1b 2c3d), bob") && lines[3].ends_with("was 2)"), "{lines:?}");
+    }
+}

@@ -1,0 +1,135 @@
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+
+fn view<'a>(quorum: &'a Value, members: &'a Members) -> View<'a> {
+    View {
+        quorum,
+        members,
+        sessions: &[],
+        scanning: &Value::Null,
+        locked: false,
+        approvals: 0,
+        checklist: None,
+        sync: None,
+        height: 100,
+        now: 1000,
+    }
+}
+
+fn shown(view: &View<'_>) -> String {
+    joined(&view.lines(&|words| format!("cli {words}")))
+}
+
+#[test]
+fn a_lost_member_a_session_and_a_rescan_are_seen_at_a_glance() {
+    let quorum = Value::parse(
+            r#"{"wallet":"w","epoch":2,"threshold":2,"fingerprint":"0a0b0c0d","members":[
+                {"peerid":"12D3KooWaaaaaaaa","index":1,"self":true,"online":true,"blocks":100,"suspended":false,"lastseen":1000},
+                {"peerid":"12D3KooWbbbbbbbb","index":2,"self":false,"online":false,"blocks":97,"suspended":false,"lastseen":700},
+                {"peerid":"12D3KooWcccccccc","index":3,"self":false,"online":true,"blocks":100,"suspended":true,"lastseen":1000}]}"#,
+        )
+        .unwrap();
+    let peers =
+        [Value::parse(r#"{"peerid":"12D3KooWbbbbbbbb","latency_ms":0.412,"banned":false,"wallets":["w"]}"#).unwrap()];
+    let sessions = [Value::parse(
+        r#"{"kind":"transaction","state":"signing","coordinator":"12D3KooWaaaaaaaa","started":995,"txid":"ff00",
+                "waiting_for":["12D3KooWbbbbbbbb"]}"#,
+    )
+    .unwrap()];
+    let scanning = Value::parse(r#"{"duration":12,"progress":0.345}"#).unwrap();
+    let members = Members { own: Value::Null, others: peers.to_vec() };
+    let mut view = View { sessions: &sessions, scanning: &scanning, ..view(&quorum, &members) };
+    let text = shown(&view);
+    let lines: Vec<&str> = text.lines().collect();
+    assert_eq!(lines[0], "Wallet w: 2 of 3 members sign, 1 ready: too few are there to sign");
+    assert!(lines[4].contains("online") && lines[4].ends_with("this node"), "{text}");
+    assert!(lines[5].contains("offline") && lines[5].contains(" 3 ") && lines[5].ends_with("5 min ago"), "{text}");
+    assert!(lines[6].contains("suspended"), "{text}");
+    let session = "  transaction (signing), 5 s, coordinated by …aaaaaaaa, waits for …bbbbbbbb, transaction ff00";
+    assert!(lines[8] == "Next:" && lines[9].starts_with("  Start …bbbbbbbb. If its disk is lost"), "{text}");
+    assert_eq!(lines[10..], ["Sessions under way:", session, "Rescan: 34.5 % after 12 s"]);
+    view.locked = true;
+    let text = shown(&view);
+    assert!(text.starts_with("Wallet w: 2 of 3 members sign, 0 ready: too few"), "{text}");
+    assert!(text.lines().nth(4).unwrap().contains("locked"), "{text}");
+}
+
+#[test]
+fn links_versions_and_missing_links_are_shown() {
+    let quorum = Value::parse(
+        r#"{"members":[{"peerid":"aaaaaaaa","self":true},{"peerid":"bbbbbbbb"},{"peerid":"cccccccc"},
+                {"peerid":"dddddddd"}]}"#,
+    )
+    .unwrap();
+    let peers = Value::parse(
+        r#"[{"peerid":"bbbbbbbb","online":true,"latency_ms":900.000,"version":14,"software_version":"0.2.0",
+                 "link":{"type":"tor","round_trip_ms":812.500},"peer_links":[{"peerid":"dddddddd"}],
+                 "missing_links":["cccccccc","eeeeeeee"]},
+                {"peerid":"cccccccc","online":true,"version":13,"software_version":"0.1.0",
+                 "link":{"type":"relayed","via":"eeeeeeee","round_trip_ms":40.000},"missing_links":["bbbbbbbb"]},
+                {"peerid":"dddddddd","online":false},
+                {"peerid":"eeeeeeee","online":true,"missing_links":["bbbbbbbb"]}]"#,
+    )
+    .unwrap();
+    let members = Members { own: Value::Null, others: items(&peers).to_vec() };
+    let text = shown(&view(&quorum, &members));
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(lines[3].contains(" ping ms  link           version  protocol  seen"), "{text}");
+    assert!(lines[5].contains(" 812.500  tor            0.2.0          14  "), "{text}");
+    assert!(lines[6].contains("  40.000  via …eeeeeeee  0.1.0          13  "), "{text}");
+    let expected = [
+        "No link between …bbbbbbbb and …cccccccc",
+        "No link between this node and …dddddddd, which …bbbbbbbb reaches",
+        "Next:",
+    ];
+    assert_eq!(lines[9..12], expected, "member e is not in this wallet");
+}
+
+#[test]
+fn control_characters_in_names_and_reasons_are_escaped() {
+    let quorum = Value::parse(
+        r#"{"wallet":"w\u202e","threshold":2,"members":[{"peerid":"12D3KooWcccccccc","refuses":"no\n\u001b[2J"}]}"#,
+    )
+    .unwrap();
+    let members = Members::default();
+    let text = shown(&view(&quorum, &members));
+    assert!(text.starts_with(r"Wallet w\u{202e}: ") && text.contains(r"signs nothing: no\x0a\x1b[2J"), "{text}");
+}
+
+#[test]
+fn a_member_that_is_there_without_a_share_is_not_ready() {
+    let quorum = Value::parse(
+        r#"{"wallet":"w","epoch":2,"threshold":2,"fingerprint":"0a0b0c0d","members":[
+                {"peerid":"12D3KooWaaaaaaaa","index":1,"self":true,"share":true,"online":true,"suspended":false},
+                {"peerid":"12D3KooWbbbbbbbb","index":2,"self":false,"share":false,"online":true,"suspended":false},
+                {"peerid":"12D3KooWcccccccc","index":3,"self":false,"share":true,"online":true,"suspended":false,
+                 "refuses":"its share is locked"}]}"#,
+    )
+    .unwrap();
+    let members = Members::default();
+    let text = shown(&view(&quorum, &members));
+    assert!(text.starts_with("Wallet w: 2 of 3 members sign, 1 ready: too few"), "{text}");
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(lines[5].contains("no share") && lines[6].contains("refuses"), "{text}");
+    assert_eq!(lines[8], "…cccccccc signs nothing: its share is locked");
+}
+
+#[test]
+fn this_member_being_behind_is_told_from_the_others_being_behind() {
+    let bob = Value::parse(r#"{"peerid":"B","name":"bob","fingerprint":"0a1b 2c3d 4e5f 6a7b","online":true}"#).unwrap();
+    let members = Members { own: Value::Null, others: vec![bob] };
+    let seen = |behind: bool, blocks: i64, epoch: i64| {
+        let bob = Value::obj().with("peerid", "B").with("online", true).with("blocks", blocks).with("epoch", epoch);
+        let quorum = Value::obj().with("wallet", "my vault").with("epoch", 3).with("behind", behind);
+        shown(&view(&quorum.with("members", vec![bob]), &members))
+    };
+    let text = seen(true, 107, 4);
+    assert!(text.contains("This member is behind: bob (0a1b 2c3d) has 7 blocks more"), "{text}");
+    assert!(text.contains("its share is out of date") && text.contains("cli repairshare 'my vault'"), "{text}");
+    let text = seen(false, 99, 2);
+    assert!(text.contains("bob (0a1b 2c3d) is 1 block behind this member"), "{text}");
+    assert!(text.contains("bob (0a1b 2c3d) is behind: it has no share of this epoch"), "{text}");
+    assert!(text.contains("approve its repair here: cli -approve") && !text.contains("This member is"), "{text}");
+    assert!(!seen(false, 100, 3).contains("Next:"));
+}

@@ -1,0 +1,163 @@
+//! `-setup`: guides an operator from a new node to a member with a policy, a passphrase and a verified backup.
+//!
+//! It keeps no state. Each step asks the node whether it is done, so a second run continues where the first one stopped.
+
+mod backup;
+mod codes;
+mod create;
+mod policy;
+mod recover;
+
+use super::checklist::Checklist;
+use super::format::shell_word;
+use super::members::Members;
+use super::node::{Node, is_locked, is_set, items, text};
+use super::terminal::{choose, confirm, heading, say};
+use super::{CliError, Outcome, passphrase, progress};
+use crate::json::Value;
+
+#[derive(Clone, Copy)]
+enum Goal {
+    Create,
+    Join,
+    Recover,
+    Restore,
+}
+
+const GOALS: [(&str, Goal); 4] = [
+    ("Create a new wallet. One member chooses this, and the others choose 2.", Goal::Create),
+    ("Join a wallet that another member creates, or adds this node to.", Goal::Join),
+    ("Recover a member that lost its disk, with the help of the others.", Goal::Recover),
+    ("Restore a member from its backup file.", Goal::Restore),
+];
+
+pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
+    if !words.is_empty() {
+        return Err(CliError::other("-setup takes no arguments"));
+    }
+    let network = node.get("getcosignerinfo")?;
+    say(&format!(
+        "Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.",
+        text(&network, "network")
+    ));
+    let name = match existing_wallet(node)? {
+        Some(name) => Some(name),
+        None => obtain_share(node)?,
+    };
+    if let Some(name) = name {
+        protect(&node.for_wallet(Some(&name)))?;
+    }
+    Ok(Outcome::default())
+}
+
+/// The loaded wallets that belong to a quorum of nodes. With `-rpcwallet`, only that one counts.
+fn member_wallets(node: &Node<'_>) -> Result<Vec<String>, CliError> {
+    let wanted = node.options.wallet();
+    let wallets = node.quorum_wallets()?.into_iter().filter(|(_, quorum)| !is_set(quorum, "devquorum"));
+    let names = wallets.filter_map(|(wallet, _)| wallet.wallet);
+    Ok(names.filter(|name| wanted.as_ref().is_none_or(|wanted| wanted == name)).collect())
+}
+
+fn existing_wallet(node: &Node<'_>) -> Result<Option<String>, CliError> {
+    let mut names = member_wallets(node)?;
+    if names.len() < 2 {
+        return Ok(names.pop());
+    }
+    let entries: Vec<(&str, &String)> = names.iter().map(|name| (name.as_str(), name)).collect();
+    Ok(Some((*choose("Which wallet?", &entries)?).clone()))
+}
+
+/// Makes this node a member of a wallet, and returns the wallet's name. Returns `None` if the node must restart first.
+fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
+    if let Some(name) = recover::resume(node)? {
+        return Ok(Some(name));
+    }
+    heading("What do you want to do?");
+    let goal = *choose("Choice", &GOALS)?;
+    codes::introduce(node)?;
+    match goal {
+        Goal::Create => {
+            codes::exchange(node, codes::Offer::Code)?;
+            create::create(node).map(Some)
+        }
+        Goal::Join => {
+            codes::exchange(node, codes::Offer::Code)?;
+            create::join(node).map(Some)
+        }
+        Goal::Recover => {
+            codes::exchange(node, codes::Offer::ApproveCommand)?;
+            recover::repair(node).map(Some)
+        }
+        Goal::Restore => {
+            codes::exchange(node, codes::Offer::Nothing)?;
+            backup::restore(node)
+        }
+    }
+}
+
+/// The steps that every member takes for its own share.
+fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
+    let policy = wallet.get("getsigningpolicy")?;
+    // Setting a policy is the first step after the comparison, so it also records that.
+    if policy.member("version").as_i64() == Some(0) {
+        compare_fingerprint(wallet)?;
+        policy::choose_template(wallet, !policy.member("policy").is_null())?;
+    }
+    let mut known_passphrase = None;
+    if !Checklist::load(wallet)?.passphrase {
+        heading("Set a passphrase");
+        known_passphrase = passphrase::set(wallet)?;
+    } else if is_locked(&wallet.get("getwalletinfo")?) {
+        heading("Unlock the share");
+        known_passphrase = passphrase::unlock(wallet)?;
+    }
+    if is_set(&wallet.get("getquoruminfo")?, "behind") {
+        recover::catch_up(wallet)?;
+    }
+    let checklist = Checklist::load(wallet)?;
+    if !checklist.backup_verified {
+        backup::make(wallet, checklist.passphrase, known_passphrase)?;
+    }
+    finish(wallet)
+}
+
+fn compare_fingerprint(wallet: &Node<'_>) -> Result<(), CliError> {
+    let (quorum, members) = (wallet.get("getquoruminfo")?, Members::load(wallet)?);
+    heading("Compare the wallet's fingerprint");
+    say(&format!(
+        "Wallet \"{}\": any {} of these members can sign.",
+        text(&quorum, "wallet"),
+        text(&quorum, "threshold")
+    ));
+    items(quorum.member("members"))
+        .iter()
+        .for_each(|member| say(&format!("  {}", members.full(text(member, "peerid")))));
+    say(&format!("Wallet fingerprint: {}", text(&quorum, "fingerprint")));
+    say("The other operators see it in -setup and -quorum. Compare it in person or by voice.");
+    if confirm("Do they see the same wallet fingerprint?")? {
+        return Ok(());
+    }
+    let name = shell_word(text(&quorum, "wallet"));
+    Err(CliError::other(format!(
+        "Send no coins to this wallet. Check that everyone is looking at the same wallet and epoch (-quorum). If it is \
+         not your wallet, erase this share with: {}",
+        wallet.command(&format!("deleteshare {name} {name} true"))
+    )))
+}
+
+fn finish(wallet: &Node<'_>) -> Result<(), CliError> {
+    let checklist = Checklist::load(wallet)?;
+    heading(&format!("Checklist for wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
+    checklist.lines().for_each(|line| say(&line));
+    if let Some(sync) = progress::sync(&wallet.call("getblockchaininfo", Value::Null)?) {
+        say(&format!("{sync}. The member signs once that is done: {}", wallet.command("-progress")));
+    }
+    if checklist.is_done() {
+        say("Set-up is complete.");
+        say(&format!("  See the quorum:   {}", wallet.command("-quorum")));
+        say(&format!("  Answer requests:  {}", wallet.command("-approve")));
+    } else {
+        say(&format!("Set-up is not complete. To continue: {}", wallet.command("-setup")));
+    }
+    Ok(())
+}

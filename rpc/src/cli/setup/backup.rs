@@ -1,0 +1,115 @@
+//! Making and verifying a member's backup, and restoring one.
+
+use std::path::{Path, PathBuf};
+
+use super::member_wallets;
+use crate::cli::node::{Node, is_set, items, text};
+use crate::cli::passphrase::Passphrase;
+use crate::cli::terminal::{ask, ask_secret, confirm, heading, say};
+use crate::cli::{CliError, progress};
+use crate::json::Value;
+
+/// Asks for a path, which may be empty. Others are made absolute, because the node has another working directory.
+pub fn ask_path(question: &str) -> Result<PathBuf, CliError> {
+    let typed = PathBuf::from(ask(question)?);
+    let path = match (typed.strip_prefix("~"), std::env::var_os("HOME")) {
+        (Ok(rest), Some(home)) => Path::new(&home).join(rest),
+        _ => typed,
+    };
+    Ok(std::path::absolute(&path).unwrap_or(path))
+}
+
+/// Writes a backup and verifies it, unless the operator skips the step.
+pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passphrase>) -> Result<(), CliError> {
+    heading("Back up this member");
+    say("There is no seed phrase. Keep the file on another device, apart from the other members' backups.");
+    if !is_encrypted {
+        say("The share has no passphrase, so anyone who gets the file has the share.");
+    }
+    let file = loop {
+        let mut file = ask_path("Folder or file on the node's machine (Enter skips this step)")?;
+        if file.as_os_str().is_empty() {
+            return Ok(());
+        }
+        if file.is_dir() || file.to_string_lossy().ends_with('/') {
+            file.push(file_name(&wallet.get("getquoruminfo")?));
+        }
+        if file.exists() && !confirm(&format!("{} exists. Overwrite it?", file.display()))? {
+            continue;
+        }
+        if wallet.submit("backupwallet", Value::arr([file.to_string_lossy().as_ref()]))?.is_some() {
+            break file;
+        }
+    };
+    say(&format!("Wrote {}.", file.display()));
+    loop {
+        if is_encrypted && passphrase.is_none() {
+            let typed = ask_secret("Passphrase, to verify the backup (Enter skips that)")?;
+            if typed.is_empty() {
+                return Ok(());
+            }
+            passphrase = Some(typed);
+        }
+        if verify(wallet, &file, passphrase.take().as_ref())?.is_some() {
+            say("The backup is verified.");
+            return Ok(());
+        }
+        if !is_encrypted {
+            return Ok(());
+        }
+    }
+}
+
+/// A name that differs between members and epochs, so that no backup overwrites another.
+fn file_name(quorum: &Value) -> String {
+    let wallet = text(quorum, "wallet").replace(|character: char| !character.is_alphanumeric(), "_");
+    let own = items(quorum.member("members")).iter().find(|member| is_set(member, "self"));
+    format!("{wallet}-member{}-epoch{}.bak", own.map_or("", |own| text(own, "index")), text(quorum, "epoch"))
+}
+
+fn check(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
+    let params = Value::obj().with("file", file.to_string_lossy().as_ref());
+    node.submit("verifysharebackup", params.with_opt("passphrase", passphrase.map(|text| text.as_str())))
+}
+
+/// The result of `verifysharebackup` if the backup is valid. Otherwise the reason is printed.
+fn verify(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
+    let Some(result) = check(node, file, passphrase)? else { return Ok(None) };
+    if !is_set(&result, "valid") {
+        say(&format!("The backup is not valid: {}", text(&result, "reason")));
+        return Ok(None);
+    }
+    Ok(Some(result))
+}
+
+/// Restores a backup and returns its wallet's name, or `None` if the node must restart before it can load the wallet.
+pub fn restore(node: &Node<'_>) -> Result<Option<String>, CliError> {
+    heading("Restore the backup");
+    say("Never run the old machine again once this one has taken its place.");
+    loop {
+        let file = ask_path("Backup file on the node's machine")?;
+        if file.as_os_str().is_empty() {
+            continue;
+        }
+        let passphrase = Some(ask_secret("Its passphrase (Enter if it has none)")?).filter(|typed| !typed.is_empty());
+        let Some(checked) = check(node, &file, passphrase.as_ref())? else { continue };
+        // An outdated backup still restores the member's identity, with which it asks for a repair.
+        let Some(name) = checked.member("wallet").as_str() else {
+            say(&format!("The backup is not valid: {}", text(&checked, "reason")));
+            continue;
+        };
+        let params = Value::obj()
+            .with("wallet_name", name)
+            .with("backup_file", file.to_string_lossy().as_ref())
+            .with("load_on_startup", true)
+            .with_opt("passphrase", passphrase.as_ref().map(|text| text.as_str()));
+        if progress::beside(node, "restorewallet", || node.submit("restorewallet", params))?.is_none() {
+            continue;
+        }
+        if member_wallets(node)?.iter().any(|loaded| loaded == name) {
+            return Ok(Some(name.to_owned()));
+        }
+        say(&format!("The backup is restored. Restart keylessd, then continue with: {}", node.command("-setup")));
+        return Ok(None);
+    }
+}

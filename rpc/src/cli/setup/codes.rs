@@ -1,0 +1,108 @@
+//! Naming this member and exchanging setup codes with the others.
+
+use crate::cli::CliError;
+use crate::cli::members::{Members, with_fingerprint};
+use crate::cli::names::names;
+use crate::cli::node::{Node, POLL, is_set, items, text};
+use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
+use crate::json::Value;
+
+/// What the other operators need from this one.
+#[derive(Clone, Copy)]
+pub enum Offer {
+    Code,
+    /// The command that admits this node as the replacement of a member.
+    ApproveCommand,
+    /// They know the identity that this node is about to restore.
+    Nothing,
+}
+
+/// Gives this node a name and opens its co-signer port, unless it has both.
+pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
+    let own = node.get("getcosignerinfo")?;
+    let (has_name, is_listening) = (!own.member("name").is_null(), is_set(&own, "listening"));
+    if has_name && is_listening {
+        return Ok(());
+    }
+    heading("This member");
+    loop {
+        let name = if has_name { String::new() } else { ask("Name that the others will see, such as alice")? };
+        if !has_name && name.is_empty() {
+            continue;
+        }
+        let (mut bind, mut address) = (String::new(), String::new());
+        if !is_listening {
+            bind = ask("Address and port to listen on (Enter: all addresses, the default port)")?;
+            address = ask("Behind NAT, the host[:port] that the others dial (Enter: this machine's addresses)")?;
+        }
+        if node.submit("setupcosigner", Value::arr([name, bind, address]))?.is_some() {
+            return Ok(());
+        }
+    }
+}
+
+/// Shows this node's code, and adds the others' codes once their fingerprints are confirmed.
+pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<(), CliError> {
+    heading("Exchange setup codes");
+    let members = Members::load(node)?;
+    show_own(node, &members.own, offer);
+    members.others.iter().for_each(|peer| say(&format!("Already added: {}", with_fingerprint(peer))));
+    loop {
+        let code = ask("Paste another member's setup code (Enter when all are added)")?;
+        if !code.is_empty() {
+            add(node, &code)?;
+        } else if items(&node.get("enumeratecosigners")?).is_empty() {
+            say("Add at least one other member first.");
+        } else {
+            return Ok(());
+        }
+    }
+}
+
+fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
+    let code = text(own, "setupcode");
+    let (request, line) = match offer {
+        Offer::Code => ("Send this setup code to the other operators. It is not secret.", code.to_owned()),
+        Offer::ApproveCommand => (
+            "Ask every other operator to run this on their node. It prints their setup code.",
+            format!("{} -chain={} -approve {code}", names().program, node.options.chain().name()),
+        ),
+        Offer::Nothing => return say("The other operators get their setup codes from getcosignerinfo."),
+    };
+    for line in [request, "", &format!("  {line}"), "", &format!("You are {}.", with_fingerprint(own))] {
+        say(line);
+    }
+    say("Compare fingerprints in person or by voice, not over the channel that carried the codes.");
+}
+
+fn add(node: &Node<'_>, code: &str) -> Result<(), CliError> {
+    let Some(member) = node.submit("decodesetupcode", Value::arr([code]))? else { return Ok(()) };
+    say(&format!("That is {}.", with_fingerprint(&member)));
+    if !confirm("Does its operator confirm this fingerprint?")? {
+        say("Not added. Ask for the code again, over another channel.");
+    } else if node.submit("addcosigner", Value::arr([code]))?.is_some() {
+        say("Added.");
+    }
+    Ok(())
+}
+
+/// Waits until all co-signers are connected to this node and to each other.
+pub fn wait_until_connected(node: &Node<'_>) -> Result<(), CliError> {
+    let mut status = StatusLine::default();
+    loop {
+        let members = Members::load(node)?;
+        let name = |peer: &Value| members.short(text(peer, "peerid"));
+        if let Some(peer) = members.others.iter().find(|peer| !is_set(peer, "online")) {
+            status.show(&format!("Waiting for {}: it must be reachable and have your code.", name(peer)));
+        } else if let Some(peer) = members.others.iter().find(|peer| !items(peer.member("missing_links")).is_empty()) {
+            status.show(&format!(
+                "Waiting for {} to connect to {}.",
+                name(peer),
+                members.list(peer.member("missing_links"))
+            ));
+        } else {
+            return Ok(());
+        }
+        std::thread::sleep(POLL);
+    }
+}

@@ -1,0 +1,77 @@
+//! Creating a wallet, and waiting for one that another member creates.
+
+use super::{codes, member_wallets};
+use crate::cli::members::Members;
+use crate::cli::node::{Node, POLL, is_set, text};
+use crate::cli::terminal::{StatusLine, ask, ask_or, choose, heading, say};
+use crate::cli::{CliError, approve, progress};
+use crate::json::Value;
+
+/// Creates a wallet of this node and all its co-signers, and returns its name.
+pub fn create(node: &Node<'_>) -> Result<String, CliError> {
+    heading("Create the wallet");
+    loop {
+        let members = Members::load(node)?;
+        let name = match node.options.wallet() {
+            Some(name) => name,
+            None => ask_or("Wallet name", "vault")?,
+        };
+        let threshold = *choose("How many members must sign?", &thresholds(members.others.len() + 1))?;
+        codes::wait_until_connected(node)?;
+        // Another operator may have chosen to create the wallet too.
+        if let Some(existing) = member_wallets(node)?.pop() {
+            say(&format!("Another member has created the wallet \"{existing}\" meanwhile."));
+            return Ok(existing);
+        }
+        let peer_ids = Value::arr(members.others.iter().map(|peer| text(peer, "peerid")));
+        let quorum = Value::obj().with("threshold", threshold).with("members", peer_ids);
+        let params = Value::obj().with("wallet_name", &name).with("load_on_startup", true).with("quorum", quorum);
+        if progress::beside(node, "createwallet", || node.attempt("createwallet", params))?
+            .inspect_err(|refusal| say(&format!("Error: {}", refusal.message())))
+            .is_ok()
+        {
+            say("The wallet is created on all members.");
+            return Ok(name);
+        }
+        ask("Press Enter to try again")?;
+    }
+}
+
+/// The menu of thresholds for a number of members: every majority.
+fn thresholds(members: usize) -> Vec<(String, usize)> {
+    let entry = |threshold: usize| match members - threshold {
+        0 => (format!("{threshold} of {members}: one lost share without a backup loses the coins"), threshold),
+        spare => (format!("{threshold} of {members}: {spare} may be offline or lost"), threshold),
+    };
+    (members / 2 + 1..=members).map(entry).collect()
+}
+
+/// Waits until this node has a wallet, and returns its name. Invitations that need approval are asked about.
+pub fn join(node: &Node<'_>) -> Result<String, CliError> {
+    heading("Wait for the wallet");
+    let mut status = StatusLine::default();
+    let mut asked: Vec<String> = Vec::new();
+    loop {
+        if let Some(name) = member_wallets(node)?.pop() {
+            return Ok(name);
+        }
+        for request in node.approvals()? {
+            if matches!(text(&request, "kind"), "newwallet" | "takeshare")
+                && !asked.iter().any(|id| id == text(&request, "id"))
+            {
+                status.clear();
+                approve::answer(node, &request)?;
+                asked.push(text(&request, "id").to_owned());
+            }
+        }
+        let members = Members::load(node)?;
+        let line = match members.others.iter().find(|peer| !is_set(peer, "online")) {
+            Some(peer) => {
+                format!("Waiting for {}: it must be reachable and have your code.", members.short(text(peer, "peerid")))
+            }
+            None => "Waiting for another member to create the wallet, or to add this node.".to_owned(),
+        };
+        status.show(&progress::newest_session(node)?.unwrap_or(line));
+        std::thread::sleep(POLL);
+    }
+}

@@ -1,0 +1,78 @@
+//! Choosing a signing policy from templates.
+
+use crate::cli::node::Node;
+use crate::cli::terminal::{ask, ask_or, choose, heading, say};
+use crate::cli::{CliError, policy_file};
+use crate::json::Value;
+
+const DAY_SECS: u32 = 86_400;
+
+#[derive(Clone, Copy)]
+enum Template {
+    AskAlways,
+    SmallPayments,
+    KnownRecipients,
+    File,
+    Unchanged,
+}
+
+/// Asks until a policy is set or the operator skips the step. `has_default` is true on regtest.
+pub fn choose_template(wallet: &Node<'_>, has_default: bool) -> Result<(), CliError> {
+    heading("Choose what this member signs");
+    let unchanged = if has_default {
+        "Keep regtest's policy, which signs everything."
+    } else {
+        "Decide later. Until then it signs nothing."
+    };
+    let templates = [
+        ("Ask me about every payment.", Template::AskAlways),
+        ("Sign small payments up to a daily limit, and ask me about the rest.", Template::SmallPayments),
+        ("Sign payments to addresses that I list, and ask me about the rest.", Template::KnownRecipients),
+        ("Read a policy from a file.", Template::File),
+        (unchanged, Template::Unchanged),
+    ];
+    loop {
+        let policy = match choose("Policy", &templates)? {
+            Template::AskAlways => Value::obj().with("rules", vec![rule("all", "ask")]),
+            Template::SmallPayments => asking_about_the_rest(small_payments()?),
+            Template::KnownRecipients => asking_about_the_rest(known_recipients()?),
+            Template::File => match policy_file::read(&super::backup::ask_path("Policy file")?.to_string_lossy()) {
+                Ok(policy) => policy,
+                Err(error) => {
+                    say(&format!("Error: {error}"));
+                    continue;
+                }
+            },
+            Template::Unchanged => return Ok(()),
+        };
+        if wallet.submit("setsigningpolicy", Value::arr([policy]))?.is_some() {
+            say("The policy is in force. getsigningpolicy shows it, and setsigningpolicy changes it.");
+            return Ok(());
+        }
+    }
+}
+
+fn rule(name: &str, action: &str) -> Value {
+    Value::obj().with("name", name).with("action", action)
+}
+
+fn asking_about_the_rest(first: Value) -> Value {
+    Value::obj().with("rules", vec![first, rule("rest", "ask")])
+}
+
+fn small_payments() -> Result<Value, CliError> {
+    let each = ask_or("Most BTC in one payment", "0.01")?;
+    let limit = Value::obj().with("amount", ask_or("Most BTC in a day", "0.1")?).with("seconds", DAY_SECS);
+    Ok(rule("small", "sign").with("max_amount", each).with("limit", limit))
+}
+
+fn known_recipients() -> Result<Value, CliError> {
+    let mut recipients = Vec::new();
+    loop {
+        match ask("Address or descriptor (Enter when all are listed)")? {
+            recipient if !recipient.is_empty() => recipients.push(recipient),
+            _ if recipients.is_empty() => say("List at least one."),
+            _ => return Ok(rule("known", "sign").with("recipients", recipients)),
+        }
+    }
+}

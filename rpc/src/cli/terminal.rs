@@ -1,0 +1,167 @@
+//! Questions, messages and a status line for the operator's terminal.
+
+use std::io::{BufRead as _, IsTerminal as _, Write as _};
+use std::process::Command;
+
+use tss_wallet::text::escape_controls;
+use zeroize::Zeroizing;
+
+use super::{CliError, print};
+
+/// A status line must not wrap, or it cannot be erased. Terminals are at least 80 columns wide.
+const STATUS_COLUMNS: usize = 78;
+const ERASE_LINE: &str = "\r\x1b[K";
+
+/// Prints one line. Control characters are escaped, because the text may quote other members.
+pub fn say(line: &str) {
+    print(&format!("{}\n", escape_controls(line)));
+}
+
+pub fn heading(title: &str) {
+    say("");
+    say(&format!("== {title}"));
+}
+
+/// The next line of standard input without its line ending, or `None` at the end of the input.
+fn read_line() -> Option<String> {
+    let mut line = String::new();
+    let read = std::io::stdin().lock().read_line(&mut line).ok()?;
+    line.truncate(line.trim_end_matches(['\n', '\r']).len());
+    (read > 0).then_some(line)
+}
+
+fn prompt(text: &str) -> Result<String, CliError> {
+    print(&escape_controls(text));
+    let _ = std::io::stdout().flush();
+    let line = read_line();
+    // Only a terminal echoes the Enter key.
+    if line.is_none() || !std::io::stdin().is_terminal() {
+        print("\n");
+    }
+    line.ok_or_else(|| CliError::other("The input ended before the question was answered. Run the command again."))
+}
+
+/// Asks for a line of text, which may be empty.
+pub fn ask(question: &str) -> Result<String, CliError> {
+    Ok(prompt(&format!("{question}: "))?.trim().to_owned())
+}
+
+/// Asks for a line of text. An empty answer chooses `default`.
+pub fn ask_or(question: &str, default: &str) -> Result<String, CliError> {
+    let answer = ask(&format!("{question} [{default}]"))?;
+    Ok(if answer.is_empty() { default.to_owned() } else { answer })
+}
+
+/// Asks for a passphrase, which is neither echoed nor trimmed.
+pub fn ask_secret(question: &str) -> Result<Zeroizing<String>, CliError> {
+    let _echo = NoEcho::start();
+    prompt(&format!("{question}: ")).map(Zeroizing::new)
+}
+
+/// Asks until the answer is yes or no. If `may_skip` is set, an empty answer gives `None`.
+fn yes_or_no(question: &str, may_skip: bool) -> Result<Option<bool>, CliError> {
+    let choices = if may_skip { "[y/n, Enter decides later]" } else { "[y/n]" };
+    loop {
+        match prompt(&format!("{question} {choices} "))?.trim().to_lowercase().as_str() {
+            "y" | "yes" => return Ok(Some(true)),
+            "n" | "no" => return Ok(Some(false)),
+            "" if may_skip => return Ok(None),
+            _ => say("Please answer y or n."),
+        }
+    }
+}
+
+pub fn confirm(question: &str) -> Result<bool, CliError> {
+    Ok(yes_or_no(question, false)? == Some(true))
+}
+
+pub fn confirm_or_skip(question: &str) -> Result<Option<bool>, CliError> {
+    yes_or_no(question, true)
+}
+
+/// Shows a numbered menu and returns the value of the chosen entry. The first entry is the default.
+pub fn choose<'a, T>(question: &str, entries: &'a [(impl AsRef<str>, T)]) -> Result<&'a T, CliError> {
+    for (index, (text, _)) in entries.iter().enumerate() {
+        say(&format!("  {}) {}", index + 1, text.as_ref()));
+    }
+    loop {
+        let number = ask_or(question, "1")?.parse::<usize>().ok();
+        match number.and_then(|number| entries.get(number.checked_sub(1)?)) {
+            Some((_, value)) => return Ok(value),
+            None => say(&format!("Please enter a number from 1 to {}.", entries.len())),
+        }
+    }
+}
+
+/// One line of standard input, prompted for and not echoed where that is a terminal.
+pub fn secret_line(prompt: &str) -> Option<String> {
+    let _echo = NoEcho::start();
+    if std::io::stdin().is_terminal() {
+        let _ = write!(std::io::stderr(), "{prompt}");
+    }
+    read_line()
+}
+
+/// Turns a terminal's echo off, and on again when dropped.
+pub struct NoEcho {
+    terminal: bool,
+}
+
+impl NoEcho {
+    pub fn start() -> NoEcho {
+        let terminal = std::io::stdin().is_terminal();
+        if terminal {
+            let _ = Command::new("stty").arg("-echo").status();
+        }
+        NoEcho { terminal }
+    }
+}
+
+impl Drop for NoEcho {
+    fn drop(&mut self) {
+        if self.terminal {
+            let _ = Command::new("stty").arg("echo").status();
+            print("\n");
+        }
+    }
+}
+
+/// Whether standard error is a terminal on which a line can be rewritten.
+pub fn has_status_line() -> bool {
+    std::io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
+}
+
+/// A line on standard error that is rewritten in place and erased when dropped. Without a terminal, each new text is
+/// printed on a line of its own.
+#[derive(Default)]
+pub struct StatusLine {
+    shown: String,
+}
+
+impl StatusLine {
+    pub fn show(&mut self, text: &str) {
+        if text == self.shown {
+            return;
+        }
+        text.clone_into(&mut self.shown);
+        let text = escape_controls(text);
+        let output = if has_status_line() {
+            format!("{ERASE_LINE}{}", text.chars().take(STATUS_COLUMNS).collect::<String>())
+        } else if text.is_empty() {
+            String::new()
+        } else {
+            format!("{text}\n")
+        };
+        let _ = std::io::stderr().write_all(output.as_bytes());
+    }
+
+    pub fn clear(&mut self) {
+        self.show("");
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}

@@ -1,0 +1,94 @@
+//! A program that runs on a pseudo-terminal, as it does for a person.
+
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::os::fd::FromRawFd as _;
+use std::process::{Child, Command};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use crate::wait::until;
+
+const DEADLINE: Duration = Duration::from_secs(90);
+const POLL: Duration = Duration::from_millis(20);
+
+pub struct Terminal {
+    process: Child,
+    keyboard: File,
+    screen: Arc<Mutex<Vec<u8>>>,
+    /// How much of the screen earlier calls to [`Terminal::expect`] have consumed.
+    seen: usize,
+}
+
+/// The master and slave ends of a new pseudo-terminal.
+fn open_pty() -> (File, File) {
+    let (mut master, mut slave) = (0, 0);
+    // SAFETY: openpty writes two new descriptors, which nothing else owns. It accepts null for its other arguments.
+    unsafe {
+        let opened = libc::openpty(&mut master, &mut slave, std::ptr::null_mut(), std::ptr::null(), std::ptr::null());
+        assert_eq!(opened, 0, "no pseudo-terminal: {}", std::io::Error::last_os_error());
+        for descriptor in [master, slave] {
+            libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC);
+        }
+        (File::from_raw_fd(master), File::from_raw_fd(slave))
+    }
+}
+
+impl Terminal {
+    pub fn start(mut command: Command) -> Self {
+        let (keyboard, slave) = open_pty();
+        let end = || slave.try_clone().expect("a descriptor");
+        command.env("TERM", "xterm").stdin(end()).stdout(end()).stderr(end());
+        let process = command.spawn().expect("the program starts");
+        let screen = Arc::new(Mutex::new(Vec::new()));
+        let (mut master, output) = (keyboard.try_clone().expect("a descriptor"), Arc::clone(&screen));
+        std::thread::spawn(move || {
+            let mut chunk = [0; 4096];
+            while let Ok(count @ 1..) = master.read(&mut chunk) {
+                output.lock().expect("no panic holds it").extend_from_slice(&chunk[..count]);
+            }
+        });
+        Self { process, keyboard, screen, seen: 0 }
+    }
+
+    /// Everything that was printed or echoed so far.
+    pub fn screen(&self) -> String {
+        String::from_utf8_lossy(&self.screen.lock().expect("no panic holds it")).into_owned()
+    }
+
+    /// Waits for a text, and returns the output from the previous expected text up to and including this one.
+    #[track_caller]
+    pub fn expect(&mut self, text: &str) -> String {
+        let started = Instant::now();
+        loop {
+            let screen = self.screen();
+            if let Some(position) = screen[self.seen..].find(text) {
+                let from = self.seen;
+                self.seen = from + position + text.len();
+                return screen[from..self.seen].to_owned();
+            }
+            assert!(started.elapsed() < DEADLINE, "never shown: {text}\n{screen}");
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Waits for a question and types a line. Returns the output before it, as [`Terminal::expect`] does.
+    #[track_caller]
+    pub fn answer(&mut self, question: &str, line: &str) -> String {
+        let shown = self.expect(question);
+        writeln!(self.keyboard, "{line}").expect("the terminal is open");
+        shown
+    }
+
+    /// Waits for the program to end, and returns its exit code.
+    pub fn exit_code(&mut self) -> Option<i32> {
+        until("the program ends", DEADLINE, || self.process.try_wait().expect("it is our child")).code()
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}

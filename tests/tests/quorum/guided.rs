@@ -1,0 +1,242 @@
+//! `keyless-cli -setup`, `-approve`, `-quorum` and `-progress`, driven through a terminal.
+
+use std::path::Path;
+use std::process::Command;
+
+use keyless_tests::daemon::{built, free_port};
+use keyless_tests::quorum::Discovery;
+use keyless_tests::terminal::Terminal;
+use keyless_tests::wait::until_true;
+use keyless_tests::{Daemon, Options, Quorum};
+use serde_json::json;
+
+use super::{DEADLINE, INSTANT_RELAY};
+
+const NAMES: [&str; 3] = ["alice", "bob", "carol"];
+const PASTE: &str = "Paste another member's setup code";
+const SAME_WALLET: &str = "Do they see the same wallet fingerprint?";
+/// As a Windows editor saves it. The chain has no blocks, so the test signs messages.
+const POLICY: &str = "\u{feff}{\r\n\"messages\": true, \"max_tip_age\": null,\r\n\"rules\": [{\"name\": \"all\", \"action\": \"ask\"}]\r\n}\r\n";
+const RECIPIENT: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+fn terminal(node: &Daemon, words: &[&str]) -> Terminal {
+    let mut command = Command::new(built("keyless-cli"));
+    command.arg(format!("-datadir={}", node.datadir().display())).args(words);
+    Terminal::start(command)
+}
+
+fn printed(node: &Daemon, words: &[&str]) -> String {
+    let output = node.cli(&built("keyless-cli"), words);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// A node of a custom signet that knows nothing of co-signers.
+fn new_node() -> Daemon {
+    let options = Options { chain: "signet", ..Options::keyless() };
+    Daemon::start_new(options.conf("signetchallenge=51").conf("cosignerdiscovery=static").conf("keypool=20"))
+}
+
+fn code_in(text: &str) -> String {
+    text.split_whitespace().find(|word| word.starts_with("keyless1")).unwrap().to_owned()
+}
+
+/// Starts `-setup` on a new node, and returns it at the exchange of codes with the node's code.
+fn introduce(node: &Daemon, goal: &str, name: &str) -> (Terminal, String) {
+    let mut setup = terminal(node, &["-setup"]);
+    setup.answer("Choice", goal);
+    setup.answer("Name that the others will see", name);
+    setup.answer("Address and port to listen on", &format!("127.0.0.1:{}", free_port()));
+    setup.answer("Behind NAT", "");
+    setup.expect("Exchange setup codes");
+    let shown = setup.expect("Compare fingerprints");
+    (setup, shown)
+}
+
+fn paste_codes<'a>(setup: &mut Terminal, codes: impl IntoIterator<Item = &'a String>) {
+    for code in codes {
+        setup.answer(PASTE, code);
+        setup.answer("Does its operator confirm this fingerprint?", "y");
+        setup.expect("Added.");
+    }
+    setup.answer(PASTE, "");
+}
+
+fn set_passphrase(setup: &mut Terminal, passphrase: &str) {
+    setup.answer("New passphrase", passphrase);
+    setup.answer("Repeat it", passphrase);
+}
+
+fn back_up(setup: &mut Terminal, folder: &Path) {
+    setup.answer("Folder or file", folder.to_str().unwrap());
+}
+
+fn completes(mut setup: Terminal) {
+    setup.expect("The backup is verified.");
+    assert_eq!(setup.expect("Set-up is complete.").matches("[x]").count(), 5, "{}", setup.screen());
+    assert_eq!(setup.exit_code(), Some(0));
+    assert!(!setup.screen().contains("secret of"), "a passphrase was echoed: {}", setup.screen());
+}
+
+/// `signer` signs a message with the approval of its own operator and of `helper`'s.
+fn signs_with_approvals(signer: &Daemon, helper: &Daemon) {
+    let address = signer.call("getnewaddress", json!(["", "legacy"]));
+    let mut signing = terminal(signer, &["signmessage", address.as_str().unwrap(), "hello"]);
+    for node in [signer, helper] {
+        until_true("the operator is asked", DEADLINE, || node.call("listpendingapprovals", json!([])) != json!([]));
+        let mut approve = terminal(node, &["-approve"]);
+        let request = approve.answer("Approve?", "y");
+        assert!(request.contains("asks to sign a message") && request.contains("\"hello\""), "{request}");
+        assert_eq!(approve.exit_code(), Some(0));
+    }
+    let shown = signing.expect("=\r\n");
+    let signature = shown.rsplit("\x1b[K").next().unwrap().trim();
+    assert_eq!(helper.call("verifymessage", json!([address, signature, "hello"])), json!(true));
+}
+
+#[test]
+fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
+    let backups = tempfile::tempdir().unwrap();
+    let policy = backups.path().join("policy.json");
+    std::fs::write(&policy, POLICY).unwrap();
+    let policy = policy.to_str().unwrap();
+    let mut nodes: Vec<Daemon> = NAMES.iter().map(|_| new_node()).collect();
+    let configuration = |node: &Daemon| std::fs::read(node.datadir().join("bitcoin.conf")).unwrap();
+    let configured: Vec<Vec<u8>> = nodes.iter().map(configuration).collect();
+    assert!(printed(&nodes[0], &["-quorum"]).trim_end().ends_with(" -setup"));
+
+    let goals = nodes.iter().zip(["1", "2", "2"]).zip(NAMES);
+    let (mut setups, shown): (Vec<Terminal>, Vec<String>) =
+        goals.map(|((node, goal), name)| introduce(node, goal, name)).unzip();
+    let codes: Vec<String> = shown.iter().map(|shown| code_in(shown)).collect();
+    setups[0].answer(PASTE, &codes[1][..codes[1].len() - 1]);
+    setups[0].expect("Error: ");
+    for (own, setup) in setups.iter_mut().enumerate() {
+        paste_codes(setup, codes.iter().filter(|code| **code != codes[own]));
+    }
+    setups[0].answer("Wallet name", "");
+    assert!(setups[0].answer("How many members must sign?", "").contains("1) 2 of 3"));
+    for setup in &mut setups {
+        let shown = setup.answer(SAME_WALLET, "y");
+        let fingerprint = nodes[0].call("getquoruminfo", json!([]))["fingerprint"].clone();
+        assert!(
+            shown.contains(fingerprint.as_str().unwrap()) && NAMES.iter().all(|name| shown.contains(name)),
+            "{shown}"
+        );
+    }
+    for setup in &mut setups[..2] {
+        setup.answer("Policy [1]", "4");
+        setup.answer("Policy file", policy);
+    }
+    setups[2].answer("Policy [1]", "2");
+    setups[2].answer("Most BTC in one payment", "0.02");
+    setups[2].answer("Most BTC in a day", "");
+    for (setup, name) in setups.iter_mut().zip(NAMES) {
+        set_passphrase(setup, &format!("secret of {name}"));
+    }
+    assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["rules"][0]["max_amount"], json!(0.02));
+
+    // Bob stops before his backup, and his node restarts. The checklist shows what is left, and -setup resumes there.
+    setups[1].expect("Folder or file");
+    drop(setups.remove(1));
+    nodes[1].restart();
+    let status = printed(&nodes[1], &["-quorum"]);
+    assert!(
+        status.contains("[x] The share has a passphrase") && status.contains("[ ] The backup is verified"),
+        "{status}"
+    );
+    setups.push(terminal(&nodes[1], &["-setup"]));
+    setups[2].answer("Passphrase (Enter leaves it locked)", "wrong");
+    setups[2].answer("Passphrase (Enter leaves it locked)", "secret of bob");
+    for mut setup in setups {
+        back_up(&mut setup, backups.path());
+        completes(setup);
+    }
+    until_true("all are ready", DEADLINE, || printed(&nodes[1], &["-quorum"]).contains("3 ready: it can sign"));
+    let status = printed(&nodes[1], &["-quorum"]);
+    assert!(!status.contains("Checklist") && !status.contains("12D3") && status.contains("carol ("), "{status}");
+    assert_eq!(nodes.iter().map(configuration).collect::<Vec<_>>(), configured);
+
+    // Carol's disk is lost. Her new machine runs one command, and each of the others gives one approval.
+    let keys = nodes[0].call("getquoruminfo", json!([]))["ecdsa"].clone();
+    nodes[2] = new_node();
+    let (mut setup, shown) = introduce(&nodes[2], "3", "carol");
+    let mut helpers: Vec<Terminal> =
+        nodes[..2].iter().map(|node| terminal(node, &["-approve", &code_in(&shown)])).collect();
+    let codes: Vec<String> =
+        helpers.iter_mut().map(|helper| code_in(&helper.expect("Waiting for the request"))).collect();
+    paste_codes(&mut setup, &codes);
+    setup.answer(SAME_WALLET, "y");
+    setup.expect("waiting for approval");
+    let fingerprint = nodes[2].call("getcosignerinfo", json!([]))["fingerprint"].clone();
+    for helper in &mut helpers {
+        let request = helper.answer("Approve?", "y");
+        let joins = format!("Joins:     carol, fingerprint {}", fingerprint.as_str().unwrap());
+        assert!(request.contains(&joins) && request.contains("Leaves:    carol"), "{request}");
+        assert_eq!(helper.exit_code(), Some(0));
+    }
+    setup.answer(SAME_WALLET, "y");
+    setup.answer("Policy [1]", "4");
+    setup.answer("Policy file", policy);
+    set_passphrase(&mut setup, "secret of the new carol");
+    back_up(&mut setup, backups.path());
+    assert!(!setup.screen().contains("Approve?"), "{}", setup.screen());
+    completes(setup);
+    assert_eq!(nodes[2].call("getquoruminfo", json!([]))["ecdsa"], keys);
+    assert!(printed(&nodes[0], &["-quorum"]).contains("[ ] The current share is backed up"));
+    signs_with_approvals(&nodes[2], &nodes[0]);
+
+    // Bob's machine is lost too, and he restores a backup.
+    let backup = backups.path().join("bob.bak");
+    nodes[1].call("backupwallet", json!([backup]));
+    nodes[1] = new_node();
+    let (mut setup, _) = introduce(&nodes[1], "4", "bob");
+    let code = |node: &Daemon| node.call("getcosignerinfo", json!([]))["setupcode"].as_str().unwrap().to_owned();
+    paste_codes(&mut setup, &[code(&nodes[0]), code(&nodes[2])]);
+    setup.answer("Backup file", backup.to_str().unwrap());
+    setup.answer("Its passphrase", "secret of bob");
+    setup.expect("Restart keylessd");
+    nodes[1].restart();
+    let mut setup = terminal(&nodes[1], &["-setup"]);
+    setup.answer("Passphrase (Enter leaves it locked)", "secret of bob");
+    back_up(&mut setup, backups.path());
+    completes(setup);
+    until_true("bob is back", DEADLINE, || printed(&nodes[0], &["-quorum"]).contains("3 ready: it can sign"));
+}
+
+#[test]
+fn a_waiting_payment_shows_progress_and_is_answered_in_plain_words() {
+    let quorum = Quorum::configured(2, 2, Discovery::Static).conf(INSTANT_RELAY).started();
+    quorum.create_wallet("w");
+    let (payer, approver) = (&quorum.members[0], &quorum.members[1]);
+    payer.call("generatetoaddress", json!([1, payer.call("getnewaddress", json!([]))]));
+    payer.call("generatetoaddress", json!([100, RECIPIENT]));
+    quorum.sync_blocks();
+
+    let file = approver.datadir().join("policy.json");
+    let set_policy = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let output = approver.cli(&built("keyless-cli"), ["setsigningpolicy", file.to_str().unwrap()]);
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(set_policy("{\n  \"rules\": [,]\n}").contains("line 2, column 13"));
+    assert!(set_policy("{\"rules\": [], \"rules\": []}").contains("rules"));
+    assert_eq!(set_policy(POLICY), "");
+    assert!(printed(approver, &["-approve"]).starts_with("No request is waiting"));
+
+    for (answer, code) in [("n", 4), ("y", 0)] {
+        let amount = if code == 0 { "1.25" } else { "2" };
+        let mut payment = terminal(payer, &["-named", "sendtoaddress", RECIPIENT, amount, "fee_rate=2"]);
+        payment.expect("waiting for approval");
+        let mut progress = terminal(payer, &["-progress"]);
+        progress.expect("waiting for approval");
+        let pending = approver.call("listpendingapprovals", json!([]));
+        let mut approve = terminal(approver, &["-approve", &pending[0]["id"].as_str().unwrap()[..6]]);
+        let request = approve.answer("Approve?", answer);
+        assert!(request.contains(&format!("Pays:      {amount} BTC to {RECIPIENT}")), "{request}");
+        assert!(request.contains("Fee:       0.00000"), "{request}");
+        assert_eq!((approve.exit_code(), payment.exit_code()), (Some(0), Some(code)), "{}", payment.screen());
+        progress.expect("Nothing is under way.");
+    }
+    assert_eq!(payer.call("getrawmempool", json!([])).as_array().unwrap().len(), 1);
+}
