@@ -7,7 +7,7 @@ mod notify;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bitcoin::{OutPoint, Transaction};
+use bitcoin::{Block, OutPoint, Transaction};
 use keyless_cosigner::env::Observer;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::WalletDb;
@@ -64,6 +64,16 @@ impl SharedLedger {
         if let Some(template) = self.notify_command.as_ref().filter(|_| !touched.is_empty()) {
             notify::run(template, &self.name, wallet, touched);
         }
+    }
+
+    /// Reports the changes that a rescan found in a block. As in Core, `-walletnotify` also runs for the block's
+    /// unchanged wallet transactions, so that an operator can replay missed notifications.
+    pub(crate) fn notify_rescanned(&self, wallet: &Wallet, block: &Block, mut touched: Touched) {
+        if self.notify_command.is_some() {
+            let txids = block.txdata.iter().map(Transaction::compute_txid);
+            touched.extend(txids.filter(|txid| wallet.ledger().get(txid).is_some()));
+        }
+        self.notify(wallet, &touched);
     }
 
     /// Syncs the database to disk if due. Labels of new addresses are written without a sync of their own.

@@ -27,7 +27,7 @@ impl Refusal {
     }
 
     /// The error as a plain call would print it.
-    pub fn outcome(&self) -> Outcome {
+    pub(super) fn outcome(&self) -> Outcome {
         error_outcome(&self.0)
     }
 }

@@ -1,6 +1,9 @@
 //! Loading wallets: their names, their cost, their options, and catching up with the chain.
 
+use std::time::Duration;
+
 use keyless_tests::quorum::Discovery;
+use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, RpcClient};
 use serde_json::{Value, json};
 
@@ -74,6 +77,18 @@ fn options_are_honoured_or_reported() {
     assert_eq!(wallet.call("getwalletinfo", json!([]))["keypoolsize"], 10_001);
     assert!(wallet.fail("keypoolrefill", json!([1_000_001])).message.contains("at most 1000000"));
     node.stop_saying("Warning: ");
+}
+
+#[test]
+fn a_rescan_repeats_the_notifications_of_known_transactions() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let node = Daemon::start_new(Options::keyless().conf(format!("walletnotify=echo %b >>{}", log.path().display())));
+    let wallet = create(&node, "w", false);
+    let block = mine(&node, 1, wallet.call("getnewaddress", json!([])));
+    let notified = || std::fs::read_to_string(log.path()).unwrap().matches(block.as_str().unwrap()).count();
+    until_true("the block is notified", Duration::from_secs(20), || notified() == 1);
+    wallet.call("rescanblockchain", json!([]));
+    until_true("it is notified again", Duration::from_secs(20), || notified() == 2);
 }
 
 #[test]

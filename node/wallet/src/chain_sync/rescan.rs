@@ -154,7 +154,7 @@ impl Rescanner {
                 };
                 let mut wallet = self.ledger.lock();
                 let found = wallet.rescan_block(&block, height, highest_time, self.chain.now());
-                self.ledger.notify(&wallet, &found.map_err(DatabaseError::from)?);
+                self.ledger.notify_rescanned(&wallet, &block, found.map_err(DatabaseError::from)?);
             }
             let done = u64::from(height - start + 1) * 1_000_000 / u64::from(last - start + 1);
             if let Some(scan) = self.running.lock().as_mut() {
