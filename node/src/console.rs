@@ -42,7 +42,7 @@ fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> 
     })
 }
 
-pub struct Backend(pub Gateway);
+pub struct Backend(pub Gateway, pub cosigners::Names);
 
 #[async_trait]
 impl Node for Backend {
@@ -70,5 +70,9 @@ impl Node for Backend {
 
     fn fingerprint(&self, peer_id: &str) -> Option<String> {
         cosigners::public_key_of(&peer_id.parse().ok()?).map(cosigners::fingerprint)
+    }
+
+    fn name(&self, peer_id: &str) -> Option<String> {
+        self.1.label(&peer_id.parse().ok()?)
     }
 }

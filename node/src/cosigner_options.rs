@@ -2,7 +2,10 @@
 //! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-approvalwebhook`, `-experimental`.
 //!
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
-//! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened.
+//! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened until `setupcosigner`.
+
+mod config_lines;
+mod members;
 
 use std::time::Duration;
 
@@ -12,14 +15,12 @@ use keyless_cosigner::embedded::MAX_MEMBERS;
 use keyless_cosigner::timeouts::DEFAULT_SIGNING_TIMEOUT;
 use keyless_cosigner::wire::version::{CAPABILITIES, OLDEST_PROTOCOL};
 use keyless_kernel::Args;
-use keyless_p2p::cosigners::address::{default_port, is_loopback, parse_listen};
-use keyless_p2p::cosigners::{
-    self, Discovery, Hello, Identity, Member, Multiaddr, PeerId, Privacy, parse_members_with_port,
-};
+use keyless_p2p::cosigners::address::{default_port, parse_listen};
+use keyless_p2p::cosigners::{self, Discovery, Hello, Identity, Member, Multiaddr, PeerId, SetupCode};
 use keyless_wallet::node_files::NodeFiles;
+use keyless_wallet::{PortOptions, SetupOptions};
 
 use crate::alerts::webhook::Target;
-use crate::kernel_view::{COSIGNER_SETTING, is_of_peer, settings_list};
 use crate::p2p_options::OptionError;
 use crate::proxy_options;
 
@@ -40,9 +41,7 @@ pub struct DevQuorum {
 #[derive(Debug, Clone)]
 pub struct CosignerOptions {
     pub identity: Identity,
-    /// `None`: no libp2p socket.
-    pub network: Option<cosigners::Config>,
-    pub network_options: cosigners::Options,
+    pub setup: SetupOptions,
     pub threshold: Option<u8>,
     pub dev_quorum: Option<DevQuorum>,
     pub signing_timeout: Duration,
@@ -61,20 +60,16 @@ pub struct CosignerOptions {
 impl CosignerOptions {
     /// Applies the Bitcoin network's privacy options to the co-signer network.
     pub fn follow_privacy_options(&mut self, args: &Args, bitcoin: &keyless_p2p::bitcoin::Config) {
-        let Some(network) = &mut self.network else { return };
-        let privacy = proxy_options::cosigner_privacy(args, bitcoin);
-        if args.get("-cosignerdiscovery").is_none() {
-            network.discovery.mdns = mdns_by_default(&privacy, &network.listen);
-        }
-        self.network_options.privacy = privacy;
+        let Some(port) = &mut self.setup.port else { return };
+        port.options.privacy = proxy_options::cosigner_privacy(args, bitcoin);
         let key_file = args.datadir_net().join(ONION_KEY_FILE);
-        self.network_options.onion_service = proxy_options::cosigner_onion(args, key_file, default_port(args.chain()));
+        port.options.onion_service = proxy_options::cosigner_onion(args, key_file, default_port(args.chain()));
     }
-}
 
-/// mDNS announces the node to its whole network. An operator who hides the node or keeps it local does not expect that.
-fn mdns_by_default(privacy: &Privacy, listen: &[Multiaddr]) -> bool {
-    !privacy.hides_addresses() && !listen.iter().all(is_loopback)
+    /// How to open the co-signer port, if it is to be open from the start.
+    pub fn port_at_start(&self) -> Option<&PortOptions> {
+        self.setup.port.as_ref().filter(|port| !port.config.listen.is_empty())
+    }
 }
 
 /// Loads the identity, or makes it.
@@ -85,9 +80,13 @@ pub fn identity(args: &Args) -> Result<Identity, OptionError> {
 
 /// Reads all options of co-signing. Starts no thread and opens no socket, so it may run before the daemon forks.
 pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOptions, OptionError> {
+    if !args.get_bool("-disablewallet", false) {
+        config_lines::check(args)?;
+    }
     let identity = identity(args)?;
-    let members = members(args, &identity)?;
-    let binds = args.get_all("-cosignerbind");
+    let mut setup = members::read(args, &identity.peer_id())?;
+    let members: Vec<Member> = setup.listed.iter().map(SetupCode::member).collect();
+    let binds = members::binds(args);
     let networked = !members.is_empty() || !binds.is_empty();
     let dev_quorum = dev_quorum(args, networked)?;
     let threshold = threshold(args, networked.then_some(members.len()))?;
@@ -100,18 +99,19 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
     };
     let mut network_options = cosigners::Options::default();
     network_options.capabilities = CAPABILITIES;
+    network_options.names = setup.names.clone();
     let discovery = args.get("-cosignerdiscovery").map_or(Ok(Discovery::default()), |text| text.parse());
     let discovery = discovery.map_err(|error: cosigners::config::DiscoveryError| OptionError(error.to_string()))?;
-    let network = if networked {
-        let listen = listen(args, &binds, &identity.peer_id())?;
-        Some(cosigners::Config { identity: identity.clone(), listen, members, discovery, hello, height })
-    } else {
-        None
-    };
+    let listen = if networked { listen(args, &binds, &identity.peer_id())? } else { Vec::new() };
+    let only_embedded = dev_quorum.is_some() && args.is_set("-devquorum");
+    setup.port = (!only_embedded).then(|| PortOptions {
+        config: cosigners::Config { identity: identity.clone(), listen, members, discovery, hello, height },
+        options: network_options,
+        default_discovery: args.get("-cosignerdiscovery").is_none(),
+    });
     Ok(CosignerOptions {
         identity,
-        network,
-        network_options,
+        setup,
         threshold,
         dev_quorum,
         signing_timeout: signing_timeout(args)?,
@@ -121,24 +121,6 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
         approval_webhook: approval_webhook(args)?,
         experimental_tss: args.get_all("-experimental").iter().any(|name| name == "tss"),
     })
-}
-
-/// Those of the command line and the configuration, and those that `addcosigner` has added since: a peer that both name has
-/// the address of the former.
-fn members(args: &Args, identity: &Identity) -> Result<Vec<Member>, OptionError> {
-    let (own, port) = (identity.peer_id(), Some(default_port(args.chain())));
-    let failed = |error: cosigners::config::MemberError| OptionError(error.to_string());
-    let (mut named, added) = (args.get_all("-cosigner"), settings_list(args, COSIGNER_SETTING));
-    for value in &added {
-        // Core's options hold those of settings.json, too.
-        if let Some(position) = named.iter().position(|named| named == value) {
-            named.remove(position);
-        }
-    }
-    let configured = parse_members_with_port(&named, &own, port).map_err(failed)?;
-    let is_named = |value: &String| configured.iter().any(|member| is_of_peer(value, &member.peer.to_string()));
-    let both: Vec<String> = added.into_iter().filter(|value| !is_named(value)).chain(named).collect();
-    parse_members_with_port(&both, &own, port).map_err(failed)
 }
 
 /// Accepts only what a TCP listener can bind, so that the error comes before the daemon forks.
@@ -168,7 +150,8 @@ fn dev_quorum(args: &Args, networked: bool) -> Result<Option<DevQuorum>, OptionE
         return Err(OptionError(text.to_owned()));
     }
     if networked {
-        let text = "-devquorum cannot be combined with -cosigner or -cosignerbind: a wallet has one quorum.";
+        let text = "-devquorum cannot be combined with -cosigner or -cosignerbind: a wallet has one quorum. setupcosigner and \
+                    addcosigner save those options in settings.json.";
         return Err(OptionError(text.to_owned()));
     }
     parse_dev_quorum(&text).map(Some)
@@ -254,12 +237,12 @@ mod tests {
     fn mdns_is_off_by_default_behind_a_proxy_and_on_loopback() {
         let listen = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<Multiaddr>>();
         let (open, local) = ("/ip4/0.0.0.0/tcp/1", "/ip4/127.0.0.1/tcp/1");
-        let mut privacy = Privacy::default();
-        assert!(mdns_by_default(&privacy, &listen(&[local, open])));
-        assert!(!mdns_by_default(&privacy, &listen(&[local, "/ip6/::1/tcp/1"])));
+        let mut privacy = cosigners::Privacy::default();
+        assert!(privacy.mdns_by_default(&listen(&[local, open])));
+        assert!(!privacy.mdns_by_default(&listen(&[local, "/ip6/::1/tcp/1"])));
         privacy.proxies.ipv4 =
             Some(keyless_p2p::bitcoin::config::Proxy { address: "127.0.0.1:9050".to_owned(), randomize: true });
-        assert!(!mdns_by_default(&privacy, &listen(&[open])));
+        assert!(!privacy.mdns_by_default(&listen(&[open])));
     }
 
     #[test]

@@ -13,6 +13,8 @@ use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, Tran
 use keyless_cosigner::env::chain::Chain;
 use keyless_kernel::mempool::{Acceptance, RejectKind};
 use keyless_kernel::{Args, Kernel, KernelError, MempoolAncestry, RpcCall};
+use keyless_p2p::cosigners::SetupCode;
+use keyless_p2p::cosigners::address::Parts;
 use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
 };
@@ -281,6 +283,17 @@ impl ChainView for KernelView {
         }
         Ok(())
     }
+
+    fn save_setting(&self, option: &str, value: &str) -> bool {
+        let _alone = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.args.setting(option);
+        let saved = self.write_setting(option, &Value::from(value));
+        if !saved {
+            // Core keeps the value in memory, and would write it along with the next change.
+            let _ = self.args.write_setting(option, before.as_deref().unwrap_or("null"));
+        }
+        saved
+    }
 }
 
 impl KernelView {
@@ -289,7 +302,11 @@ impl KernelView {
     }
 
     fn write_list(&self, setting: &str, values: Vec<String>) -> bool {
-        let written = self.args.write_setting(setting, &Value::from(values).to_string());
+        self.write_setting(setting, &Value::from(values))
+    }
+
+    fn write_setting(&self, setting: &str, value: &Value) -> bool {
+        let written = self.args.write_setting(setting, &value.to_string());
         // Whoever was taken off the list must not be on it after a power failure.
         let file =
             self.args.datadir_net().join(self.args.get("-settings").unwrap_or_else(|| "settings.json".to_owned()));
@@ -313,7 +330,7 @@ pub fn settings_list(args: &Args, setting: &str) -> Vec<String> {
 
 /// Whether a `-cosigner` value names a peer.
 pub fn is_of_peer(value: &str, peer: &str) -> bool {
-    keyless_p2p::cosigners::address::Parts::of(value).peer == peer
+    value.parse::<SetupCode>().map_or_else(|_| Parts::of(value).peer == peer, |code| code.peer().to_string() == peer)
 }
 
 #[cfg(test)]

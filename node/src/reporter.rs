@@ -7,6 +7,7 @@ use bitcoin::Txid;
 use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::schema::approval::Approval;
+use keyless_p2p::cosigners::Names;
 use keyless_wallet::pending_approval;
 use tss_wallet::MemberId;
 
@@ -16,6 +17,7 @@ use crate::metrics::metrics;
 pub struct Reporter {
     pub alerts: Alerts,
     pub feed: Arc<Feed>,
+    pub names: Names,
 }
 
 impl Observer for Reporter {
@@ -36,7 +38,14 @@ impl Observer for Reporter {
     }
 
     fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
-        self.alerts.tell(wallet, || Some(pending_approval(member, id, approval)));
+        self.alerts.tell(wallet, || {
+            let mut row = pending_approval(member, id, approval);
+            // A message to be signed stays exactly as it is.
+            if row.signer.is_none() {
+                row.text = row.text.map(|text| self.names.describe(&text));
+            }
+            Some(row)
+        });
         self.feed.approval_requested();
     }
 

@@ -8,7 +8,6 @@ use std::str::FromStr;
 use bitcoin::{Amount, Denomination, Network};
 use keyless_cosigner::embedded::Devquorum;
 use keyless_kernel::Args;
-use keyless_p2p::cosigners::public_key_of;
 use keyless_rpc::wallet::backend::PsbtVersion;
 use keyless_wallet::WalletOptions;
 use keyless_wallet::node_files::NodeFiles;
@@ -122,7 +121,8 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         max_aps_fee,
         identity: cosigning.identity.clone(),
         cosigners: cosigners(cosigning),
-        networked: cosigning.network.is_some(),
+        networked: cosigning.port_at_start().is_some(),
+        setup: cosigning.setup.clone(),
         threshold: cosigning.threshold,
         devquorum: cosigning
             .dev_quorum
@@ -187,8 +187,7 @@ fn chain_limits(args: &Args) -> ChainLimits {
 }
 
 fn cosigners(cosigning: &CosignerOptions) -> Vec<MemberId> {
-    let members = cosigning.network.iter().flat_map(|network| &network.members);
-    members.filter_map(|member| public_key_of(&member.peer).map(MemberId)).collect()
+    cosigning.setup.listed.iter().map(|entry| MemberId(entry.public_key())).collect()
 }
 
 fn wallets_dir(args: &Args) -> Result<(PathBuf, Option<PathBuf>), String> {

@@ -15,8 +15,9 @@
 //! - [`identity`]: the identity file, PeerId from and to public key, fingerprint
 //! - [`config`]: [`Config`], [`Hello`], [`Discovery`], `-cosigner=` parsing
 //! - [`address`]: the notations of an address; [`options`]: proxies, permitted networks, the onion service
+//! - [`name`], [`names`], [`setup_code`]: a valid name, the names that a node knows, the code that members exchange
 //! - `transport`, `dial_policy`, `relay`, `onion`: sockets, how each address is dialed, circuits through members, Tor
-//! - `peer`, `streams`: the connections and dials of one member, a stream on a chosen connection
+//! - `peer`, `wrong_addresses`, `streams`: the connections and dials of one member, a stream on a chosen connection
 //! - [`carrier`]: the trait [`Carrier`] with events, statuses and errors that both twins share
 //! - [`network`]: [`start`] and the handle [`Network`] (libp2p)
 //! - [`memory`]: [`memory::Hub`], the in-memory twin for `-devquorum` and tests
@@ -36,8 +37,11 @@ pub mod identity;
 pub mod limits;
 pub mod link_status;
 pub mod memory;
+pub mod name;
+pub mod names;
 pub mod network;
 pub mod options;
+pub mod setup_code;
 
 mod book;
 mod dial_policy;
@@ -62,6 +66,7 @@ mod swarm;
 mod transmitter;
 mod transport;
 mod wire;
+mod wrong_addresses;
 
 pub use carrier::{Carrier, DownReason, Event, PeerStatus, SendError};
 pub use config::{Config, Discovery, Hello, Member, MemberError, parse_members, parse_members_with_port};
@@ -69,5 +74,8 @@ pub use events::Events;
 pub use identity::{Identity, IdentityError, fingerprint, peer_id_of, public_key_of};
 pub use libp2p::{Multiaddr, PeerId};
 pub use link_status::{Capabilities, FrameGroup, LinkStatus, RemoteLink, Route};
+pub use name::{Name, NameError};
+pub use names::{Lookup, Names};
 pub use network::{MemberChangeError, Network, RefusedPeer, StartError, start, start_with};
 pub use options::{OnionService, Options, Privacy};
+pub use setup_code::{ChainId, EntryError, SetupCode, SetupCodeError};

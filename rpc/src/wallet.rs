@@ -22,6 +22,7 @@
 //! | `descriptors`, `importing` | descriptors, public ones taken in, and what would touch private keys |
 //! | `locking` | passphrases of the share, copies of the wallet |
 //! | `quorum` | co-signers, quorum, sessions |
+//! | `prose` | members' names in errors and other sentences |
 //! | `lifecycle` | shares dealt again, repaired; members suspended |
 //! | `unavailable` | what this version does not do, said plainly |
 //! | `select`, `params` | which wallet; checks of arguments |
@@ -48,6 +49,7 @@ mod options;
 mod oversight;
 mod params;
 mod policy;
+mod prose;
 mod pruned;
 mod psbt;
 mod quorum;
@@ -68,4 +70,5 @@ mod twin;
 
 pub use oversight::announced;
 pub use policy::policy_text;
+pub(crate) use prose::with_names;
 pub use table::METHODS;

@@ -5,6 +5,8 @@
 mod console;
 #[path = "quorum/kills.rs"]
 mod kills;
+#[path = "quorum/names.rs"]
+mod names;
 #[path = "quorum/operator.rs"]
 mod operator;
 #[path = "quorum/peer_text.rs"]

@@ -26,6 +26,11 @@ pub trait Node: Send + Sync + 'static {
 
     /// The fingerprint of a peer ID, or `None` if the text is not a peer ID.
     fn fingerprint(&self, peer_id: &str) -> Option<String>;
+
+    /// The name of a member, if it has one.
+    fn name(&self, _peer_id: &str) -> Option<String> {
+        None
+    }
 }
 
 /// A failed call, with its RPC error code.

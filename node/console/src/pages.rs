@@ -65,6 +65,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/share/unlock", post(share::unlock))
         .route("/share/lock", post(share::lock))
         .route("/setup", get(setup::show))
+        .route("/setup/name", post(setup::name))
         .route("/setup/add", post(setup::add))
         .route("/setup/remove", post(setup::remove))
         .route("/setup/create", post(setup::create))

@@ -56,6 +56,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         identity,
         cosigners: Vec::new(),
         networked: false,
+        setup: keyless_wallet::SetupOptions::new(bitcoin::Network::Regtest.into()),
         threshold: None,
         devquorum: None,
         signing_timeout: Duration::from_secs(10),

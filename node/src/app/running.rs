@@ -138,7 +138,11 @@ impl Node {
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
             let options = wallet_options::read(args, &cosigning).map_err(&print)?;
-            let reporter = Reporter { alerts: self.alerts.clone(), feed: self.events.feed.clone() };
+            let reporter = Reporter {
+                alerts: self.alerts.clone(),
+                feed: self.events.feed.clone(),
+                names: cosigning.setup.names.clone(),
+            };
             let env = Environment::threaded(runtime.handle().clone(), Arc::new(reporter));
             let view = Arc::new(KernelView::new(self.kernel.clone(), *args));
             let manager = WalletManager::new(options, view, env);
@@ -147,7 +151,7 @@ impl Node {
         if args.get_bool("-server", false) {
             self.server = Some(self.start_server(args, runtime, rpc).map_err(&print)?);
         }
-        self.start_console(args).map_err(&print)?;
+        self.start_console(args, cosigning.setup.names.clone()).map_err(&print)?;
         // The kernel prints its own errors.
         if let Err(error) = self.kernel.load() {
             self.interrupted = error == InitError::Interrupted;
@@ -185,10 +189,10 @@ impl Node {
         }
     }
 
-    fn start_console(&mut self, args: &Args) -> Result<(), String> {
+    fn start_console(&mut self, args: &Args, names: cosigners::Names) -> Result<(), String> {
         let Some(config) = console::config(args).map_err(|error| error.0)? else { return Ok(()) };
         let (threads, server) = self.server.as_ref().ok_or("-ui needs the RPC server. Remove -server=0.")?;
-        let backend = Arc::new(console::Backend(server.gateway()));
+        let backend = Arc::new(console::Backend(server.gateway(), names));
         let started = threads.block_on(Console::start(config, backend, self.events.feed.clone()));
         let console = started.map_err(|error| error.to_string())?;
         self.console_links.get_or_init(|| console.links());
@@ -231,17 +235,10 @@ impl Node {
     fn start_wallets(&self, args: &Args, runtime: &Runtime, cosigning: CosignerOptions) -> Result<(), String> {
         let Some(wallets) = &self.wallets else { return Ok(()) };
         self.kernel.init_message("Loading wallet…");
-        let carrier = match cosigning.network {
-            None => None,
-            Some(mut config) => {
-                config.height = self.kernel.tip().map_or(UNKNOWN_HEIGHT, |tip| tip.height);
-                Some(
-                    runtime
-                        .block_on(cosigners::start_with(config, cosigning.network_options))
-                        .map_err(|error| error.to_string())?,
-                )
-            }
-        };
+        let height = self.kernel.tip().map_or(UNKNOWN_HEIGHT, |tip| tip.height);
+        let opened =
+            cosigning.port_at_start().map(|port| runtime.block_on(port.open(port.config.listen.clone(), height)));
+        let carrier = opened.transpose().map_err(|error| error.to_string())?;
         let feed = runtime.block_on(wallets.start(carrier)).map_err(|error| error.to_string())?;
         wallets.startup_warnings().iter().for_each(|warning| args.init_warning(warning));
         let warnings = wallets.warnings().join("\n");

@@ -95,4 +95,9 @@ pub trait ChainView: Chain {
     /// Replaces all `-cosigner` entries for a peer in settings.json; `None` removes them. The error tells the operator
     /// what will happen at the next start.
     fn set_cosigner(&self, peer: &str, cosigner: Option<&str>) -> Result<(), &'static str>;
+
+    /// Saves the value of an option in settings.json. Returns false on failure.
+    fn save_setting(&self, _option: &str, _value: &str) -> bool {
+        false
+    }
 }

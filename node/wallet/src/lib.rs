@@ -69,7 +69,7 @@ pub use feed::{ChainFeed, FeedEvent};
 pub use imports::record::DescriptorRecord;
 pub use loaded_wallet::LoadedWallet;
 pub use manager::{StartError, WalletManager};
-pub use options::WalletOptions;
+pub use options::{PortOptions, SetupOptions, WalletOptions};
 pub use quorum::{Keys, Quorum};
 pub use rpc::views::pending_approval;
 pub use status::{Snapshot, WalletSnapshot};

@@ -18,6 +18,7 @@ pub(crate) mod migrate;
 pub(crate) mod registry;
 pub(crate) mod repair;
 pub(crate) mod restore;
+pub(crate) mod setup;
 pub(crate) mod startup_list;
 pub(crate) mod verify;
 
@@ -29,6 +30,7 @@ use keyless_cosigner::env::{Environment, Task};
 use keyless_cosigner::protocol::{gossip, keygen};
 use keyless_cosigner::share::{directory, joins};
 use keyless_p2p::cosigners::{self, Carrier};
+use keyless_rpc::wallet::backend::SetupRequest;
 use parking_lot::Mutex;
 use tss_wallet::wallet::Wallet;
 
@@ -46,6 +48,7 @@ use crate::manager::migrate::Migrator;
 use crate::manager::registry::Registry;
 use crate::manager::repair::ShareRepair;
 use crate::manager::restore::Restorer;
+use crate::manager::setup::{Setup, SetupError};
 use crate::manager::startup_list::StartupList;
 use crate::manager::verify::BackupVerifier;
 use crate::options::WalletOptions;
@@ -129,6 +132,9 @@ impl WalletManager {
         self: &Arc<Self>,
         network: Option<(cosigners::Network, cosigners::Events)>,
     ) -> Result<ChainFeed, StartError> {
+        if let Some((network, _)) = &network {
+            self.allowlist().add_further_addresses(network).await;
+        }
         let carrier = network.map(|(network, events)| {
             let carrier: Arc<dyn Carrier> = Arc::new(network.clone());
             self.member.set_network(network);
@@ -144,13 +150,8 @@ impl WalletManager {
     ) -> Result<ChainFeed, StartError> {
         let directories = directories(self.node.options.wallets_dir());
         self.remove_unfinished(&directories).await;
-        let is_share = |name: &String| {
-            let dir = self.node.options.wallet_dir(name);
-            keygen::is_safe_name(name) && !archive::is_self_contained(&dir) && directory::is_ours(&dir)
-        };
-        let shares: Vec<String> = directories.into_iter().filter(is_share).collect();
         if let Some((carrier, events)) = carrier {
-            self.member.join_network(Arc::downgrade(self) as _, carrier, events, &shares).await;
+            self.join_network(carrier, events, directories).await;
         }
         self.startup.hide_from_bitcoind(&self.node.options);
         for name in &self.node.options.load {
@@ -183,6 +184,28 @@ impl WalletManager {
 
         *self.event_task.lock() = Some(task);
         Ok(self.node.feed.clone())
+    }
+
+    /// Starts this node's co-signer with the shares that are among these wallet directories.
+    async fn join_network(&self, carrier: Arc<dyn Carrier>, events: cosigners::Events, mut directories: Vec<String>) {
+        directories.retain(|name| {
+            let dir = self.node.options.wallet_dir(name);
+            let is_share = keygen::is_safe_name(name) && !archive::is_self_contained(&dir) && directory::is_ours(&dir);
+            is_share && self.registry.get(name).is_none() && !self.registry.is_reserved(name)
+        });
+        self.member.join_network(Weak::clone(&self.this) as _, carrier, events, &directories).await;
+    }
+
+    /// `setupcosigner`.
+    pub(crate) async fn set_up_member(&self, request: &SetupRequest) -> Result<(), SetupError> {
+        let _changing = self.member.lock_changes().await;
+        if let Some((network, events)) = self.setup().apply(request).await? {
+            self.member.set_network(network.clone());
+            self.join_network(Arc::new(network), events, directories(self.node.options.wallets_dir())).await;
+            self.schedule_first_loads();
+            self.setup().wait_for_onion_address().await;
+        }
+        Ok(())
     }
 
     /// Schedules the first load of wallets that had just been created or joined when the previous process exited.
@@ -353,6 +376,10 @@ impl WalletManager {
 
     pub(crate) fn backup_verifier(&self) -> BackupVerifier<'_> {
         BackupVerifier { options: &self.node.options, chain: self.node.chain.as_ref(), member: &self.member }
+    }
+
+    pub(crate) fn setup(&self) -> Setup<'_> {
+        Setup { options: &self.node.options, chain: self.node.chain.as_ref(), member: &self.member }
     }
 
     pub(crate) fn allowlist(&self) -> Allowlist<'_> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::embedded::Devquorum;
-use keyless_p2p::cosigners::Identity;
+use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCode};
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -60,6 +60,7 @@ pub struct WalletOptions {
     pub cosigners: Vec<MemberId>,
     /// A network of co-signers is configured.
     pub networked: bool,
+    pub setup: SetupOptions,
     pub threshold: Option<u8>,
     pub devquorum: Option<Devquorum>,
     pub signing_timeout: Duration,
@@ -73,6 +74,54 @@ pub struct WalletOptions {
 
     /// Warnings about these options, which Core reports only when it opens a wallet, and each time it does.
     pub warnings: Vec<String>,
+}
+
+/// What setup codes and `setupcosigner` need.
+#[derive(Debug, Clone)]
+pub struct SetupOptions {
+    pub chain: ChainId,
+    /// The names of this node and its co-signers. They change while the node runs.
+    pub names: Names,
+    /// The command line or the configuration file sets `-cosignername`.
+    pub name_is_fixed: bool,
+    /// Where the others reach this node, if that is not where it listens.
+    pub address: Option<Multiaddr>,
+    /// The allow-list at the start, with all addresses.
+    pub listed: Vec<SetupCode>,
+    /// `None` if the port cannot be opened, as with an explicit `-devquorum`.
+    pub port: Option<PortOptions>,
+}
+
+impl SetupOptions {
+    /// A node without names, whose port stays as it is.
+    pub fn new(chain: ChainId) -> Self {
+        Self { chain, names: Names::default(), name_is_fixed: false, address: None, listed: Vec::new(), port: None }
+    }
+}
+
+/// How the co-signer network starts, at startup or later.
+#[derive(Debug, Clone)]
+pub struct PortOptions {
+    /// Has no listener if the port is closed at startup.
+    pub config: cosigners::Config,
+    pub options: cosigners::Options,
+    /// `-cosignerdiscovery` is not set.
+    pub default_discovery: bool,
+}
+
+impl PortOptions {
+    /// Opens the port and starts the network.
+    pub async fn open(
+        &self,
+        listen: Vec<Multiaddr>,
+        height: u32,
+    ) -> Result<(cosigners::Network, cosigners::Events), cosigners::StartError> {
+        let mut config = cosigners::Config { listen, height, ..self.config.clone() };
+        if self.default_discovery {
+            config.discovery.mdns = self.options.privacy.mdns_by_default(&config.listen);
+        }
+        cosigners::start_with(config, self.options.clone()).await
+    }
 }
 
 impl WalletOptions {

@@ -176,7 +176,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Removes what surrounds a value that was copied from JSON output, a web page or a chat.
-fn trim_pasted(text: &str) -> &str {
+pub(crate) fn trim_pasted(text: &str) -> &str {
     const QUOTES: [char; 6] = ['"', '\'', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}'];
     const INVISIBLE: [char; 2] = ['\u{200b}', '\u{feff}'];
     text.trim_matches(|c: char| c.is_whitespace() || c == ',' || QUOTES.contains(&c) || INVISIBLE.contains(&c))
@@ -280,7 +280,8 @@ pub(crate) fn from_socket(socket: SocketAddr) -> Multiaddr {
     Multiaddr::from(socket.ip()).with(Protocol::Tcp(socket.port()))
 }
 
-pub(crate) fn to_socket(address: &Multiaddr) -> Option<SocketAddr> {
+/// The IP address and port, if the address consists of these.
+pub fn to_socket(address: &Multiaddr) -> Option<SocketAddr> {
     match Endpoint::of(address)? {
         Endpoint { host: Host::Ip(ip), port } => Some(SocketAddr::new(ip, port)),
         _ => None,
@@ -304,7 +305,8 @@ pub fn is_loopback(address: &Multiaddr) -> bool {
     }
 }
 
-pub(crate) fn is_onion(address: &Multiaddr) -> bool {
+/// Whether the address is that of an onion service.
+pub fn is_onion(address: &Multiaddr) -> bool {
     matches!(Endpoint::of(address), Some(Endpoint { host: Host::Onion(_), .. }))
 }
 

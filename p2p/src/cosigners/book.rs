@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::address::{is_onion, without_peer};
+use super::address::{is_loopback, is_onion, without_peer};
 use super::config::is_dialable;
 use super::dial_policy::Trust;
 use super::limits::{MAX_ADDRESSES_PER_PEER, MAX_STRANGER_ADDRESSES};
@@ -84,9 +84,10 @@ impl Book {
     }
 
     /// Replaces the operator's addresses.
-    pub(crate) fn set_static(&mut self, peer: PeerId, address: Option<Multiaddr>) {
+    pub(crate) fn set_static(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
         self.entries.entry(peer).or_default().retain(|(source, _)| *source != Source::Static);
-        if let Some(address) = address {
+        // Reversed, because the newest is listed first.
+        for address in addresses.into_iter().rev() {
             self.add(peer, Source::Static, address);
         }
     }
@@ -99,9 +100,12 @@ impl Book {
     pub(crate) fn trust(&self, peer: &PeerId) -> Trust {
         let known = self.entries.get(peer).map(Vec::as_slice).unwrap_or_default();
         let local = known.iter().filter(|(source, _)| matches!(source, Source::Static | Source::Mdns));
+        // A setup code lists loopback beside whatever else the member has.
+        let given = known.iter().filter(|(source, address)| *source == Source::Static && !is_loopback(address));
+        let mut given = given.map(|(_, address)| address).peekable();
         Trust {
             local: local.map(|(_, address)| address.clone()).collect(),
-            onion_only: known.iter().any(|(source, address)| *source == Source::Static && is_onion(address)),
+            onion_only: given.peek().is_some() && given.all(is_onion),
         }
     }
 
@@ -129,7 +133,7 @@ mod tests {
     fn worse_sources_never_push_out_better_ones() {
         let peer = PeerId::random();
         let mut book = Book::default();
-        book.set_static(peer, Some(address(1)));
+        book.set_static(peer, vec![address(1)]);
         for port in 2..=MAX_ADDRESSES_PER_PEER {
             assert!(book.add(peer, Source::Member, address(port)));
         }
@@ -140,6 +144,19 @@ mod tests {
         assert_eq!(known[0], address(1));
         assert_eq!(known[1], address(901));
         assert!(!known.contains(&address(2)), "the oldest of the same source went");
+    }
+
+    #[test]
+    fn a_member_is_onion_only_unless_the_operator_gave_another_remote_address() {
+        let parse = |text: &str| text.parse::<Multiaddr>().unwrap();
+        let onion = parse("/onion3/pg6mmjiyjmcrsslvykfwnntlaru7p5svn6y2ymmju6nubxndf4pscryd:1");
+        let (peer, local, mut book) = (PeerId::random(), parse("/ip4/127.0.0.1/tcp/1"), Book::default());
+        for (given, expected) in
+            [(vec![onion.clone(), local.clone()], true), (vec![onion, address(1)], false), (vec![local], false)]
+        {
+            book.set_static(peer, given.clone());
+            assert_eq!((book.addresses(&peer), book.trust(&peer).onion_only), (given, expected));
+        }
     }
 
     #[test]

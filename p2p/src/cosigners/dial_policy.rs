@@ -57,7 +57,7 @@ pub(crate) enum Refusal {
 pub(crate) struct Trust {
     /// Addresses from the operator or from mDNS on the local network.
     pub(crate) local: Vec<Multiaddr>,
-    /// The operator gave an onion address, so the member is not dialed outside Tor.
+    /// The operator gave only onion addresses, so the member is not dialed outside Tor.
     pub(crate) onion_only: bool,
 }
 

@@ -6,6 +6,7 @@
 use super::carrier::DownReason;
 use super::config::Hello;
 use super::link_status::Capabilities;
+use super::name::Name;
 use super::wire::{self, Fields, HELLO, bad};
 
 const MAGIC: &[u8; 8] = b"keyless\0";
@@ -14,6 +15,7 @@ const MAX_VERSION_BYTES: usize = 64;
 
 const TAG_HIGHEST_PROTOCOL: u8 = 1;
 const TAG_FEATURES: u8 = 2;
+const TAG_NAME: u8 = 3;
 
 /// What the other side said of itself, and what both sides have in common.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +27,11 @@ pub(crate) struct PeerHello {
     pub(crate) features: u64,
     /// Both hellos carried capabilities. Otherwise the link has only the frames of protocol 13.
     pub(crate) extended: bool,
+    pub(crate) name: Option<Name>,
 }
 
 /// This side's hello. Texts above their limits are cut. Default capabilities add no field.
-pub(crate) fn encode(hello: &Hello, capabilities: Capabilities, height: u32) -> Vec<u8> {
+pub(crate) fn encode(hello: &Hello, capabilities: Capabilities, height: u32, name: Option<&Name>) -> Vec<u8> {
     let mut body = MAGIC.to_vec();
     body.extend_from_slice(&hello.protocol.to_be_bytes());
     push_text(&mut body, &hello.network, MAX_NETWORK_BYTES);
@@ -41,6 +44,10 @@ pub(crate) fn encode(hello: &Hello, capabilities: Capabilities, height: u32) -> 
         wire::push_counted(&mut body, &capabilities.highest_protocol.max(hello.protocol).to_be_bytes());
         body.push(TAG_FEATURES);
         wire::push_counted(&mut body, &capabilities.features.to_be_bytes());
+    }
+    if let Some(name) = name {
+        body.push(TAG_NAME);
+        wire::push_counted(&mut body, name.as_str().as_bytes());
     }
     let mut frame = Vec::new();
     wire::push_frame(&mut frame, HELLO, &body);
@@ -61,6 +68,7 @@ struct Body<'a> {
     run: u64,
     highest_protocol: Option<u16>,
     features: u64,
+    name: Option<Name>,
 }
 
 fn decode_body(mut fields: Fields<'_>) -> Result<Body<'_>, DownReason> {
@@ -72,12 +80,15 @@ fn decode_body(mut fields: Fields<'_>) -> Result<Body<'_>, DownReason> {
         run: fields.u64()?,
         highest_protocol: None,
         features: 0,
+        name: None,
     };
     while !fields.0.is_empty() {
         let (tag, mut value) = (fields.u8()?, Fields(fields.counted()?));
         match tag {
             TAG_HIGHEST_PROTOCOL => body.highest_protocol = Some(value.u16()?),
             TAG_FEATURES => body.features = value.u64()?,
+            // A name is only a label, so an invalid one is no reason to refuse the member.
+            TAG_NAME => body.name = str::from_utf8(value.0).ok().and_then(|name| name.parse().ok()),
             _ => {}
         }
     }
@@ -103,7 +114,7 @@ pub(crate) fn check(kind: u8, body: &[u8], ours: &Hello, offered: Capabilities) 
     if their_highest < ours.protocol {
         return Err(DownReason::OtherProtocol { theirs: their_highest, ours: ours.protocol });
     }
-    let Body { network, genesis, version, height, run, highest_protocol, features } = body?;
+    let Body { network, genesis, version, height, run, highest_protocol, features, name } = body?;
     if network != ours.network {
         return Err(DownReason::OtherNetwork { theirs: network, ours: ours.network.clone() });
     }
@@ -117,6 +128,7 @@ pub(crate) fn check(kind: u8, body: &[u8], ours: &Hello, offered: Capabilities) 
         protocol: their_highest.min(our_highest),
         features: features & offered.features,
         extended: highest_protocol.is_some() && offered != Capabilities::default(),
+        name,
     })
 }
 
@@ -139,7 +151,7 @@ mod tests {
     }
 
     fn body(hello: &Hello, capabilities: Capabilities) -> Vec<u8> {
-        encode(hello, capabilities, 101).split_off(HEADER_BYTES)
+        encode(hello, capabilities, 101, None).split_off(HEADER_BYTES)
     }
 
     /// Each side is its lowest version, its highest, and its features.
@@ -169,12 +181,28 @@ mod tests {
         let fixed = body(&hello(13), NONE);
         let tagged = body(&hello(13), offer).split_off(fixed.len());
         let later = [&fixed[..], &[200, 3, 1, 2, 3], &tagged, &[201, 0]].concat();
-        let expected =
-            PeerHello { version: "0.1.0".into(), height: 101, run: 5, protocol: 14, features: 1, extended: true };
+        let expected = PeerHello {
+            version: "0.1.0".into(),
+            height: 101,
+            run: 5,
+            protocol: 14,
+            features: 1,
+            extended: true,
+            name: None,
+        };
         assert_eq!(check(HELLO, &later, &hello(13), offer), Ok(expected));
         for cut in [&[200][..], &[200, 3, 1], &[TAG_HIGHEST_PROTOCOL, 1, 14]] {
             assert_eq!(check(HELLO, &[&fixed, cut].concat(), &hello(13), offer), Err(bad("frame too short")));
         }
+    }
+
+    #[test]
+    fn a_valid_name_arrives_and_an_invalid_one_is_ignored() {
+        let name = "alice".parse().ok();
+        let mut named = encode(&hello(13), NONE, 101, name.as_ref()).split_off(HEADER_BYTES);
+        assert_eq!(check(HELLO, &named, &hello(13), NONE).unwrap().name, name);
+        *named.last_mut().unwrap() = 0x1b;
+        assert_eq!(check(HELLO, &named, &hello(13), NONE).unwrap().name, None);
     }
 
     #[test]

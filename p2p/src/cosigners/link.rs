@@ -136,7 +136,10 @@ async fn establish(
 async fn greet(stream: &mut Stream, ours: &Hello, shared: &Shared) -> Result<PeerHello, DownReason> {
     let (capabilities, height) = (shared.capabilities(), *shared.height().borrow());
     let closed = |_: std::io::Error| DownReason::ClosedBeforeHello;
-    stream.write_all(&hello::encode(ours, capabilities, height)).await.map_err(closed)?;
+    stream
+        .write_all(&hello::encode(ours, capabilities, height, shared.names().own().as_ref()))
+        .await
+        .map_err(closed)?;
     stream.flush().await.map_err(closed)?;
     let mut header = [0; HEADER_BYTES];
     stream.read_exact(&mut header).await.map_err(closed)?;

@@ -68,6 +68,7 @@ pub struct RefusedPeer {
 #[derive(Clone, Debug)]
 pub struct Network {
     shared: Arc<Shared>,
+    bound: Arc<[Multiaddr]>,
     commands: mpsc::Sender<Command>,
     owner: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
@@ -89,7 +90,7 @@ pub async fn start_with(config: Config, options: Options) -> Result<(Network, Ev
     for address in &config.listen {
         check_free(address)?;
     }
-    let shared = Arc::new(Shared::new(me, config.height, options.capabilities));
+    let shared = Arc::new(Shared::new(me, config.height, options.capabilities, options.names));
     let (events, receiver) = channel();
     let policy = Arc::new(DialPolicy::new(options.privacy.clone()));
     let mut swarm = swarm::build(&config, &options.privacy, Arc::clone(&policy))?;
@@ -106,7 +107,8 @@ pub async fn start_with(config: Config, options: Options) -> Result<(Network, Ev
         owner.on_swarm_event(event);
     }
     let task = tokio::spawn(owner.run());
-    Ok((Network { shared, commands, owner: Arc::new(Mutex::new(Some(task))) }, receiver))
+    let bound = listening.bound.into_iter().map(from_socket).collect();
+    Ok((Network { shared, bound, commands, owner: Arc::new(Mutex::new(Some(task))) }, receiver))
 }
 
 /// libp2p listens with SO_REUSEPORT, which would let two nodes share a port in silence.
@@ -121,7 +123,17 @@ fn check_free(address: &Multiaddr) -> Result<(), StartError> {
 impl Network {
     /// Puts a member on the allow-list, or gives a member there another static address.
     pub async fn allow(&self, member: Member) -> Result<(), MemberChangeError> {
-        self.ask(|reply| Command::Allow(member, reply)).await
+        self.allow_at(member.peer, member.address.into_iter().collect()).await
+    }
+
+    /// Like [`Network::allow`], with any number of static addresses.
+    pub async fn allow_at(&self, peer: PeerId, addresses: Vec<Multiaddr>) -> Result<(), MemberChangeError> {
+        self.ask(|reply| Command::Allow(peer, addresses, reply)).await
+    }
+
+    /// What the listeners are bound to, with the ports that the system chose.
+    pub fn bound(&self) -> &[Multiaddr] {
+        &self.bound
     }
 
     /// Takes a member off the allow-list and closes its connection.

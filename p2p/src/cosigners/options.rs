@@ -2,7 +2,11 @@
 
 use std::path::PathBuf;
 
+use libp2p::Multiaddr;
+
+use super::address::is_loopback;
 use super::link_status::Capabilities;
+use super::names::Names;
 use crate::bitcoin::config::{Password, Proxies};
 use crate::bitcoin::{Net, Nets};
 
@@ -14,6 +18,8 @@ pub struct Options {
     pub privacy: Privacy,
     /// Offers the first listener as an onion service.
     pub onion_service: Option<OnionService>,
+    /// Supplies this node's name for its hellos, and receives the names in those of the members.
+    pub names: Names,
 }
 
 /// Which networks are dialed, and through which proxies. The default restricts nothing.
@@ -44,6 +50,11 @@ impl Privacy {
         let Proxies { ipv4, ipv6, onion, cjdns, names, i2p: _ } = &self.proxies;
         let has_proxy = [ipv4, ipv6, onion, cjdns, names].iter().any(|proxy| proxy.is_some());
         has_proxy || !(self.networks.has(Net::Ipv4) || self.networks.has(Net::Ipv6))
+    }
+
+    /// mDNS announces the node to its whole network. An operator who hides the node or keeps it local does not expect that.
+    pub fn mdns_by_default(&self, listen: &[Multiaddr]) -> bool {
+        !self.hides_addresses() && !listen.iter().all(is_loopback)
     }
 }
 

@@ -23,7 +23,7 @@ use tracing::{debug, info, warn};
 use super::address::is_onion;
 use super::book::{Book, Source};
 use super::carrier::{DownReason, Event};
-use super::config::{Config, Discovery, Hello, Member};
+use super::config::{Config, Discovery, Hello};
 use super::dial_policy::DialPolicy;
 use super::discovery;
 use super::events::EventSender;
@@ -47,7 +47,7 @@ const DIRECT_HEAD_START: Duration = Duration::from_secs(1);
 const MAX_CIRCUIT_DIALS: usize = 10;
 
 pub(crate) enum Command {
-    Allow(Member, oneshot::Sender<Result<(), MemberChangeError>>),
+    Allow(PeerId, Vec<Multiaddr>, oneshot::Sender<Result<(), MemberChangeError>>),
     Remove(PeerId, oneshot::Sender<Result<(), MemberChangeError>>),
     Shutdown(oneshot::Sender<()>),
 }
@@ -97,7 +97,7 @@ impl Owner {
             next_dht_round: Instant::now() + DHT_QUERY_INTERVAL,
         };
         for member in config.members {
-            owner.add_member(member);
+            owner.add_member(member.peer, member.address.into_iter().collect());
         }
         owner
     }
@@ -117,7 +117,7 @@ impl Owner {
                 },
                 Some(Some(event)) = OptionFuture::from(self.onion.as_mut().map(Onion::next)) => self.on_onion(event),
                 command = self.commands.recv() => match command {
-                    Some(Command::Allow(member, reply)) => { let _ = reply.send(self.allow(member)); }
+                    Some(Command::Allow(peer, addresses, reply)) => { let _ = reply.send(self.allow(peer, addresses)); }
                     Some(Command::Remove(peer, reply)) => { let _ = reply.send(self.remove(&peer)); }
                     Some(Command::Shutdown(reply)) => break Some(reply),
                     None => break None,
@@ -132,29 +132,28 @@ impl Owner {
         }
     }
 
-    fn add_member(&mut self, member: Member) {
-        let Member { peer, address } = member;
+    fn add_member(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
         self.shared.add(peer);
         self.swarm.behaviour_mut().allow.allow_peer(peer);
         let now = Instant::now();
         let state = self.peers.entry(peer).or_insert_with(|| Peer::new(now));
         (state.next, state.not_before) = (now, now);
         state.direct_dials.set_outdated();
+        state.wrong_addresses.clear();
         // A table begins somewhere: those who are found by it alone are asked at the addresses that are known.
         let used = self.discovery.addresses || self.discovery.dht;
-        self.book.set_static(peer, address.filter(|_| used));
+        self.book.set_static(peer, if used { addresses } else { Vec::new() });
         self.publish_addresses(&peer);
     }
 
-    fn allow(&mut self, member: Member) -> Result<(), MemberChangeError> {
-        if member.peer == *self.swarm.local_peer_id() {
+    fn allow(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> Result<(), MemberChangeError> {
+        if peer == *self.swarm.local_peer_id() {
             return Err(MemberChangeError::Own);
         }
-        if !self.peers.contains_key(&member.peer) && self.peers.len() >= MAX_MEMBERS {
+        if !self.peers.contains_key(&peer) && self.peers.len() >= MAX_MEMBERS {
             return Err(MemberChangeError::TooMany);
         }
-        let peer = member.peer;
-        self.add_member(member);
+        self.add_member(peer, addresses);
         for address in self.book.take_stranger(&peer) {
             self.learn(peer, Source::Mdns, address);
         }
@@ -293,6 +292,7 @@ impl Owner {
         }
         let relays_may_join = state.direct_dials.oldest().is_some_and(|started| started + DIRECT_HEAD_START <= now);
         if state.direct_dials.may_start(now) {
+            let addresses = state.wrong_addresses.others(addresses, &self.shared.listen_addresses());
             let options = dial_options(peer, addresses);
             let id = options.connection_id();
             state.direct_dials.start(id, now);
@@ -333,9 +333,16 @@ impl Owner {
             let reason = match error {
                 DialError::Aborted => return,
                 DialError::NoAddresses => DownReason::NoAddress,
-                DialError::WrongPeerId { obtained, .. } => DownReason::WrongIdentity(*obtained),
+                DialError::WrongPeerId { obtained, address } => {
+                    if state.wrong_addresses.add(address, *obtained, &self.book.addresses(&peer)) {
+                        state.next = Instant::now();
+                        return;
+                    }
+                    DownReason::WrongIdentity(*obtained)
+                }
                 other => DownReason::DialFailed(discovery::short_dial_error(other)),
             };
+            let reason = state.wrong_addresses.clear().map_or(reason, DownReason::WrongIdentity);
             self.on_direct_failure(peer, reason);
         }
     }
@@ -570,6 +577,7 @@ impl Owner {
         state.direct_dials.finish(connection);
         state.circuit_dials.finish(connection);
         state.direct_failure = None;
+        state.wrong_addresses.clear();
         if state.connections.is_empty() && state.link.is_none() {
             state.explained = false;
         }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::carrier::DownReason;
 use super::limits::{DIAL_BACKOFF_FIRST, DIAL_BACKOFF_MAX};
 use super::link_status::{LinkStatus, Route};
+use super::wrong_addresses::WrongAddresses;
 
 /// A connection that carries no link for this long is closed. It covers the round trip that opens a stream.
 pub(super) const STREAM_DEADLINE: Duration = Duration::from_secs(20);
@@ -218,6 +219,7 @@ pub(super) struct Peer {
     pub(super) circuit_dials: Dials,
     /// Why the last direct dial failed. It is reported if the circuits fail too.
     pub(super) direct_failure: Option<DownReason>,
+    pub(super) wrong_addresses: WrongAddresses,
     pub(super) relays: RelayChoice,
     /// When to try again, while there is no direct link.
     pub(super) next: Instant,
@@ -242,6 +244,7 @@ impl Peer {
             direct_dials: Dials::default(),
             circuit_dials: Dials::default(),
             direct_failure: None,
+            wrong_addresses: WrongAddresses::default(),
             relays: RelayChoice::default(),
             next: now,
             not_before: now,

@@ -15,6 +15,7 @@ use super::limits::{HELLO_DEADLINE, MAX_FRAME_BYTES, MAX_REFUSED_KEPT, MAX_TURNS
 use super::link_state::{LinkHandle, LinkState};
 use super::link_status::{Capabilities, FrameGroup, LinkStatus, RemoteLink, Route};
 use super::measure;
+use super::names::Names;
 use super::network::RefusedPeer;
 
 /// Where frames for a peer that is up are put.
@@ -68,6 +69,7 @@ struct PeerState {
 pub(crate) struct Shared {
     me: PeerId,
     capabilities: Capabilities,
+    names: Names,
     peers: Mutex<BTreeMap<PeerId, PeerState>>,
     listen: Mutex<Vec<Multiaddr>>,
     refused: Mutex<VecDeque<RefusedPeer>>,
@@ -80,10 +82,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub(crate) fn new(me: PeerId, height: u32, capabilities: Capabilities) -> Self {
+    pub(crate) fn new(me: PeerId, height: u32, capabilities: Capabilities, names: Names) -> Self {
         Self {
             me,
             capabilities,
+            names,
             peers: Mutex::default(),
             listen: Mutex::default(),
             refused: Mutex::default(),
@@ -97,6 +100,10 @@ impl Shared {
 
     pub(crate) fn capabilities(&self) -> Capabilities {
         self.capabilities
+    }
+
+    pub(crate) fn names(&self) -> &Names {
+        &self.names
     }
 
     pub(crate) fn add(&self, peer: PeerId) {
@@ -140,6 +147,7 @@ impl Shared {
         }
         let link = Arc::new(LinkHandle::new(LinkState::new(&hello, round_trip)));
         state.outlet = Some(Outlet { generation, link: Arc::clone(&link) });
+        self.names.announce(*peer, hello.name);
         state.version = Some(hello.version);
         state.blocks = Some(hello.height);
         state.latency = None;

@@ -120,6 +120,8 @@ fn kademlia(me: PeerId, hello: &Hello) -> Option<kad::Behaviour<MemoryStore>> {
     Some(behaviour)
 }
 
+const INTERFACES_DEADLINE: Duration = Duration::from_secs(1);
+
 /// What happened while the listeners started.
 pub(crate) struct Listening {
     /// What each socket is bound to, with the port that the system chose.
@@ -158,5 +160,29 @@ pub(crate) async fn listen(swarm: &mut Swarm<Behaviour>, addresses: &[Multiaddr]
         });
         found.await.map_err(|_| StartError::ListenTimeout(wanted.clone()))?;
     }
+    // A wildcard listener reports its interfaces one by one. A setup code made right after the start needs them all.
+    let expected = interface_addresses(&listening.bound);
+    let rest = async {
+        while !expected.iter().all(|address| listening.addresses.contains(address)) {
+            match swarm.select_next_some().await {
+                SwarmEvent::NewListenAddr { address, .. } => listening.addresses.push(address),
+                other if listening.missed.len() < limits::MAX_EVENTS_AT_START => listening.missed.push(other),
+                _ => {}
+            }
+        }
+    };
+    // An interface that is reported later is still added then.
+    let _ = tokio::time::timeout(INTERFACES_DEADLINE, rest).await;
     Ok(listening)
+}
+
+/// The addresses that the wildcards among `bound` cover.
+fn interface_addresses(bound: &[SocketAddr]) -> Vec<Multiaddr> {
+    let mut addresses = Vec::new();
+    for wildcard in bound.iter().filter(|socket| socket.ip().is_unspecified()) {
+        let ips = if_addrs::get_if_addrs().unwrap_or_default().into_iter().map(|interface| interface.ip());
+        let covered = ips.filter(|ip| ip.is_ipv4() == wildcard.is_ipv4());
+        addresses.extend(covered.map(|ip| super::address::from_socket(SocketAddr::new(ip, wildcard.port()))));
+    }
+    addresses
 }

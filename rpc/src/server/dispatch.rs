@@ -22,6 +22,7 @@ use crate::error::RpcError;
 use crate::json::Value;
 use crate::methods;
 use crate::table::{Handler, Method};
+use crate::wallet::with_names;
 
 /// Where a callback leaves the JSON text that it gives.
 type Slot = Arc<OnceLock<String>>;
@@ -121,7 +122,14 @@ async fn run(method: &'static Method, params: Params<'static>, extensions: Exten
     let outcome = match method.handler {
         Handler::Kernel | Handler::KernelBrief => ctx.kernel(method.name, params).await,
         Handler::Local(function) => match bind(method, &params, &ctx).await {
-            Ok(args) => function(ctx, args).await.map(|value| value.compact()),
+            Ok(args) => {
+                let wallets = ctx.services.wallets.clone();
+                let mut outcome = function(ctx, args).await;
+                if let Some(wallets) = wallets {
+                    outcome = with_names(wallets.as_ref(), method.name, outcome);
+                }
+                outcome.map(|value| value.compact())
+            }
             Err(error) => Err(error),
         },
     };

@@ -6,6 +6,7 @@
 //! first two; `ledger.rs` implements the third for `tss_wallet::wallet::Wallet`; tests have a twin of all three.
 
 mod guard;
+mod members;
 mod records;
 mod scripts;
 mod spend;
@@ -20,6 +21,7 @@ use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Trans
 use crate::error::RpcError;
 
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo};
+pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
     Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
@@ -218,7 +220,35 @@ pub trait Wallets: Send + Sync {
     async fn add_cosigner(&self, cosigner: &str) -> Result<(String, Vec<String>)>;
     /// Takes one off it.
     async fn remove_cosigner(&self, peerid: &str) -> Result<(String, Vec<String>)>;
+    /// Like [`Self::add_cosigner`], but the co-signer may take the name of a listed one.
+    async fn replace_cosigner(&self, cosigner: &str) -> Result<(String, Vec<String>)> {
+        self.add_cosigner(cosigner).await
+    }
+    fn setup_state(&self) -> SetupState {
+        SetupState::default()
+    }
+    /// Names this node and opens its co-signer port.
+    async fn set_up_cosigner(&self, _request: SetupRequest) -> Result<()> {
+        Err(RpcError::wallet(NO_SETUP_CODES))
+    }
+    /// −8 for what is not the code of another node on this network.
+    fn decode_setup_code(&self, _code: &str) -> Result<DecodedSetupCode> {
+        Err(RpcError::wallet(NO_SETUP_CODES))
+    }
+    fn member_label(&self, _peerid: &str) -> MemberLabel {
+        MemberLabel::default()
+    }
+    /// The peer ID of the member that the operator gave this name. Any other text is returned as it is.
+    fn resolve_member(&self, text: &str) -> Result<String> {
+        Ok(text.to_owned())
+    }
+    /// A message for the operator, with names in place of the peer IDs of named members.
+    fn describe_members(&self, text: &str) -> String {
+        text.to_owned()
+    }
 }
+
+const NO_SETUP_CODES: &str = "Error: this node does not support setup codes";
 
 // ---------------------------------------------------------------------------------------------------------------------
 // One wallet

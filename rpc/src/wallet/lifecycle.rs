@@ -85,7 +85,7 @@ fn with_left_out(out: Value, absent: Vec<String>, warnings: Vec<String>) -> Valu
 async fn resharequorum(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let members: Vec<String> =
-        args.arr(1)?.iter().map(|member| args::str_of(member).map(str::to_owned)).collect::<Result<_>>()?;
+        args.arr(1)?.iter().map(|member| select::member(&ctx, args::str_of(member)?)).collect::<Result<_>>()?;
     let done = wallet.reshare(args.int(0)?, &members).await?;
     let out = Value::obj().with("epoch", done.epoch).with("threshold", done.threshold);
     let out = out.with("members", Value::arr(done.members)).with("seconds", seconds(done.milliseconds));
@@ -93,7 +93,8 @@ async fn resharequorum(ctx: Ctx, args: Args) -> RpcResult {
 }
 
 async fn repairshare(ctx: Ctx, args: Args) -> RpcResult {
-    let done = ctx.wallets()?.repair_share(args.str(0)?, args.opt_str(1)?).await?;
+    let lost = args.opt_str(1)?.map(|lost| select::member(&ctx, lost)).transpose()?;
+    let done = ctx.wallets()?.repair_share(args.str(0)?, lost.as_deref()).await?;
     let out = Value::obj().with("epoch", done.epoch).with("helpers", Value::arr(done.helpers));
     Ok(with_left_out(out.with("seconds", seconds(done.milliseconds)), done.absent, done.warnings))
 }
@@ -101,14 +102,16 @@ async fn repairshare(ctx: Ctx, args: Args) -> RpcResult {
 async fn suspendcosigner(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let reason = args.opt_str(1)?.unwrap_or_default();
-    wallet.suspend(args.str(0)?, Some(reason)).await?;
-    Ok(Value::obj().with("peerid", args.str(0)?).with("suspended", true))
+    let peerid = select::member(&ctx, args.str(0)?)?;
+    wallet.suspend(&peerid, Some(reason)).await?;
+    Ok(Value::obj().with("peerid", peerid).with("suspended", true))
 }
 
 async fn resumecosigner(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    wallet.suspend(args.str(0)?, None).await?;
-    Ok(Value::obj().with("peerid", args.str(0)?).with("suspended", false))
+    let peerid = select::member(&ctx, args.str(0)?)?;
+    wallet.suspend(&peerid, None).await?;
+    Ok(Value::obj().with("peerid", peerid).with("suspended", false))
 }
 
 async fn deleteshare(ctx: Ctx, args: Args) -> RpcResult {

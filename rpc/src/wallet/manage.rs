@@ -40,7 +40,7 @@ pub(super) async fn createwallet(ctx: Ctx, args: Args) -> RpcResult {
         passphrase: passphrase.filter(|text| !text.is_empty()),
         avoid_reuse: args.opt_bool(4)?.unwrap_or(false),
         load_on_startup: args.opt_bool(6)?,
-        quorum: quorum_spec(args.get(8))?,
+        quorum: quorum_spec(&ctx, args.get(8))?,
     };
     let mut loaded = ctx.wallets()?.create(request).await?;
     warnings.append(&mut loaded.warnings);
@@ -49,7 +49,7 @@ pub(super) async fn createwallet(ctx: Ctx, args: Args) -> RpcResult {
 }
 
 /// `{"threshold":t,"members":["peerid",…],"split":bool}`.
-fn quorum_spec(value: &Value) -> Result<Option<QuorumSpec>> {
+fn quorum_spec(ctx: &Ctx, value: &Value) -> Result<Option<QuorumSpec>> {
     if value.is_null() {
         return Ok(None);
     }
@@ -58,7 +58,7 @@ fn quorum_spec(value: &Value) -> Result<Option<QuorumSpec>> {
     let threshold = value.member("threshold");
     let threshold = if threshold.is_null() { None } else { Some(threshold_of(threshold)?) };
     let members = match value.member("members") {
-        Value::Arr(members) => Some(member_names(members)?),
+        Value::Arr(members) => Some(member_ids(ctx, members)?),
         _ => None,
     };
     let split = value.member("split").as_bool().unwrap_or(false);
@@ -73,14 +73,14 @@ fn threshold_of(value: &Value) -> Result<u16> {
         .ok_or_else(|| RpcError::invalid_parameter("Invalid quorum threshold, must be at least 1"))
 }
 
-fn member_names(members: &[Value]) -> Result<Vec<String>> {
+fn member_ids(ctx: &Ctx, members: &[Value]) -> Result<Vec<String>> {
     let mut names: Vec<String> = Vec::with_capacity(members.len());
     for member in members {
-        let name = args::str_of(member)?;
-        if names.iter().any(|known| known == name) {
+        let name = select::member(ctx, args::str_of(member)?)?;
+        if names.contains(&name) {
             return Err(RpcError::invalid_parameter(format!("Invalid quorum, duplicated member: {name}")));
         }
-        names.push(name.to_owned());
+        names.push(name);
     }
     Ok(names)
 }

@@ -8,43 +8,78 @@ use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Cosigner, CosignerLink, QuorumInfo, QuorumMember, SigningSession};
+use super::backend::{Cosigner, CosignerLink, MemberLabel, QuorumInfo, QuorumMember, SetupRequest, SigningSession};
 use super::manage::with_warnings;
 use super::select;
 
 pub(super) async fn getcosignerinfo(ctx: Ctx, _args: Args) -> RpcResult {
-    let info = ctx.wallets()?.cosigner_info()?;
-    let out = Value::obj().with("peerid", info.peerid).with("fingerprint", info.fingerprint);
-    let out = out.with("addresses", Value::arr(info.addresses));
-    Ok(out.with("protocolversion", info.protocol_version).with("network", info.network))
+    let wallets = ctx.wallets()?;
+    let (info, setup) = (wallets.cosigner_info()?, wallets.setup_state());
+    let name = wallets.member_label(&info.peerid).name;
+    Ok(Value::obj()
+        .with("peerid", info.peerid)
+        .with("fingerprint", info.fingerprint)
+        .with("addresses", Value::arr(info.addresses))
+        .with("protocolversion", info.protocol_version)
+        .with("network", info.network)
+        .with("name", or_null(name))
+        .with("setupcode", setup.code)
+        .with("listening", setup.listening))
+}
+
+pub(super) async fn setupcosigner(ctx: Ctx, args: Args) -> RpcResult {
+    let given = |index| {
+        let text = args.opt_str(index)?.map(str::trim);
+        Ok::<_, RpcError>(text.filter(|text| !text.is_empty()).map(str::to_owned))
+    };
+    let request = SetupRequest { name: given(0)?, bind: given(1)?, address: given(2)? };
+    ctx.wallets()?.set_up_cosigner(request).await?;
+    getcosignerinfo(ctx, args).await
+}
+
+pub(super) async fn decodesetupcode(ctx: Ctx, args: Args) -> RpcResult {
+    let code = ctx.wallets()?.decode_setup_code(args.str(0)?)?;
+    Ok(Value::obj()
+        .with("name", or_null(code.label.name))
+        .with("peerid", code.peerid)
+        .with("fingerprint", code.label.fingerprint)
+        .with("network", code.network)
+        .with("addresses", Value::arr(code.addresses)))
 }
 
 pub(super) async fn enumeratecosigners(ctx: Ctx, _args: Args) -> RpcResult {
-    let known = ctx.wallets()?.cosigners().await?;
-    let links = ctx.wallets()?.cosigner_links().await?;
-    Ok(Value::arr(known.into_iter().map(|cosigner| cosigner_value(cosigner, &links))))
+    let wallets = ctx.wallets()?;
+    let (known, links) = (wallets.cosigners().await?, wallets.cosigner_links().await?);
+    Ok(Value::arr(known.into_iter().map(|cosigner| {
+        let name = wallets.member_label(&cosigner.peerid).name;
+        cosigner_value(cosigner, name, &links)
+    })))
 }
 
 pub(super) async fn addcosigner(ctx: Ctx, args: Args) -> RpcResult {
-    let (peerid, warnings) = ctx.wallets()?.add_cosigner(args.str(0)?).await?;
-    Ok(changed_list(peerid, warnings))
+    let (wallets, cosigner) = (ctx.wallets()?, args.str(0)?);
+    let (peerid, warnings) = if args.opt_bool(1)?.unwrap_or(false) {
+        wallets.replace_cosigner(cosigner).await?
+    } else {
+        wallets.add_cosigner(cosigner).await?
+    };
+    let label = wallets.member_label(&peerid);
+    Ok(with_warnings(labelled(peerid, label), &warnings))
 }
 
 pub(super) async fn removecosigner(ctx: Ctx, args: Args) -> RpcResult {
-    let (peerid, warnings) = ctx.wallets()?.remove_cosigner(args.str(0)?).await?;
-    Ok(changed_list(peerid, warnings))
+    let (peerid, warnings) = ctx.wallets()?.remove_cosigner(&select::member(&ctx, args.str(0)?)?).await?;
+    Ok(with_warnings(Value::obj().with("peerid", peerid), &warnings))
 }
 
-fn changed_list(peerid: String, warnings: Vec<String>) -> Value {
-    with_warnings(Value::obj().with("peerid", peerid), &warnings)
+fn labelled(peerid: String, label: MemberLabel) -> Value {
+    Value::obj().with("peerid", peerid).with("name", or_null(label.name)).with("fingerprint", label.fingerprint)
 }
 
-fn cosigner_value(cosigner: Cosigner, links: &BTreeMap<String, CosignerLink>) -> Value {
+fn cosigner_value(cosigner: Cosigner, name: Option<String>, links: &BTreeMap<String, CosignerLink>) -> Value {
     let link = links.get(&cosigner.peerid).filter(|_| cosigner.online);
     let missing = link.map(|_| Value::arr(missing_links(&cosigner.peerid, links)));
-    Value::obj()
-        .with("peerid", cosigner.peerid)
-        .with("fingerprint", cosigner.fingerprint)
+    labelled(cosigner.peerid, MemberLabel { name, fingerprint: cosigner.fingerprint })
         .with("addresses", Value::arr(cosigner.addresses))
         .with("online", cosigner.online)
         .with("latency_ms", cosigner.latency_us.map_or(Value::Null, milliseconds))
@@ -97,7 +132,9 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
     match wallet.quorum().await? {
         Some(quorum) => {
             let unready = wallet.unready().await?;
-            let info = quorum_value(wallet.name(), quorum, &unready).with_opt("refuses", wallet.refuses().await?);
+            let wallets = ctx.wallets()?;
+            let info = quorum_value(wallet.name(), quorum, &unready, |peerid| wallets.member_label(peerid));
+            let info = info.with_opt("refuses", wallet.refuses().await?);
             let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
             let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
             let Some(backup) = wallet.backup_status().await? else { return Ok(info) };
@@ -109,10 +146,16 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
 }
 
 /// `unready`: why members would sign nothing, by their PeerIds.
-fn quorum_value(name: &str, quorum: QuorumInfo, unready: &BTreeMap<String, String>) -> Value {
+fn quorum_value(
+    name: &str,
+    quorum: QuorumInfo,
+    unready: &BTreeMap<String, String>,
+    label: impl Fn(&str) -> MemberLabel,
+) -> Value {
     let member = |member: QuorumMember| {
         let refuses = unready.get(&member.peerid).cloned();
-        member_value(member).with_opt("refuses", refuses)
+        let label = label(&member.peerid);
+        member_value(member, label).with_opt("refuses", refuses)
     };
     Value::obj()
         .with("wallet", name)
@@ -125,9 +168,8 @@ fn quorum_value(name: &str, quorum: QuorumInfo, unready: &BTreeMap<String, Strin
         .with("devquorum", quorum.devquorum)
 }
 
-fn member_value(member: QuorumMember) -> Value {
-    Value::obj()
-        .with("peerid", member.peerid)
+fn member_value(member: QuorumMember, label: MemberLabel) -> Value {
+    labelled(member.peerid, label)
         .with("index", member.index)
         .with("self", member.is_self)
         .with("share", member.has_share)
@@ -208,7 +250,7 @@ mod tests {
             ..reporting(&["b"])
         };
         let cosigner = Cosigner { peerid: "a".to_owned(), online: true, ..Cosigner::default() };
-        let text = cosigner_value(cosigner, &BTreeMap::from([("a".to_owned(), link)])).compact();
+        let text = cosigner_value(cosigner, None, &BTreeMap::from([("a".to_owned(), link)])).compact();
         let expected = concat!(
             r#""software_version":"0.2.0","link":{"type":"relayed","via":"b","round_trip_ms":80.250,"#,
             r#""send_rate":125000,"receive_rate":null},"peer_links":[{"peerid":"b","round_trip_ms":1.500}],"#,

@@ -40,6 +40,11 @@ pub(super) async fn synced(ctx: &Ctx) -> Result<Arc<dyn WalletHandle>> {
     Ok(wallet)
 }
 
+/// The peer ID for an argument that is a peer ID or a member's name.
+pub(super) fn member(ctx: &Ctx, text: &str) -> Result<String> {
+    ctx.wallets()?.resolve_member(text)
+}
+
 /// −13 where this member's share is locked.
 pub(super) fn ensure_unlocked(wallet: &dyn WalletHandle) -> Result<()> {
     match wallet.encryption() {

@@ -511,6 +511,22 @@ const COSIGNERS: &[Method] = &[
         local!(quorum::getcosignerinfo),
     ),
     Method::ours(
+        "setupcosigner",
+        &[
+            Arg::opt("name", Kind::Str).text(),
+            Arg::opt("bind", Kind::Str).text(),
+            Arg::opt("address", Kind::Str).text(),
+        ],
+        "Names this node and opens its co-signer port, without a restart.",
+        local!(quorum::setupcosigner),
+    ),
+    Method::ours(
+        "decodesetupcode",
+        &[Arg::req("code", Kind::Str).text()],
+        "Shows what another member's setup code contains.",
+        local!(quorum::decodesetupcode),
+    ),
+    Method::ours(
         "enumeratecosigners",
         &[],
         "Lists the co-signers on the allow-list, with their connection state and shared wallets.",
@@ -518,8 +534,8 @@ const COSIGNERS: &[Method] = &[
     ),
     Method::ours(
         "addcosigner",
-        &[Arg::req("cosigner", Kind::Str).text()],
-        "Adds a co-signer to the allow-list, or gives a listed one another address.",
+        &[Arg::req("cosigner", Kind::Str).text(), Arg::opt("replace", Kind::Bool)],
+        "Adds a co-signer to the allow-list, or updates the name and addresses of a listed one.",
         local!(quorum::addcosigner),
     ),
     Method::ours(

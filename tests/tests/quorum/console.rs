@@ -37,9 +37,7 @@ fn origin(node: &Daemon) -> String {
 fn strangers() -> Vec<Daemon> {
     let mut nodes: Vec<Daemon> = Vec::new();
     for _ in 0..3 {
-        let mut options = Options::keyless()
-            .conf(format!("uibind=127.0.0.1:{}", free_port()))
-            .conf(format!("cosignerbind=127.0.0.1:{}", free_port()));
+        let mut options = Options::keyless().conf(format!("uibind=127.0.0.1:{}", free_port()));
         let limited = "rpcwhitelist=user1:getblockchaininfo,getnetworkinfo,getmempoolinfo,listwallets";
         for line in ["cosignerdiscovery=static", "keypool=50", INSTANT_RELAY, RPCAUTH, limited, "rpcwhitelistdefault=0"]
         {
@@ -53,9 +51,12 @@ fn strangers() -> Vec<Daemon> {
 
 fn set_up_by_codes(browser: &mut Browser, tabs: &[Tab]) {
     let mut codes = Vec::new();
-    for tab in tabs {
+    for (tab, name) in tabs.iter().zip(["alice", "bob", "carol"]) {
         browser.click(tab, "Set up a quorum");
-        codes.push(browser.wait_for(tab, "#codes code", "@"));
+        browser.fill(tab, "own_name", name);
+        browser.fill(tab, "bind", "127.0.0.1:0");
+        browser.click(tab, "Get a setup code");
+        codes.push(browser.wait_for(tab, "#codes code", "keyless1"));
     }
     for (own, tab) in tabs.iter().enumerate() {
         for (_, code) in codes.iter().enumerate().filter(|(other, _)| *other != own) {
@@ -67,6 +68,7 @@ fn set_up_by_codes(browser: &mut Browser, tabs: &[Tab]) {
     for tab in tabs {
         browser.until(tab, "document.querySelectorAll('#cosigners .badge.good').length === 2");
     }
+    browser.wait_for(&tabs[0], "#cosigners", "carol (");
     browser.fill(&tabs[0], "name", "vault");
     browser.fill(&tabs[0], "compared", "on");
     browser.click(&tabs[0], "Create wallet");

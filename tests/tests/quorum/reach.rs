@@ -116,7 +116,11 @@ fn addresses_are_taken_as_printed_and_as_in_bitcoin_conf() {
     let printed = format!("/ip4/127.0.0.1/tcp/{port}/p2p/{id_b}");
     assert_eq!(b.call("getcosignerinfo", json!([]))["addresses"], json!([printed]));
     b.call("addcosigner", json!([id_a]));
-    assert_eq!(a.call("addcosigner", json!([printed])), json!({"peerid": id_b}));
+    let fingerprint = &b.call("getcosignerinfo", json!([]))["fingerprint"];
+    assert_eq!(
+        a.call("addcosigner", json!([printed])),
+        json!({"peerid": id_b, "name": null, "fingerprint": fingerprint})
+    );
     until_true("the link is up", DEADLINE, || cosigner(&a, &id_b)["online"] == json!(true));
 
     // An onion address is not dialed without a proxy.
@@ -203,4 +207,42 @@ fn the_options_for_tor_cover_cosigners() {
     let key = std::fs::read_to_string(node.net_dir().join("cosigner_onion_v3_private_key")).unwrap();
     assert_eq!(key, format!("ED25519-V3:{ports}"), "the key is not that of the Bitcoin port");
     node.stop();
+}
+
+/// The addresses in a node's setup code, as another node reads them.
+fn addresses_in_code(info: &Value, reader: &Daemon) -> Value {
+    reader.call("decodesetupcode", json!([info["setupcode"]]))["addresses"].clone()
+}
+
+/// Both listen on the default port, so the loopback address in each code leads to the node that reads it.
+#[test]
+fn codes_of_the_default_port_connect_two_hosts_and_hide_addresses_behind_a_proxy() {
+    let (Some(here), Some(there)) = (Namespace::create(), Namespace::create()) else {
+        return println!("SKIPPED: this machine allows no network namespaces");
+    };
+    here.attach(&there, 1);
+    let start = |network: &Namespace, name: &str| {
+        network.enter();
+        let node = Daemon::start_new(Options::keyless().conf("cosignerdiscovery=static"));
+        let info = node.call("setupcosigner", json!([name]));
+        (node, info)
+    };
+    let ((mut alice, of_alice), (mut bob, of_bob)) = (start(&here, "alice"), start(&there, "bob"));
+    let at = |ip: &str| format!("/ip4/{ip}/tcp/{COSIGNER_PORT}");
+    assert_eq!(addresses_in_code(&of_alice, &bob), json!([at("10.0.1.1"), at("127.0.0.1")]));
+    bob.call("addcosigner", json!([of_alice["setupcode"]]));
+    here.enter();
+    alice.call("addcosigner", json!([of_bob["setupcode"]]));
+    until_true("the link is up", DEADLINE, || cosigner(&alice, of_bob["peerid"].as_str().unwrap())["online"] == true);
+
+    let ((proxy, _), (control, _)) = (server(socks), server(tor_control));
+    let options = Options::keyless().arg("-listenonion=1").conf("listen=1").conf(format!("proxy=127.0.0.1:{proxy}"));
+    let mut hidden = Daemon::start_new(options.conf(format!("torcontrol=127.0.0.1:{control}")));
+    let info = hidden.call("setupcosigner", json!(["carol", "0.0.0.0:7000"]));
+    let expected = json!([format!("/onion3/{ONION}:{COSIGNER_PORT}"), "/ip4/127.0.0.1/tcp/7000"]);
+    assert_eq!(addresses_in_code(&info, &alice), expected);
+    hidden.stop();
+    alice.stop();
+    there.enter();
+    bob.stop();
 }

@@ -19,7 +19,9 @@ fn row(member: &Daemon, peer: &str) -> Option<Value> {
 /// Tells these members of a node, and waits until they see each other.
 fn introduce(members: &[&Daemon], cosigner: &str) {
     for member in members {
-        assert_eq!(member.call("addcosigner", json!([cosigner])), json!({"peerid": peer_id(cosigner)}));
+        let added = member.call("addcosigner", json!([cosigner]));
+        let fingerprint = &row(member, &peer_id(cosigner)).unwrap()["fingerprint"];
+        assert_eq!(added, json!({"peerid": peer_id(cosigner), "name": null, "fingerprint": fingerprint}));
     }
     for member in members {
         let is_online = || row(member, &peer_id(cosigner)).is_some_and(|row| row["online"] == true);

@@ -11,28 +11,16 @@ use crate::page::{Outcome, Page};
 use crate::view::member::Name;
 use crate::view::{Tone, badge, banner, card, copyable, hidden, quorum, table};
 
-/// The codes that other members can pass to `addcosigner`, from the result of `getcosignerinfo`. The one most likely
-/// to work from another machine comes first.
-fn own_codes(info: &Value) -> Vec<String> {
-    let mut addresses: Vec<&str> = info["addresses"].items().iter().map(|address| address.text()).collect();
-    addresses.sort_by_key(|address| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/"));
-    let peer_id = info["peerid"].text();
-    addresses
-        .iter()
-        .map(|address| format!("{peer_id}@{}", address.trim_end_matches(&format!("/p2p/{peer_id}"))))
-        .collect()
-}
-
 pub async fn show(page: Page) -> Response {
     page.show("Set up a quorum", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let (info, cosigners) = (page.rpc.get("getcosignerinfo").await?, page.rpc.get("enumeratecosigners").await?);
-    let (codes, cosigners) = (own_codes(&info), cosigners.items());
+    let (listening, cosigners) = (info["listening"].is_true(), cosigners.items());
     let invitations = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
     Ok(html! {
-        @if !codes.is_empty() {
+        @if listening {
             p.lead { "Every operator does steps 1 and 2. One of you then creates the wallet for all." }
         }
         @if invitations.iter().any(|request| request["wallet"].is_null()) {
@@ -41,43 +29,31 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 a href=(page.url("/approvals")) { "Review the invitation" }
             }))
         }
-        div #codes { (card(if codes.is_empty() { "Your code" } else { "1. Give your code to the others" }, html! {
-            @if let Some((code, others)) = codes.split_first() {
-                (copyable(code))
-                @if !others.is_empty() {
-                    details {
-                        summary { "Codes for this node's other addresses" }
-                        div.stack { @for code in others { (copyable(code)) } }
-                    }
-                }
-                p.muted {
-                    "Your fingerprint is " (Name::of(page, info["peerid"].text()).full_chip())
-                    ". Read it to the others in person or by voice."
-                }
-            } @else {
-                (banner(Tone::Plain, html! {
-                    "This node does not listen for other members. To get a code, restart it with "
-                    code { "-cosignerbind=0.0.0.0" } "."
-                }))
-            }
-        })) }
-        @if !codes.is_empty() {
+        div #codes {
+            (card(if listening { "1. Give your code to the others" } else { "Get your setup code" }, own_code(page, &info)))
+        }
+        @if listening {
             div #cosigners { (card("2. Add their codes and compare fingerprints", html! {
-                (page.post("/setup/add", "inline", html! {
-                    input.mono name="code" value=(page.typed("code")) placeholder="12D3KooW…@address"
+                (page.post("/setup/add", "stack", html! {
+                    input.mono name="code" value=(page.typed("code")) placeholder="keyless1…"
                         aria-label="Another member's code" required spellcheck="false";
+                    @if cosigners.iter().any(|peer| !peer["wallets"].items().is_empty()) {
+                        label.choice {
+                            input type="checkbox" name="replace"; "This machine replaces a lost member of the same name"
+                        }
+                    }
                     button { "Add member" }
                 }))
                 @if !cosigners.is_empty() {
-                    (table(&["Fingerprint", "State", ">Action"], html! {
+                    (table(&["Member", "State", ">Action"], html! {
                         @for peer in cosigners { (cosigner_row(page, peer)) }
                     }))
                 }
             })) }
         }
         div #create {
-            @let title = if codes.is_empty() { "Create a wallet" } else { "3. Create the wallet" };
-            (card(title, create_form(page, cosigners, codes.is_empty())))
+            @let title = if listening { "3. Create the wallet" } else { "Create a wallet" };
+            (card(title, create_form(page, cosigners, !listening)))
         }
         (quorum::sessions(page).await)
         details #recover .card open[!page.typed("recovered").is_empty()] {
@@ -95,6 +71,51 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 button { "Ask for a new share" }
             }))
         }
+    })
+}
+
+fn own_code(page: &Page, info: &Value) -> Markup {
+    if !info["listening"].is_true() {
+        return html! {
+            p.muted { "Choose the name that the other members will see. This also opens the port that they connect to." }
+            (name_form(page, info))
+        };
+    }
+    html! {
+        (copyable(info["setupcode"].text()))
+        p.muted {
+            "You are " (Name::of(page, info["peerid"].text()).full_chip())
+            ". Read the fingerprint to the others in person or by voice."
+        }
+        @if info["name"].is_null() { (name_form(page, info)) } @else {
+            details open[!page.typed("own_name").is_empty()] {
+                summary { "Change the name or address" }
+                (name_form(page, info))
+            }
+        }
+    }
+}
+
+fn name_form(page: &Page, info: &Value) -> Markup {
+    let listening = info["listening"].is_true();
+    page.post("/setup/name", "stack", html! {
+        label {
+            "This node's name"
+            input name="own_name" value=(page.typed_or("own_name", info["name"].text())) maxlength="32" required;
+        }
+        div.pair {
+            label {
+                "Public address" input.mono name="address" value=(page.typed("address")) spellcheck="false";
+                small { "Optional: the host and port at which the others reach this node through a router." }
+            }
+            @if !listening {
+                label {
+                    "Listen on" input.mono name="bind" value=(page.typed("bind")) placeholder="0.0.0.0" spellcheck="false";
+                    small { "Optional: an IP address of this machine, and a port." }
+                }
+            }
+        }
+        @if listening { button { "Save" } } @else { button.primary { "Get a setup code" } }
     })
 }
 
@@ -156,8 +177,15 @@ fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
     })
 }
 
+pub async fn name(page: Page) -> Response {
+    let params = ["own_name", "bind", "address"].map(|field| page.form.get(field));
+    let result = page.rpc.call("setupcosigner", json!(params)).await;
+    page.finish("/setup", result.map(|result| Outcome::done("Saved. Give the code below to the others.", &result)))
+}
+
 pub async fn add(page: Page) -> Response {
-    let result = page.rpc.call("addcosigner", json!([page.form.get("code")])).await;
+    let result =
+        page.rpc.call("addcosigner", json!([page.form.get("code"), page.form.find("replace").is_some()])).await;
     let done = |result: Value| {
         Outcome::done(
             format!("Added {}. Compare this fingerprint with its operator.", result["peerid"].text()),

@@ -69,7 +69,7 @@ pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
                 g class={ "node " (name.colour()) " " (tone.class()) @if state == MemberState::Offline { " offline" } }
                     transform={ "translate(" (x) " " (y) ")" } {
                     circle.disc r="23" {}
-                    text.initials y="5" aria-hidden="true" { (name.short().get(..2).unwrap_or_default()) }
+                    text.initials y="5" aria-hidden="true" { (name.initials()) }
                     circle.dot cx="17" cy="16" r="7" {}
                     text.name y=(name_y) { (name.short()) }
                     text.state y=(name_y + 16) { @if member["self"].is_true() { "This node · " } (text) }

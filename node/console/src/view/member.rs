@@ -1,4 +1,4 @@
-//! How a member is named: by the start of its fingerprint.
+//! How a member is shown: by its name, if it has one, and the start of its fingerprint.
 
 use maud::{Markup, html};
 
@@ -11,17 +11,27 @@ const PEER_ID_PREFIX: &str = "12D3KooW";
 
 pub struct Name {
     peer_id: String,
+    name: Option<String>,
     pub fingerprint: String,
 }
 
 impl Name {
     pub fn of(page: &Page, peer_id: &str) -> Self {
         let fingerprint = page.app.node.fingerprint(peer_id).unwrap_or_else(|| peer_id.to_owned());
-        Self { peer_id: peer_id.to_owned(), fingerprint }
+        Self { peer_id: peer_id.to_owned(), name: page.app.node.name(peer_id), fingerprint }
     }
 
-    /// The first two groups of the fingerprint.
+    /// The name, or else the start of the fingerprint.
     pub fn short(&self) -> &str {
+        self.name.as_deref().unwrap_or_else(|| self.short_fingerprint())
+    }
+
+    pub fn initials(&self) -> String {
+        self.short().chars().take(2).collect()
+    }
+
+    /// The first two groups.
+    fn short_fingerprint(&self) -> &str {
         self.fingerprint.get(..9).unwrap_or(&self.fingerprint)
     }
 
@@ -31,7 +41,7 @@ impl Name {
     }
 
     pub fn chip(&self) -> Markup {
-        self.chip_with(self.short())
+        self.chip_with(self.short_fingerprint())
     }
 
     /// With the whole fingerprint, for decisions about trust.
@@ -40,7 +50,11 @@ impl Name {
     }
 
     fn chip_with(&self, text: &str) -> Markup {
-        html! { span class={ "member " (self.colour()) } title=(self.peer_id) { (text) } }
+        html! {
+            span class={ "member " (self.colour()) } title=(self.peer_id) {
+                @if let Some(name) = &self.name { bdi { (name) } " (" (text) ")" } @else { (text) }
+            }
+        }
     }
 }
 

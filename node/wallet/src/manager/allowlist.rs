@@ -7,8 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use keyless_cosigner::Cosigner;
-use keyless_cosigner::wire::refusal::peer_name;
-use keyless_p2p::cosigners::{self, Member, MemberChangeError, PeerId, public_key_of};
+use keyless_p2p::cosigners::{self, EntryError, Lookup, MemberChangeError, Name, PeerId, SetupCode, public_key_of};
 use tss_wallet::MemberId;
 
 use crate::chain_view::ChainView;
@@ -18,11 +17,27 @@ use crate::options::WalletOptions;
 /// Why the allow-list was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum AllowlistError {
-    #[error("Error: this node takes part in no quorum of nodes (-cosigner, -cosignerbind)")]
+    #[error(
+        "Error: this node takes part in no quorum of nodes (-cosigner, -cosignerbind). Run setupcosigner first, to open its co-signer port"
+    )]
     NoNetwork,
     // The text is written for the option, but the caller passed an argument.
     #[error("{}", .0.to_string().replacen("-cosigner", "cosigner", 1))]
-    Syntax(#[from] cosigners::config::MemberError),
+    Syntax(#[from] EntryError),
+    #[error(
+        "Invalid cosigner: {holder} already has the name \"{name}\". Ask the new member to choose another \
+         (setupcosigner), or set replace=true if it takes the place of that one"
+    )]
+    NameTaken { name: Name, holder: PeerId },
+    #[error(
+        "Invalid cosigner: this node already has the name \"{0}\". Ask the new member to choose another (setupcosigner)"
+    )]
+    OwnName(Name),
+    #[error(
+        "\"{name}\" is only what a co-signer calls itself. Use its peer ID \"{peer}\", or enter its setup code with \
+         addcosigner"
+    )]
+    AnnouncedName { name: String, peer: PeerId },
     #[error("{0} is not on the list of co-signers")]
     NotListed(String),
     #[error("The threshold of the configuration (-threshold={threshold}) would be above the number of members")]
@@ -51,23 +66,57 @@ impl Allowlist<'_> {
         self.member.core().zip(self.member.network()).ok_or(AllowlistError::NoNetwork)
     }
 
-    /// `addcosigner`.
-    pub(crate) async fn add(&self, cosigner: &str) -> Result<(String, Vec<String>), AllowlistError> {
-        let (local, network) = self.networked()?;
+    /// The network starts with one address for each co-signer, and a setup code may have more.
+    pub(crate) async fn add_further_addresses(&self, network: &cosigners::Network) {
+        for entry in self.options.setup.listed.iter().filter(|entry| entry.addresses().len() > 1) {
+            if let Err(error) = network.allow_at(entry.peer(), entry.addresses().to_vec()).await {
+                tracing::warn!(peer = %entry.peer(), %error, "only the first address of a co-signer is used");
+            }
+        }
+    }
 
-        let port = cosigners::address::default_port(self.chain.network());
-        let member = Member::parse_with_port(cosigner, &self.options.identity.peer_id(), Some(port))?;
-        let (peer, cosigner) = (member.peer.to_string(), member.to_string());
-        let id = public_key_of(&member.peer).map(MemberId).ok_or(MemberChangeError::Unknown)?;
-        network.allow(member).await?;
-        local.change_membership(|policy| policy.cosigners.insert(id));
-        tracing::warn!(cosigner, "put on the list of co-signers by the operator");
-        let persisted = self.chain.set_cosigner(&peer, Some(&cosigner));
-        Ok((peer, persisted.err().map(str::to_owned).into_iter().collect()))
+    /// The peer ID for a name that the operator entered. Any other text is left to the caller's own checks.
+    pub(crate) fn resolve(&self, text: &str) -> Result<String, AllowlistError> {
+        match self.options.setup.names.lookup(text) {
+            Lookup::Member(peer) => Ok(peer.to_string()),
+            Lookup::Announced(peer) => Err(AllowlistError::AnnouncedName { name: text.to_owned(), peer }),
+            _ => Ok(text.to_owned()),
+        }
+    }
+
+    /// `addcosigner`.
+    pub(crate) async fn add(&self, cosigner: &str, replace: bool) -> Result<(String, Vec<String>), AllowlistError> {
+        let _changing = self.member.lock_changes().await;
+        let (local, network) = self.networked()?;
+        let (me, names) = (self.options.identity.peer_id(), &self.options.setup.names);
+        let mut entry = SetupCode::parse_entry(cosigner, &me, self.options.setup.chain)?;
+        let peer = entry.peer();
+        if !SetupCode::is_meant(cosigner) {
+            // A new address does not cost a member its name, and does not give a replaced member its name back.
+            entry = entry.with_name(names.entered(&peer).filter(|name| names.holder(name) == Some(peer)));
+        }
+        if let Some(name) = entry.name()
+            && let Some(holder) = names.holder(name).filter(|holder| *holder != peer)
+        {
+            if holder == me {
+                return Err(AllowlistError::OwnName(name.clone()));
+            }
+            if !replace {
+                return Err(AllowlistError::NameTaken { name: name.clone(), holder });
+            }
+        }
+        network.allow_at(peer, entry.addresses().to_vec()).await?;
+        names.enter(peer, entry.name().cloned());
+        local.change_membership(|policy| policy.cosigners.insert(MemberId(entry.public_key())));
+        let (cosigner, name) = (entry.member().to_string(), entry.name().map(Name::as_str));
+        tracing::warn!(cosigner, name, "put on the list of co-signers by the operator");
+        let persisted = self.chain.set_cosigner(&peer.to_string(), Some(&entry.to_entry()));
+        Ok((peer.to_string(), persisted.err().map(str::to_owned).into_iter().collect()))
     }
 
     /// `removecosigner`.
     pub(crate) async fn remove(&self, peerid: &str) -> Result<(String, Vec<String>), AllowlistError> {
+        let _changing = self.member.lock_changes().await;
         let (cosigner, network) = self.networked()?;
         let peer = PeerId::from_str(peerid).ok();
         let unknown = || AllowlistError::NotListed(peerid.to_owned());
@@ -85,11 +134,14 @@ impl Allowlist<'_> {
         tracing::warn!(peerid, "taken off the list of co-signers by the operator");
         let mut warnings: Vec<String> =
             self.chain.set_cosigner(peerid, None).err().map(str::to_owned).into_iter().collect();
+        let names = &self.options.setup.names;
+        let shown = names.describe(peerid);
         let share_states = cosigner.states();
         let wallets = share_states.iter().filter(|share_state| share_state.index_of(&id).is_some());
         warnings.extend(wallets.map(|share_state| {
-            format!("{} is still a member of wallet \"{}\" (resharequorum)", peer_name(&id), share_state.name())
+            format!("{shown} is still a member of wallet \"{}\" (resharequorum)", share_state.name())
         }));
+        names.forget(&peer);
         Ok((peerid.to_owned(), warnings))
     }
 }

@@ -49,7 +49,8 @@ pub enum CreateError {
     Experimental,
     #[error(
         "Error: no co-signers are configured: start with -cosigner=<PeerId>@<multiaddr> for each other member \
-         (-printcosignerid prints a node's PeerId), or on a test network with -devquorum=2/3"
+         (-printcosignerid prints a node's PeerId), or on a test network with -devquorum=2/3. Without a restart: run \
+         setupcosigner, then addcosigner with each other member's setup code"
     )]
     NoCosigners,
     #[error(transparent)]
@@ -192,7 +193,7 @@ impl Creator<'_> {
         let has_cosigners = if self.member.is_networked() {
             check_shared_name(&request.name).is_ok()
         } else {
-            self.options.devquorum.is_some()
+            self.member.devquorum().is_some()
         };
         request.disable_private_keys || (request.blank && !(is_allowed && has_cosigners))
     }
@@ -221,7 +222,7 @@ impl Creator<'_> {
     }
 
     fn devquorum(&self, spec: Option<&QuorumSpec>) -> Result<Devquorum, CreateError> {
-        let mut devquorum = self.options.devquorum.ok_or(CreateError::NoCosigners)?;
+        let mut devquorum = self.member.devquorum().ok_or(CreateError::NoCosigners)?;
         let Some(spec) = spec else { return Ok(devquorum) };
         if let Some(member) = spec.members.as_ref().and_then(|members| members.first()) {
             return Err(InvalidQuorum::UnknownMember(member.clone()).into());

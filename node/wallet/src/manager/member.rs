@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 
+use keyless_cosigner::embedded::Devquorum;
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::{Cosigner, CosignerConfig, Host, Layout, Lock, MembershipConfig};
-use keyless_p2p::cosigners::{self, Carrier, Identity, PeerId};
+use keyless_p2p::cosigners::{self, Carrier, Identity, Multiaddr, PeerId};
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, ShareStore, SigningIdentity, WalletDb};
 
@@ -37,11 +38,16 @@ pub(crate) struct LocalMember {
     network: OnceLock<cosigners::Network>,
     /// The identity from a restored backup that this node assumes at its next start.
     next_identity: Mutex<Option<Identity>>,
+    /// Where the others reach this node, if that is not where it listens.
+    public_address: Mutex<Option<Multiaddr>>,
+    changes: tokio::sync::Mutex<()>,
 }
 
 impl LocalMember {
     pub(crate) fn new(options: Arc<WalletOptions>, chain: Arc<dyn ChainView>, env: Environment) -> Self {
         Self {
+            public_address: Mutex::new(options.setup.address.clone()),
+            changes: tokio::sync::Mutex::default(),
             options,
             chain,
             env,
@@ -61,8 +67,26 @@ impl LocalMember {
     }
 
     pub(crate) fn set_network(&self, network: cosigners::Network) {
-        // Set once: a manager is started once.
+        // Set once: an open port is never opened again.
         let _ = self.network.set(network);
+    }
+
+    /// Held while the names, the port or the allow-list change.
+    pub(crate) async fn lock_changes(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.changes.lock().await
+    }
+
+    pub(crate) fn public_address(&self) -> Option<Multiaddr> {
+        self.public_address.lock().clone()
+    }
+
+    pub(crate) fn set_public_address(&self, address: Multiaddr) {
+        *self.public_address.lock() = Some(address);
+    }
+
+    /// The embedded quorum that new wallets get. A node with an open port makes none, as after its next start.
+    pub(crate) fn devquorum(&self) -> Option<Devquorum> {
+        self.options.devquorum.filter(|_| self.network().is_none())
     }
 
     /// Starts the co-signer with the shares in `directories`.
@@ -94,7 +118,7 @@ impl LocalMember {
         cosigner.set_host(host);
         keygen::open_all(&cosigner, directories).await;
         carrier.set_height(self.chain.tip().height);
-        // Set once: a manager is started once. Set before listening, because a message from another member may load a
+        // Set once, like the network. Set before listening, because a message from another member may load a
         // wallet immediately.
         let _ = self.cosigner.set(Arc::clone(&cosigner));
         cosigner.listen(events);

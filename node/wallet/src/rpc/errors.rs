@@ -20,6 +20,7 @@ use crate::manager::load::{LoadError, UnloadError};
 use crate::manager::migrate::MigrateError;
 use crate::manager::repair::RepairError;
 use crate::manager::restore::RestoreError;
+use crate::manager::setup::SetupError;
 use crate::manager::verify::NoBackupFile;
 use crate::membership::MembershipError;
 use crate::passphrase::PassphraseError;
@@ -62,6 +63,7 @@ into_rpc_error!(
     MembershipError,
     MigrateError,
     NoBackupFile,
+    SetupError,
     NoKeysError,
     PassphraseError,
     PaymentError,
@@ -470,13 +472,31 @@ impl Code for DeleteError {
     }
 }
 
+impl Code for SetupError {
+    fn code(&self) -> i32 {
+        match self {
+            Self::Devquorum | Self::Port(_) | Self::NotSaved => code::RPC_WALLET_ERROR,
+            Self::Name(_)
+            | Self::NameFixed(_)
+            | Self::NameTaken { .. }
+            | Self::Bind(_)
+            | Self::AlreadyOpen(_)
+            | Self::Address(_) => code::RPC_INVALID_PARAMETER,
+        }
+    }
+}
+
 impl Code for AllowlistError {
     fn code(&self) -> i32 {
         match self {
             Self::NoNetwork | Self::NetworkStopped => code::RPC_WALLET_ERROR,
-            Self::Syntax(_) | Self::NotListed(_) | Self::BelowThreshold { .. } | Self::Refused(_) => {
-                code::RPC_INVALID_PARAMETER
-            }
+            Self::Syntax(_)
+            | Self::NameTaken { .. }
+            | Self::OwnName(_)
+            | Self::AnnouncedName { .. }
+            | Self::NotListed(_)
+            | Self::BelowThreshold { .. }
+            | Self::Refused(_) => code::RPC_INVALID_PARAMETER,
         }
     }
 }

@@ -10,14 +10,16 @@ use bitcoin::hex::FromHex;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
-use keyless_p2p::cosigners::{Carrier, fingerprint};
+use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, Loaded as LoadOutcome, Migrated, PendingApproval,
-    Redealt, RestoreWallet, Result, SigningSession, WalletHandle, WalletOnDisk, Wallets,
+    BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
+    MemberLabel, Migrated, PendingApproval, Redealt, RestoreWallet, Result, SetupRequest, SetupState, SigningSession,
+    WalletHandle, WalletOnDisk, Wallets,
 };
 use zeroize::Zeroizing;
 
+use crate::manager::allowlist::AllowlistError;
 use crate::manager::{WalletManager, core_files};
 use crate::rpc::handle::Handle;
 use crate::rpc::{blocking, views};
@@ -140,7 +142,48 @@ impl Wallets for WalletManager {
     }
 
     async fn add_cosigner(&self, cosigner: &str) -> Result<(String, Vec<String>)> {
-        Ok(self.allowlist().add(cosigner).await?)
+        Ok(self.allowlist().add(cosigner, false).await?)
+    }
+
+    async fn replace_cosigner(&self, cosigner: &str) -> Result<(String, Vec<String>)> {
+        Ok(self.allowlist().add(cosigner, true).await?)
+    }
+
+    fn setup_state(&self) -> SetupState {
+        SetupState { code: self.setup().code().to_string(), listening: self.member.network().is_some() }
+    }
+
+    async fn set_up_cosigner(&self, request: SetupRequest) -> Result<()> {
+        run(self, async move |this| this.set_up_member(&request).await).await
+    }
+
+    fn decode_setup_code(&self, code: &str) -> Result<DecodedSetupCode> {
+        let options = &self.node.options;
+        let code = SetupCode::parse_for(code, &options.identity.peer_id(), options.setup.chain);
+        let code = code.map_err(|error| AllowlistError::Syntax(error.into()))?;
+        Ok(DecodedSetupCode {
+            peerid: code.peer().to_string(),
+            label: MemberLabel {
+                name: code.name().map(ToString::to_string),
+                fingerprint: fingerprint(code.public_key()),
+            },
+            network: code.chain().network().to_core_arg().to_owned(),
+            addresses: code.addresses().iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    fn member_label(&self, peerid: &str) -> MemberLabel {
+        let Ok(peer) = peerid.parse() else { return MemberLabel::default() };
+        let fingerprint = public_key_of(&peer).map(fingerprint).unwrap_or_default();
+        MemberLabel { name: self.node.options.setup.names.label(&peer), fingerprint }
+    }
+
+    fn resolve_member(&self, text: &str) -> Result<String> {
+        Ok(self.allowlist().resolve(text)?)
+    }
+
+    fn describe_members(&self, text: &str) -> String {
+        self.node.options.setup.names.describe(text)
     }
 
     async fn remove_cosigner(&self, peerid: &str) -> Result<(String, Vec<String>)> {

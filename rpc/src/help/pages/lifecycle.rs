@@ -33,7 +33,7 @@ pub(super) const PAGES: &[Page] = &[
         ])
         .params(&[
             param("threshold", "How many members must take part in a signature from now on."),
-            param("members", "The peer IDs of all members from now on.").contents(STRINGS),
+            param("members", "The peer IDs or names of all members from now on.").contents(STRINGS),
         ])
         .returns(&[record(&[
             EPOCH,
@@ -57,7 +57,7 @@ pub(super) const PAGES: &[Page] = &[
             param("wallet", "The wallet's name."),
             param(
                 "lost",
-                "On a new node: the peer ID of the member that it replaces, whose identity was lost too. The \
+                "On a new node: the peer ID or name of the member that it replaces, whose identity was lost too. The \
                  operators of all helping members must then approve, on every network.",
             ),
         ])
@@ -74,13 +74,13 @@ pub(super) const PAGES: &[Page] = &[
                     told, and getquoruminfo shows it as \"suspended_by\", but each decides for itself. To shut a \
                     member out, suspend it on all the others."])
         .params(&[
-            param("peerid", "The member to suspend. This node's own peer ID suspends its own share."),
+            param("peerid", "The peer ID or name of the member to suspend. This node's own suspends its own share."),
             param("reason", "A note to record with the suspension.").default("\"\""),
         ])
         .returns(&[record(&[MEMBER, boolean("suspended", "Always true.")])])
         .examples(&[r#"["<peerid>","laptop stolen"]"#]),
     page("resumecosigner")
-        .params(&[param("peerid", "The member that this node suspended.")])
+        .params(&[param("peerid", "The peer ID or name of the member that this node suspended.")])
         .returns(&[record(&[MEMBER, boolean("suspended", "Always false.")])])
         .examples(&[r#"["<peerid>"]"#]),
     page("deleteshare")

@@ -4,8 +4,11 @@ use super::*;
 
 const QUORUM: Shape = Shape::Object(&[
     number("threshold", "How many members must take part in a signature.").default("-threshold, or a majority"),
-    strings("members", "The peer IDs of the members. Each must be on the allow-list. This node is always included.")
-        .default("all co-signers on the allow-list"),
+    strings(
+        "members",
+        "The peer IDs or names of the members. Each must be on the allow-list. This node is always included.",
+    )
+    .default("all co-signers on the allow-list"),
     boolean(
         "split",
         "Allow a threshold of half the members or fewer. Two groups that cannot reach each other can then both sign.",

@@ -6,10 +6,27 @@ const PEER_ID: Field = string("peerid", "The co-signer's peer ID.");
 const FINGERPRINT: Field =
     string("fingerprint", "A short hash of the peer ID's key, for operators to compare over a channel they trust.");
 const BLOCKS: Field = number("blocks", "Its block height, if known.").or("null");
-const CHANGED_LIST: &[Field] = &[record(&[PEER_ID, WARNINGS])];
+const NAME: Field = string(
+    "name",
+    "Its name, which is a label and proves nothing. It ends in \"(old)\" if another co-signer has replaced it.",
+)
+.or("null");
+const NETWORK: Field = string("network", "The chain that it runs on.");
+
+const OWN_INFO: &[Field] = &[record(&[
+    string("peerid", "This node's peer ID."),
+    FINGERPRINT,
+    strings("addresses", "The multiaddresses on which it listens for co-signers, its onion service included."),
+    number("protocolversion", "The version of the co-signer protocol."),
+    NETWORK,
+    string("name", "This node's name, from -cosignername or setupcosigner.").or("null"),
+    string("setupcode", "Its name, peer ID, network and addresses in one word, for addcosigner on the other members."),
+    boolean("listening", "Whether the co-signer port is open. setupcosigner opens it."),
+])];
 
 const COSIGNER: &[Field] = &[
     PEER_ID,
+    NAME,
     FINGERPRINT,
     strings("addresses", "Its known multiaddresses."),
     boolean("online", "Whether it is connected."),
@@ -46,6 +63,8 @@ const LINK: &[Field] = &[
 
 const MEMBER: &[Field] = &[
     string("peerid", "The member's peer ID."),
+    NAME,
+    FINGERPRINT,
     number("index", "Its index in the quorum."),
     boolean("self", "Whether it is this node."),
     boolean(
@@ -113,29 +132,69 @@ const SESSION: &[Field] = &[
 
 pub(super) const PAGES: &[Page] = &[
     page("getcosignerinfo")
-        .details(&["The other operators need the peer ID and an address for -cosigner or addcosigner."])
+        .details(&["Give the setup code to the other operators, and compare the fingerprint with them."])
+        .returns(OWN_INFO),
+    page("setupcosigner")
+        .details(&[
+            "The settings are saved in settings.json. An argument that is absent or empty changes nothing, and the call \
+             can be repeated.",
+            "Once the port is open, new wallets belong to a quorum of nodes. Existing wallets with embedded co-signers \
+             keep working. The call fails if -devquorum is set.",
+        ])
+        .params(&[
+            param("name", "This node's name: up to 32 letters, digits, spaces and - _ . @ ' characters."),
+            param(
+                "bind",
+                "Where to listen, as in -cosignerbind. Port 0 picks a free port and keeps it. Without it, a closed port \
+                 is opened on 0.0.0.0 and the chain's co-signer port. An open port cannot be moved.",
+            ),
+            param(
+                "address",
+                "The host[:port] at which the others reach this node, if it is behind NAT. It comes first in the setup \
+                 code. The port defaults to the one on which the node listens.",
+            ),
+        ])
+        .returns(OWN_INFO)
+        .examples(&[r#"["alice"]"#, r#"["alice","0.0.0.0:8336","alice.example.org"]"#]),
+    page("decodesetupcode")
+        .details(&["Like addcosigner, it refuses a code that is mistyped, truncated, for another network or this \
+                    node's own. It does not check whether the name is free, and changes nothing."])
+        .params(&[param("code", "The setupcode from getcosignerinfo on the other member.")])
         .returns(&[record(&[
-            string("peerid", "This node's peer ID."),
+            string("name", "The name in the code.").or("null"),
+            PEER_ID,
             FINGERPRINT,
-            strings("addresses", "The multiaddresses on which it listens for co-signers, its onion service included."),
-            number("protocolversion", "The version of the co-signer protocol."),
-            string("network", "The chain that it runs on."),
-        ])]),
+            NETWORK,
+            strings("addresses", "The multiaddresses in the code."),
+        ])])
+        .examples(&[r#"["<setupcode>"]"#]),
     page("enumeratecosigners").returns(&[array(&[record(COSIGNER)])]),
     page("addcosigner")
-        .details(&["This has the effect of -cosigner without a restart, and is saved in settings.json. Compare the \
-                    fingerprint (getcosignerinfo) with the co-signer's operator first. To make it a member of an \
-                    existing wallet, use resharequorum."])
-        .params(&[param(
-            "cosigner",
-            "\"peerid\", \"peerid@host[:port]\", \"peerid@multiaddr\" or \"multiaddr/p2p/peerid\".",
-        )])
-        .returns(CHANGED_LIST)
-        .examples(&[r#"["<peerid>@/ip4/192.0.2.7/tcp/8336"]"#]),
+        .details(&[
+            "This has the effect of -cosigner without a restart, and is saved in settings.json. Compare the \
+             fingerprint (getcosignerinfo) with the co-signer's operator first. To make it a member of an existing \
+             wallet, use resharequorum.",
+            "Two members cannot have the same name, whatever its letter case. A name from a setup code can be used in \
+             place of the peer ID in other calls.",
+        ])
+        .params(&[
+            param(
+                "cosigner",
+                "A setup code, \"peerid\", \"peerid@host[:port]\", \"peerid@multiaddr\" or \"multiaddr/p2p/peerid\".",
+            ),
+            param(
+                "replace",
+                "Let a new machine take the name of a lost co-signer. That one stays listed as \"name (old)\", and gets \
+                 the name back if the new one is removed.",
+            )
+            .default("false"),
+        ])
+        .returns(&[record(&[PEER_ID, NAME, FINGERPRINT, WARNINGS])])
+        .examples(&[r#"["<setupcode>"]"#, r#"["<peerid>@/ip4/192.0.2.7/tcp/8336"]"#]),
     page("removecosigner")
         .details(&["It remains a member of its wallets until resharequorum removes it."])
-        .params(&[param("peerid", "The co-signer's peer ID.")])
-        .returns(CHANGED_LIST)
+        .params(&[param("peerid", "The co-signer's peer ID or name.")])
+        .returns(&[record(&[PEER_ID, WARNINGS])])
         .examples(&[r#"["<peerid>"]"#]),
     page("getquoruminfo")
         .details(&["The call fails for a wallet without keys. `keyless-cli -quorum` shows the members as a table."])

@@ -389,7 +389,7 @@ fn shares_dealt_again_are_told_with_who_was_away() {
         ask("verifysharebackup", "[\"f\"]").compact(),
         "{\"valid\":false,\"wallet\":\"w\",\"epoch\":2,\"reason\":\"a passphrase is needed\"}"
     );
-    assert_eq!(ask("addcosigner", "[\"a\"]").compact(), "{\"peerid\":\"a\"}");
+    assert_eq!(ask("addcosigner", "[\"a\"]").compact(), "{\"peerid\":\"a\",\"name\":null,\"fingerprint\":\"\"}");
     let removed = ask("removecosigner", "[\"a\"]").compact();
     assert_eq!(removed, "{\"peerid\":\"a\",\"warnings\":[\"it is named in the configuration\"]}");
     assert_eq!(ask("resumecosigner", "[\"a\"]").compact(), "{\"peerid\":\"a\",\"suspended\":false}");
@@ -398,7 +398,7 @@ fn shares_dealt_again_are_told_with_who_was_away() {
 #[test]
 fn cosigners_are_listed_with_null_for_what_is_unknown() {
     let known = ask("enumeratecosigners", "[]").compact();
-    let expected = "[{\"peerid\":\"12D3KooW\",\"fingerprint\":\"\",\"addresses\":[],\"online\":false,\
+    let expected = "[{\"peerid\":\"12D3KooW\",\"name\":null,\"fingerprint\":\"\",\"addresses\":[],\"online\":false,\
                     \"latency_ms\":0.412,\"version\":null,\"blocks\":null,\"suspended\":false,\"banned\":false,\
                     \"wallets\":[]}]";
     assert_eq!(known, expected);
@@ -422,7 +422,10 @@ fn cosigners_are_listed_with_null_for_what_is_unknown() {
     let members = ask("getquoruminfo", "[]").member("members").compact();
     assert!(members.ends_with("\"lastseen\":null,\"refuses\":\"its share is locked\"}]"), "{members}");
     let info = ask("getcosignerinfo", "[]");
-    assert_eq!(keys(&info), ["peerid", "fingerprint", "addresses", "protocolversion", "network"]);
+    assert_eq!(
+        keys(&info),
+        ["peerid", "fingerprint", "addresses", "protocolversion", "network", "name", "setupcode", "listening"]
+    );
 }
 
 #[test]

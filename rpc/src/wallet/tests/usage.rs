@@ -89,6 +89,8 @@ fn what_is_ours_is_marked_so() {
         ours,
         [
             "getcosignerinfo",
+            "setupcosigner",
+            "decodesetupcode",
             "enumeratecosigners",
             "addcosigner",
             "removecosigner",

@@ -88,7 +88,7 @@ impl Member {
             free_at: Instant::now(),
         };
         let (sender, events) = channel();
-        let shared = Arc::new(Shared::new(id, 0, Capabilities::default()));
+        let shared = Arc::new(Shared::new(id, 0, Capabilities::default(), Default::default()));
         Self { id, shared, uplink: Arc::new(Mutex::new(uplink)), events, sender }
     }
 
@@ -106,7 +106,8 @@ impl Member {
     pub fn run(&self, other: &Self, stream: Stream, extended: bool) {
         let (peer, shared, events) = (other.id, Arc::clone(&self.shared), self.sender.clone());
         let round_trip = [self, other].map(|member| member.uplink.lock().unwrap().delay).iter().sum();
-        let hello = PeerHello { version: String::new(), height: 0, run: 1, protocol: 14, features: 0, extended };
+        let hello =
+            PeerHello { version: String::new(), height: 0, run: 1, protocol: 14, features: 0, extended, name: None };
         shared.add(peer);
         let link = shared.up(&peer, 1, hello, round_trip).unwrap();
         tokio::spawn(async move {
