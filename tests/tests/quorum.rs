@@ -7,6 +7,8 @@ mod console;
 mod guided;
 #[path = "quorum/kills.rs"]
 mod kills;
+#[path = "quorum/names.rs"]
+mod names;
 #[path = "quorum/operator.rs"]
 mod operator;
 #[path = "quorum/peer_text.rs"]
