@@ -18,6 +18,7 @@ use keyless_kernel::daemon::{ChildStatus, Forked, ParentPipe, daemonize};
 use keyless_kernel::{Args, InitError, Kernel};
 
 use crate::cosigner_options::{self, CosignerOptions};
+use crate::regtest::{self, options::RegtestOptions};
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;
@@ -60,8 +61,10 @@ pub fn run(argv: &[String], commit: &str) -> i32 {
         return FAILURE;
     }
     // Before the fork, while errors still reach the terminal.
-    let cosigning = match running::read_cosigner_options(&args) {
-        Ok(cosigning) => cosigning,
+    let options = running::read_cosigner_options(&args)
+        .and_then(|cosigning| Ok((regtest::options::read(&args, &cosigning)?, cosigning)));
+    let (regtest, cosigning) = match options {
+        Ok(options) => options,
         Err(error) => {
             args.init_error(&error.0);
             return FAILURE;
@@ -71,7 +74,7 @@ pub fn run(argv: &[String], commit: &str) -> i32 {
         Detached::Stay(parent) => parent,
         Detached::Exit(code) => return code,
     };
-    serve(&args, cosigning, parent)
+    serve(&args, cosigning, regtest, parent)
 }
 
 /// Makes the co-signer's identity if there is none, and prints its PeerId alone.
@@ -123,7 +126,7 @@ fn detach(args: &Args) -> Detached {
 }
 
 /// From the locks on: everything that has threads.
-fn serve(args: &Args, cosigning: CosignerOptions, mut parent: Option<ParentPipe>) -> i32 {
+fn serve(args: &Args, cosigning: CosignerOptions, regtest: RegtestOptions, mut parent: Option<ParentPipe>) -> i32 {
     if Kernel::lock_directories().is_err() {
         return FAILURE;
     }
@@ -139,7 +142,7 @@ fn serve(args: &Args, cosigning: CosignerOptions, mut parent: Option<ParentPipe>
             return FAILURE;
         }
     };
-    let started = running::start(args, &runtime, cosigning);
+    let started = running::start(args, &runtime, cosigning, regtest);
     let up = matches!(started, Ok(ref node) if node.is_up());
     if let Some(parent) = &mut parent {
         parent.report(up);

@@ -1,9 +1,11 @@
 //! The web console's options, `-ui` and `-uibind`, and the RPC server as the console sees it.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use keyless_console::{CallError, Config, Node};
+use keyless_console::{CallError, Config, Console, Feed, Node, StartError};
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::{self, address};
 use keyless_rpc::server::Gateway;
@@ -40,6 +42,22 @@ fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> 
     bind.ok_or_else(|| {
         OptionError(format!("Invalid -uibind address '{text}': use an IP address, such as 127.0.0.1:{default_port}"))
     })
+}
+
+/// Starts the console. With `any_port`, the system chooses a port if the configured one is in use.
+pub async fn start(
+    mut config: Config,
+    node: Arc<Backend>,
+    feed: Arc<Feed>,
+    any_port: bool,
+) -> Result<Console, StartError> {
+    match Console::start(config.clone(), node.clone(), feed.clone()).await {
+        Err(StartError::Bind(_, error)) if any_port && error.kind() == ErrorKind::AddrInUse => {
+            config.bind.set_port(0);
+            Console::start(config, node, feed).await
+        }
+        started => started,
+    }
 }
 
 pub struct Backend(pub Gateway);

@@ -11,6 +11,7 @@ use keyless_console::Feed;
 use keyless_kernel::chain::BlockVerdictKind;
 use keyless_kernel::{Notification, Notifications};
 use keyless_p2p::bitcoin::{ChainEvent, Handle};
+use tokio::sync::Notify;
 
 use crate::bitcoin_chain::punishable;
 use crate::publisher::Publisher;
@@ -24,6 +25,8 @@ pub struct Events {
     publisher: OnceLock<Arc<Publisher>>,
     /// For the subscribers of `/ws`.
     pub feed: Arc<Feed>,
+    /// Wakes `-automine`.
+    pub mempool_added: Arc<Notify>,
 }
 
 impl Events {
@@ -109,6 +112,7 @@ impl Notifications for Events {
             Notification::TxAdded { tx, txid, sequence, .. } => {
                 self.publish(|publisher| publisher.transaction_added(&tx, txid, sequence));
                 self.tell_wallets(FeedEvent::MempoolAdded { transaction: tx });
+                self.mempool_added.notify_one();
             }
             Notification::TxRemoved { txid, reason, sequence, .. } => {
                 self.publish(|publisher| publisher.transaction_removed(txid, sequence));

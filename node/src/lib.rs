@@ -13,6 +13,7 @@
 //! | [`bitcoin_chain`], [`kernel_view`] | the kernel as the Bitcoin network sees it, and as wallets do |
 //! | [`rpc_backend`] | the kernel, the process and the network as RPC sees them |
 //! | `console` | the options of the web console, and the RPC server as the console sees it |
+//! | [`regtest`] | `-dev`, automatic mining and the faucet |
 //! | [`publisher`] | what happens, published by ZMQ |
 //! | [`alerts`] | telling the operator what waits for approval |
 //! | [`metrics`] | what Prometheus reads |
@@ -32,6 +33,7 @@ pub mod metrics;
 pub mod p2p_options;
 pub mod proxy_options;
 pub mod publisher;
+pub mod regtest;
 mod reporter;
 pub mod rpc_backend;
 pub mod rpc_options;

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use async_trait::async_trait;
-use bitcoin::Network;
+use bitcoin::{Network, TxOut, Txid};
 use keyless_console::Links;
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
@@ -19,17 +19,19 @@ use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
 use crate::metrics::metrics;
 use crate::publisher::Publisher;
 use crate::publisher::options::Wanted;
+use crate::regtest::Regtest;
 use keyless_wallet::WalletManager;
 
 /// Core's RPC table.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct KernelBackend {
     kernel: Kernel,
+    regtest: Arc<Regtest>,
 }
 
 impl KernelBackend {
-    pub fn new(kernel: Kernel) -> Self {
-        Self { kernel }
+    pub fn new(kernel: Kernel, regtest: Arc<Regtest>) -> Self {
+        Self { kernel, regtest }
     }
 }
 
@@ -47,7 +49,7 @@ impl KernelRpc for KernelBackend {
     }
 
     fn warmup(&self) -> Option<String> {
-        self.kernel.warmup()
+        self.kernel.warmup().or_else(|| self.regtest.warmup())
     }
 }
 
@@ -59,6 +61,7 @@ pub struct Process {
     publisher: Arc<Publisher>,
     /// Set once the web console runs.
     console: Arc<OnceLock<Links>>,
+    regtest: Arc<Regtest>,
     started: Instant,
 }
 
@@ -69,8 +72,9 @@ impl Process {
         wallets: Option<Arc<WalletManager>>,
         publisher: Arc<Publisher>,
         console: Arc<OnceLock<Links>>,
+        regtest: Arc<Regtest>,
     ) -> Self {
-        Self { kernel, args, wallets, publisher, console, started: Instant::now() }
+        Self { kernel, args, wallets, publisher, console, regtest, started: Instant::now() }
     }
 }
 
@@ -114,6 +118,14 @@ impl Control for Process {
 
     fn console_link(&self, user: &str) -> Option<String> {
         Some(self.console.get()?.create(user))
+    }
+
+    async fn faucet(&self, payment: TxOut) -> Result<Txid, RpcError> {
+        self.regtest.faucet(payment).await
+    }
+
+    async fn transaction_submitted(&self) {
+        self.regtest.confirm_submitted().await;
     }
 
     fn metrics(&self) -> Option<String> {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bitcoin::Amount;
+use bitcoin::{Amount, TxOut, Txid};
 
 use crate::error::RpcError;
 use crate::wallet::backend::Wallets;
@@ -61,6 +61,14 @@ pub trait Control: Send + Sync {
     fn console_link(&self, _user: &str) -> Option<String> {
         None
     }
+
+    /// Pays from the faucet, and returns when the payment is in a block. Called only on regtest.
+    async fn faucet(&self, _payment: TxOut) -> Result<Txid, RpcError> {
+        Err(RpcError::misc("This node has no faucet"))
+    }
+
+    /// Called before the reply to a call that may have added a transaction to the mempool. `-automine` mines it here.
+    async fn transaction_submitted(&self) {}
 }
 
 /// One row of `getzmqnotifications`.

@@ -5,18 +5,20 @@
 //! | `blockchain`, `transactions`, `hidden` | rows that Core's handlers answer |
 //! | `net` | the Bitcoin network, over [`crate::backend::Network`] |
 //! | [`control`] | help, stop, uptime |
+//! | `regtest` | faucet |
 
 mod blockchain;
 pub(crate) mod control;
 mod hidden;
 mod net;
+pub(crate) mod regtest;
 mod transactions;
 
 use crate::table::{Arg, Kind, Method};
 
 /// Every method that is not the wallet's.
 pub static METHODS: &[&[Method]] =
-    &[blockchain::METHODS, transactions::METHODS, hidden::METHODS, net::METHODS, control::METHODS];
+    &[blockchain::METHODS, transactions::METHODS, hidden::METHODS, net::METHODS, control::METHODS, regtest::METHODS];
 
 /// All rows: the node's, and the wallet's where there are wallets.
 pub fn all(wallets: bool) -> impl Iterator<Item = &'static Method> {

@@ -13,6 +13,8 @@ mod libraries;
 mod loading;
 #[path = "wallet/payments.rs"]
 mod payments;
+#[path = "wallet/regtest.rs"]
+mod regtest;
 #[path = "wallet/retries.rs"]
 mod retries;
 #[path = "wallet/shared.rs"]

@@ -15,6 +15,7 @@ use keyless_rpc::wallet::backend::Wallets as _;
 use keyless_wallet::WalletManager;
 use keyless_wallet::node_files::NodeFiles;
 use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
 
 use crate::alerts::Alerts;
 use crate::alerts::webhook::{Target, Webhook};
@@ -25,6 +26,8 @@ use crate::kernel_view::KernelView;
 use crate::p2p_options::{self, OptionError};
 use crate::publisher::topics::Topic;
 use crate::publisher::{self, Publisher};
+use crate::regtest::Regtest;
+use crate::regtest::options::RegtestOptions;
 use crate::reporter::Reporter;
 use crate::rpc_backend::network::{NetworkBackend, NetworkFacts};
 use crate::rpc_backend::{KernelBackend, Process};
@@ -51,6 +54,9 @@ pub struct Node {
     /// Runs on the RPC server's threads.
     console: Option<Console>,
     console_links: Arc<OnceLock<Links>>,
+    regtest: Arc<Regtest>,
+    /// The tasks of `-automine` and `-blockinterval`.
+    mining: JoinSet<()>,
     up: bool,
     /// Asked to stop while loading: not up, and no failure.
     interrupted: bool,
@@ -63,7 +69,12 @@ pub fn read_cosigner_options(args: &Args) -> Result<CosignerOptions, OptionError
 }
 
 /// Starts everything. `Err` only before the kernel runs; what fails later leaves a node that is not up, to be stopped.
-pub fn start(args: &Args, runtime: &Runtime, cosigning: CosignerOptions) -> Result<Node, InitError> {
+pub fn start(
+    args: &Args,
+    runtime: &Runtime,
+    cosigning: CosignerOptions,
+    regtest: RegtestOptions,
+) -> Result<Node, InitError> {
     let refuse = |error: OptionError| {
         args.init_error(&error.0);
         InitError::Refused(error.0)
@@ -88,6 +99,8 @@ pub fn start(args: &Args, runtime: &Runtime, cosigning: CosignerOptions) -> Resu
     };
     let network_backend = Arc::new(NetworkBackend::new(kernel.clone(), facts));
     let mut node = Node {
+        regtest: Arc::new(Regtest::new(regtest, kernel.clone())),
+        mining: JoinSet::new(),
         kernel,
         events,
         publisher: Arc::default(),
@@ -156,6 +169,7 @@ impl Node {
         self.start_wallets(args, runtime, cosigning).map_err(&print)?;
         self.start_network(args, runtime, network_config).map_err(&print)?;
         self.kernel.ready().map_err(|error| print(error.to_string()))?;
+        self.start_regtest(args, runtime)?;
         // A start reads more than it keeps.
         memory::give_back();
         Ok(())
@@ -189,7 +203,8 @@ impl Node {
         let Some(config) = console::config(args).map_err(|error| error.0)? else { return Ok(()) };
         let (threads, server) = self.server.as_ref().ok_or("-ui needs the RPC server. Remove -server=0.")?;
         let backend = Arc::new(console::Backend(server.gateway()));
-        let started = threads.block_on(Console::start(config, backend, self.events.feed.clone()));
+        let any_port = self.regtest.options().console_implied;
+        let started = threads.block_on(console::start(config, backend, self.events.feed.clone(), any_port));
         let console = started.map_err(|error| error.to_string())?;
         self.console_links.get_or_init(|| console.links());
         self.console = Some(console);
@@ -198,7 +213,7 @@ impl Node {
 
     fn services(&self, args: &Args) -> Arc<Services> {
         Arc::new(Services {
-            kernel: Arc::new(KernelBackend::new(self.kernel.clone())),
+            kernel: Arc::new(KernelBackend::new(self.kernel.clone(), self.regtest.clone())),
             network: self.network_backend.clone(),
             control: Arc::new(Process::new(
                 self.kernel.clone(),
@@ -206,6 +221,7 @@ impl Node {
                 self.wallets.clone(),
                 self.publisher.clone(),
                 self.console_links.clone(),
+                self.regtest.clone(),
             )),
             wallets: self.wallets.clone().map(|wallets| wallets as _),
         })
@@ -271,8 +287,23 @@ impl Node {
         Ok(())
     }
 
+    fn start_regtest(&mut self, args: &Args, runtime: &Runtime) -> Result<(), Failed> {
+        let wallets = self.wallets.as_deref().map(|wallets| wallets as _);
+        let (network, mempool_added) = (self.network_backend.clone(), self.events.mempool_added.clone());
+        match runtime.block_on(self.regtest.start(args, wallets, network, mempool_added)) {
+            Ok(mining) => {
+                self.mining = mining;
+                return Ok(());
+            }
+            Err(_) if self.kernel.shutdown_requested() => self.interrupted = true,
+            Err(text) => args.init_error(&text),
+        }
+        Err(Failed)
+    }
+
     /// Ends everything, in reverse order; the result is the exit code.
     pub fn stop(mut self, runtime: &Runtime) -> i32 {
+        self.mining.abort_all();
         if let Some((_, server)) = &self.server {
             server.interrupt();
         }

@@ -9,6 +9,7 @@ mod manage;
 mod oversight;
 mod policy;
 mod quorum;
+mod regtest;
 mod signing;
 mod spending;
 
@@ -27,6 +28,7 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Shares and membership", lifecycle::PAGES),
     ("Signing policy", policy::PAGES),
     ("Approvals and audit", oversight::PAGES),
+    ("Regtest", regtest::PAGES),
 ];
 
 pub(super) const IGNORED: &str = "Ignored. Accepted for compatibility with Bitcoin Core.";

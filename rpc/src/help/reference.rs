@@ -109,6 +109,7 @@ fn options_page() -> String {
     let source = std::fs::read_to_string(in_repository("node/kernel/shim/args.cpp")).unwrap();
     let mut daemon = daemon_options(&source, "COSIGNER_OPTIONS");
     daemon.extend(daemon_options(&source, "CONSOLE_OPTIONS"));
+    daemon.extend(daemon_options(&source, "REGTEST_OPTIONS"));
     // The other arrays hold Core's options, apart from these.
     for (array, prefix) in [("WALLET_OPTIONS", "-walletpsbtversion"), ("ZMQ_OPTIONS", "-zmqpubpendingapproval")] {
         daemon.extend(daemon_options(&source, array).into_iter().filter(|(name, _)| name.starts_with(prefix)));

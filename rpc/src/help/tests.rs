@@ -9,7 +9,7 @@ use crate::json::Value;
 use crate::table::Arg;
 
 fn methods() -> impl Iterator<Item = &'static Method> {
-    crate::wallet::METHODS.iter().copied().flatten()
+    crate::wallet::METHODS.iter().copied().flatten().chain(crate::methods::regtest::METHODS)
 }
 
 pub(super) fn method(name: &str) -> &'static Method {

@@ -147,6 +147,7 @@ fn is_ours(method: &Method) -> bool {
     match method.category {
         Category::Wallet | Category::Zmq => true,
         Category::RawTransactions => matches!(method.handler, Handler::Local(_)),
+        Category::Mining => method.new,
         _ => false,
     }
 }

@@ -118,6 +118,7 @@ async fn run(method: &'static Method, params: Params<'static>, extensions: Exten
         return Err(no_context());
     };
     let params = params.as_str().unwrap_or("[]").to_owned();
+    let control = Arc::clone(&ctx.services.control);
     let outcome = match method.handler {
         Handler::Kernel | Handler::KernelBrief => ctx.kernel(method.name, params).await,
         Handler::Local(function) => match bind(method, &params, &ctx).await {
@@ -125,6 +126,9 @@ async fn run(method: &'static Method, params: Params<'static>, extensions: Exten
             Err(error) => Err(error),
         },
     };
+    if outcome.is_ok() && methods::regtest::submits_transaction(method.name) {
+        control.transaction_submitted().await;
+    }
     fill(slot, outcome)
 }
 

@@ -1,4 +1,4 @@
-//! Regtest: mining, and a faucet that pays from the current wallet.
+//! Regtest: mining, and the `faucet` RPC.
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -8,10 +8,9 @@ use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
 use crate::page::{Outcome, Page};
 use crate::view::format::{btc, count, grouped};
-use crate::view::{Tone, card, card_with};
+use crate::view::{card, card_with};
 
-/// A block reward can be spent after this many further blocks.
-const MATURITY: u32 = 100;
+const FUNDING_BTC: u32 = 50;
 const MAX_BLOCKS: u32 = 1000;
 /// An unspendable output, so that mining leaves the wallet's history alone.
 const NOBODY: &str = "raw(6a)";
@@ -34,50 +33,38 @@ async fn content(page: &Page) -> CallResult<Markup> {
                         button.primary { "Mine blocks" }
                     }))
                 }))
-                @if balance.is_some() {
-                    (card("Fund this wallet", page.post("/faucet/fund", "stack", html! {
-                        p.muted {
-                            "Mines one block to this wallet, and " (MATURITY) " more so that its reward can be spent."
-                        }
-                        button { "Mine a reward" }
+                @if let Some(balance) = balance {
+                    (card_with("Fund this wallet", html! {
+                        span.muted { "Balance " (btc(balance)) }
+                    }, page.post("/faucet/fund", "stack", html! {
+                        p.muted { "Pays a new address of this wallet from the faucet." }
+                        button { "Add " (FUNDING_BTC) " BTC" }
                     })))
                 }
             }
-            @if let Some(balance) = balance {
-                (card_with("Faucet", html! {
-                    span.muted { (btc(balance)) " available" }
-                }, page.post("/faucet", "stack", html! {
-                    p.muted {
-                        "Pays from this wallet, subject to the members' policies, and confirms the payment with a \
-                         block."
-                    }
-                    label {
-                        "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false";
-                    }
-                    label {
-                        "Amount in BTC"
-                        input name="amount" inputmode="decimal" value=(page.typed_or("amount", "1")) required;
-                    }
-                    button { "Pay and confirm" }
-                })))
-            } @else {
-                (card("Faucet", html! {
-                    p.muted { "The faucet pays from a wallet. " a href="/setup" { "Create one" } " first." }
-                }))
-            }
+            (card("Faucet", page.post("/faucet", "stack", html! {
+                p.muted {
+                    "Pays any address from mined coins and confirms the payment. If the faucet is empty, it first \
+                     mines 100 blocks or more."
+                }
+                label {
+                    "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false";
+                }
+                label {
+                    "Amount in BTC"
+                    input name="amount" inputmode="decimal" value=(page.typed_or("amount", "1")) required;
+                }
+                button { "Pay and confirm" }
+            })))
         }
     })
-}
-
-async fn mine_to_nobody(page: &Page, blocks: u32) -> CallResult {
-    page.rpc.call("generatetodescriptor", json!([blocks, NOBODY])).await
 }
 
 pub async fn mine(page: Page) -> Response {
     let mined = async {
         let blocks = page.form.number("blocks").ok().filter(|blocks| (1..=MAX_BLOCKS).contains(blocks));
         let blocks = blocks.ok_or_else(|| CallError::invalid(format!("Enter from 1 to {MAX_BLOCKS} blocks.")))?;
-        mine_to_nobody(&page, blocks).await?;
+        page.rpc.call("generatetodescriptor", json!([blocks, NOBODY])).await?;
         Ok(Outcome::done(format!("Mined {}.", count(blocks.into(), "block")), &Value::Null))
     };
     page.finish("/faucet", mined.await)
@@ -85,10 +72,9 @@ pub async fn mine(page: Page) -> Response {
 
 pub async fn fund(page: Page) -> Response {
     let funded = async {
-        let address = page.rpc.call("getnewaddress", json!(["Block reward"])).await?;
-        page.rpc.call("generatetoaddress", json!([1, address])).await?;
-        mine_to_nobody(&page, MATURITY).await?;
-        Ok(Outcome::done("The block reward is in the wallet and can be spent.", &Value::Null))
+        let address = page.rpc.call("getnewaddress", json!(["Faucet"])).await?;
+        page.rpc.call("faucet", json!([address, FUNDING_BTC])).await?;
+        Ok(Outcome::done(format!("Added {FUNDING_BTC} BTC to the wallet."), &Value::Null))
     };
     page.finish("/faucet", funded.await)
 }
@@ -96,14 +82,8 @@ pub async fn fund(page: Page) -> Response {
 pub async fn pay(page: Page) -> Response {
     let paid = async {
         let amount = page.form.btc("amount")?;
-        // Regtest rarely has fee estimates.
-        let params = json!({"address": page.form.get("address"), "amount": amount, "comment": "Faucet", "fee_rate": 2});
-        let txid = page.rpc.call("sendtoaddress", params).await?;
-        let mut outcome = Outcome::done(format!("Paid {amount} BTC in transaction {}.", txid.text()), &Value::Null);
-        if let Err(error) = mine_to_nobody(&page, 1).await {
-            outcome.notices.push((Tone::Warn, format!("It is not confirmed: {error}")));
-        }
-        Ok(outcome)
+        let txid = page.rpc.call("faucet", json!([page.form.get("address"), amount])).await?;
+        Ok(Outcome::done(format!("Paid {amount} BTC in transaction {}.", txid.text()), &Value::Null))
     };
     page.finish("/faucet", paid.await)
 }

@@ -1,0 +1,90 @@
+//! Conveniences for regtest: `-dev`, `-automine`, `-blockinterval` and the `faucet` RPC.
+//!
+//! | module | holds |
+//! | --- | --- |
+//! | [`options`] | the three options, and their refusal on other networks |
+//! | `miner` | mining through Core's handlers |
+//! | `faucet` | payments from the rewards of the blocks that `miner` mines |
+//! | `dev_wallet` | the funded wallet of `-dev` |
+//! | `schedule` | the background tasks of `-automine` and `-blockinterval` |
+
+mod dev_wallet;
+mod faucet;
+mod miner;
+pub mod options;
+mod schedule;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bitcoin::{TxOut, Txid};
+use keyless_kernel::{Args, Kernel};
+use keyless_rpc::RpcError;
+use keyless_rpc::backend::Network;
+use keyless_rpc::wallet::backend::Wallets;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use miner::SharedMiner;
+use options::RegtestOptions;
+
+/// The miner and the faucet of a node. On other networks all options are off, and the RPC server refuses `faucet`.
+pub struct Regtest {
+    options: RegtestOptions,
+    kernel: Kernel,
+    miner: SharedMiner,
+    /// Set until the wallet of `-dev` is funded.
+    preparing: AtomicBool,
+}
+
+impl Regtest {
+    pub fn new(options: RegtestOptions, kernel: Kernel) -> Self {
+        Self { options, miner: SharedMiner::new(kernel.clone()), kernel, preparing: AtomicBool::new(options.dev) }
+    }
+
+    pub fn options(&self) -> RegtestOptions {
+        self.options
+    }
+
+    /// Mining needs the end of Core's warm-up. This extends it for clients, so that `-rpcwait` finds the wallet funded.
+    pub fn warmup(&self) -> Option<String> {
+        self.preparing.load(Ordering::Acquire).then(|| "Funding the dev wallet…".to_owned())
+    }
+
+    /// Prepares the wallet of `-dev`, then starts automatic mining, which lasts until the returned tasks are dropped.
+    /// The error is a message for the user.
+    pub async fn start(
+        &self,
+        args: &Args,
+        wallets: Option<&dyn Wallets>,
+        network: Arc<dyn Network>,
+        mempool_added: Arc<Notify>,
+    ) -> Result<JoinSet<()>, String> {
+        if let Some(wallets) = wallets.filter(|_| self.options.dev) {
+            let prepared = dev_wallet::prepare(wallets, &self.kernel, &self.miner).await;
+            let warnings = prepared.map_err(|error| format!("-dev cannot prepare its wallet: {}", error.message))?;
+            warnings.iter().for_each(|warning| args.init_warning(warning));
+        }
+        self.preparing.store(false, Ordering::Release);
+        let mut tasks = JoinSet::new();
+        if self.options.automine {
+            tasks.spawn(schedule::on_arrival(self.miner.clone(), network, mempool_added));
+        }
+        if let Some(interval) = self.options.block_interval {
+            tasks.spawn(schedule::on_timer(self.miner.clone(), interval));
+        }
+        Ok(tasks)
+    }
+
+    /// With `-automine`, returns once the mempool has been mined.
+    pub async fn confirm_submitted(&self) {
+        if self.options.automine {
+            schedule::mine_mempool(&self.miner).await;
+        }
+    }
+
+    /// Pays from the faucet, and returns when the payment is in a block.
+    pub async fn faucet(&self, payment: TxOut) -> Result<Txid, RpcError> {
+        self.miner.run(move |miner| Ok(faucet::pay(miner, &[payment])?)).await
+    }
+}

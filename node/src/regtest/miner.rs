@@ -1,0 +1,141 @@
+//! Mines regtest blocks with Core's own handlers.
+//!
+//! Rewards go to a script that anyone can spend, so they reach no wallet and the faucet needs no key.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bitcoin::consensus::encode::serialize_hex;
+use bitcoin::opcodes::OP_TRUE;
+use bitcoin::opcodes::all::OP_DROP;
+use bitcoin::{Amount, BlockHash, ScriptBuf, Transaction, Txid};
+use keyless_kernel::{Kernel, KernelError, RpcCall};
+use keyless_rpc::RpcError;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+/// Blocks between two halvings on regtest.
+const HALVING_INTERVAL: u32 = 150;
+/// A smaller subsidy is burnt, so that a node that mines for weeks does not pile up worthless coins.
+const MIN_REWARD: Amount = Amount::from_sat(1_000);
+
+/// The witness script of the rewards. The tag keeps them apart from coins that tests send to a plain `OP_TRUE`.
+pub fn witness_script() -> ScriptBuf {
+    ScriptBuf::builder().push_slice(b"keyless faucet").push_opcode(OP_DROP).push_opcode(OP_TRUE).into_script()
+}
+
+pub fn reward_descriptor() -> String {
+    format!("raw({:x})", witness_script().to_p2wsh())
+}
+
+/// The least that the faucet gets from a block at this height; `None` if the reward is burnt.
+pub fn reward_at(height: u32) -> Option<Amount> {
+    let subsidy = Amount::from_int_btc(50).to_sat().checked_shr(height / HALVING_INTERVAL)?;
+    Some(Amount::from_sat(subsidy)).filter(|subsidy| *subsidy >= MIN_REWARD)
+}
+
+pub fn kernel_failed(error: KernelError) -> RpcError {
+    RpcError::misc(error.to_string())
+}
+
+/// Gives the miner to one caller at a time, so that this node's blocks do not compete with each other.
+#[derive(Clone)]
+pub struct SharedMiner(Arc<Mutex<Miner>>);
+
+impl SharedMiner {
+    pub fn new(kernel: Kernel) -> Self {
+        Self(Arc::new(Mutex::new(Miner { kernel, unminable: HashSet::new() })))
+    }
+
+    /// Runs `work` on a thread that may block.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Miner) -> Result<T, RpcError> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        let mut miner = self.0.clone().lock_owned().await;
+        let done = tokio::task::spawn_blocking(move || work(&mut miner)).await;
+        done.unwrap_or_else(|_| Err(RpcError::internal("mining was interrupted")))
+    }
+}
+
+pub struct Miner {
+    kernel: Kernel,
+    /// Mempool transactions that Core left out of a block, such as those below `-blockmintxfee`. They cause no further
+    /// block, but any later block may include them.
+    unminable: HashSet<Txid>,
+}
+
+impl Miner {
+    pub fn kernel(&self) -> &Kernel {
+        &self.kernel
+    }
+
+    pub fn call(&self, method: &str, params: &Value) -> Result<Value, RpcError> {
+        let answer = self.kernel.rpc(RpcCall::internal(method, &params.to_string()));
+        let text = answer.map_err(|failure| RpcError::new(failure.code, failure.message))?;
+        serde_json::from_str(&text)
+            .map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))
+    }
+
+    pub fn height(&self) -> Result<u32, RpcError> {
+        Ok(self.kernel.tip().map_err(kernel_failed)?.height)
+    }
+
+    /// Mines one block from the mempool.
+    pub fn mine(&self) -> Result<(), RpcError> {
+        self.generate(|output| {
+            let hashes = self.call("generatetodescriptor", &json!([1, output]))?;
+            block_hash(&hashes[0]).map(drop)
+        })
+    }
+
+    /// Mines a block with only this transaction, which bypasses the mempool. False if a competing block won.
+    pub fn mine_transaction(&self, tx: &Transaction) -> Result<bool, RpcError> {
+        let block = self.generate(|output| self.call("generateblock", &json!([output, [serialize_hex(tx)]])))?;
+        let hash = block_hash(&block["hash"])?;
+        let Some(info) = self.kernel.block_info(&hash).map_err(kernel_failed)? else { return Ok(false) };
+        Ok(self.kernel.block_hash(info.height).map_err(kernel_failed)? == Some(hash))
+    }
+
+    /// Calls `mine` with the descriptor that takes the reward.
+    fn generate<T>(&self, mine: impl Fn(&str) -> Result<T, RpcError>) -> Result<T, RpcError> {
+        let burnt = || mine(&format!("raw(6a08{:016x})", rand::random::<u64>()));
+        if reward_at(self.height()? + 1).is_none() {
+            return burnt();
+        }
+        // After `invalidateblock` the new block can be identical to the invalid one. A random coinbase makes it differ.
+        mine(&reward_descriptor()).or_else(|_| burnt())
+    }
+
+    /// The transactions in the mempool that call for a block.
+    pub fn waiting(&mut self) -> Result<HashSet<Txid>, RpcError> {
+        let listed = self.kernel.mempool_list().map_err(kernel_failed)?;
+        let mempool: HashSet<Txid> = listed.iter().map(|entry| entry.txid).collect();
+        self.unminable.retain(|txid| mempool.contains(txid));
+        Ok(&mempool - &self.unminable)
+    }
+
+    /// Mines until the transactions that wait now are confirmed, or a block takes none of them.
+    pub fn mine_mempool(&mut self) -> Result<(), RpcError> {
+        let mut waiting = self.waiting()?;
+        while !waiting.is_empty() {
+            self.mine()?;
+            let left = &waiting & &self.waiting()?;
+            if left.len() == waiting.len() {
+                tracing::info!(
+                    "-automine: {} transactions were left out of the block and stay in the mempool; see -blockmintxfee",
+                    left.len()
+                );
+                self.unminable.extend(left);
+                break;
+            }
+            waiting = left;
+        }
+        Ok(())
+    }
+}
+
+/// Core returns no hash when a shutdown interrupts it.
+fn block_hash(value: &Value) -> Result<BlockHash, RpcError> {
+    value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| RpcError::misc("The node is shutting down"))
+}

@@ -1,0 +1,65 @@
+//! `-dev`, `-automine` and `-blockinterval`.
+
+use std::time::Duration;
+
+use bitcoin::Network;
+use keyless_kernel::Args;
+
+use crate::cosigner_options::CosignerOptions;
+use crate::p2p_options::OptionError;
+
+/// In BTC/kvB. The same as on regtest without a configuration file.
+const FALLBACK_FEE: &str = "0.0002";
+
+#[derive(Debug, Clone, Copy)]
+pub struct RegtestOptions {
+    pub dev: bool,
+    pub automine: bool,
+    pub block_interval: Option<Duration>,
+    /// Only `-dev` turned the console on, so it takes another port if its default is in use.
+    pub console_implied: bool,
+}
+
+/// Reads the options, and sets those that `-dev` implies. Starts no thread, so it may run before the daemon forks.
+pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<RegtestOptions, OptionError> {
+    let dev = args.get_bool("-dev", false);
+    let automine = args.get_bool("-automine", dev);
+    let block_interval = args.get("-blockinterval").map_or(Ok(None), |text| parse_interval(&text))?;
+    let enabled = [("-dev", dev), ("-automine", automine), ("-blockinterval", block_interval.is_some())];
+    if args.chain() != Network::Regtest
+        && let Some((name, _)) = enabled.iter().find(|(_, on)| *on)
+    {
+        return Err(OptionError(format!(
+            "{name} works only on regtest, and this node's chain is {}. Start with -regtest, or remove {name}.",
+            args.chain_name()
+        )));
+    }
+    let mut console_implied = false;
+    if dev {
+        check_dev(args, cosigning)?;
+        args.soft_set("-fallbackfee", FALLBACK_FEE);
+        console_implied = args.get_bool("-server", false) && !args.is_set("-uibind") && args.soft_set("-ui", "1");
+    }
+    Ok(RegtestOptions { dev, automine, block_interval, console_implied })
+}
+
+fn check_dev(args: &Args, cosigning: &CosignerOptions) -> Result<(), OptionError> {
+    let conflict = if args.get_bool("-disablewallet", false) {
+        "-dev creates a wallet, so it cannot be combined with -disablewallet."
+    } else if cosigning.dev_quorum.is_none() {
+        "-dev needs the embedded quorum, so it cannot be combined with -cosigner, -cosignerbind or -nodevquorum. \
+         keyless-devnet runs a quorum of nodes with a funded wallet."
+    } else {
+        return Ok(());
+    };
+    Err(OptionError(format!("{conflict} -automine, -ui and the faucet RPC also work without -dev.")))
+}
+
+fn parse_interval(text: &str) -> Result<Option<Duration>, OptionError> {
+    match text.parse::<u32>() {
+        Ok(seconds) => Ok((seconds > 0).then(|| Duration::from_secs(seconds.into()))),
+        Err(_) => Err(OptionError(format!(
+            "Invalid -blockinterval value '{text}': use a whole number of seconds, or 0 for no timer"
+        ))),
+    }
+}

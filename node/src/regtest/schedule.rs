@@ -1,0 +1,61 @@
+//! When `-automine` and `-blockinterval` mine.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keyless_rpc::RpcError;
+use keyless_rpc::backend::Network;
+use rand::Rng as _;
+use tokio::sync::Notify;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::miner::{Miner, SharedMiner};
+
+/// How long a node with peers waits for another node's block before it mines a transaction that no RPC call waits for.
+/// If connected nodes all mined a relayed transaction at once, the chain would fork every time.
+const PEER_GRACE: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(2_000);
+
+pub async fn mine_mempool(miner: &SharedMiner) {
+    report("-automine", miner.run(Miner::mine_mempool).await);
+}
+
+/// Mines the transactions that enter the mempool.
+pub async fn on_arrival(miner: SharedMiner, network: Arc<dyn Network>, mempool_added: Arc<Notify>) {
+    loop {
+        mempool_added.notified().await;
+        if network.connection_count().await.is_ok_and(|peers| peers > 0) {
+            report("-automine", mine_after_grace(&miner).await);
+        } else {
+            mine_mempool(&miner).await;
+        }
+    }
+}
+
+async fn mine_after_grace(miner: &SharedMiner) -> Result<(), RpcError> {
+    let arrived = miner.run(Miner::waiting).await?;
+    if arrived.is_empty() {
+        return Ok(());
+    }
+    let grace = rand::thread_rng().gen_range(PEER_GRACE);
+    tokio::time::sleep(grace).await;
+    // Later arrivals get a grace period of their own.
+    miner.run(move |miner| if miner.waiting()?.is_disjoint(&arrived) { Ok(()) } else { miner.mine_mempool() }).await
+}
+
+/// Mines a block every `interval`.
+pub async fn on_timer(miner: SharedMiner, interval: Duration) {
+    let mut timer = tokio::time::interval_at(Instant::now() + interval, interval);
+    // No burst of blocks after the machine was suspended.
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        timer.tick().await;
+        report("-blockinterval", miner.run(|miner| miner.mine()).await);
+    }
+}
+
+fn report(option: &str, mined: Result<(), RpcError>) {
+    if let Err(error) = mined {
+        tracing::warn!("{option} could not mine a block: {}", error.message);
+    }
+}
