@@ -3,6 +3,8 @@
 
 #[path = "quorum/console.rs"]
 mod console;
+#[path = "quorum/devnet.rs"]
+mod devnet;
 #[path = "quorum/kills.rs"]
 mod kills;
 #[path = "quorum/operator.rs"]

@@ -1,0 +1,122 @@
+//! Commands, options and help.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use crate::Result;
+
+/// help2man makes the man page from this.
+pub const HELP: &str = "\
+Usage: keyless-devnet [--dir DIR] COMMAND
+
+Runs a quorum of keylessd processes on regtest, on this machine's loopback interface. The members share a funded wallet
+named quorum, mine each transaction at once, and each serve a web console. The members are named alice, bob, carol and
+so on. MEMBER is such a name, or a number from 1.
+
+Commands:
+  up                   create the devnet, or start its stopped members
+  status               show the members, their RPC and console addresses, and the balance
+  cli MEMBER ARG...    run keyless-cli on a member; the argument -ui prints a login link for its console
+  stop MEMBER          stop one member
+  start MEMBER         start one member again
+  down                 stop all members, and keep their data
+  reset                stop all members, and delete their data
+
+Options:
+  --dir DIR            where the devnet keeps its data (default: $KEYLESS_DEVNET_DIR, or ~/.keyless-devnet)
+  --members N          for up: the number of members, from 2 to 15 (default: 3)
+  --threshold T        for up: how many must sign, more than half (default: the smallest majority)
+  --port PORT          for the first up: take free ports from PORT upward, ten a member (default: random ports)
+  -h, --help           print this help
+  --version            print the version
+
+Examples:
+  keyless-devnet up --members 5 --threshold 3
+  keyless-devnet cli alice getbalance
+  keyless-devnet stop carol";
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Invocation {
+    pub dir: Option<PathBuf>,
+    pub command: Command,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Command {
+    Help,
+    Version,
+    Up(UpRequest),
+    Status,
+    Cli { member: String, words: Vec<OsString> },
+    Start(String),
+    Stop(String),
+    Down,
+    Reset,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct UpRequest {
+    pub members: Option<u8>,
+    pub threshold: Option<u8>,
+    pub port: Option<u16>,
+}
+
+pub fn parse(mut words: impl Iterator<Item = OsString>) -> Result<Invocation> {
+    let (mut dir, mut up, mut positional) = (None, UpRequest::default(), Vec::new());
+    // What follows `cli MEMBER` belongs to keyless-cli.
+    while !matches!(positional.as_slice(), [command, _] if command == "cli") {
+        let Some(word) = words.next() else { break };
+        let word = word.into_string().map_err(|word| format!("{} is not valid UTF-8", word.display()))?;
+        if !word.starts_with('-') {
+            positional.push(word);
+            continue;
+        }
+        let (option, attached) = word.split_once('=').map_or((&*word, None), |(option, value)| (option, Some(value)));
+        let mut value = || {
+            let value = attached.map(OsString::from).or_else(|| words.next());
+            value.filter(|value| !value.is_empty()).ok_or_else(|| format!("{option} needs a value"))
+        };
+        // The other two programs take one dash.
+        match option.trim_start_matches('-') {
+            "h" | "help" | "?" => return Ok(Invocation { dir, command: Command::Help }),
+            "version" => return Ok(Invocation { dir, command: Command::Version }),
+            "dir" => dir = Some(value()?.into()),
+            "members" => up.members = Some(number(option, &value()?, "2 to 15")?),
+            "threshold" => up.threshold = Some(number(option, &value()?, "2 to 15")?),
+            "port" => up.port = Some(number(option, &value()?, "1024 to 65000")?),
+            _ => return Err(format!("unknown option {option}")),
+        }
+    }
+    let positional: Vec<&str> = positional.iter().map(String::as_str).collect();
+    let command = match *positional {
+        [] => return Err("a command is needed: up, status, cli, stop, start, down or reset".to_owned()),
+        ["help", ..] => Command::Help,
+        ["up"] => Command::Up(up),
+        ["status"] => Command::Status,
+        ["cli", member] => Command::Cli { member: member.to_owned(), words: words.collect() },
+        ["start", member] => Command::Start(member.to_owned()),
+        ["stop", member] => Command::Stop(member.to_owned()),
+        ["down"] => Command::Down,
+        ["reset"] => Command::Reset,
+        [command @ ("start" | "stop"), ..] => {
+            return Err(format!(
+                "{command} takes one member, such as: {command} bob. For all members, use up or down."
+            ));
+        }
+        ["cli"] => return Err("cli needs a member, such as: cli alice getbalance".to_owned()),
+        [command @ ("up" | "status" | "down" | "reset"), extra, ..] => {
+            return Err(format!("{command} does not take the argument '{extra}'"));
+        }
+        [command, ..] => return Err(format!("unknown command '{command}'")),
+    };
+    if up != UpRequest::default() && !matches!(command, Command::Up(_)) {
+        return Err("--members, --threshold and --port are options of up".to_owned());
+    }
+    Ok(Invocation { dir, command })
+}
+
+fn number<T: FromStr>(option: &str, value: &OsString, range: &str) -> Result<T> {
+    let parsed = value.to_str().and_then(|text| text.parse().ok());
+    parsed.ok_or_else(|| format!("{option} needs a number from {range}, not '{}'", value.display()))
+}

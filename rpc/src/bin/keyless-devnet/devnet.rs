@@ -1,0 +1,184 @@
+//! The devnet's directory: `devnet.json`, and a data directory `node<number>` for each member.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::{MemberId, Roster, Split};
+
+use crate::Result;
+use crate::command_line::UpRequest;
+use crate::member::Member;
+
+pub const WALLET: &str = "quorum";
+const STATE_FILE: &str = "devnet.json";
+const DEFAULT_MEMBERS: u8 = 3;
+const NAMES: [&str; MAX_MEMBERS] = [
+    "alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy", "kim", "leo", "maria", "niaj",
+    "olivia",
+];
+
+/// Makes the message for a failed file operation.
+pub fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> String {
+    let start = format!("cannot {action} {}", path.display());
+    move |error| format!("{start}: {error}")
+}
+
+/// Creates a directory and its parents, for this user only.
+pub fn create_private_dir(dir: &Path) -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))
+}
+
+/// Replaces a file in one step, so that an interrupted command leaves no half of it.
+pub fn write_whole(file: &Path, text: &str) -> Result<()> {
+    let draft = file.with_extension("new");
+    fs::write(&draft, text).and_then(|()| fs::rename(&draft, file)).map_err(cannot("write", file))
+}
+
+pub struct Location {
+    pub dir: PathBuf,
+    /// The start of a command line that acts on this devnet.
+    pub command: String,
+}
+
+impl Location {
+    pub fn new(given: Option<&Path>) -> Result<Self> {
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let dir = given.map(Path::to_owned).or_else(|| variable("KEYLESS_DEVNET_DIR"));
+        let dir = dir.or_else(|| Some(variable("HOME")?.join(".keyless-devnet")));
+        let dir = dir.ok_or("HOME is not set. Choose a directory with --dir.")?;
+        // The shell does not expand the tilde in --dir=~/name.
+        let dir = dir.strip_prefix("~").ok().and_then(|rest| Some(variable("HOME")?.join(rest))).unwrap_or(dir);
+        let dir = std::path::absolute(&dir).map_err(cannot("find", &dir))?;
+        let option = given.map(|_| format!(" --dir {}", shell_word(&dir.to_string_lossy())));
+        Ok(Self { dir, command: format!("keyless-devnet{}", option.unwrap_or_default()) })
+    }
+
+    pub fn create(&self) -> Result<()> {
+        create_private_dir(&self.dir)
+    }
+
+    /// Waits for other commands that start or stop members. The lock lasts until the result is dropped.
+    pub fn lock(&self) -> Result<File> {
+        File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir)).map_err(cannot("lock", &self.dir))
+    }
+
+    fn state_file(&self) -> PathBuf {
+        self.dir.join(STATE_FILE)
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// `devnet.json`. It is written before anything else, and claims the members' directories for `reset`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct State {
+    pub members: u8,
+    pub threshold: u8,
+    /// Where the search for free ports begins.
+    pub port: Option<u16>,
+    /// The wallet has been created and funded. Until then, `up` resumes that work.
+    pub funded: bool,
+}
+
+impl State {
+    /// Applies the node's rules for a quorum, before any node runs.
+    fn check(&self) -> Result<()> {
+        let members = (0..self.members).map(|index| MemberId([index; 32])).collect();
+        Roster::new(self.threshold, members, Split::Refused).map(drop).map_err(|error| error.to_string())
+    }
+}
+
+pub struct Devnet {
+    pub location: Location,
+    pub state: State,
+}
+
+impl Devnet {
+    pub fn find(location: Location) -> Result<Option<Self>> {
+        let file = location.state_file();
+        let text = match fs::read_to_string(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(cannot("read", &file))?,
+        };
+        let state = serde_json::from_str::<State>(&text).map_err(|error| error.to_string());
+        let state = state.and_then(|state| state.check().map(|()| state)).map_err(|error| {
+            format!("{} is damaged: {error}. Correct it, or choose another directory with --dir.", file.display())
+        })?;
+        Ok(Some(Self { location, state }))
+    }
+
+    pub fn open(location: Location) -> Result<Self> {
+        let missing = format!("there is no devnet in {}. Run: {} up", location.dir.display(), location.command);
+        Self::find(location)?.ok_or(missing)
+    }
+
+    pub fn open_or_create(location: Location, request: UpRequest) -> Result<Self> {
+        if !location.state_file().exists() {
+            return Self::create(location, request);
+        }
+        let devnet = Self::open(location)?;
+        let State { members, threshold, .. } = devnet.state;
+        if request.members.unwrap_or(members) != members || request.threshold.unwrap_or(threshold) != threshold {
+            return Err(format!(
+                "the devnet in {} is {threshold} of {members}. Choose another directory with --dir, or delete this \
+                 devnet first: {} reset",
+                devnet.location.dir.display(),
+                devnet.location.command
+            ));
+        }
+        Ok(devnet)
+    }
+
+    fn create(location: Location, request: UpRequest) -> Result<Self> {
+        let members = request.members.unwrap_or(DEFAULT_MEMBERS);
+        let threshold = request.threshold.unwrap_or_else(|| Roster::default_threshold(members.into()));
+        let devnet = Self { location, state: State { members, threshold, port: request.port, funded: false } };
+        devnet.state.check()?;
+        if let Some(port) = request.port.filter(|port| !crate::configure::FIRST_PORTS.contains(port)) {
+            return Err(format!("--port {port} is out of range. Use a port from 1024 to 65000."));
+        }
+        if let Some(taken) = devnet.members().iter().find(|member| member.dir.symlink_metadata().is_ok()) {
+            return Err(format!(
+                "{} exists, and keyless-devnet did not create it. Choose another directory with --dir.",
+                taken.dir.display()
+            ));
+        }
+        devnet.save()?;
+        Ok(devnet)
+    }
+
+    pub fn save(&self) -> Result<()> {
+        let text = serde_json::to_string(&self.state).map_err(|error| error.to_string())?;
+        write_whole(&self.location.state_file(), &format!("{text}\n"))
+    }
+
+    pub fn members(&self) -> Vec<Member> {
+        let member = |(number, name)| Member { number, name, dir: self.location.dir.join(format!("node{number}")) };
+        (1..=self.state.members).zip(NAMES).map(member).collect()
+    }
+
+    /// The member with this name or number.
+    pub fn member(&self, word: &str) -> Result<Member> {
+        let is_meant = |member: &Member| member.name.eq_ignore_ascii_case(word) || word.parse() == Ok(member.number);
+        self.members().into_iter().find(is_meant).ok_or_else(|| {
+            let names: Vec<&str> = self.members().iter().map(|member| member.name).collect();
+            format!("there is no member '{word}'. Use {}, or a number from 1 to {}.", names.join(", "), names.len())
+        })
+    }
+
+    /// Deletes the members' directories and the state file, and leaves everything else.
+    pub fn delete(&self) -> Result<()> {
+        for member in self.members().iter().filter(|member| member.dir.exists()) {
+            fs::remove_dir_all(&member.dir).map_err(cannot("delete", &member.dir))?;
+        }
+        let file = self.location.state_file();
+        fs::remove_file(&file).map_err(cannot("delete", &file))
+    }
+}

@@ -1,0 +1,46 @@
+//! The report of `status`.
+
+use crate::devnet::{Devnet, State, WALLET};
+use crate::member::Member;
+use crate::up::balance;
+
+pub fn report(devnet: &Devnet) -> String {
+    let State { members, threshold, .. } = devnet.state;
+    let (dir, command) = (devnet.location.dir.display(), &devnet.location.command);
+    let mut lines = vec![
+        format!("Devnet in {dir}: {threshold} of {members} members sign"),
+        String::new(),
+        row(["", "member", "state", "block", "RPC", "console"]),
+    ];
+    let mut answering = Vec::new();
+    for member in devnet.members() {
+        let (state, height) = match member.is_running().then(|| member.height()) {
+            None => ("stopped", "-".to_owned()),
+            Some(Err(_)) => ("no answer", "-".to_owned()),
+            Some(Ok(height)) => {
+                answering.push(member.clone());
+                ("running", height.to_string())
+            }
+        };
+        let rpc = member.setting("rpcport").map_or("-".to_owned(), |port| format!("127.0.0.1:{port}"));
+        let console = member.setting("uibind").map_or("-".to_owned(), |address| format!("http://{address}/"));
+        lines.push(row([&member.number.to_string(), member.name, state, &height, &rpc, &console]));
+    }
+    lines.push(String::new());
+    if let Some(member @ Member { name, .. }) = answering.first() {
+        lines.push(match balance(member) {
+            Ok(btc) => format!("Wallet {WALLET}: {btc:.8} BTC"),
+            Err(_) => format!("Wallet {WALLET}: not loaded on {name}"),
+        });
+        lines.push(format!("Log in to a console:  {command} cli {name} -ui"));
+        lines.push(format!("Make an RPC call:     {command} cli {name} getnewaddress"));
+    }
+    if answering.len() < usize::from(threshold) {
+        lines.push(format!("Too few members run to sign. Run: {command} up"));
+    }
+    lines.join("\n")
+}
+
+fn row([number, name, state, height, rpc, console]: [&str; 6]) -> String {
+    format!("{number:>3}  {name:<6}  {state:<9}  {height:>5}  {rpc:<15}  {console}")
+}

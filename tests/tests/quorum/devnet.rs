@@ -1,0 +1,116 @@
+//! `keyless-devnet`, as a user runs it.
+
+use std::fs;
+use std::process::{Command, Output};
+
+use keyless_tests::daemon::built;
+use keyless_tests::wait::until_true;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::DEADLINE;
+
+const STRANGER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+struct Devnet(TempDir);
+
+impl Devnet {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn output(&self, line: &str) -> Output {
+        let mut command = Command::new(built("keyless-devnet"));
+        command.env("KEYLESS_DEVNET_DIR", self.0.path()).args(line.split_whitespace()).output().unwrap()
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let output = self.output(line);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    #[track_caller]
+    fn assert_fails(&self, line: &str, code: i32, text: &str) {
+        let output = self.output(line);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(code) && said.contains(text), "{line}: {} {said}", output.status);
+    }
+
+    #[track_caller]
+    fn pay_from(&self, member: &str) {
+        let txid = self.run(&format!("cli {member} sendtoaddress {STRANGER} 1"));
+        let sent: Value = serde_json::from_str(&self.run(&format!("cli {member} gettransaction {txid}"))).unwrap();
+        assert_eq!(sent["confirmations"], 1);
+    }
+
+    fn files(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.0.path()).unwrap();
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+}
+
+impl Drop for Devnet {
+    fn drop(&mut self) {
+        self.output("down");
+    }
+}
+
+#[test]
+fn a_devnet_pays_survives_a_stopped_member_and_resets() {
+    let devnet = Devnet::new();
+    fs::write(devnet.0.path().join("notes"), "mine").unwrap();
+    let report = devnet.run("up");
+    assert!(report.contains("2 of 3 members sign") && report.contains("1000.00000000 BTC"), "{report}");
+    let link = devnet.run("cli carol -ui");
+    assert!(report.contains(link.split_once("login/").unwrap().0), "{link}\n{report}");
+    devnet.pay_from("bob");
+    let tip = devnet.run("cli bob getbestblockhash");
+    until_true("one tip", DEADLINE, || {
+        ["1", "3"].map(|n| devnet.run(&format!("cli {n} getbestblockhash"))) == [&*tip; 2]
+    });
+
+    devnet.run("stop alice");
+    assert!(devnet.run("status").contains("alice   stopped"));
+    devnet.assert_fails("cli 1 getbalance", 1, "alice is stopped. Run: keyless-devnet start alice");
+    devnet.assert_fails("cli 2 getblockhash 9999", 8, "Block height out of range");
+    devnet.assert_fails("stop dave", 1, "Use alice, bob, carol, or a number from 1 to 3");
+    devnet.assert_fails("up --members 5", 1, "is 2 of 3");
+    devnet.pay_from("carol");
+    devnet.run("start alice");
+    let balance = devnet.run("cli carol getbalance");
+    assert_eq!(devnet.run("cli alice getbalance"), balance);
+
+    devnet.run("down");
+    assert!(devnet.run("status").contains("Too few members run"));
+    assert!(devnet.run("up").contains(&format!("{balance} BTC")));
+    devnet.pay_from("alice");
+    devnet.run("reset");
+    assert_eq!(devnet.files(), ["notes"]);
+}
+
+#[test]
+fn bad_commands_change_nothing() {
+    let devnet = Devnet::new();
+    fs::create_dir(devnet.0.path().join("node2")).unwrap();
+    for (line, code, text) in [
+        ("", 2, "a command is needed"),
+        ("launch", 2, "unknown command 'launch'"),
+        ("up --members", 2, "--members needs a value"),
+        ("up --members=many", 2, "needs a number"),
+        ("stop", 2, "stop takes one member"),
+        ("reset bob", 2, "does not take the argument 'bob'"),
+        ("down --members 3", 2, "options of up"),
+        ("up --members 16", 1, "at most 15 members"),
+        ("up --members 4 --threshold 2", 1, "at least 3 is needed"),
+        ("up --port 80", 1, "out of range"),
+        ("up", 1, "node2 exists, and keyless-devnet did not create it"),
+        ("status", 1, "Run: keyless-devnet up"),
+    ] {
+        devnet.assert_fails(line, code, text);
+    }
+    assert!(devnet.run("reset").starts_with("There is no devnet"));
+    assert!(devnet.run("--help").starts_with("Usage: keyless-devnet"));
+    assert_eq!(devnet.files(), ["node2"]);
+}
