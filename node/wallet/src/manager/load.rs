@@ -60,7 +60,8 @@ pub enum LoadError {
     )]
     OtherIdentity,
     #[error(
-        "Error: this wallet belongs to a quorum of nodes; start with -cosigner=<PeerId>@<multiaddr> for each of them"
+        "Error: this wallet belongs to a quorum of nodes; start with -cosigner=<PeerId>@<multiaddr> for each of them, \
+         or run setupcosigner and addcosigner"
     )]
     NoNetwork,
     #[error(transparent)]
