@@ -47,7 +47,8 @@ fn ci_runs_every_other_command_of_the_readme() {
 
 fn pages_below(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.flat_map(|path| if path.is_dir() { pages_below(&path) } else { vec![path] }).collect()
+    let files = paths.flat_map(|path| if path.is_dir() { pages_below(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
 
 /// The anchor that Markdown renderers give a heading.

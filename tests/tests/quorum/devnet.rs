@@ -1,6 +1,7 @@
 //! `keyless-devnet`, as a user runs it.
 
 use std::fs;
+use std::net::TcpListener;
 use std::process::{Command, Output};
 
 use keyless_tests::daemon::built;
@@ -78,6 +79,10 @@ fn a_devnet_pays_survives_a_stopped_member_and_resets() {
     devnet.assert_fails("stop dave", 1, "Use alice, bob, carol, or a number from 1 to 3");
     devnet.assert_fails("up --members 5", 1, "is 2 of 3");
     devnet.pay_from("carol");
+    let rpc_address = report.lines().find(|line| line.contains("1  alice")).unwrap().split_whitespace().nth(4).unwrap();
+    let occupant = TcpListener::bind(rpc_address).unwrap();
+    devnet.assert_fails("start alice", 1, rpc_address);
+    drop(occupant);
     devnet.run("start alice");
     let balance = devnet.run("cli carol getbalance");
     assert_eq!(devnet.run("cli alice getbalance"), balance);

@@ -63,6 +63,7 @@ pub fn configure(devnet: &Devnet) -> Result<()> {
         .try_for_each(|node| write_whole(&node.member.config_file(), &config(node, &nodes, devnet.state.threshold)))
 }
 
+/// `rpcbind` makes a port that is taken an error. Without it the node would start, and listen on `::1` alone.
 fn config(node: &Node, all: &[Node], threshold: u8) -> String {
     let (name, Ports { rpc, p2p, cosigner, console }) = (node.member.name, node.ports);
     let mut text = format!(
@@ -74,6 +75,8 @@ threshold={threshold}
 automine=1
 fallbackfee=0.0002
 rpcport={rpc}
+rpcbind=127.0.0.1
+rpcallowip=127.0.0.1
 bind=127.0.0.1:{p2p}
 cosignerbind=/ip4/127.0.0.1/tcp/{cosigner}
 uibind=127.0.0.1:{console}

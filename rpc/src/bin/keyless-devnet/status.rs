@@ -32,7 +32,9 @@ pub fn report(devnet: &Devnet) -> String {
             Ok(btc) => format!("Wallet {WALLET}: {btc:.8} BTC"),
             Err(_) => format!("Wallet {WALLET}: not loaded on {name}"),
         });
-        lines.push(format!("Log in to a console:  {command} cli {name} -ui"));
+        if member.setting("uibind").is_some() {
+            lines.push(format!("Log in to a console:  {command} cli {name} -ui"));
+        }
         lines.push(format!("Make an RPC call:     {command} cli {name} getnewaddress"));
     }
     if answering.len() < usize::from(threshold) {

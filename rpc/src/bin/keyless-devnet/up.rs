@@ -14,6 +14,7 @@ pub fn up(devnet: &mut Devnet) -> Result<()> {
     let members = devnet.members();
     start(devnet, &members)?;
     if let (false, Some(first)) = (devnet.state.funded, members.first()) {
+        exchange_setup_codes(&members)?;
         create_wallet(first, &members)?;
         fund(first)?;
         wait_for(|| same_height(&members))?;
@@ -64,6 +65,18 @@ fn same_height(members: &[Member]) -> Result<()> {
         return Ok(());
     }
     Err(format!("the running members are still at different heights: {heights:?}"))
+}
+
+/// The members are connected already. With each other's codes they also accept names as RPC arguments.
+fn exchange_setup_codes(members: &[Member]) -> Result<()> {
+    for member in members {
+        let info = member.call(&["getcosignerinfo"])?;
+        let Some(code) = info["setupcode"].as_str() else { continue };
+        for other in members.iter().filter(|other| other.number != member.number) {
+            other.call(&["addcosigner", code])?;
+        }
+    }
+    Ok(())
 }
 
 fn has_wallet(member: &Member) -> Result<()> {
