@@ -8,8 +8,8 @@ pub mod webhook;
 use std::sync::Arc;
 
 use bitcoin::Network;
-use keyless_rpc::wallet::announced;
-use keyless_rpc::wallet::backend::PendingApproval;
+use keyless_rpc::wallet::announced_request;
+use keyless_rpc::wallet::backend::ApprovalRequest;
 
 use self::webhook::Webhook;
 use crate::publisher::Publisher;
@@ -36,14 +36,14 @@ impl Alerts {
     }
 
     /// Announces a question. `row` is only made if anybody listens.
-    pub fn tell(&self, wallet: &str, row: impl FnOnce() -> Option<PendingApproval>) {
+    pub fn tell(&self, row: impl FnOnce() -> Option<ApprovalRequest>) {
         let Some(outlets) = &self.0 else { return };
         if outlets.webhook.is_none() && outlets.publisher.is_silent() {
             return;
         }
         let Some(row) = row() else { return };
-        let id = row.id.clone();
-        let body = announced(wallet, row, outlets.network).into_bytes();
+        let id = row.approval.id.clone();
+        let body = announced_request(row, outlets.network).into_bytes();
         outlets.publisher.approval_wanted(&id, &body);
         if let Some(webhook) = &outlets.webhook {
             webhook.post(id, body);

@@ -7,7 +7,7 @@ use bitcoin::Txid;
 use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::schema::approval::Approval;
-use keyless_wallet::pending_approval;
+use keyless_wallet::approval_request;
 use tss_wallet::MemberId;
 
 use crate::alerts::Alerts;
@@ -36,7 +36,7 @@ impl Observer for Reporter {
     }
 
     fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
-        self.alerts.tell(wallet, || Some(pending_approval(member, id, approval)));
+        self.alerts.tell(|| Some(approval_request(Some(wallet), member, id, approval)));
         self.feed.approval_requested();
     }
 

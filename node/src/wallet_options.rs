@@ -10,8 +10,8 @@ use keyless_cosigner::embedded::Devquorum;
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::public_key_of;
 use keyless_rpc::wallet::backend::PsbtVersion;
-use keyless_wallet::WalletOptions;
 use keyless_wallet::node_files::NodeFiles;
+use keyless_wallet::{PassphraseFile, WalletOptions};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate;
@@ -131,10 +131,32 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         experimental_tss: cosigning.experimental_tss,
         refresh_interval: cosigning.refresh_interval,
         repair_shares: cosigning.repair_shares,
+        passphrase_files: passphrase_files(args)?,
         allow_key_import: cosigning.allow_key_import,
 
         warnings,
     })
+}
+
+/// The files of `-walletpassphrasefile`, or else systemd's credential. A relative path starts at the network's data directory.
+fn passphrase_files(args: &Args) -> Result<Vec<PassphraseFile>, String> {
+    const OPTION: &str = "-walletpassphrasefile";
+    let credentials = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    let mut paths: Vec<PathBuf> = args.get_all(OPTION).iter().map(|path| args.datadir_net().join(path)).collect();
+    if !args.is_set(OPTION) {
+        paths.extend(credentials.iter().map(|dir| dir.join("keyless-passphrase")).filter(|path| path.exists()));
+    }
+    let open = |path: PathBuf| {
+        // systemd grants the service access with an ACL, which shows as the group's permission.
+        let is_credential = credentials.as_ref().is_some_and(|dir| path.starts_with(dir));
+        let file = PassphraseFile::open(path).map_err(|error| error.to_string())?;
+        if file.has_mode(if is_credential { 0o004 } else { 0o044 }) {
+            let path = file.path().display();
+            args.init_warning(&format!("Other users can read the passphrase file {path}. Restrict it with chmod 600."));
+        }
+        Ok(file)
+    };
+    paths.into_iter().map(open).collect()
 }
 
 /// Reports Core's options that have no effect here. They do not stop the node, which may share bitcoind's configuration.

@@ -4,9 +4,11 @@
 //! node wrote. Objects are lists of pairs: a request with a key given twice can be refused, as Core does.
 //! Source: the behaviour of Core's `univalue`.
 
+mod document;
 mod parse;
 mod write;
 
+pub use document::{DocumentError, duplicate_key, parse_document};
 pub use parse::ParseError;
 
 /// A JSON value. `Raw` holds text that is JSON already (an answer of the kernel) and is only for output.

@@ -22,9 +22,9 @@
 //! | `descriptors`, `importing` | descriptors, public ones taken in, and what would touch private keys |
 //! | `locking` | passphrases of the share, copies of the wallet |
 //! | `quorum` | co-signers, quorum, sessions |
-//! | `lifecycle` | shares dealt again, repaired; members suspended |
+//! | `lifecycle` | refresh, reshare and repair; suspension of members |
 //! | `unavailable` | what this version does not do, said plainly |
-//! | `select`, `params` | which wallet; checks of arguments |
+//! | `select`, `params`, `prefix` | which wallet; checks of arguments; IDs given by a prefix |
 //! | `ledger` | [`backend::Ledger`] for the real wallet |
 
 pub mod audit;
@@ -48,6 +48,7 @@ mod options;
 mod oversight;
 mod params;
 mod policy;
+mod prefix;
 mod pruned;
 mod psbt;
 mod quorum;
@@ -66,6 +67,6 @@ mod tests;
 #[cfg(test)]
 mod twin;
 
-pub use oversight::announced;
-pub use policy::policy_text;
+pub use oversight::{announced, announced_request};
+pub use policy::{parse_policy_document, policy_text};
 pub use table::METHODS;

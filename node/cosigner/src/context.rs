@@ -25,6 +25,8 @@ use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::approvals::joins::JoinApprovals;
+use crate::share::approvals::latest::LatestRequests;
+use crate::share::changes::Changes;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
@@ -46,6 +48,8 @@ pub struct Context {
     pub(crate) locks: Locks,
     pub(crate) shares: Shares,
     pub(crate) join_approvals: JoinApprovals,
+    pub(crate) latest_requests: LatestRequests,
+    pub(crate) changes: Changes,
     pub(crate) deferred: Mutex<DeferredTransactions>,
     /// Each piece of background work holds a clone.
     workers: Arc<()>,
@@ -69,6 +73,8 @@ impl Context {
             locks: Locks::default(),
             shares: Shares::default(),
             join_approvals: JoinApprovals::default(),
+            latest_requests: LatestRequests::default(),
+            changes: Changes::default(),
             deferred: Mutex::default(),
             workers: Arc::default(),
             stopping: AtomicBool::new(false),
@@ -98,6 +104,10 @@ impl Context {
 
     pub fn chain(&self) -> &Arc<dyn Chain> {
         &self.chain
+    }
+
+    pub fn changes(&self) -> &Changes {
+        &self.changes
     }
 
     pub fn network(&self) -> Network {

@@ -5,6 +5,7 @@ mod missing;
 pub mod state;
 
 use bitcoin::OutPoint;
+use tss_wallet::SessionId;
 use tss_wallet::text::escape_controls;
 
 use crate::error::state::StateError;
@@ -13,8 +14,13 @@ use crate::wire::refusal::Refusal;
 pub use self::ceremony::{CeremonyFailure, Obstacle};
 pub use self::missing::{Absence, Missing, MissingList};
 
+/// Lists the members whose operators have not answered, then the members that are missing for other reasons.
 fn missing_text(missing: &MissingList) -> String {
-    if missing.0.is_empty() { String::new() } else { format!("; missing: {missing}") }
+    let (awaited, absent): (Vec<Missing>, Vec<Missing>) = missing.0.iter().cloned().partition(Missing::awaits_operator);
+    let labelled = |label: &str, members: Vec<Missing>| {
+        if members.is_empty() { String::new() } else { format!("; {label}: {}", MissingList(members)) }
+    };
+    labelled("waiting for", awaited) + &labelled("missing", absent)
 }
 
 /// Why a ceremony, an address lease or a signature failed.
@@ -38,14 +44,27 @@ pub enum QuorumError {
     /// This member released its partial signature, but the signature was not completed here.
     #[error("{0}. Others may still complete the transaction: look in listtransactions before paying again")]
     HalfSigned(Box<Self>),
-    #[error("no operator has approved this within {seconds} s; missing: {missing}")]
+    #[error("no operator has approved this within {seconds} s{}", missing_text(.missing))]
     NotApproved { seconds: u64, missing: MissingList },
     #[error("this node refuses to sign: {0}")]
     OwnRefusal(Refusal),
     #[error("Please enter the wallet passphrase with walletpassphrase first.")]
     Locked,
-    #[error("the shares cannot be dealt again: {why}{}", missing_text(.missing))]
+    #[error("the shares cannot be changed: {why}{}", missing_text(.missing))]
     CannotReshare { why: Obstacle, missing: MissingList },
+    /// `change` is the row of `listsigningsessions` that tracks it.
+    #[error(
+        "the change of shares needs approval{}. It continues by itself once the operators have approved it (keyless-cli \
+         -approve), unless this node restarts first. listsigningsessions shows it as {:.8}",
+        missing_text(.missing),
+        .change.to_string()
+    )]
+    Continues { change: SessionId, missing: MissingList },
+    #[error(
+        "the members report the fingerprint {reported} for this wallet, not {given}. It changes with every epoch: compare \
+         it again with getquoruminfo on a member that you trust"
+    )]
+    OtherFingerprint { given: String, reported: String },
     #[error(
         "key import is disabled, because every old copy of an imported key can still spend without the quorum. To allow it, \
          start every member with -allowkeyimport"
@@ -55,7 +74,7 @@ pub enum QuorumError {
     InvalidImport(String),
     #[error("the keys cannot be imported: {why}{}", missing_text(.missing))]
     CannotImport { why: Obstacle, missing: MissingList },
-    #[error("the shares were not dealt again: {0}. Those of now stay in force")]
+    #[error("the change of shares failed: {0}. The current shares stay in force")]
     Reshare(CeremonyFailure),
     #[error(
         "this member's share is of epoch {mine}, and the quorum is in epoch {theirs}: run repairshare \"{}\" here",

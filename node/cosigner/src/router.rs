@@ -43,6 +43,7 @@ impl Router {
     async fn maintain(&self) {
         let cx = &self.cx;
         let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.is_stopping()) else { return };
+        reshare::change::resume_all(cx);
         if self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY) {
             let members: BTreeSet<MemberId> =
                 cx.shares.all().iter().flat_map(|share_state| share_state.others().collect::<Vec<_>>()).collect();
@@ -181,6 +182,7 @@ impl Router {
             Message::Labels { fill, labels } => gossip::on_labels(&self.cx, from, &header, fill, &labels),
             Message::Reshare(proposal) => reshare::on_proposal(&self.cx, from, header, &proposal).await,
             Message::AskRepair { name, lost } => reshare::on_ask_repair(&self.cx, from, header, (&name, lost)).await,
+            Message::AskConsent { name, lost } => reshare::on_ask_consent(&self.cx, from, &header, (&name, lost)),
             Message::PairBanned(epoch) => reshare::on_pair_banned(&self.cx, from, &header, epoch),
             Message::AskKeys => reshare::on_ask_keys(&self.cx, from, header),
             Message::AskEpoch(statement) => reshare::on_ask_epoch(&self.cx, from, header, &statement),

@@ -3,6 +3,7 @@
 pub mod approvals;
 pub mod bans;
 pub mod blame;
+pub mod changes;
 pub mod deferred;
 pub mod directory;
 pub mod enforcer;

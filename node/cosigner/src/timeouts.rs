@@ -215,6 +215,11 @@ pub const REPAIR_RETRANSMIT: Duration = Duration::from_secs(3);
 pub const REFRESH_HEAD_START: Duration = Duration::from_secs(60);
 /// The initial retry delay of a failed automatic operation. It doubles with each attempt.
 pub const AUTOMATIC_RETRY: Duration = Duration::from_secs(10);
+/// How long a change that waits for approval pauses after a participant was unreachable, so that the other participants
+/// have reconnected to it too.
+pub const CHANGE_RECONNECT_DELAY: Duration = Duration::from_secs(5);
+/// A repeated call is warned that its change had finished this long before.
+pub const CHANGE_RESULT_FRESH: Duration = Duration::from_secs(10 * 60);
 
 // Sessions and peers
 

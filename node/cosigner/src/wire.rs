@@ -6,6 +6,7 @@
 
 pub mod acknowledgement;
 mod blob;
+pub mod consent;
 pub mod contributions;
 pub mod counter;
 pub mod extension;
@@ -25,6 +26,7 @@ use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, 
 
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::blob::few;
+use crate::wire::consent::Consent;
 use crate::wire::contributions::Contributions;
 use crate::wire::counter::SignedCounter;
 use crate::wire::extension::Notice;
@@ -386,6 +388,13 @@ pub enum Message {
     Withdrawn([u8; 32]),
     /// An optional message, valid in and outside a session.
     Notice(Notice),
+    /// Opens a session, since protocol 14: asks whether the operator has answered about the sender's change of shares.
+    /// The fields are those of `AskRepair`.
+    AskConsent {
+        name: String,
+        lost: Option<MemberId>,
+    },
+    Consent(Consent),
 }
 
 impl Message {
@@ -414,6 +423,7 @@ impl Message {
                 | Self::Finished(_)
                 | Self::GossipedPayments(_)
                 | Self::Withdrawn(_)
+                | Self::AskConsent { .. }
         )
     }
 }

@@ -62,6 +62,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         experimental_tss: false,
         refresh_interval: None,
         repair_shares: true,
+        passphrase_files: Vec::new(),
         allow_key_import: false,
 
         warnings: Vec::new(),

@@ -16,6 +16,7 @@
 //! | `feed` | the queue of chain events |
 //! | `database` | the error for failures of a wallet's database |
 //! | `disk` | wallets on disk: names, locations, `wallet.dat` and the backup format |
+//! | `passphrase_file` | the files of `-walletpassphrasefile` |
 //! | `options` | the settings that all wallets share |
 //! | `ledger` | a loaded wallet's ledger, its lock and `-walletnotify` |
 //! | `quorum` | a loaded wallet's share and quorum |
@@ -57,6 +58,7 @@ mod membership;
 pub mod node_files;
 mod options;
 mod passphrase;
+mod passphrase_file;
 mod payments;
 mod policy;
 mod quorum;
@@ -70,6 +72,7 @@ pub use imports::record::DescriptorRecord;
 pub use loaded_wallet::LoadedWallet;
 pub use manager::{StartError, WalletManager};
 pub use options::WalletOptions;
+pub use passphrase_file::PassphraseFile;
 pub use quorum::{Keys, Quorum};
-pub use rpc::views::pending_approval;
+pub use rpc::changes::approval_request;
 pub use status::{Snapshot, WalletSnapshot};

@@ -352,7 +352,12 @@ impl WalletManager {
     }
 
     pub(crate) fn backup_verifier(&self) -> BackupVerifier<'_> {
-        BackupVerifier { options: &self.node.options, chain: self.node.chain.as_ref(), member: &self.member }
+        BackupVerifier {
+            options: &self.node.options,
+            chain: self.node.chain.as_ref(),
+            member: &self.member,
+            registry: &self.registry,
+        }
     }
 
     pub(crate) fn allowlist(&self) -> Allowlist<'_> {

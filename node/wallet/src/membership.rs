@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use keyless_cosigner::env::Instant;
 use keyless_cosigner::protocol::gossip;
-use keyless_cosigner::protocol::reshare::{self, Done, Request, absent};
-use keyless_cosigner::wire::ReshareKind;
+use keyless_cosigner::protocol::reshare::change;
+use keyless_cosigner::share::changes::{Completed, Goal};
 use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::{Cosigner, EpochState, QuorumError};
+use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
@@ -57,9 +57,10 @@ impl Membership {
         Self { ledger, quorum }
     }
 
-    async fn run(&self, keys: &Keys, request: &Request) -> Result<Redealt, MembershipError> {
+    async fn run(&self, keys: &Keys, goal: Goal) -> Result<Redealt, MembershipError> {
         let started = Instant::now();
-        let done = reshare::run(keys.quorum.core(), &keys.share_state, request).await?;
+        let done =
+            change::request(keys.quorum.core(), self.ledger.name(), Some(Arc::clone(&keys.share_state)), goal).await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
         if let Some(Keys { quorum: Quorum::Embedded(_), share_state }) = self.quorum.keys() {
             last_backup::warn_if_outdated(&share_state);
@@ -69,10 +70,7 @@ impl Membership {
 
     /// `refreshshares`.
     pub(crate) async fn refresh(&self) -> Result<Redealt, MembershipError> {
-        let keys = self.quorum.signing_keys()?;
-        let roster = keys.share_state.public().roster.clone();
-        let request = Request { kind: ReshareKind::Refresh, roster, unasked: false };
-        self.run(&keys, &request).await
+        self.run(&self.quorum.signing_keys()?, Goal::Refresh).await
     }
 
     /// `resharequorum`.
@@ -90,11 +88,7 @@ impl Membership {
         if matches!(keys.quorum, Quorum::Embedded(_)) && !members.contains(&cosigner.me()) {
             return Err(InvalidQuorum::OwnCosignerMissing.into());
         }
-        let roster = requested_roster(threshold, members, Split::Refused)?;
-        let request = Request { kind: ReshareKind::Reshare, roster: roster.clone(), unasked: false };
-        let mut done = self.run(&keys, &request).await?;
-        done.warnings.extend(departed_warning(&keys.share_state, &roster));
-        Ok(done)
+        self.run(&keys, Goal::Reshare(requested_roster(threshold, members, Split::Refused)?)).await
     }
 
     /// `suspendcosigner`, `resumecosigner`.
@@ -121,14 +115,21 @@ pub(crate) fn requested_roster(threshold: u16, members: Vec<MemberId>, split: Sp
     })
 }
 
-/// Warnings about the members that were left out and those that refused to take part.
-pub(crate) fn ceremony_warnings(done: &Done) -> Vec<String> {
-    let refused = done.refused.iter().map(|missing| format!("Took no part: {missing}"));
-    absent::warning(&done.keys).into_iter().chain(refused).collect()
+/// The result for a repeated `resharequorum` that has removed this member in the background.
+pub(crate) async fn reshare_after_leaving(
+    cosigner: &Cosigner,
+    name: Option<&str>,
+    threshold: u16,
+    members: &[String],
+) -> Option<Redealt> {
+    let started = Instant::now();
+    let members = members.iter().map(|text| parse_member(text)).collect::<Option<_>>()?;
+    let goal = Goal::Reshare(requested_roster(threshold, members, Split::Refused).ok()?);
+    Some(ceremony_report(&change::result_after_leaving(cosigner, name, &goal).await?, started))
 }
 
 /// The result of a refresh, reshare or repair, as reported to the caller.
-pub(crate) fn ceremony_report(done: &Done, started: Instant) -> Redealt {
+pub(crate) fn ceremony_report(done: &Completed, started: Instant) -> Redealt {
     let keys = &done.keys;
     let members = keys.roster.members();
     Redealt {
@@ -138,16 +139,7 @@ pub(crate) fn ceremony_report(done: &Done, started: Instant) -> Redealt {
         absent: keys.absent.iter().filter_map(|party| keys.roster.member(*party)).map(peer_name).collect(),
         helpers: done.dealers.iter().map(peer_name).collect(),
         milliseconds: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
-        warnings: ceremony_warnings(done),
-    }
-}
-
-/// Warns if members outside the new roster can still sign with their old shares.
-pub(crate) fn departed_warning(share_state: &EpochState, now: &Roster) -> Option<String> {
-    match share_state.departed(now) {
-        Ok(departed) => departed.map(|departed| departed.to_string()),
-        // The reshare has succeeded, so this error is only a warning.
-        Err(error) => Some(format!("It is not known whether old shares can still sign: {error}")),
+        warnings: done.warnings.clone(),
     }
 }
 

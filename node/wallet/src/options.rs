@@ -14,6 +14,7 @@ use tss_wallet::wallet::spend::mempool::ChainLimits;
 
 use crate::disk::container::Location;
 use crate::node_files::NodeFiles;
+use crate::passphrase_file::PassphraseFile;
 
 /// Options shared by all wallets of this node.
 #[derive(Debug, Clone)]
@@ -68,6 +69,8 @@ pub struct WalletOptions {
     pub refresh_interval: Option<Duration>,
     /// `-repairshares`.
     pub repair_shares: bool,
+    /// `-walletpassphrasefile`.
+    pub passphrase_files: Vec<PassphraseFile>,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
 

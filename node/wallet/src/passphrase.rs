@@ -19,7 +19,11 @@ use crate::backup::last_backup;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
-use crate::quorum::{NoKeysError, QuorumAccess};
+use crate::passphrase_file::PassphraseFile;
+use crate::quorum::{Keys, NoKeysError, QuorumAccess};
+
+/// The `unlocked_until` of a share that no timer will lock is this far ahead: Core's longest timeout.
+const UNTIMED_SECONDS: i64 = 100_000_000;
 
 /// Why a passphrase operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +47,8 @@ struct Relock {
     until: i64,
     /// Incremented on every unlock and lock, so that a stale timer has no effect.
     generation: u64,
+    /// A passphrase file has unlocked the share. No timer locks it.
+    from_file: bool,
 }
 
 /// The passphrase of one wallet's share.
@@ -97,7 +103,35 @@ impl Passphrase {
         done.ok_or(PassphraseError::ReshareInProgress)?
     }
 
-    /// Unlocks the share for `seconds`.
+    /// Unlocks a locked share with the first file that holds its passphrase, until [`Self::lock`]. Returns warnings.
+    pub(crate) fn unlock_from(&self, files: &[PassphraseFile]) -> Vec<String> {
+        let is_locked = |keys: &Keys| !files.is_empty() && keys.share_state.share().is_none();
+        let Some(Keys { share_state, .. }) = self.quorum.keys().filter(is_locked) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        for file in files {
+            let passphrase = file.read().map_err(|error| error.to_string());
+            match passphrase.and_then(|text| share_state.secret().unlock(&text).map_err(|error| error.to_string())) {
+                Ok(true) => {
+                    let mut relock = self.relock.lock();
+                    let until = i64::try_from(self.chain.now()).unwrap_or(i64::MAX).saturating_add(UNTIMED_SECONDS);
+                    *relock = Relock { until, generation: relock.generation + 1, from_file: true };
+                    tracing::info!(wallet = self.ledger.name(), file = %file.path().display(), "unlocked from a file");
+                    return warnings;
+                }
+                Ok(false) => {}
+                Err(error) => warnings.push(error),
+            }
+        }
+        warnings.push(
+            "No passphrase file (-walletpassphrasefile) holds this wallet's passphrase, so it stays locked. Unlock it \
+             with walletpassphrase."
+                .to_owned(),
+        );
+        warnings
+    }
+
+    /// Unlocks the share for `seconds`. A share that a file has unlocked stays so: a script's timeout must not take this
+    /// member out of the quorum.
     pub(crate) fn unlock(self: &Arc<Self>, passphrase: &str, seconds: i64) -> Result<(), PassphraseError> {
         let share_state = &self.quorum.signing_keys()?.share_state;
         if !share_state.secret().unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
@@ -105,8 +139,12 @@ impl Passphrase {
         }
         let generation = {
             let mut relock = self.relock.lock();
+            if relock.from_file {
+                return Ok(());
+            }
             let now = i64::try_from(self.chain.now()).unwrap_or(i64::MAX);
-            *relock = Relock { until: now.saturating_add(seconds), generation: relock.generation + 1 };
+            *relock =
+                Relock { until: now.saturating_add(seconds), generation: relock.generation + 1, from_file: false };
             relock.generation
         };
         let this: Weak<Self> = Arc::downgrade(self);
@@ -132,7 +170,7 @@ impl Passphrase {
         if generation.is_some_and(|generation| generation != relock.generation) {
             return;
         }
-        *relock = Relock { until: 0, generation: relock.generation + 1 };
+        *relock = Relock { until: 0, generation: relock.generation + 1, from_file: false };
         // Loop, because a reshare may have replaced the share meanwhile.
         let is_open = |share_state: &EpochState| share_state.secret().is_encrypted() && share_state.share().is_some();
         while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.share_state)) {
@@ -147,6 +185,9 @@ impl Passphrase {
             .await?;
         if !changed.map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
+        }
+        if self.relock.lock().from_file {
+            tracing::warn!(wallet = self.ledger.name(), "the passphrase has changed: update its -walletpassphrasefile");
         }
         last_backup::warn_if_outdated(&self.quorum.signing_keys()?.share_state);
         Ok(())

@@ -3,6 +3,7 @@
 //! Implements that crate's wallet traits, builds its result types, and holds every conversion of a typed error to an
 //! [`RpcError`]. No other module knows an RPC error code.
 
+pub(crate) mod changes;
 mod errors;
 mod guarded;
 mod handle;

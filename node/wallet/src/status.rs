@@ -1,14 +1,14 @@
 //! Whether a wallet's quorum is ready to sign, and the wallet's metrics.
 
-use std::collections::BTreeMap;
-
 use keyless_cosigner::EpochState;
-use keyless_cosigner::protocol::status;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
-use tss_wallet::MemberId;
+use keyless_cosigner::protocol::status::{self, Reports};
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_p2p::cosigners::peer_id_of;
+use keyless_rpc::wallet::backend::QuorumStatus;
 use tss_wallet::policy::Denial;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::keychain::ChainId;
+use tss_wallet::{Epoch, MemberId};
 
 use crate::backup::last_backup;
 use crate::chain_view::ChainView;
@@ -21,20 +21,38 @@ pub(crate) fn has_share(share_state: &EpochState, member: &MemberId) -> bool {
     share_state.index_of(member).is_some_and(|party| !share_state.public().absent.contains(&party))
 }
 
-/// The reasons why other online members would refuse to sign, by PeerId.
-pub(crate) async fn member_refusals(keys: &Keys) -> BTreeMap<String, String> {
-    // Members send no wallet status to a member that has left, which would look as if they had no share.
-    if keys.share_state.later().is_out() {
-        let why = |member| (peer_name(&member), "it goes on without this member".to_owned());
-        return keys.share_state.others().map(why).collect();
-    }
+/// Asks the other online members about their shares, and compares this member's with them.
+pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
-    let suspending = share_state
-        .suspended_by(&core.me())
-        .into_iter()
-        .filter(|member| *member != core.me() && core.is_member_online(member));
-    let suspending = suspending.map(|member| (member, "its operator has suspended this member".to_owned()));
-    suspending.chain(status::unready(core, share_state).await).map(|(member, why)| (peer_name(&member), why)).collect()
+    let mut reports = Reports::default();
+    // Members send no wallet status to a member that has left, which would look as if they had no share.
+    if share_state.later().is_out() {
+        reports
+            .unready
+            .extend(share_state.others().map(|member| (member, "it goes on without this member".to_owned())));
+    } else {
+        reports = status::reports(core, share_state).await;
+        let suspending = share_state.suspended_by(&core.me()).into_iter();
+        for member in suspending.filter(|member| *member != core.me() && core.is_member_online(member)) {
+            reports.unready.entry(member).or_insert_with(|| "its operator has suspended this member".to_owned());
+        }
+    }
+    // A threshold of reports includes an honest one, and arrives before the maintenance tick has seen the certificate.
+    let ahead = reports.epochs.values().filter(|epoch| **epoch > share_state.epoch()).count();
+    let is_stale = proven_later(share_state).is_some() || ahead >= usize::from(share_state.threshold());
+    let peer_id = |member: MemberId| peer_id_of(member.0).to_string();
+    QuorumStatus {
+        unready: reports.unready.into_iter().map(|(member, why)| (peer_id(member), why)).collect(),
+        epochs: reports.epochs.into_iter().map(|(member, epoch)| (peer_id(member), epoch.0.into())).collect(),
+        behind: is_stale || share_state.is_rolled_back(),
+        backup_verified: last_backup::is_verified(share_state),
+    }
+}
+
+/// The later epoch that makes this member's share stale. A force-restored share stays usable despite later epochs, by its
+/// operator's decision.
+fn proven_later(share_state: &EpochState) -> Option<Epoch> {
+    share_state.later().proven_later().filter(|_| !share_state.enforcer().is_forced(share_state.epoch()))
 }
 
 /// Why this member would refuse to sign, if it would. Uses only local state: anyone may probe a node's readiness, so
@@ -48,8 +66,7 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
         }
         Some(refusal) => return Some(refusal.to_string()),
     }
-    // A force-restored share stays usable despite later epochs, by its operator's decision.
-    match share_state.later().proven_later().filter(|_| !share_state.enforcer().is_forced(share_state.epoch())) {
+    match proven_later(share_state) {
         Some(later) => Some(stale_share_error(share_state, later).to_string()),
         None => share_state.enforcer().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
     }

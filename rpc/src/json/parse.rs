@@ -1,5 +1,7 @@
 //! The reader: recursive descent over bytes, numbers kept as text.
 
+use std::collections::BTreeSet;
+
 use super::Value;
 
 /// More arrays and objects than this within each other are refused, as by Core.
@@ -13,7 +15,12 @@ pub struct ParseError {
 }
 
 pub(super) fn parse(text: &str) -> Result<Value, ParseError> {
-    let mut reader = Reader { text, bytes: text.as_bytes(), at: 0 };
+    read(text, false)
+}
+
+/// With `unique_keys`, a key that its object already has is an error at that key.
+pub(super) fn read(text: &str, unique_keys: bool) -> Result<Value, ParseError> {
+    let mut reader = Reader { text, bytes: text.as_bytes(), at: 0, unique_keys };
     let value = reader.value(0)?;
     reader.space();
     if reader.at != reader.bytes.len() {
@@ -26,6 +33,7 @@ struct Reader<'a> {
     text: &'a str,
     bytes: &'a [u8],
     at: usize,
+    unique_keys: bool,
 }
 
 impl Reader<'_> {
@@ -77,7 +85,7 @@ impl Reader<'_> {
 
     fn object(&mut self, depth: usize) -> Result<Value, ParseError> {
         self.expect(b'{')?;
-        let mut members = Vec::new();
+        let (mut members, mut keys) = (Vec::new(), BTreeSet::new());
         self.space();
         if self.peek() == Some(b'}') {
             self.at += 1;
@@ -85,7 +93,11 @@ impl Reader<'_> {
         }
         loop {
             self.space();
+            let start = self.error();
             let key = self.string()?;
+            if self.unique_keys && !keys.insert(key.clone()) {
+                return Err(start);
+            }
             self.space();
             self.expect(b':')?;
             let value = self.value(depth + 1)?;

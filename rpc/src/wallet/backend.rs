@@ -5,6 +5,7 @@
 //! arrive and leave typed, and only the rendering functions beside this module write text. The node implements the
 //! first two; `ledger.rs` implements the third for `tss_wallet::wallet::Wallet`; tests have a twin of all three.
 
+mod changes;
 mod guard;
 mod records;
 mod scripts;
@@ -19,6 +20,9 @@ use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Trans
 
 use crate::error::RpcError;
 
+pub use changes::{
+    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange,
+};
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
@@ -140,7 +144,7 @@ pub struct CosignerLink {
     pub peer_links: Option<BTreeMap<String, u64>>,
 }
 
-/// Shares that were dealt again.
+/// The result of a refresh, reshare or repair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redealt {
     pub epoch: u64,
@@ -195,6 +199,35 @@ pub trait Wallets: Send + Sync {
     /// This member's share of a wallet, dealt anew by the others. The wallet is loaded afterwards. `lost`: the PeerId of the
     /// member whose place this node takes, with all that one had.
     async fn repair_share(&self, name: &str, lost: Option<&str>) -> Result<Redealt>;
+    /// The same, without asking this node's operator, if the wallet has this fingerprint. Any other wallet is refused.
+    async fn repair_share_of(&self, _name: &str, _lost: Option<&str>, _fingerprint: &str) -> Result<Redealt> {
+        Err(RpcError::invalid_parameter("This node cannot check a wallet's fingerprint"))
+    }
+    /// Asks the connected co-signers for the wallets, or the one with this name, of which this node holds no share.
+    async fn remote_wallets(&self, _name: Option<&str>) -> Result<Vec<RemoteWallet>> {
+        Ok(Vec::new())
+    }
+    /// The changes of shares of all wallets that wait or have waited for approval, oldest first.
+    fn share_changes(&self) -> Vec<ShareChange> {
+        Vec::new()
+    }
+    /// Ends the wait of one of [`Self::share_changes`]. False if none of that id is under way.
+    fn abort_share_change(&self, _id: &str) -> bool {
+        false
+    }
+    /// The result for a repeated [`WalletHandle::reshare`] whose wallet is gone, because the reshare has removed this member.
+    async fn reshare_after_leaving(
+        &self,
+        _name: Option<&str>,
+        _threshold: u16,
+        _members: &[String],
+    ) -> Option<Redealt> {
+        None
+    }
+    /// [`Self::pending_joins`] with their subjects.
+    fn join_requests(&self) -> Vec<ApprovalRequest> {
+        self.pending_joins().into_iter().map(ApprovalRequest::from).collect()
+    }
     /// Wallets of others that this node joins only when its operator says so.
     fn pending_joins(&self) -> Vec<PendingApproval>;
     /// Ceremonies under way here whose wallet is not loaded: it is being made, or its share was lost.
@@ -439,6 +472,10 @@ pub trait WalletHandle: Guarded {
     async fn refuses(&self) -> Result<Option<String>>;
     /// Why other members that are there would sign nothing, by their PeerIds and by what they say of themselves. Asks them.
     async fn unready(&self) -> Result<BTreeMap<String, String>>;
+    /// [`Self::unready`], and the state of this member's share beside the others'. Asks them once.
+    async fn quorum_status(&self) -> Result<QuorumStatus> {
+        Ok(QuorumStatus { unready: self.unready().await?, ..QuorumStatus::default() })
+    }
     fn signing_sessions(&self) -> Vec<SigningSession>;
     /// Ends one of them here. False if there is none of that id under way.
     async fn abort_session(&self, id: &str) -> Result<bool>;

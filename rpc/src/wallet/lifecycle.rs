@@ -1,4 +1,4 @@
-//! The life of a wallet's shares: dealt again, to other members, repaired; members left out. Methods of ours.
+//! The methods that refresh, reshare, repair and delete a wallet's shares, and suspend members.
 //!
 //! Owns their rows of the table too. None of them shows a share, and none changes an address.
 
@@ -11,7 +11,7 @@ use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::Result;
+use super::backend::{RemoteMember, RemoteWallet, Result};
 use super::manage::with_warnings;
 use super::select;
 
@@ -30,9 +30,19 @@ pub(super) const METHODS: &[Method] = &[
     ),
     Method::ours(
         "repairshare",
-        &[Arg::req("wallet", Kind::Str).text(), Arg::opt("lost", Kind::Str).text()],
+        &[
+            Arg::req("wallet", Kind::Str).text(),
+            Arg::opt("lost", Kind::Str).text(),
+            Arg::opt("fingerprint", Kind::Str).text(),
+        ],
         "Has the other members deal this node a new share of a wallet.",
         local!(repairshare),
+    ),
+    Method::ours(
+        "listremotewallets",
+        &[Arg::opt("wallet", Kind::Str).text()],
+        "Asks the connected co-signers for the wallets of which this node holds no share.",
+        local!(listremotewallets),
     ),
     Method::ours(
         "suspendcosigner",
@@ -83,19 +93,56 @@ fn with_left_out(out: Value, absent: Vec<String>, warnings: Vec<String>) -> Valu
 }
 
 async fn resharequorum(ctx: Ctx, args: Args) -> RpcResult {
-    let wallet = select::wallet(&ctx)?;
-    let members: Vec<String> =
-        args.arr(1)?.iter().map(|member| args::str_of(member).map(str::to_owned)).collect::<Result<_>>()?;
-    let done = wallet.reshare(args.int(0)?, &members).await?;
+    let requested = || -> Result<(u16, Vec<String>)> {
+        let members = args.arr(1)?.iter().map(|member| args::str_of(member).map(str::to_owned));
+        let members = members.collect::<Result<_>>()?;
+        Ok((args.int(0)?, members))
+    };
+    let done = match select::wallet(&ctx) {
+        Ok(wallet) => {
+            let (threshold, members) = requested()?;
+            wallet.reshare(threshold, &members).await?
+        }
+        // The call may repeat one that has since removed this member, which unloads the wallet.
+        Err(error) => {
+            let Ok((threshold, members)) = requested() else { return Err(error) };
+            ctx.wallets()?.reshare_after_leaving(ctx.wallet.as_deref(), threshold, &members).await.ok_or(error)?
+        }
+    };
     let out = Value::obj().with("epoch", done.epoch).with("threshold", done.threshold);
     let out = out.with("members", Value::arr(done.members)).with("seconds", seconds(done.milliseconds));
     Ok(with_left_out(out, done.absent, done.warnings))
 }
 
 async fn repairshare(ctx: Ctx, args: Args) -> RpcResult {
-    let done = ctx.wallets()?.repair_share(args.str(0)?, args.opt_str(1)?).await?;
+    let (name, lost) = (args.str(0)?, args.opt_str(1)?);
+    let done = match args.opt_str(2)?.filter(|fingerprint| !fingerprint.is_empty()) {
+        Some(fingerprint) => ctx.wallets()?.repair_share_of(name, lost, fingerprint).await?,
+        None => ctx.wallets()?.repair_share(name, lost).await?,
+    };
     let out = Value::obj().with("epoch", done.epoch).with("helpers", Value::arr(done.helpers));
     Ok(with_left_out(out.with("seconds", seconds(done.milliseconds)), done.absent, done.warnings))
+}
+
+async fn listremotewallets(ctx: Ctx, args: Args) -> RpcResult {
+    Ok(Value::arr(ctx.wallets()?.remote_wallets(args.opt_str(0)?).await?.into_iter().map(remote_value)))
+}
+
+fn remote_value(wallet: RemoteWallet) -> Value {
+    let member = |member: RemoteMember| {
+        Value::obj().with("peerid", member.peerid).with("online", member.online).with("self", member.is_self)
+    };
+    let (epoch, threshold, fingerprint, members) = match wallet.quorum {
+        Some(quorum) => (quorum.epoch.into(), quorum.threshold.into(), quorum.fingerprint.into(), quorum.members),
+        None => (Value::Null, Value::Null, Value::Null, Vec::new()),
+    };
+    Value::obj()
+        .with("wallet", wallet.name)
+        .with("epoch", epoch)
+        .with("threshold", threshold)
+        .with("fingerprint", fingerprint)
+        .with("members", Value::arr(members.into_iter().map(member)))
+        .with("reported_by", Value::arr(wallet.reported_by))
 }
 
 async fn suspendcosigner(ctx: Ctx, args: Args) -> RpcResult {

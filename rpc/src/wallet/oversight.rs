@@ -1,21 +1,23 @@
 //! What an operator oversees: requests that wait for an answer, the audit log, accusations. Methods of ours.
 
+use std::sync::Arc;
+
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Network, Psbt};
 
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{Blame, PendingApproval};
+use super::backend::{ApprovalRequest, Blame, MemberChange, PendingApproval, WalletHandle};
 use super::manage::with_warnings;
 use super::params::address_of;
 use super::policy::payments_value;
-use super::{audit, select};
+use super::{audit, prefix, select};
 
 const DEFAULT_ENTRIES: u64 = 100;
 /// Most entries of one answer. The help names both.
@@ -61,35 +63,71 @@ fn or_null(value: Option<impl Into<Value>>) -> Value {
     value.map_or(Value::Null, Into::into)
 }
 
-async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
-    let wallets = ctx.wallets()?;
-    let mut rows = if ctx.wallet.is_none() { wallets.pending_joins() } else { Vec::new() };
-    match select::wallet(&ctx) {
-        Ok(wallet) => rows.extend(wallet.pending_approvals()?),
-        // A node that is to join its first wallet has none yet.
+/// The wallets that a request covers: the one in its path, or else all. The error is why the path selects no single one.
+fn covered(ctx: &Ctx) -> Result<Vec<Arc<dyn WalletHandle>>, RpcError> {
+    match select::wallet(ctx) {
+        Err(error) if error.code == code::RPC_WALLET_NOT_SPECIFIED => {
+            let wallets = ctx.wallets()?;
+            let loaded = wallets.list().into_iter().filter_map(|name| wallets.get(&name));
+            // A wallet without a share has no requests.
+            Ok(loaded.filter(|wallet| wallet.signing_policy().is_ok()).collect())
+        }
+        selected => Ok(vec![selected?]),
+    }
+}
+
+/// The requests to join a wallet if the path names none, then the requests of the covered wallets.
+fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
+    let mut rows = if ctx.wallet.is_none() { ctx.wallets()?.join_requests() } else { Vec::new() };
+    let of_wallets = covered(ctx).and_then(|wallets| {
+        wallets.iter().try_fold(Vec::new(), |mut rows, wallet| {
+            let named = |row| ApprovalRequest { wallet: Some(wallet.name().to_owned()), ..row };
+            rows.extend(wallet.approval_requests()?.into_iter().map(named));
+            Ok(rows)
+        })
+    });
+    match of_wallets {
+        Ok(more) => rows.extend(more),
+        // A node that is to take its first share has no wallet with requests yet.
         Err(_) if !rows.is_empty() => {}
         Err(error) => return Err(error),
     }
-    let network = wallets.network();
-    Ok(Value::arr(rows.into_iter().map(|row| pending_value(Value::obj(), row, network))))
+    Ok(rows)
 }
 
-/// The operator's answer to what waits: a join of this node, or a request to a wallet.
-async fn answer(ctx: &Ctx, id: &str, rejection: Option<&str>) -> RpcResult {
-    let warnings = if ctx.wallets()?.answer_join(id, rejection)? {
-        Vec::new()
-    } else {
-        select::wallet(ctx)?.answer_approval(id, rejection).await?
+async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
+    let network = ctx.wallets()?.network();
+    Ok(Value::arr(pending(&ctx)?.into_iter().map(|row| pending_value(row, network))))
+}
+
+/// Applies the operator's answer to a request to join a wallet, or to a request of a covered wallet.
+async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> RpcResult {
+    let listed = pending(ctx).unwrap_or_default().into_iter().map(|row| (row.approval.id, row.wallet));
+    // A request that was answered before is not listed, and needs its full ID.
+    let (id, name) = prefix::resolve(given, listed)?.unwrap_or_else(|| (given.to_owned(), None));
+    let answered = |warnings: &[String]| {
+        Ok(with_warnings(Value::obj().with("id", id.as_str()).with("approved", rejection.is_none()), warnings))
     };
-    Ok(with_warnings(Value::obj().with("id", id).with("approved", rejection.is_none()), &warnings))
+    if ctx.wallets()?.answer_join(&id, rejection)? {
+        return answered(&[]);
+    }
+    let mut unknown = RpcError::invalid_address_or_key("no such request is waiting for an approval");
+    for wallet in covered(ctx)?.iter().filter(|wallet| name.as_ref().is_none_or(|name| name == wallet.name())) {
+        match wallet.answer_approval(&id, rejection).await {
+            Err(error) if error.code == unknown.code => unknown = error,
+            result => return answered(&result?),
+        }
+    }
+    Err(unknown)
 }
 
-/// A request that waits, added to an object.
-fn pending_value(out: Value, row: PendingApproval, network: Network) -> Value {
-    let out = out.with("id", row.id).with("member", row.member).with("coordinator", row.coordinator);
+fn pending_value(request: ApprovalRequest, network: Network) -> Value {
+    let ApprovalRequest { approval: row, wallet, kind, change } = request;
+    let out = Value::obj().with_opt("wallet", wallet).with("id", row.id).with("kind", kind.as_str());
+    let out = out.with("member", row.member).with("coordinator", row.coordinator);
     let signer = row.signer.and_then(|script| address_of(&script, network));
     let out = out.with_opt("txid", row.txid).with_opt("message", row.text).with_opt("address", signer);
-    let out = with_transaction(out, &row.transaction);
+    let out = with_transaction(with_members(out, change), &row.transaction);
     out.with("payments", payments_value(&row.payments, network))
         .with("change", row.change)
         .with("fee", or_null(row.fee))
@@ -97,6 +135,15 @@ fn pending_value(out: Value, row: PendingApproval, network: Network) -> Value {
         .with("rule", row.rule)
         .with("asked", row.asked)
         .with("expires", row.expires)
+}
+
+fn with_members(out: Value, change: Option<MemberChange>) -> Value {
+    let Some(change) = change else { return out };
+    out.with("joins", Value::arr(change.joins))
+        .with("leaves", Value::arr(change.leaves))
+        .with("members", Value::arr(change.members))
+        .with("threshold", change.threshold)
+        .with_opt("old_threshold", change.old_threshold)
 }
 
 /// The transaction that waits, and the sighash types that are neither DEFAULT nor ALL: those make it a PSBT.
@@ -114,7 +161,12 @@ fn with_transaction(out: Value, transaction: &[u8]) -> Value {
 
 /// A request as it is announced outside RPC: the wallet's name, and the row of `listpendingapprovals`.
 pub fn announced(wallet: &str, row: PendingApproval, network: Network) -> String {
-    pending_value(Value::obj().with("wallet", wallet), row, network).compact()
+    announced_request(ApprovalRequest { wallet: Some(wallet.to_owned()), ..row.into() }, network)
+}
+
+/// The same for a request with its subject.
+pub fn announced_request(request: ApprovalRequest, network: Network) -> String {
+    pending_value(request, network).compact()
 }
 
 async fn approvesigning(ctx: Ctx, args: Args) -> RpcResult {

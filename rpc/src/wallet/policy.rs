@@ -11,7 +11,7 @@ use crate::amount;
 use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::error::RpcError;
-use crate::json::Value;
+use crate::json::{self, DocumentError, Value};
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
@@ -28,7 +28,7 @@ pub(super) const METHODS: &[Method] = &[
     ),
     Method::ours(
         "setsigningpolicy",
-        &[Arg::req("policy", Kind::Obj).oneline("policy")],
+        &[Arg::req("policy", Kind::Obj).unchecked().either().oneline("policy")],
         "Sets the policy that decides what this member signs for the wallet.",
         local!(setsigningpolicy),
     ),
@@ -48,7 +48,12 @@ async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let network = ctx.wallets()?.network();
-    let policy = read(args.get(0), network, &|peerid| wallet.member_of(peerid))?;
+    let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
+    let document = parsed.as_ref().unwrap_or(args.get(0));
+    if let Some(path) = json::duplicate_key(document) {
+        return Err(RpcError::invalid_parameter(format!("Invalid policy: duplicate key {path}")));
+    }
+    let policy = read(document, network, &|peerid| wallet.member_of(peerid))?;
     policy.validate().map_err(|error| RpcError::invalid_parameter(format!("Invalid policy: {error}")))?;
     wallet.set_signing_policy(policy).await?;
     Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
@@ -91,6 +96,19 @@ fn info_value(wallet: &dyn WalletHandle, info: &PolicyInfo) -> Value {
 // Reading
 
 const SECONDS: &str = "seconds";
+
+/// Parses the text of a policy document as `setsigningpolicy` does, without checking its fields.
+///
+/// Errors: −3 for a syntax error and −8 for a duplicate key, each with its line and column.
+pub fn parse_policy_document(text: &str) -> Result<Value> {
+    json::parse_document(text).map_err(|error| {
+        let message = format!("Invalid policy: {error}");
+        match error {
+            DocumentError::Syntax { .. } => RpcError::type_error(message),
+            DocumentError::DuplicateKey { .. } => RpcError::invalid_parameter(message),
+        }
+    })
+}
 
 /// A member of this name: `None` if it is left out, `Some(None)` if it is null.
 fn given<'a>(object: &'a Value, name: &str) -> Option<Option<&'a Value>> {

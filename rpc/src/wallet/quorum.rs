@@ -8,9 +8,11 @@ use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Cosigner, CosignerLink, QuorumInfo, QuorumMember, SigningSession};
+use super::backend::{
+    Cosigner, CosignerLink, QuorumInfo, QuorumMember, QuorumStatus, Result, ShareChange, SigningSession,
+};
 use super::manage::with_warnings;
-use super::select;
+use super::{prefix, select};
 
 pub(super) async fn getcosignerinfo(ctx: Ctx, _args: Args) -> RpcResult {
     let info = ctx.wallets()?.cosigner_info()?;
@@ -96,8 +98,8 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     match wallet.quorum().await? {
         Some(quorum) => {
-            let unready = wallet.unready().await?;
-            let info = quorum_value(wallet.name(), quorum, &unready).with_opt("refuses", wallet.refuses().await?);
+            let status = wallet.quorum_status().await?;
+            let info = quorum_value(wallet.name(), quorum, &status).with_opt("refuses", wallet.refuses().await?);
             let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
             let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
             let Some(backup) = wallet.backup_status().await? else { return Ok(info) };
@@ -108,11 +110,11 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
     }
 }
 
-/// `unready`: why members would sign nothing, by their PeerIds.
-fn quorum_value(name: &str, quorum: QuorumInfo, unready: &BTreeMap<String, String>) -> Value {
+fn quorum_value(name: &str, quorum: QuorumInfo, status: &QuorumStatus) -> Value {
     let member = |member: QuorumMember| {
-        let refuses = unready.get(&member.peerid).cloned();
-        member_value(member).with_opt("refuses", refuses)
+        let refuses = status.unready.get(&member.peerid).cloned();
+        let epoch = if member.is_self { Some(quorum.epoch) } else { status.epochs.get(&member.peerid).copied() };
+        member_value(member).with("epoch", or_null(epoch)).with_opt("refuses", refuses)
     };
     Value::obj()
         .with("wallet", name)
@@ -123,6 +125,8 @@ fn quorum_value(name: &str, quorum: QuorumInfo, unready: &BTreeMap<String, Strin
         .with("ecdsa", Value::obj().with("xpub", quorum.ecdsa_xpub))
         .with("schnorr", Value::obj().with("xpub", quorum.schnorr_xpub))
         .with("devquorum", quorum.devquorum)
+        .with("behind", status.behind)
+        .with("backup_verified", status.backup_verified)
 }
 
 fn member_value(member: QuorumMember) -> Value {
@@ -138,23 +142,43 @@ fn member_value(member: QuorumMember) -> Value {
         .with("lastseen", or_null(member.last_seen))
 }
 
-pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
-    let mut rows = if ctx.wallet.is_none() { ctx.wallets()?.ceremonies() } else { Vec::new() };
-    match select::wallet(&ctx) {
-        Ok(wallet) => rows.extend(wallet.signing_sessions()),
-        // None is loaded yet, or none of several is named: what is being made is shown.
+/// The sessions and the changes of shares that a request's path covers.
+fn sessions(ctx: &Ctx) -> Result<(Vec<SigningSession>, Vec<ShareChange>)> {
+    let wallets = ctx.wallets()?;
+    let mut sessions = if ctx.wallet.is_none() { wallets.ceremonies() } else { Vec::new() };
+    let mut changes = wallets.share_changes();
+    changes.retain(|change| ctx.wallet.as_ref().is_none_or(|name| *name == change.wallet));
+    match select::wallet(ctx) {
+        Ok(wallet) => sessions.extend(wallet.signing_sessions()),
+        // The wallet is not loaded yet, or none of several is named.
         Err(error)
             if matches!(error.code, code::RPC_WALLET_NOT_FOUND | code::RPC_WALLET_NOT_SPECIFIED)
-                && !rows.is_empty() => {}
+                && !(sessions.is_empty() && changes.is_empty()) => {}
         Err(error) => return Err(error),
     }
-    Ok(Value::arr(rows.into_iter().map(session_value)))
+    Ok((sessions, changes))
+}
+
+pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
+    let (sessions, changes) = sessions(&ctx)?;
+    let change_value = |change: ShareChange| {
+        with_warnings(session_value(change.session).with("wallet", change.wallet), &change.warnings)
+    };
+    Ok(Value::arr(sessions.into_iter().map(session_value).chain(changes.into_iter().map(change_value))))
 }
 
 pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {
-    let id = args.str(0)?;
-    let is_ended = ctx.wallet.is_none() && ctx.wallets()?.abort_ceremony(id);
-    if !is_ended && !select::wallet(&ctx)?.abort_session(id).await? {
+    let (given, wallets) = (args.str(0)?, ctx.wallets()?);
+    let (sessions, changes) = sessions(&ctx).unwrap_or_default();
+    let listed = sessions.iter().chain(changes.iter().map(|change| &change.session));
+    let id = prefix::resolve(given, listed.map(|session| (session.id.clone(), None)))?;
+    let id = id.map_or_else(|| given.to_owned(), |(id, _)| id);
+    let is_ended = if changes.iter().any(|change| change.session.id == id) {
+        wallets.abort_share_change(&id)
+    } else {
+        (ctx.wallet.is_none() && wallets.abort_ceremony(&id)) || select::wallet(&ctx)?.abort_session(&id).await?
+    };
+    if !is_ended {
         return Err(RpcError::invalid_parameter(format!("No signing session {id} is under way (listsigningsessions)")));
     }
     Ok(Value::obj().with("id", id).with("aborted", true))

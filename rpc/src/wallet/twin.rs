@@ -475,6 +475,8 @@ pub(super) struct TwinWallets {
     pub joins: Vec<String>,
     /// Ids of ceremonies that make a wallet.
     pub ceremonies: Vec<String>,
+    /// Ids of changes of the wallet "w".
+    pub changes: Vec<String>,
     pub created: Mutex<Vec<CreateWallet>>,
 }
 
@@ -526,6 +528,17 @@ impl Wallets for TwinWallets {
 
     fn abort_ceremony(&self, id: &str) -> bool {
         self.ceremonies.iter().any(|ceremony| ceremony == id)
+    }
+
+    fn share_changes(&self) -> Vec<ShareChange> {
+        let session = |id: &String| SigningSession { id: id.clone(), ..SigningSession::default() };
+        let change =
+            |session| ShareChange { session, wallet: "w".to_owned(), warnings: vec!["one was left out".to_owned()] };
+        self.changes.iter().map(session).map(change).collect()
+    }
+
+    fn abort_share_change(&self, id: &str) -> bool {
+        self.changes.iter().any(|change| change == id)
     }
 
     fn pending_joins(&self) -> Vec<PendingApproval> {

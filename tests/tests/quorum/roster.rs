@@ -84,7 +84,7 @@ fn members_come_and_go_and_a_lost_one_is_replaced_while_the_others_run() {
     let operator = quorum.wallet(0, "w");
     for wallet in [&operator, &fourth.rpc().wallet("w")] {
         let asked = wallet.call("listpendingapprovals", json!([]));
-        let question = asked.as_array().unwrap().iter().find(|row| row.to_string().contains("give the place of"));
+        let question = asked.as_array().unwrap().iter().find(|row| row["kind"] == "replace");
         let waits = heir.fail("repairshare", json!(["w", ids[2]]));
         assert!(waits.message.contains("its operator has not approved this yet"), "{waits:?}");
         wallet.call("approvesigning", json!([question.unwrap()["id"]]));

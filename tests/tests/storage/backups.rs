@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use keyless_tests::daemon::built;
 use keyless_tests::quorum::Discovery;
@@ -92,6 +93,30 @@ fn a_change_of_shares_shows_as_an_outdated_backup_until_a_new_one_is_made() {
         node.call("backupwallet", json!([file]));
         assert_backup_state(node, Some(1), false, "Last backup: epoch 1 (current)");
     }
+}
+
+#[test]
+fn a_passphrase_file_unlocks_at_start_and_an_empty_one_stops_the_node() {
+    let mut node = Daemon::new(Options::keyless().arg("-walletpassphrasefile=../passphrase"));
+    let file = node.datadir().join("passphrase");
+    fs::write(&file, "\n").unwrap();
+    node.spawn();
+    assert!(!node.wait_end().success());
+    assert!(node.stderr().contains("(-walletpassphrasefile) is unusable: it is empty"), "{}", node.stderr());
+
+    fs::write(&file, "\u{feff}correct horse\r\n").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    node.start();
+    node.call("createwallet", json!({"wallet_name": "w", "passphrase": "correct horse", "load_on_startup": true}));
+    let is_unlocked = |node: &Daemon| node.call("getwalletinfo", json!([]))["unlocked_until"] != 0;
+    assert!(!is_unlocked(&node));
+    node.stop();
+
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+    node.start();
+    assert!(is_unlocked(&node));
+    assert!(node.stderr().contains("Other users can read the passphrase file"), "{}", node.stderr());
+    assert!(!node.log().contains("correct horse"));
 }
 
 #[test]

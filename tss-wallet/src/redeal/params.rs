@@ -46,7 +46,9 @@ pub enum RedealRefusal {
         new: Epoch,
     },
     /// Fewer dealers than t, or not more than half of the roster.
-    #[error("{got} members with a share take part; {needed} are needed: the threshold, and more than half of all")]
+    #[error(
+        "only {got} of the {needed} required share holders can take part (the threshold, and more than half of all members)"
+    )]
     TooFewDealers {
         /// How many there are.
         got: usize,
@@ -54,7 +56,7 @@ pub enum RedealRefusal {
         needed: usize,
     },
     /// A dealer that holds no share of the present epoch.
-    #[error("{0} holds no share of the present epoch to deal again")]
+    #[error("{0} holds no share of the current epoch")]
     NotAHolder(MemberId),
     /// A new member must be there to receive its share.
     #[error("{0} is new to the quorum and must take part")]
@@ -63,7 +65,7 @@ pub enum RedealRefusal {
     #[error("{0} cannot be absent")]
     NotAbsent(MemberId),
     /// The next epoch could not sign, or not be dealt again.
-    #[error("{got} members would hold a share of the next epoch; {needed} are needed")]
+    #[error("only {got} of the {needed} required members would hold a share of the next epoch")]
     TooFewHolders {
         /// How many there would be.
         got: usize,

@@ -199,16 +199,13 @@ pub async fn apply_template(page: Page) -> Response {
 
 pub async fn save(page: Page) -> Response {
     let saved = async {
-        let text = page.form.verbatim("policy").trim_start_matches('\u{feff}');
-        serde_json::from_str::<Value>(text)
-            .map_err(|error| CallError::invalid(format!("The policy is not valid JSON: {error}.")))?;
         if page.rpc.get("getsigningpolicy").await?["version"] != page.form.number("version")? {
             return Err(CallError::invalid(
                 "The policy changed while you edited it. Check the rules in force, then save again.",
             ));
         }
         // The node gets the text as typed, with every digit and every key.
-        page.rpc.call_raw("setsigningpolicy", &format!("[{text}]")).await?;
+        page.rpc.call("setsigningpolicy", json!([page.form.verbatim("policy")])).await?;
         Ok(Outcome::done("The policy is in force.", &Value::Null))
     };
     page.finish("/policy", saved.await)

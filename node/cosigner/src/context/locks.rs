@@ -14,6 +14,8 @@ pub(crate) enum LockKey {
     Ceremony(WalletId),
     /// This member's automatic request for a repair.
     OwnRepair(WalletId),
+    /// A poll or an attempt for this change that waits for approval.
+    Change(SessionId),
     /// The repair that another member asked for in this session.
     RequestedRepair(SessionId),
     /// The mempool test of a transaction that this coordinator has finished.

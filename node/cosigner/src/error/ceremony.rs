@@ -47,7 +47,7 @@ impl From<DkgError> for CeremonyFailure {
 pub enum Obstacle {
     #[error("another ceremony of this wallet is under way")]
     UnderWay,
-    #[error("not all who were there take part")]
+    #[error("not every participant has accepted the proposal")]
     Declined,
     #[error("{0}")]
     Invalid(Refusal),
@@ -57,7 +57,7 @@ pub enum Obstacle {
     OlderVersion,
     #[error("every new member must take part")]
     NewMemberAbsent,
-    #[error("whoever is left out has no share until others repair it, and nobody has asked for this")]
+    #[error("an automatic change leaves no member out")]
     WouldExclude,
     #[error("every member that holds a share must take part. To go on without one, run refreshshares first")]
     HolderAbsent,

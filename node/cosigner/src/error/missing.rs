@@ -35,6 +35,11 @@ impl Missing {
         Self { member, why: Absence::Stalled }
     }
 
+    /// Whether the member has asked its operator, who has not answered.
+    pub fn awaits_operator(&self) -> bool {
+        self.why == Absence::Refused(Refusal::NeedsApproval)
+    }
+
     pub fn refused(member: MemberId, refusal: &Refusal) -> Self {
         // Truncate the text: it comes from another member, and is stored and forwarded.
         let text = refusal.to_string();

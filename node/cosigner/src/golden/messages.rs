@@ -12,6 +12,7 @@ use tss_wallet::{Epoch, SessionId, WalletId};
 
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
 use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::consent::Consent;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
 use crate::wire::imports::ProposedImports;
@@ -149,6 +150,16 @@ fn quorum_messages() {
             "idempotency-gossip" => GossipedPayments(vec![GossipedPayment { name: [1; 32], input: outpoint(2) }]),
             "withdrawn" => Withdrawn([1; 32]),
             "notice" => Notice(crate::wire::extension::Notice::Transferring),
+            "ask-consent" => AskConsent { name: "savings".into(), lost: Some(member(2)) },
+            "consent" => Consent(Consent::Pending),
+        });
+        variants!(golden, "consent", Consent {
+            "not-asked" => NotAsked,
+            "pending" => Pending,
+            "approved" => Approved,
+            "rejected" => Rejected("no".into()),
+            "outdated" => Outdated,
+            "locked" => Locked,
         });
     });
 }
@@ -268,6 +279,7 @@ fn quorum_refusals() {
             "not-imported" => NotImported(imported_key(None).dealt),
             "key-import-disabled" => KeyImportDisabled,
             "invalid-import" => InvalidImport(text()),
+            "awaits-approval" => AwaitsApproval(vec![member(1)]),
         });
     });
 }

@@ -16,7 +16,7 @@ use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, 
 use crate::protocol::gossip::payments;
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
-use crate::schema::approval::{Answer, Approval, Payment};
+use crate::schema::approval::{Answer, Approval, Membership, Payment, Purpose};
 use crate::schema::counter::OwnCounter;
 use crate::schema::records::VersionedPolicy;
 use crate::schema::rows;
@@ -79,7 +79,37 @@ fn approval() -> Approval {
         asked: NOW,
         expires: NOW + 800,
         answer: Some(Answer::Rejected("no".into())),
+        membership: None,
     }
+}
+
+#[test]
+fn approval_row_with_members() {
+    check("approval-members", |golden| {
+        variants!(golden, "purpose", Purpose {
+            "new-wallet" => NewWallet,
+            "take-share" => TakeShare,
+            "refresh" => Refresh,
+            "reshare" => Reshare,
+            "repair" => Repair,
+            "replace" => Replace,
+        });
+        let membership = Some(Membership {
+            purpose: Purpose::Replace,
+            wallet: "savings".into(),
+            old_threshold: Some(2),
+            old_members: vec![member(1), member(2)],
+            threshold: 3,
+            members: vec![member(1), member(3)],
+        });
+        let extended = Approval { membership, ..approval() };
+        let row = extended.to_row().unwrap();
+        golden.bytes("row", &row);
+        assert_eq!(Approval::from_row(&row), Some(extended));
+        // Earlier versions read and write the row without its tail.
+        assert_eq!(postcard::from_bytes::<Approval>(&row).unwrap(), approval());
+        assert_eq!(approval().to_row().unwrap(), postcard::to_allocvec(&approval()).unwrap());
+    });
 }
 
 fn accusation() -> Accusation {

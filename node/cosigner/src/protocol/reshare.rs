@@ -17,12 +17,15 @@
 pub mod absent;
 mod bans;
 mod ceremony;
+pub mod change;
 mod consent;
 pub(crate) mod imports;
 pub mod join;
 mod newcomer;
 mod plan;
+mod poll;
 mod reconcile;
+pub mod remote;
 mod repair;
 pub mod restore;
 mod schedule;
@@ -56,10 +59,11 @@ use crate::wire::{Blob, Message, Proposal, ReshareKind, SessionHeader};
 
 pub use crate::protocol::reshare::bans::on_pair_banned;
 pub(crate) use crate::protocol::reshare::consent::asks_nobody;
+pub use crate::protocol::reshare::poll::on_ask_consent;
 pub use crate::protocol::reshare::reconcile::{
     is_left_behind, on_ask_epoch, on_ask_keys, others_can_sign, reconcile_all, taken,
 };
-pub use crate::protocol::reshare::repair::{on_ask_repair, repair_here};
+pub use crate::protocol::reshare::repair::on_ask_repair;
 
 /// Coordinators that collide back off for a random time and retry.
 const MAX_TRIES: u64 = 4;
@@ -82,6 +86,27 @@ pub struct Done {
     pub dealers: Vec<MemberId>,
     /// The members that were left out because they refused.
     pub refused: Vec<Missing>,
+}
+
+impl Done {
+    /// The result for a member that knows only the new keys, and takes the other share holders for the dealers.
+    fn held_by_others(keys: Arc<PublicKeys>, me: &MemberId) -> Self {
+        let holders = keys.holders().filter_map(|party| keys.roster.member(party).copied());
+        let dealers = holders.filter(|member| member != me).collect();
+        Self { keys, dealers, refused: Vec::new() }
+    }
+
+    /// Warns about the members that were left out or refused. Given the wallet's state, also warns if former members can
+    /// still sign with their old shares.
+    pub fn warnings(&self, share_state: Option<&EpochState>) -> Vec<String> {
+        let refused = self.refused.iter().map(|missing| format!("Took no part: {missing}"));
+        let departed = share_state.and_then(|share_state| match share_state.departed(&self.keys.roster) {
+            Ok(departed) => departed.map(|departed| departed.to_string()),
+            // The reshare has succeeded, so this error is only a warning.
+            Err(error) => Some(format!("It is not known whether old shares can still sign: {error}")),
+        });
+        absent::warning(&self.keys).into_iter().chain(refused).chain(departed).collect()
+    }
 }
 
 fn failed(error: impl Into<CeremonyFailure>) -> QuorumError {
@@ -383,7 +408,7 @@ async fn attempt(
         }
         Err(failure) => {
             let (Failure::Again(error) | Failure::Over(error)) = &failure else { return Err(failure) };
-            tracing::warn!(wallet = share_state.name(), %error, "the shares were not dealt again");
+            tracing::warn!(wallet = share_state.name(), %error, "the shares were not changed");
             note(cx, share_state, "failed", error.to_string());
             channel.abort(Refusal::Aborted(error.reason()));
             // Replan now, to fail immediately if the reshare is impossible without the members that refused.
@@ -476,7 +501,7 @@ pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeade
         Err(error) => return cx.peers.refuse(&header, from, error.into()),
     };
     let name = proposal.facts.name.clone();
-    tracing::info!(wallet = name, coordinator = %from, kind = ?proposal.kind, epoch = %proposal.epoch, "proposal accepted");
+    tracing::info!(wallet = name, coordinator = %from, kind = ceremony::describe(proposal.kind), epoch = %proposal.epoch, "proposal accepted");
     let signed_for = |share_state: &Arc<EpochState>| {
         let store = share_state.store();
         store.promised().map_or(0, |keys| keys.len()) + store.leaving().map_or(0, |keys| keys.len())
@@ -507,7 +532,7 @@ pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeade
             }
         }
         Err(error) => {
-            tracing::warn!(wallet = name, %error, "the shares were not dealt again");
+            tracing::warn!(wallet = name, %error, "the shares were not changed");
             if let Some(share_state) = &share_state {
                 note(cx, share_state, "failed", error.to_string());
                 if Some(signed_for(share_state)) > before {

@@ -14,19 +14,32 @@ use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::Refusal;
 use crate::wire::{self, NO_WALLET, Status, WalletStatus};
 
-/// Returns the reason why each connected member that is not ready would refuse to sign. Waits up to one second for the
-/// answers.
-pub async fn unready(cx: &Context, share_state: &EpochState) -> BTreeMap<MemberId, String> {
+/// What the connected members say about their shares of one wallet.
+#[derive(Debug, Default)]
+pub struct Reports {
+    /// Why each member that is not ready would refuse to sign.
+    pub unready: BTreeMap<MemberId, String>,
+    pub epochs: BTreeMap<MemberId, Epoch>,
+}
+
+/// Asks the connected members. Waits up to one second for the answers.
+pub async fn reports(cx: &Context, share_state: &EpochState) -> Reports {
     let there: BTreeSet<MemberId> = share_state.others().filter(|member| cx.peers.is_online(member)).collect();
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
-    let Ok(surveyed) = survey::ask(cx, header, &there, &BTreeSet::new(), SURVEY_REPLY).await else {
-        return BTreeMap::new();
-    };
-    let reasons = surveyed
-        .ready
-        .into_iter()
-        .filter_map(|(member, status)| Some((member, refusal(share_state, &status)?.to_string())));
-    reasons.chain(surveyed.missing.into_iter().map(|(member, missing)| (member, missing.why.to_string()))).collect()
+    let mut reports = Reports::default();
+    let Ok(surveyed) = survey::ask(cx, header, &there, &BTreeSet::new(), SURVEY_REPLY).await else { return reports };
+    for (member, status) in surveyed.ready {
+        let row = status.wallets.iter().find(|row| row.wallet == share_state.wallet());
+        reports.epochs.extend(row.map(|row| (member, row.epoch)));
+        reports.unready.extend(refusal(share_state, &status).map(|refusal| (member, refusal.to_string())));
+    }
+    reports.unready.extend(surveyed.missing.into_iter().map(|(member, missing)| (member, missing.why.to_string())));
+    reports
+}
+
+/// Returns the reason why each connected member that is not ready would refuse to sign.
+pub async fn unready(cx: &Context, share_state: &EpochState) -> BTreeMap<MemberId, String> {
+    reports(cx, share_state).await.unready
 }
 
 fn refusal(share_state: &EpochState, status: &Status) -> Option<Refusal> {

@@ -2,7 +2,10 @@
 
 use bitcoin::Txid;
 use serde::{Deserialize, Serialize};
-use tss_wallet::MemberId;
+use tss_wallet::{MemberId, Roster};
+
+use crate::error::state::GuardError;
+use crate::schema::rows::encode;
 
 /// How long an approval request stays open. Less than bitcoin-cli's timeout of 900 s.
 pub const OPEN_SECONDS: u64 = 850;
@@ -23,6 +26,54 @@ pub struct Payment {
 pub enum Answer {
     Approved,
     Rejected(String),
+}
+
+/// The `rule` of a request to import keys.
+pub const KEY_IMPORT_RULE: &str = "key import";
+
+/// What a request about a wallet's members is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    NewWallet,
+    /// This node is to hold a share of an existing wallet.
+    TakeShare,
+    Refresh,
+    Reshare,
+    Repair,
+    Replace,
+}
+
+/// A wallet's members and threshold before and after the change that a request is for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    pub purpose: Purpose,
+    pub wallet: String,
+    /// `None` for a new wallet.
+    pub old_threshold: Option<u8>,
+    pub old_members: Vec<MemberId>,
+    pub threshold: u8,
+    pub members: Vec<MemberId>,
+}
+
+impl Membership {
+    pub(crate) fn new(purpose: Purpose, wallet: &str, old: Option<&Roster>, next: &Roster) -> Self {
+        Self {
+            purpose,
+            wallet: wallet.to_owned(),
+            old_threshold: old.map(Roster::threshold),
+            old_members: old.map(|old| old.members().to_vec()).unwrap_or_default(),
+            threshold: next.threshold(),
+            members: next.members().to_vec(),
+        }
+    }
+
+    pub fn joins(&self) -> impl Iterator<Item = &MemberId> {
+        self.members.iter().filter(|member| !self.old_members.contains(member))
+    }
+
+    pub fn leaves(&self) -> impl Iterator<Item = &MemberId> {
+        self.old_members.iter().filter(|member| !self.members.contains(member))
+    }
 }
 
 /// An approval request and, once given, its answer.
@@ -48,6 +99,9 @@ pub struct Approval {
     pub asked: u64,
     pub expires: u64,
     pub answer: Option<Answer>,
+    /// Stored after the other fields, where earlier versions ignore it.
+    #[serde(skip)]
+    pub membership: Option<Membership>,
 }
 
 impl Approval {
@@ -68,6 +122,19 @@ impl Approval {
             asked: now,
             expires: now.saturating_add(open_seconds.clamp(1, OPEN_SECONDS_UNATTENDED)),
             answer: None,
+            membership: None,
         }
+    }
+
+    pub(crate) fn to_row(&self) -> Result<Vec<u8>, GuardError> {
+        match &self.membership {
+            Some(membership) => encode(&(self, membership)),
+            None => encode(self),
+        }
+    }
+
+    pub(crate) fn from_row(row: &[u8]) -> Option<Self> {
+        let (approval, tail) = postcard::take_from_bytes(row).ok()?;
+        Some(Self { membership: postcard::from_bytes(tail).ok(), ..approval })
     }
 }

@@ -4,6 +4,7 @@
 //! is reported and valid until it expires. The number of open requests is limited, per requester and in total.
 
 pub mod joins;
+pub(crate) mod latest;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,8 @@ use crate::env::Instant;
 use crate::error::state::{GuardError, StateError};
 use crate::schema::approval::{Answer, Approval};
 use crate::schema::keys::APPROVAL_PREFIX;
-use crate::schema::rows::encode;
 use crate::timeouts::APPROVAL_ABANDONED;
+use crate::wire::consent::Consent;
 
 /// Maximum open approval requests per member, so that no member can use up another's quota.
 pub const MAX_OPEN_PER_ASKER: usize = 64;
@@ -95,7 +96,7 @@ impl Approvals {
         let mut all = BTreeMap::new();
         for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(OpenError::Store)? {
             let request = key.strip_prefix(APPROVAL_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
-            let approval = postcard::from_bytes(&value).ok();
+            let approval = Approval::from_row(&value);
             let (request, approval) = request.zip(approval).ok_or(OpenError::Damaged)?;
             all.insert(request, approval);
         }
@@ -118,6 +119,16 @@ impl Approvals {
     pub fn answer(&self, request: &[u8; 32], now: u64) -> Option<Result<(), String>> {
         let approval = self.all.get(request).filter(|approval| approval.expires > now)?;
         approval.answer.as_ref().map(as_result)
+    }
+
+    /// The state of a request at `now`, as its requester is told.
+    pub(crate) fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
+        match self.all.get(request).filter(|approval| approval.expires > now).map(|approval| &approval.answer) {
+            None => Consent::NotAsked,
+            Some(None) => Consent::Pending,
+            Some(Some(Answer::Approved)) => Consent::Approved,
+            Some(Some(Answer::Rejected(reason))) => Consent::Rejected(reason.clone()),
+        }
     }
 
     /// The operator's answer to a request that the policy referred for approval. An approval counts only if the request
@@ -154,7 +165,7 @@ impl Approvals {
             // Extend the expiry, so that a first requester with a short timeout cannot shorten it for the others.
             if known.expires < ask.expires {
                 known.expires = ask.expires;
-                batch.put(Family::Claims, row_key(&request), encode(known)?);
+                batch.put(Family::Claims, row_key(&request), known.to_row()?);
             }
             return Ok(Some(Asked { expires: known.expires, opened: false }));
         }
@@ -184,7 +195,7 @@ impl Approvals {
             self.last_asked.remove(&key);
             batch.delete(Family::Claims, row_key(&key));
         }
-        batch.put(Family::Claims, row_key(&request), encode(&ask)?);
+        batch.put(Family::Claims, row_key(&request), ask.to_row()?);
         let expires = ask.expires;
         self.all.insert(request, ask);
         Ok(Some(Asked { expires, opened: true }))

@@ -123,6 +123,9 @@ pub enum Refusal {
     KeyImportDisabled,
     #[error("it cannot accept the imported keys: {}", escape_controls(.0))]
     InvalidImport(String),
+    /// Since protocol 14: a helper has proposed a repair, and these members have asked their operators.
+    #[error("it waits for the approval of {}", names(.0))]
+    AwaitsApproval(Vec<MemberId>),
 }
 
 /// A member's peer id, by which operators identify it.

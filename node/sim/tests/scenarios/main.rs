@@ -15,7 +15,9 @@ mod admission {
 }
 
 mod approvals {
+    pub mod lost_disk;
     pub mod pending_payments;
+    pub mod waiting_changes;
 }
 
 mod backup {
@@ -100,6 +102,7 @@ mod support {
 
 mod wallets {
     pub mod basic_operations;
+    pub mod passphrase_files;
     pub mod share_arrival;
     pub mod unreadable_rows;
 }

@@ -5,10 +5,12 @@ use keyless_cosigner::error::state::StateError;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
-use tss_wallet::{Epoch, Family, WalletDb};
+use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
 
 /// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt.
 const KEY: &[u8] = b"last-backup";
+/// The same for the last backup that `verifysharebackup` has accepted.
+const VERIFIED_KEY: &[u8] = b"verified-backup";
 
 /// The state that determines whether a backup is current.
 #[derive(Debug)]
@@ -21,16 +23,33 @@ pub(crate) struct BackupStamp {
 impl BackupStamp {
     /// The stamp for a backup made now.
     pub(crate) fn of(share_state: &EpochState) -> Result<Self, StateError> {
-        let salt = match share_state.store().protection()? {
+        Self::of_store(share_state.store(), share_state.epoch())
+    }
+
+    /// The stamp of a share in this store, which may be an unpacked backup's.
+    pub(crate) fn of_store(store: &ShareStore, epoch: Epoch) -> Result<Self, StateError> {
+        let salt = match store.protection()? {
             Protection::KeyFile => Vec::new(),
             Protection::Passphrase(params) => params.salt.to_vec(),
         };
-        Ok(Self { epoch: share_state.epoch(), salt })
+        Ok(Self { epoch, salt })
     }
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
     pub(crate) fn row(&self) -> (Family, Vec<u8>, Vec<u8>) {
-        (Family::Claims, KEY.to_vec(), [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat())
+        (Family::Claims, KEY.to_vec(), self.value())
+    }
+
+    fn value(&self) -> Vec<u8> {
+        [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat()
+    }
+
+    /// Records that a backup with this stamp was verified, if it is the stamp of the share in use.
+    pub(crate) fn record_verified(&self, share_state: &EpochState) -> Result<(), StateError> {
+        if self.value() == Self::of(share_state)?.value() {
+            share_state.db().write(Batch::new().put(Family::Claims, VERIFIED_KEY, self.value()), Sync::Yes)?;
+        }
+        Ok(())
     }
 
     /// Records that the backup is on disk.
@@ -66,6 +85,12 @@ pub(crate) fn status(share_state: &EpochState) -> BackupStatus {
         last_epoch: last.ok().flatten().map(|last| u64::from(last.epoch.0)),
         warning: problem.map(|problem| format!("{problem}. Run backupwallet")),
     }
+}
+
+/// Whether a backup of the share in use, under its current passphrase, was verified on this node.
+pub(crate) fn is_verified(share_state: &EpochState) -> bool {
+    let verified = share_state.db().get(Family::Claims, VERIFIED_KEY).ok().flatten();
+    verified.zip(BackupStamp::of(share_state).ok()).is_some_and(|(verified, now)| verified == now.value())
 }
 
 /// Logs a warning if the backup is missing or outdated.

@@ -16,7 +16,6 @@ use crate::manager::load::{Loader, UnloadError};
 use crate::manager::member::{LocalMember, RestartPending};
 use crate::manager::registry::Registry;
 use crate::manager::startup_list::StartupList;
-use crate::membership::{ceremony_warnings, departed_warning};
 use crate::options::WalletOptions;
 use crate::policy::save_audit_log;
 use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
@@ -48,7 +47,7 @@ pub enum DeleteError {
     TooFewRemain { error: RosterError, others_can_sign: bool },
     #[error("Error: {error}. {}", advice(*.others_can_sign))]
     MembersMissing { error: QuorumError, others_can_sign: bool },
-    #[error("Error: {0}. Ask again once it has (listpendingapprovals there)")]
+    #[error("Error: {0}. Repeat the command once the operators have approved it (listpendingapprovals there)")]
     NeedsApproval(QuorumError),
     /// The others have reshared without this member, but too few are online to prove that they can sign.
     #[error(
@@ -149,11 +148,11 @@ impl ShareDeletion<'_> {
             Ok(roster) => roster,
             Err(error) => return Err(DeleteError::TooFewRemain { error, others_can_sign: others_can_sign().await }),
         };
+        cosigner.changes().fail_wallet(share_state.name(), "deleteshare was called on this node");
         let request = Request { kind: ReshareKind::Reshare, roster, unasked: false };
         let error = match reshare::run(cosigner, &share_state, &request).await {
             Ok(done) => {
-                warnings.extend(ceremony_warnings(&done));
-                warnings.extend(departed_warning(&share_state, &done.keys.roster));
+                warnings.extend(done.warnings(Some(&share_state)));
                 return Ok(false);
             }
             // Another member may have left concurrently. Retry with the current roster.

@@ -154,7 +154,8 @@ impl Loader<'_> {
         }))
     }
 
-    /// Loads a wallet of Keyless or of Bitcoin Core. Returns the warnings about Core's file.
+    /// Loads a wallet of Keyless or of Bitcoin Core. Returns the warnings about Core's file and the
+    /// passphrase files.
     async fn load_any(&self, reservation: &NameReservation<'_>) -> Result<Option<Vec<String>>, LoadError> {
         let name = reservation.name.as_str();
         if self.registry.get(name).is_some() {
@@ -162,14 +163,17 @@ impl Loader<'_> {
         }
         check_name(&self.node.options, name)?;
         let location = self.node.options.location(name);
-        let Some(file) = location.core_file() else { return Ok(self.open(reservation).await?.map(|_| Vec::new())) };
+        let unlock = |wallet: &LoadedWallet| wallet.passphrase.unlock_from(&self.node.options.passphrase_files);
+        let Some(file) = location.core_file() else {
+            return Ok(self.open(reservation).await?.map(|wallet| unlock(&wallet)));
+        };
         if !location.has_wallet() {
             let core = core_files::read_watch_only(self.node, file, UnusableCause::NotMigrated);
             let core = core.map_err(|cause| self.unusable(name, cause))?;
             return core_files::load_watch_only(self, reservation, &location, core).await.map(Some);
         }
         let Some(wallet) = self.open(reservation).await? else { return Ok(None) };
-        Ok(Some(core_files::follow(self.node, &wallet, file).await))
+        Ok(Some([unlock(&wallet), core_files::follow(self.node, &wallet, file).await].concat()))
     }
 
     fn unusable(&self, name: &str, cause: UnusableCause) -> LoadError {
@@ -432,6 +436,10 @@ impl Loader<'_> {
     pub(crate) async fn unload_reserved(&self, reservation: &NameReservation<'_>) -> Result<(), UnloadError> {
         let name = reservation.name.as_str();
         let wallet = self.registry.remove(name).ok_or(UnloadError::NotLoaded)?;
+        // A change that has removed this member unloads the wallet itself, and is about to be recorded as done.
+        if let Some(cosigner) = self.member.core().filter(|cosigner| cosigner.state_by_name(name).is_some()) {
+            cosigner.changes().fail_wallet(name, "the wallet was unloaded");
+        }
         // No timeout is needed: no new payment can start, and each running one has its own deadlines.
         wallet.close(&self.node.options.location(name), Duration::MAX).await;
         self.node.chain.release_memory();

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::protocol::reshare;
+use keyless_cosigner::protocol::reshare::change;
+use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 
@@ -25,10 +26,21 @@ pub enum RepairError {
     RestartPending(#[from] RestartPending),
     #[error("Invalid lost: {0} is not a PeerId")]
     InvalidPeerId(String),
+    #[error("Invalid fingerprint: it must be 16 hexadecimal digits, as getquoruminfo shows them on another member")]
+    InvalidFingerprint,
     #[error("Error: this node has no co-signers (-cosigner)")]
     NoCosigners,
     #[error("Error: {0}")]
     Quorum(#[from] QuorumError),
+}
+
+/// Brings a fingerprint into the form that `getquoruminfo` shows. Letter case, spaces and hyphens do not matter.
+fn parse_fingerprint(text: &str) -> Result<String, RepairError> {
+    let digits: Vec<char> = text.to_lowercase().chars().filter(|c| !c.is_whitespace() && *c != '-').collect();
+    if digits.len() != 16 || !digits.iter().all(char::is_ascii_hexdigit) {
+        return Err(RepairError::InvalidFingerprint);
+    }
+    Ok(digits.chunks(4).map(String::from_iter).collect::<Vec<_>>().join(" "))
 }
 
 /// Repairs this node's shares.
@@ -39,17 +51,23 @@ pub(crate) struct ShareRepair<'a> {
 
 impl ShareRepair<'_> {
     /// `repairshare`.
-    pub(crate) async fn repair(&self, name: &str, lost: Option<&str>) -> Result<Redealt, RepairError> {
+    pub(crate) async fn repair(
+        &self,
+        name: &str,
+        lost: Option<&str>,
+        fingerprint: Option<&str>,
+    ) -> Result<Redealt, RepairError> {
         self.member.ensure_no_restart_pending()?;
         let lost = lost
             .filter(|lost| !lost.is_empty())
             .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));
         let started = Instant::now();
         let cosigner = self.member.core().ok_or(RepairError::NoCosigners)?;
-        let was_lost = cosigner.state_by_name(name).is_none();
-        let done = reshare::repair_here(cosigner, name, lost.transpose()?).await?;
+        let goal =
+            Goal::Repair { lost: lost.transpose()?, fingerprint: fingerprint.map(parse_fingerprint).transpose()? };
+        let done = change::request(cosigner, name, cosigner.state_by_name(name), goal).await?;
         let mut repaired = ceremony_report(&done, started);
-        if was_lost && !self.is_loaded_soon(cosigner, name).await {
+        if done.joined && !self.is_loaded_soon(cosigner, name).await {
             let text =
                 "The share is here, but its wallet is not loaded yet: it reads the chain, or the log says why not";
             repaired.warnings.push(text.to_owned());

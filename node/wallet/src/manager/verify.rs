@@ -1,17 +1,21 @@
 //! `verifysharebackup`: checks that a backup holds a usable share of the current epoch, without restoring it.
 
 use std::path::Path;
+use std::sync::Arc;
 
+use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::BackupCheck;
 
+use crate::backup::last_backup::BackupStamp;
 use crate::chain_view::ChainView;
 use crate::disk::unpacked::{UnpackedShare, with_unpacked};
 use crate::manager::checks::ensure_same_chain;
 use crate::manager::member::LocalMember;
+use crate::manager::registry::Registry;
 use crate::options::WalletOptions;
 
 /// The file to verify does not exist.
@@ -24,6 +28,7 @@ pub(crate) struct BackupVerifier<'a> {
     pub options: &'a WalletOptions,
     pub chain: &'a dyn ChainView,
     pub member: &'a LocalMember,
+    pub registry: &'a Registry,
 }
 
 impl BackupVerifier<'_> {
@@ -64,7 +69,23 @@ impl BackupVerifier<'_> {
         let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());
         let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string()));
         let reason = if reason.is_none() { staleness().await } else { reason };
+        if reason.is_none()
+            && let Err(error) = self.record(&share)
+        {
+            tracing::warn!(wallet = name, %error, "the backup is valid, but that could not be recorded");
+        }
         BackupCheck { wallet: name, peerid: Some(peer_name(&share.member)), epoch: Some(u64::from(epoch.0)), reason }
+    }
+
+    /// Records a valid backup for `getquoruminfo`, if it is of this member's own current share.
+    fn record(&self, share: &UnpackedShare) -> Result<(), state::StateError> {
+        let loaded = self.registry.by_id(share.keys.wallet).and_then(|wallet| wallet.keys());
+        let own = loaded.map(|keys| keys.share_state).or_else(|| self.member.core()?.state(&share.keys.wallet));
+        let is_same = |own: &Arc<EpochState>| {
+            own.index_of(&share.member) == Some(own.me()) && own.public().statement() == share.keys.statement()
+        };
+        let Some(own) = own.filter(is_same) else { return Ok(()) };
+        BackupStamp::of_store(&share.store, share.keys.epoch)?.record_verified(&own)
     }
 }
 

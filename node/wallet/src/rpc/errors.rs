@@ -447,7 +447,7 @@ impl Code for RestoreError {
 impl Code for RepairError {
     fn code(&self) -> i32 {
         match self {
-            Self::InvalidPeerId(_) => code::RPC_INVALID_PARAMETER,
+            Self::InvalidPeerId(_) | Self::InvalidFingerprint => code::RPC_INVALID_PARAMETER,
             Self::RestartPending(_) | Self::NoCosigners => code::RPC_WALLET_ERROR,
             Self::Quorum(error) => error.code(),
         }

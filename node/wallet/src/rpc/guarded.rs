@@ -8,7 +8,7 @@ use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, Result,
+    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, Result,
 };
 use tss_wallet::MemberId;
 use tss_wallet::policy::Policy;
@@ -16,8 +16,8 @@ use tss_wallet::policy::Policy;
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
 use crate::quorum::parse_member;
+use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
-use crate::rpc::views::pending_approval;
 
 #[async_trait]
 impl Guarded for Handle {
@@ -37,14 +37,21 @@ impl Guarded for Handle {
     }
 
     fn pending_approvals(&self) -> Result<Vec<PendingApproval>> {
+        Ok(self.approval_requests()?.into_iter().map(|request| request.approval).collect())
+    }
+
+    fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
         let keys = self.wallet.quorum.signing_keys()?;
         let now = self.node.chain.now();
         let mut rows = Vec::new();
         for (cosigner, share_state) in local_cosigners(&keys) {
             let open = share_state.enforcer().pending_approvals(now);
-            rows.extend(open.iter().map(|(id, approval)| pending_approval(&cosigner.me(), id, approval)));
+            rows.extend(
+                open.iter()
+                    .map(|(id, approval)| approval_request(Some(self.wallet.name()), &cosigner.me(), id, approval)),
+            );
         }
-        rows.sort_by(|one, other| (one.asked, &one.id).cmp(&(other.asked, &other.id)));
+        rows.sort_by_cached_key(|row| (row.approval.asked, row.approval.id.clone()));
         Ok(rows)
     }
 

@@ -9,8 +9,9 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, T
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
-    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, Redealt, Rescanned, Result, Scanning, ScriptWallet,
-    SendNote, Sent, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings,
+    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
+    ScriptWallet, SendNote, Sent, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle,
+    WalletSettings,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -296,9 +297,13 @@ impl WalletHandle for Handle {
     }
 
     async fn unready(&self) -> Result<BTreeMap<String, String>> {
+        Ok(self.quorum_status().await?.unready)
+    }
+
+    async fn quorum_status(&self) -> Result<QuorumStatus> {
         self.query(async |loaded| match loaded.keys() {
-            Some(keys) => status::member_refusals(&keys).await,
-            None => BTreeMap::new(),
+            Some(keys) => status::quorum_status(&keys).await,
+            None => QuorumStatus::default(),
         })
         .await
     }

@@ -197,8 +197,8 @@ fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
     }
 }
 
-/// An approval request as view over RPC and the operator's other channels.
-pub fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Approval) -> PendingApproval {
+/// The fields that every approval request has.
+pub(crate) fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Approval) -> PendingApproval {
     let view = |payment: &approval::Payment| Payment {
         script: ScriptBuf::from_bytes(payment.script.clone()),
         amount: Amount::from_sat(payment.sat),

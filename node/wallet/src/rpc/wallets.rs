@@ -7,20 +7,25 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bitcoin::Network;
 use bitcoin::hex::FromHex;
+use keyless_cosigner::protocol::reshare::{change, remote};
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_p2p::cosigners::{Carrier, fingerprint};
 use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{ApprovalRequest, RemoteWallet, ShareChange};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, Loaded as LoadOutcome, Migrated, PendingApproval,
     Redealt, RestoreWallet, Result, SigningSession, WalletHandle, WalletOnDisk, Wallets,
 };
+use tss_wallet::SessionId;
 use zeroize::Zeroizing;
 
+use crate::manager::repair::RepairError;
 use crate::manager::{WalletManager, core_files};
+use crate::membership;
 use crate::rpc::handle::Handle;
-use crate::rpc::{blocking, views};
+use crate::rpc::{blocking, changes, views};
 
 /// Runs work on the manager that may block, and converts its error.
 async fn run<T: Send + 'static, E: Into<RpcError>>(
@@ -88,7 +93,34 @@ impl Wallets for WalletManager {
 
     async fn repair_share(&self, name: &str, lost: Option<&str>) -> Result<Redealt> {
         let (name, lost) = (name.to_owned(), lost.map(str::to_owned));
-        run(self, async move |this| this.share_repair().repair(&name, lost.as_deref()).await).await
+        run(self, async move |this| this.share_repair().repair(&name, lost.as_deref(), None).await).await
+    }
+
+    async fn repair_share_of(&self, name: &str, lost: Option<&str>, fingerprint: &str) -> Result<Redealt> {
+        let (name, lost, fingerprint) = (name.to_owned(), lost.map(str::to_owned), fingerprint.to_owned());
+        run(self, async move |this| this.share_repair().repair(&name, lost.as_deref(), Some(&fingerprint)).await).await
+    }
+
+    async fn remote_wallets(&self, name: Option<&str>) -> Result<Vec<RemoteWallet>> {
+        let name = name.map(str::to_owned);
+        run(self, async move |this| {
+            let Some(core) = this.core() else { return Ok(Vec::new()) };
+            let claims = remote::list(core, name.as_deref()).await?;
+            Ok::<_, RepairError>(claims.into_iter().map(|claim| changes::remote_wallet(core, claim)).collect())
+        })
+        .await
+    }
+
+    fn share_changes(&self) -> Vec<ShareChange> {
+        self.core().map(|core| changes::share_changes(core)).unwrap_or_default()
+    }
+
+    fn abort_share_change(&self, id: &str) -> bool {
+        self.core().zip(<[u8; 32]>::from_hex(id).ok()).is_some_and(|(core, id)| change::abort(core, &SessionId(id)))
+    }
+
+    async fn reshare_after_leaving(&self, name: Option<&str>, threshold: u16, members: &[String]) -> Option<Redealt> {
+        membership::reshare_after_leaving(self.core()?, name, threshold, members).await
     }
 
     fn ceremonies(&self) -> Vec<SigningSession> {
@@ -102,8 +134,15 @@ impl Wallets for WalletManager {
     }
 
     fn pending_joins(&self) -> Vec<PendingApproval> {
+        self.join_requests().into_iter().map(|request| request.approval).collect()
+    }
+
+    fn join_requests(&self) -> Vec<ApprovalRequest> {
         let Some(core) = self.core() else { return Vec::new() };
-        core.open_joins().iter().map(|(id, question)| views::pending_approval(&core.me(), id, question)).collect()
+        core.open_joins()
+            .iter()
+            .map(|(id, question)| changes::approval_request(None, &core.me(), id, question))
+            .collect()
     }
 
     fn answer_join(&self, id: &str, rejection: Option<&str>) -> Result<bool> {

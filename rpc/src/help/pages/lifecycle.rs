@@ -4,6 +4,10 @@ use super::*;
 
 const NEW_BACKUPS: &str = "The new epoch outdates all backups. Run backupwallet on every member afterwards.";
 
+const CONTINUES: &str = "While approvals are missing, the call fails at once and the change continues by itself when they \
+    are given. listsigningsessions shows it, and abortsigningsession ends it. It waits for a day at most, and not across \
+    a restart of this node. Repeating the call is safe: the first repeat after the change has finished returns its result.";
+
 const EPOCH: Field = number("epoch", "The new epoch.");
 const SECONDS: Field = number("seconds", "How long the change took.");
 const ABSENT: Field =
@@ -18,6 +22,7 @@ pub(super) const PAGES: &[Page] = &[
             "At least the threshold, and more than half of all members, must be online and unlocked. A member that is \
              left out counts as lost until repairshare gives it a new share. Except on regtest, the other operators \
              must approve leaving a member out (listpendingapprovals).",
+            CONTINUES,
             NEW_BACKUPS,
         ])
         .returns(&[record(&[EPOCH, SECONDS, ABSENT, WARNINGS])]),
@@ -25,7 +30,8 @@ pub(super) const PAGES: &[Page] = &[
         .details(&[
             "The addresses do not change. Every member that is not listed leaves the quorum, even if it is this node. \
              Every joining member must be online. Except on regtest, the operators of the other members must approve \
-             (listpendingapprovals); repeat the call once they have.",
+             (listpendingapprovals).",
+            CONTINUES,
             "The old shares of departed members stay valid until they are erased. If enough members of one epoch have \
              left to sign together, \"warnings\" says so: move the coins to another wallet. It also names members \
              that were left out.",
@@ -47,7 +53,8 @@ pub(super) const PAGES: &[Page] = &[
     page("repairshare")
         .details(&[
             "Call this on a member that lost its share or missed a change of shares. Except on regtest, the operators \
-             of the helping members must approve first (listpendingapprovals); repeat the call once they have.",
+             of the helping members must approve first (listpendingapprovals).",
+            CONTINUES,
             "A share that replaces one lost with its disk has no passphrase and, except on regtest, no policy: run \
              encryptwallet and setsigningpolicy. The wallet is loaded when the call returns, unless \"warnings\" says \
              otherwise. In that case it is still scanning the chain, or the log says why loading failed.",
@@ -58,7 +65,13 @@ pub(super) const PAGES: &[Page] = &[
             param(
                 "lost",
                 "On a new node: the peer ID of the member that it replaces, whose identity was lost too. The \
-                 operators of all helping members must then approve, on every network.",
+                 operators of all helping members must then approve, on every network. Empty if this node is a member.",
+            ),
+            param(
+                "fingerprint",
+                "The wallet's fingerprint, from getquoruminfo on a member that you trust. This node then takes a share \
+                 of that wallet only, without asking. If it is omitted, this node asks its own operator before it takes \
+                 a share, except on regtest.",
             ),
         ])
         .returns(&[record(&[
@@ -68,7 +81,32 @@ pub(super) const PAGES: &[Page] = &[
             ABSENT,
             WARNINGS,
         ])])
-        .examples(&[r#"["treasury"]"#, r#"["treasury","<peerid>"]"#]),
+        .examples(&[r#"["treasury"]"#, r#"["treasury","<peerid>","<fingerprint>"]"#]),
+    page("listremotewallets")
+        .details(&[
+            "A co-signer lists a wallet only to its members, such as a node that has lost its share and kept its \
+             identity. To a node with a new identity, it only confirms that a wallet of the given name exists.",
+            "Each entry is a claim of the co-signers that report it. Compare the fingerprint with getquoruminfo on a \
+             member that you trust before you pass it to repairshare.",
+        ])
+        .params(&[param("wallet", "List only wallets with this name, even if this node is not a member.")])
+        .returns(&[array(&[record(&[
+            string("wallet", "The wallet's name."),
+            number("epoch", "Its epoch, or null if this node is not a member.").or("null"),
+            number("threshold", "Its threshold, or null if this node is not a member.").or("null"),
+            string("fingerprint", "Its fingerprint, or null if this node is not a member.").or("null"),
+            list(
+                "members",
+                "Its members. Empty if this node is not one of them.",
+                &[record(&[
+                    MEMBER,
+                    boolean("online", "Whether this node is connected to it."),
+                    boolean("self", "Whether it is this node."),
+                ])],
+            ),
+            strings("reported_by", "The peer IDs of the co-signers that make this claim."),
+        ])])])
+        .examples(&["[]", r#"["treasury"]"#]),
     page("suspendcosigner")
         .details(&["The suspension applies to this wallet and lasts until resumecosigner. The other members are \
                     told, and getquoruminfo shows it as \"suspended_by\", but each decides for itself. To shut a \
@@ -85,7 +123,7 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["<peerid>"]"#]),
     page("deleteshare")
         .details(&["The other members first reshare without this one, with the approvals and warnings of \
-                    resharequorum. This cannot be undone."])
+                    resharequorum. Repeat the call once they have approved. This cannot be undone."])
         .params(&[
             param("wallet", "The wallet's name."),
             param("confirmation", "The wallet's name again."),

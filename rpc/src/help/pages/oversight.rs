@@ -2,8 +2,12 @@
 
 use super::*;
 
-const REQUEST_ID: Param = param("id", "The request's ID from listpendingapprovals.");
-const ANSWERED_ID: Field = hex("id", "The request's ID.");
+const REQUEST_ID: Param = param(
+    "id",
+    "The request's ID from listpendingapprovals, or a unique prefix of at least 4 digits. To change an earlier answer, \
+     give the full ID. If the request path names no wallet, all wallets are searched.",
+);
+const ANSWERED_ID: Field = hex("id", "The request's full ID.");
 
 const PAGING: &[Param] = &[
     param("count", "How many entries to return, at most 10000.").default("100"),
@@ -11,7 +15,13 @@ const PAGING: &[Param] = &[
 ];
 
 const PENDING: &[Field] = &[
+    string("wallet", "The wallet's name.").optional(),
     hex("id", "The ID to pass to approvesigning or rejectsigning."),
+    string(
+        "kind",
+        "\"transaction\", \"message\", \"newwallet\", \"takeshare\" (this node is to hold a share of an existing \
+         wallet), \"refresh\", \"reshare\", \"repair\", \"replace\", \"import\" or \"other\".",
+    ),
     string("member", "The peer ID of the member whose operator is asked. It varies only with -devquorum."),
     string("coordinator", "The peer ID of the member that sent the request."),
     hex("txid", "For a transaction: its ID.").optional(),
@@ -21,6 +31,11 @@ const PENDING: &[Field] = &[
     )
     .optional(),
     string("address", "For a text: the address that would sign it.").optional(),
+    strings("joins", "For a new wallet or a change of shares: the peer IDs of the new members.").optional(),
+    strings("leaves", "Likewise, those of the members that leave.").optional(),
+    strings("members", "Likewise, those of all members afterwards.").optional(),
+    number("threshold", "Likewise, the threshold afterwards.").optional(),
+    number("old_threshold", "For a change of shares: the threshold now.").optional(),
     hex("hex", "The unsigned transaction.").optional(),
     list(
         "sighash",
@@ -78,8 +93,8 @@ const ACCUSATION: &[Field] = &[
 pub(super) const PAGES: &[Page] = &[
     page("listpendingapprovals")
         .details(&["A request is a transaction, a message or a change of shares. If the request path names no \
-                    wallet, the list also has the wallets that other members want this node to join, each with its \
-                    fingerprint."])
+                    wallet, the list covers all loaded wallets, and the wallets that other members want this node \
+                    to join."])
         .returns(&[array(&[record(PENDING)])]),
     page("approvesigning")
         .details(&["This also overrides an earlier rejection, as long as the coordinator is still asking."])

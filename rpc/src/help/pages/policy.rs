@@ -88,7 +88,11 @@ pub(super) const PAGES: &[Page] = &[
              if any payment does. An \"ask\" rule matches if every payment does, or if any does and a later rule \
              would sign.",
         ])
-        .params(&[param("policy", "The policy.").contents(Shape::Object(POLICY))])
+        .params(&[param(
+            "policy",
+            "The policy: an object, or a string with the text of a JSON file. The text may start with a byte order mark, \
+             and a syntax error in it is reported with its line and column. A duplicate key is refused in both forms.",
+        ).contents(Shape::Object(POLICY))])
         .returns(&[record(&[
             VERSION,
             field(

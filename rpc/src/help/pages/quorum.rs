@@ -58,6 +58,7 @@ const MEMBER: &[Field] = &[
     boolean("suspended", "Whether this node has suspended it."),
     strings("suspended_by", "The members that report having suspended it. This does not bind the others."),
     number("lastseen", "When it was last heard from (Unix time), if known.").or("null"),
+    number("epoch", "The epoch of its share, as it reports it. null if it is offline or reports none.").or("null"),
     string(
         "refuses",
         "Why this online member will not sign: it reports that its share cannot sign, or it has suspended this node.",
@@ -79,6 +80,15 @@ const QUORUM: &[Field] = &[
     object("ecdsa", "The key behind legacy, p2sh-segwit and bech32 addresses.", XPUB),
     object("schnorr", "The key behind taproot addresses.", XPUB),
     boolean("devquorum", "Whether the co-signers are embedded in this process (-devquorum)."),
+    boolean(
+        "behind",
+        "Whether this member's share is of an older epoch than the quorum's, or was rolled back. It then needs \
+         repairshare, unless the quorum has removed it.",
+    ),
+    boolean(
+        "backup_verified",
+        "Whether verifysharebackup has accepted a backup of this member's current epoch and passphrase on this node.",
+    ),
     strings("imported_keys", "The descriptors whose private keys were imported, if there are any.").optional(),
     string("refuses", "Why this node's own share signs nothing. Absent if it can sign.").optional(),
     number(
@@ -99,16 +109,23 @@ const SESSION: &[Field] = &[
     string(
         "kind",
         "\"transaction\" or \"message\" (signing), \"lease\" (confirming addresses), \"keygeneration\", \"redeal\" \
-         (refresh, reshare or repair), or \"payment\" (a call with wait=false).",
+         (refresh, reshare or repair), \"payment\" (a call with wait=false), or \"change\" (a refresh, reshare or \
+         repair that had to wait for approval).",
     ),
-    string("state", "The current step. For a \"payment\": \"under way\", \"done\" or \"failed\"."),
+    string("state", "The current step. For a \"payment\" or a \"change\": \"under way\", \"done\" or \"failed\"."),
     string("coordinator", "The peer ID of the member that runs the session."),
     strings("signers", "The peer IDs of the participants."),
     hex("txid", "The transaction, if there is one yet.").or("null"),
     number("started", "When the session started (Unix time)."),
     number("expires", "When it times out (Unix time)."),
-    strings("waiting_for", "The peer IDs of the members whose answers are outstanding."),
-    string("error", "Why a \"payment\" failed.").optional(),
+    strings(
+        "waiting_for",
+        "The peer IDs of the members whose answers are outstanding. For a \"change\": those whose operators have yet to \
+         approve it, unlock a share or bring a node back online.",
+    ),
+    string("error", "Why a \"payment\" or a \"change\" failed.").optional(),
+    string("wallet", "For a \"change\": the wallet's name.").optional(),
+    strings("warnings", "For a \"change\" that is done: the warnings of its result, if any.").optional(),
 ];
 
 pub(super) const PAGES: &[Page] = &[
@@ -142,15 +159,16 @@ pub(super) const PAGES: &[Page] = &[
         .returns(&[record(QUORUM)]),
     page("listsigningsessions")
         .details(&[
-            "Recent payments made with wait=false stay in the list after they end, with their txid or error.",
+            "Recent payments made with wait=false stay in the list after they end, with their txid or error. \
+             Recent changes stay until the node stops.",
             "If the request path names no wallet, the list also has the sessions that create a wallet or deal a share \
-             to this node. If several wallets are loaded, it then has only those.",
+             to this node, and the changes of all wallets. If several wallets are loaded, it then has only those.",
         ])
         .returns(&[array(&[record(SESSION)])]),
     page("abortsigningsession")
         .details(&["If this member coordinates the session, the operation fails. Otherwise the other members are \
                     told that it has withdrawn, and they may continue without it."])
-        .params(&[param("id", "A session ID that listsigningsessions shows for the same request path.")])
-        .returns(&[record(&[hex("id", "The session ID."), boolean("aborted", "Always true.")])])
+        .params(&[param("id", "A session ID that listsigningsessions shows for the same request path, or a unique prefix of at least 4 digits.")])
+        .returns(&[record(&[hex("id", "The full session ID."), boolean("aborted", "Always true.")])])
         .examples(&[r#"["<id>"]"#]),
 ];

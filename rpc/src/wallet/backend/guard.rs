@@ -5,7 +5,7 @@ use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Policy;
 
-use super::Result;
+use super::{ApprovalRequest, Result};
 
 /// `getsigningpolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,6 +114,10 @@ pub trait Guarded: Send + Sync {
     /// What this member would say if a coordinator asked, by default itself; nothing is written.
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer>;
     fn pending_approvals(&self) -> Result<Vec<PendingApproval>>;
+    /// [`Self::pending_approvals`] with their subjects.
+    fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
+        Ok(self.pending_approvals()?.into_iter().map(ApprovalRequest::from).collect())
+    }
     /// The operator's answer: `Some` is a rejection with its reason. Gives warnings. −5 where nothing of this id waits.
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>>;
     /// The latest `count` entries but `skip`, oldest first.

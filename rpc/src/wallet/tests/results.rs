@@ -420,7 +420,7 @@ fn cosigners_are_listed_with_null_for_what_is_unknown() {
         ]
     );
     let members = ask("getquoruminfo", "[]").member("members").compact();
-    assert!(members.ends_with("\"lastseen\":null,\"refuses\":\"its share is locked\"}]"), "{members}");
+    assert!(members.ends_with("\"lastseen\":null,\"epoch\":null,\"refuses\":\"its share is locked\"}]"), "{members}");
     let info = ask("getcosignerinfo", "[]");
     assert_eq!(keys(&info), ["peerid", "fingerprint", "addresses", "protocolversion", "network"]);
 }
@@ -447,6 +447,8 @@ fn a_policy_is_shown_as_it_was_set_and_what_it_leaves_out_is_strict() {
     let set = ask("setsigningpolicy", &format!("[{}]", policy.replace("RECIPIENT", OURS)));
     let shown = r#"{"version":1,"policy":{"max_fee":0.00100000,"max_feerate":20.500,"limits":[{"amount":1.00000000,"seconds":86400}],"any_sighash":false,"unknown_prevouts":false,"test_acceptance":true,"resign":false,"messages":true,"max_tip_age":null,"rules":[{"name":"small","action":"sign","max_amount":0.10000000,"recipients":["RECIPIENT"],"coordinators":["peer1"],"hours":"22:00-06:30","limit":{"amount":0.50000000,"seconds":3600}},{"name":"rest","action":"ask"}]},"limits_worth":[{"compromised":0,"factor":1},{"compromised":1,"factor":2}]}"#;
     assert_eq!(set.compact(), shown.replace("RECIPIENT", OURS));
+    let file = format!("\u{feff}{}\r\n", policy.replace("RECIPIENT", OURS).replace('\n', "\r\n"));
+    assert_eq!(ask("setsigningpolicy", &Value::arr([file]).compact()), set);
     let none =
         r#"{"version":0,"policy":null,"limits_worth":[{"compromised":0,"factor":1},{"compromised":1,"factor":2}]}"#;
     assert_eq!(ask("getsigningpolicy", "[]").compact(), none);
@@ -456,6 +458,10 @@ fn a_policy_is_shown_as_it_was_set_and_what_it_leaves_out_is_strict() {
 fn a_policy_that_makes_no_sense_is_refused_by_what_is_wrong() {
     let cases = [
         (r#"{"rule":[]}"#, -3, "Unexpected key rule"),
+        ("7", -3, "not of expected type object"),
+        (r#"{"limits":[{"amount":1,"seconds":1,"amount":2}]}"#, -8, "Invalid policy: duplicate key limits[0].amount"),
+        (r#""{\"resign\":true,\n\"resign\":false}""#, -8, "duplicate key resign at line 2, column 1"),
+        (r#""{\n  \"rules\": [],\n}""#, -3, "Invalid policy: syntax error at line 3, column 1: unexpected '}'"),
         (r#"{"max_fee":"x"}"#, -3, "Invalid amount"),
         (r#"{"rules":[{"name":"a","action":"maybe"}]}"#, -8, "rules[0]: Invalid action \"maybe\", must be one of"),
         (r#"{"rules":[{"name":"a","action":"ask"},{"action":"sign"}]}"#, -3, "rules[1]: Missing name"),
@@ -494,6 +500,34 @@ fn a_join_is_answered_on_a_node_without_a_wallet() {
     let member = node(full().loaded.clone());
     assert_eq!(ids(&member, None), ["bb", "aa"]);
     assert_eq!(ids(&member, Some(&member.list()[0])), ["aa"]);
+}
+
+#[test]
+fn approvals_of_several_wallets_are_listed_together() {
+    let loaded = ["a", "b"].iter().map(|name| Arc::new(TwinWallet::new(name, Records::default()))).collect();
+    let node = Arc::new(TwinWallets { loaded, joins: vec!["bb12cd".to_owned()], ..TwinWallets::default() });
+    let rows = call_at(&node, None, "listpendingapprovals", "[]").unwrap();
+    assert_eq!([1, 2].map(|row| rows.item(row).member("wallet").as_str()), [Some("a"), Some("b")]);
+    assert_eq!(call_at(&node, None, "approvesigning", "[\"BB12\"]").unwrap().member("id").as_str(), Some("bb12cd"));
+    let error = call_at(&node, None, "approvesigning", "[\"aa\"]").unwrap_err();
+    assert!(error.message.contains("aa (wallet \"a\"), aa (wallet \"b\")"), "{error}");
+    assert!(call_at(&node, Some("b"), "approvesigning", "[\"aa\"]").is_ok());
+}
+
+#[test]
+fn a_change_is_listed_and_ended_without_its_wallet() {
+    let node = Arc::new(TwinWallets { changes: vec!["dd34ef".to_owned()], ..TwinWallets::default() });
+    for path in [None, Some("w")] {
+        let rows = call_at(&node, path, "listsigningsessions", "[]").unwrap();
+        assert!(
+            rows.compact().ends_with("\"wallet\":\"w\",\"warnings\":[\"one was left out\"]}]"),
+            "{}",
+            rows.compact()
+        );
+        let aborted = call_at(&node, path, "abortsigningsession", "[\"dd34\"]").unwrap();
+        assert_eq!(aborted.member("id").as_str(), Some("dd34ef"));
+    }
+    assert_eq!(call_at(&node, Some("v"), "listsigningsessions", "[]").unwrap_err().code, -18);
 }
 
 #[test]

@@ -98,6 +98,7 @@ fn what_is_ours_is_marked_so() {
             "refreshshares",
             "resharequorum",
             "repairshare",
+            "listremotewallets",
             "suspendcosigner",
             "resumecosigner",
             "deleteshare",

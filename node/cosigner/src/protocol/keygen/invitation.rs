@@ -8,7 +8,7 @@ use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 use crate::context::Context;
 use crate::protocol::keygen::{is_safe_name, pending};
 use crate::protocol::reshare;
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, protocol13};
 
@@ -60,9 +60,9 @@ fn approval_reason(cx: &Context, from: &MemberId, roster: &Roster) -> Option<&'s
     if reshare::asks_nobody(cx) {
         None
     } else if !is_configured(cx, roster) {
-        Some("This node's configuration says otherwise")
+        Some("The members or the threshold differ from this node's configuration")
     } else if !cx.limits.may_make_wallet(*from) {
-        Some("The member that asks has made many wallets lately")
+        Some("The requesting member has created many wallets recently")
     } else {
         None
     }
@@ -87,13 +87,16 @@ fn question(cx: &Context, from: &MemberId, name: &str, roster: &Roster, why: &st
     };
     let members = roster.members().iter().map(shown).collect::<Vec<_>>().join(", ");
     let text = format!(
-        "make wallet \"{name}\" with these members, any {} of whom can spend from it: {members}. {why}",
+        "Create the wallet \"{name}\" with these members, any {} of whom can spend from it: {members}. {why}.",
         roster.threshold()
     );
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/invitation/v1");
     engine.input(from.as_bytes());
     engine.input(text.as_bytes());
-    let approval = Approval { text, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    roster.members().iter().for_each(|member| engine.input(member.as_bytes()));
+    let membership = Some(Membership::new(Purpose::NewWallet, name, None, roster));
+    let approval =
+        Approval { text, membership, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

@@ -101,8 +101,8 @@ fn question(cx: &Context, share_state: &EpochState, ban: &Ban) -> ([u8; 32], App
     engine.input(&ban.epoch.0.to_be_bytes());
     engine.input(&ban.time_seconds.to_be_bytes());
     let text = format!(
-        "let {} sign with this member again: a check failed between the two in epoch {} ({}), and the pair was set up anew \
-         since",
+        "Let {} sign with this member again. A check between the two failed in epoch {} ({}), and their pairwise setup has \
+         been redone since.",
         peer_name(&ban.member),
         ban.epoch,
         ban.reason

@@ -25,7 +25,7 @@ use crate::share::sealed::nonce;
 use crate::share::{blame, directory};
 use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, EPOCH_SWITCH_ACKNOWLEDGEMENT};
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Blob, Message, Proposal};
+use crate::wire::{Blob, Message, Proposal, ReshareKind};
 
 /// While a peer may be computing, the timeout grows by this multiple of this member's own computation time, since the
 /// peer's machine may be busy. The transport would report a disconnection. Aborting early would leave the peer
@@ -90,6 +90,17 @@ const fn step_of(round: u8) -> &'static str {
         3 => "dealing shares: comparing what all were told",
         4..=6 => "dealing shares: test signatures",
         _ => "dealing shares: signing the new keys",
+    }
+}
+
+/// Names a kind of change for the audit log and the node's log.
+pub(crate) fn describe(kind: ReshareKind) -> String {
+    match kind {
+        ReshareKind::Refresh => "Refresh".to_owned(),
+        ReshareKind::Reshare => "Reshare".to_owned(),
+        ReshareKind::Import => "Import".to_owned(),
+        ReshareKind::Repair(member) => format!("Repair of {}", peer_name(&member)),
+        ReshareKind::Replace { lost, by } => format!("Replacement of {} by {}", peer_name(&lost), peer_name(&by)),
     }
 }
 
@@ -353,8 +364,8 @@ impl Ceremony<'_> {
     fn switch(&self, keys: &PublicKeys, place: &Place) -> Result<(), QuorumError> {
         // Log first, so that a crash cannot leave an active epoch missing from the audit log.
         if let Some(share_state) = self.share_state {
-            let (kind, roster) = (self.proposal.kind, &keys.roster);
-            let mut detail = format!("{kind:?}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
+            let (kind, roster) = (describe(self.proposal.kind), &keys.roster);
+            let mut detail = format!("{kind}: epoch {}, {} of {}", keys.epoch, roster.threshold(), roster.count());
             if !self.imports.is_empty() {
                 detail.push_str(&format!(", imported keys: {}", self.imports.key_count()));
             }

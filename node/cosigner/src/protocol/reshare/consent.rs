@@ -13,8 +13,9 @@ use crate::context::Context;
 use crate::protocol::reshare::plan::{params_of, repairs};
 use crate::protocol::reshare::repair::with_another;
 use crate::protocol::reshare::{absent, imports, newcomer, reconcile, restore};
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::share::approvals::OperatorReply;
+use crate::share::approvals::latest::LatestRequest;
 use crate::share::epoch::EpochState;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, protocol13};
@@ -25,9 +26,9 @@ use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHe
 pub(crate) const MAX_EPOCH_JUMP: u32 = 2_000;
 
 /// The warning shown to the operator of a rolled-back member before it receives a new share.
-pub(crate) const FORGETS: &str = "; this member was rolled back, and signs again after that: what it has forgotten \
-                                  counts neither towards its limits nor against a second payment under one name, and \
-                                  its policy and suspensions are the old ones: set again what was changed since";
+pub(crate) const FORGETS: &str = " This member was rolled back and will sign again afterwards. What it has forgotten counts \
+                                  neither toward its limits nor against a second payment with the same idempotency key, \
+                                  and its policy and suspensions are the old ones: redo any later changes to them.";
 
 /// Refuses a reshare while an earlier attempt that this member signed for may have taken effect among non-participants.
 /// If t of that attempt's share holders are absent, two quorums could sign independently. Only the operator can know
@@ -41,8 +42,8 @@ pub(crate) fn unsettled(
     let Err(refusal) = unsettled_in(share_state.store(), Some(share_state.epoch()), params) else { return Ok(()) };
     let Refusal::Unsettled(epoch, names) = &refusal else { return Err(refusal) };
     let text = format!(
-        "go on although epoch {epoch} may be in force at {names}: say yes only if they are gone for good, with all their \
-         shares and backups. Otherwise two quorums could spend the same coins"
+        "Continue although epoch {epoch} may be in force at {names}. Approve only if they are gone for good, with all their \
+         shares and backups. Otherwise two quorums could spend the same coins."
     );
     let (request, question) = bound(cx, from, &params.old, text);
     match asked(cx, share_state, request, question) {
@@ -214,11 +215,12 @@ fn fits(
     }
     if proposal.epoch.0 - known > MAX_EPOCH_JUMP {
         let text = format!(
-            "deal the shares again for epoch {}. This member knows of epoch {known} at most: another one may be using up the \
-             numbers",
+            "Skip ahead to epoch {}. This member knows of epoch {known} at most, so another member may be trying to use up \
+             the epoch numbers.",
             proposal.epoch
         );
         let (request, question) = bound(cx, from, old, text);
+        note_latest(cx, proposal.kind.for_whom().unwrap_or(*from), share_state, request);
         asked(cx, share_state, request, question)?;
     }
     unsettled(cx, from, share_state, params)
@@ -260,7 +262,7 @@ impl<'a> Change<'a> {
 /// Whether a member with a share accepts a change without operator approval. It does so for its own repair, and for a
 /// refresh in which no member loses a share. Leaving a member out needs approval, because the coordinator could then go
 /// silent and halt the wallet. So does a repair after a rollback, which reactivates an old policy.
-fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochState) -> bool {
+pub(crate) fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochState) -> bool {
     match change.kind {
         // The replacement's claim to the lost member's place cannot be verified by any other node.
         ReshareKind::Replace { .. } => cx.membership().accepts_any,
@@ -275,7 +277,7 @@ fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochState) -> bo
 }
 
 /// Requires operator approval for roster changes, repairs and exclusions that are not accepted automatically. The
-/// coordinator retries after the operator has answered.
+/// requester tries again after the operator has answered.
 pub(crate) fn consents(
     cx: &Context,
     from: &MemberId,
@@ -286,7 +288,14 @@ pub(crate) fn consents(
         return Ok(());
     }
     let (request, question) = question(cx, from, change, share_state);
+    note_latest(cx, change.kind.for_whom().unwrap_or(*from), share_state, request);
     asked(cx, share_state, request, question)
+}
+
+/// Lets the member that wants a change poll for the answer to this request.
+fn note_latest(cx: &Context, requester: MemberId, share_state: &EpochState, id: [u8; 32]) {
+    let (wallet, name, held) = (share_state.wallet(), share_state.name().to_owned(), Some(share_state.epoch()));
+    cx.latest_requests.record(LatestRequest { requester, wallet, name, held, id });
 }
 
 /// Returns the operator's answer to an approval request, opening the request if it is new.
@@ -314,22 +323,30 @@ pub(crate) fn asked(
 fn question(cx: &Context, from: &MemberId, change: &Change<'_>, share_state: &EpochState) -> ([u8; 32], Approval) {
     let Change { kind, old, roster, left_out } = change;
     let names = |members: &mut dyn Iterator<Item = &MemberId>| members.map(peer_name).collect::<Vec<_>>().join(", ");
-    let mut text = match kind {
-        ReshareKind::Repair(target) => format!("deal a share again to {}, which has lost its own", peer_name(target)),
-        ReshareKind::Replace { lost, by } => format!(
-            "give the place of {} to {}: say yes only if its operator has told you so, and that the old one is gone with all \
-             it had",
-            peer_name(lost),
-            peer_name(by)
+    let membership = |purpose| Membership::new(purpose, share_state.name(), Some(&old.roster), roster);
+    let (membership, mut text) = match kind {
+        ReshareKind::Repair(target) => (
+            membership(Purpose::Repair),
+            format!("Give a new share to {}, whose own is lost or out of date", peer_name(target)),
         ),
-        ReshareKind::Refresh | ReshareKind::Reshare | ReshareKind::Import => {
-            let members = names(&mut roster.members().iter());
-            format!("deal the shares again: threshold {}, members {members}", roster.threshold())
+        ReshareKind::Replace { lost, by } => {
+            (membership(Purpose::Replace), format!("Replace the member {} with {}", peer_name(lost), peer_name(by)))
+        }
+        ReshareKind::Refresh | ReshareKind::Import => (membership(Purpose::Refresh), "Refresh the shares".to_owned()),
+        ReshareKind::Reshare => {
+            let text = format!("Change the quorum from {} to {}", describe(&old.roster), describe(roster));
+            (membership(Purpose::Reshare), text)
         }
     };
     if !left_out.is_empty() {
         let left_out = names(&mut left_out.iter());
-        text.push_str(&format!("; without {left_out}, who cannot sign until others have dealt them a new share"));
+        text.push_str(&format!(", without {left_out}, who cannot sign until the others have dealt them a new share"));
+    }
+    text.push('.');
+    if matches!(kind, ReshareKind::Replace { .. }) {
+        text.push_str(
+            " Approve only if that member's operator has confirmed the new node, and that the old one is gone.",
+        );
     }
     if share_state.is_rolled_back() {
         text.push_str(FORGETS);
@@ -338,9 +355,25 @@ fn question(cx: &Context, from: &MemberId, change: &Change<'_>, share_state: &Ep
     if **roster != old.roster
         && let Ok(Some(departed)) = share_state.departed(roster)
     {
-        text.push_str(&format!("; after that {departed}"));
+        text.push_str(&format!(" After this change, {departed}."));
     }
-    bound(cx, from, old, text)
+    let (request, approval) = bound(cx, from, old, text);
+    let named = roster.members().iter().chain(left_out).copied().chain(kind.for_whom());
+    (bind_members(&request, named), Approval { membership: Some(membership), ..approval })
+}
+
+/// A roster as an approval request shows it: "2 of 3 (A, B, C)".
+pub(crate) fn describe(roster: &Roster) -> String {
+    let members = roster.members().iter().map(peer_name).collect::<Vec<_>>().join(", ");
+    format!("{} of {} ({members})", roster.threshold(), roster.count())
+}
+
+/// Binds a request's id to the identities of members, which its text may show only in short.
+pub(crate) fn bind_members(request: &[u8; 32], members: impl IntoIterator<Item = MemberId>) -> [u8; 32] {
+    let mut engine = sha256::Hash::engine();
+    engine.input(request);
+    members.into_iter().for_each(|member| engine.input(member.as_bytes()));
+    sha256::Hash::from_engine(engine).to_byte_array()
 }
 
 /// Builds an approval request whose answer is bound to its text and to this epoch.

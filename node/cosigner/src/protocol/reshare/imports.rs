@@ -13,7 +13,7 @@ use tss_wallet::{MemberId, RedealParams};
 use crate::context::Context;
 use crate::context::host::list_keys;
 use crate::protocol::reshare::consent;
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use crate::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
 use crate::session::channel::Session;
 use crate::session::clock::slowest_transfer;
 use crate::share::epoch::EpochState;
@@ -111,12 +111,13 @@ pub(crate) fn consents(
     }
     let share_state = cx.shares.get(&params.old.wallet).ok_or(Refusal::UnknownWallet)?;
     let text = format!(
-        "import private keys from {}. That member, and every old copy of these keys, can still spend their coins alone, \
+        "Import private keys from {}. That member, and every old copy of these keys, can still spend their coins alone, \
          without the quorum or its policy. The import: {}",
         peer_name(from),
         escape_controls(&description)
     );
-    let question = Approval { text, ..Approval::new(*from, "key import", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let question =
+        Approval { text, ..Approval::new(*from, KEY_IMPORT_RULE, cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
     consent::asked(cx, &share_state, import.id(), question)
 }
 

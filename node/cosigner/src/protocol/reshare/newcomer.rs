@@ -3,7 +3,7 @@
 //! The node cannot tell whether the dealers know the whole key: they may have created the wallet among themselves and
 //! could spend from it with their old shares. So, except on regtest, the operator compares the wallet's fingerprint
 //! with `getquoruminfo` on a trusted member and answers an ordinary approval request. This applies both to a new member
-//! and to one that has lost all its data.
+//! and to one that has lost all its data. An operator who gives the fingerprint to `repairshare` has answered in advance.
 
 use std::sync::Arc;
 
@@ -13,9 +13,11 @@ use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 use crate::context::Context;
 use crate::protocol::keygen::is_safe_name;
 use crate::protocol::reshare::{consent, join};
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
-use crate::wire::Proposal;
-use crate::wire::refusal::{Refusal, peer_name};
+use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use crate::share::approvals::latest::LatestRequest;
+use crate::share::changes::Expected;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Proposal, ReshareKind};
 
 pub(crate) fn validate(
     cx: &Context,
@@ -43,11 +45,35 @@ pub(crate) fn validate(
     if cx.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
         return Err(Refusal::Pruned);
     }
+    if let Some(expected) = cx.changes.expected(name, &old.fingerprint()) {
+        return check_expected(cx, &expected, proposal.kind, old);
+    }
     if consent::asks_nobody(cx) {
         return Ok(());
     }
     let (request, question) = question(cx, from, name, old, &params.roster);
+    let requester = proposal.kind.for_whom().unwrap_or(*from);
+    cx.latest_requests.record(LatestRequest {
+        requester,
+        wallet: old.wallet,
+        name: name.clone(),
+        held: None,
+        id: request,
+    });
     cx.ask_about_join(name, request, question)
+}
+
+/// Accepts only the repair that the operator has requested, of the wallet whose fingerprint the operator gave. The
+/// fingerprint covers the old roster, and the kind of change determines the next one.
+fn check_expected(cx: &Context, expected: &Expected, kind: ReshareKind, old: &PublicKeys) -> Result<(), Refusal> {
+    if old.fingerprint() != expected.fingerprint {
+        return Err(Refusal::Failed("its operator has given another fingerprint for this wallet".to_owned()));
+    }
+    let by = cx.me();
+    if kind != expected.lost.map_or(ReshareKind::Repair(by), |lost| ReshareKind::Replace { lost, by }) {
+        return Err(Refusal::Failed("its operator has requested a different repair of this wallet".to_owned()));
+    }
+    Ok(())
 }
 
 /// Epochs that a joining node signed for in earlier attempts bind it just as they bind members that hold a share.
@@ -62,21 +88,19 @@ fn unsettled(store: &ShareStore, proposal: &Proposal, params: &RedealParams) -> 
 /// The approval request shown to the operator, and the id that binds the answer to this wallet, this epoch and the next
 /// roster.
 fn question(cx: &Context, from: &MemberId, name: &str, old: &PublicKeys, next: &Roster) -> ([u8; 32], Approval) {
-    let shown = |roster: &Roster| {
-        let members = roster.members().iter().map(peer_name).collect::<Vec<_>>().join(", ");
-        format!("{} of {members}", roster.threshold())
-    };
     let text = format!(
-        "take a share of wallet \"{name}\" with fingerprint {}: threshold and members are {}, and will be {}. Whoever \
-         made this wallet could keep its key: compare the fingerprint with getquoruminfo on a member that you trust",
+        "Take a share of the wallet \"{name}\" with fingerprint {}. Its quorum is {} and will be {}. The wallet's creators \
+         could have kept its key, so compare the fingerprint with getquoruminfo on a member that you trust.",
         old.fingerprint(),
-        shown(&old.roster),
-        shown(next)
+        consent::describe(&old.roster),
+        consent::describe(next)
     );
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/join/v1");
     engine.input(&old.statement());
     engine.input(text.as_bytes());
-    let approval = Approval { text, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
-    (sha256::Hash::from_engine(engine).to_byte_array(), approval)
+    let request =
+        consent::bind_members(sha256::Hash::from_engine(engine).as_byte_array(), next.members().iter().copied());
+    let membership = Some(Membership::new(Purpose::TakeShare, name, Some(&old.roster), next));
+    (request, Approval { text, membership, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) })
 }

@@ -14,11 +14,13 @@ use crate::env::Instant;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::survey::Survey;
-use crate::protocol::reshare::{Done, Request, decode_keys, encode_keys, plan, reconcile, run};
+use crate::protocol::reshare::{Done, Request, change, decode_keys, encode_keys, plan, reconcile, run};
 use crate::session::admission::limits::Automatic;
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::{SessionInfo, SessionKind};
+use crate::share::changes::wait::Blockers;
+use crate::share::changes::{self, Goal};
 use crate::share::epoch::EpochState;
 use crate::timeouts::CEREMONY_BYTES_PER_MEMBER;
 use crate::timeouts::{REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT};
@@ -26,11 +28,16 @@ use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader, Status};
 
 /// Starts an automatic repair in the background when this member's share is stale, or unusable after a rollback. Does
-/// nothing if repairs are left to the operator or an attempt has just failed.
+/// nothing if repairs are left to the operator, one is waiting for approval, or an attempt has just failed.
 pub(crate) fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
     let is_suspended = share_state.suspended().contains(&cx.me());
     let waits_for_word = share_state.enforcer().awaits_operator(share_state.epoch());
     if !cx.membership().repairs_itself || share_state.share().is_none() || is_suspended || waits_for_word {
+        return;
+    }
+    let is_current = cx.shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() == share_state.epoch());
+    let is_requested = |change: changes::Change| change.is_waiting() && matches!(change.goal, Goal::Repair { .. });
+    if !is_current || cx.changes.latest(share_state.name()).is_some_and(is_requested) {
         return;
     }
     // The previous attempt may still be running.
@@ -42,17 +49,20 @@ pub(crate) fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
     tracing::warn!(wallet, %mine, why, "asking the others to deal this member a new share");
     cx.spawn(async move |cx| {
         let _one_at_a_time = one_at_a_time;
-        let own = cx.shares.by_name(&wallet);
+        let (own, started) = (cx.shares.by_name(&wallet), cx.chain().now());
         // Other members may still be connecting, so do not count them here: the helper checks for itself who is
         // reachable.
         let repair = async {
             let surveyed = ask_all(cx, own.as_deref()).await?;
             ask_in_turn(cx, (&wallet, None), own.as_deref(), surveyed).await
         };
-        match repair.await {
+        let goal = Goal::Repair { lost: None, fingerprint: None };
+        let wait = |error| change::wait_if_unapproved(cx, &wallet, own.as_deref(), goal, started, error);
+        match repair.await.map_err(wait) {
             Ok(done) => {
                 tracing::info!(wallet, epoch = %done.keys.epoch, "this member's share is of the present epoch again")
             }
+            Err(error @ QuorumError::Continues { .. }) => tracing::warn!(wallet, "{error}"),
             Err(error) => tracing::warn!(wallet, %error, "this member has got no new share; trying again later"),
         }
     });
@@ -102,8 +112,36 @@ async fn requested_change(
     if let Some(refusal) = cannot_help(cx, share_state, from, &request).await {
         return Err(refusal);
     }
-    let change = Change { kind, old, roster: &request.roster, left_out: BTreeSet::new() };
+    let mut change = Change { kind, old, roster: &request.roster, left_out: BTreeSet::new() };
+    if !consent::is_granted(cx, &change, share_state) {
+        change.left_out = left_out(cx, share_state, from, &request).await;
+    }
     consent::consents(cx, from, &change, share_state).map(|()| request)
+}
+
+/// The members that a repair would leave out. The operator's first request names them, so that no second one is needed.
+async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> BTreeSet<MemberId> {
+    let old = share_state.public();
+    let holders = old.holders().filter_map(|party| old.roster.member(party));
+    let helpers: Vec<&MemberId> =
+        holders.filter(|member| *member != from && request.roster.index_of(member).is_some()).collect();
+    if helpers.len() <= plan::enough(&old.roster) {
+        return BTreeSet::new();
+    }
+    if cx.limits.may_survey_for(*from).is_err() {
+        let suspended = share_state.suspended();
+        let is_away = |member: &&MemberId| **member != cx.me() && !cx.peers.is_online(member);
+        return helpers.into_iter().filter(is_away).filter(|member| !suspended.contains(member)).copied().collect();
+    }
+    let planned = async {
+        let mut surveyed = plan::survey(cx, share_state, request).await.ok()?;
+        // A new node may still be downloading the chain. The repair then waits for it.
+        surveyed.missing.remove(from);
+        let proposal = plan::plan(cx, share_state, request, &surveyed, &BTreeMap::new()).ok()?;
+        let params = plan::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), &proposal).ok()?;
+        Some(Change::of(request.kind, &params, share_state).left_out)
+    };
+    planned.await.unwrap_or_default()
 }
 
 /// The roster with `lost` replaced by `by`.
@@ -158,8 +196,10 @@ pub async fn on_ask_repair(
             cx.peers.send(&header, 0, from, &Message::Keys(encode_keys(&done.keys)));
         }
         Err(error) => {
+            let awaited = Blockers::of(cx.me(), &error).awaited;
             let why = match error {
                 QuorumError::OwnRefusal(refusal) => refusal,
+                _ if !awaited.is_empty() => Refusal::AwaitsApproval(awaited.into_iter().collect()),
                 error => Refusal::Failed(error.reason()),
             };
             cx.peers.aborted.keep(&header, &[from].into(), why.clone());
@@ -170,7 +210,7 @@ pub async fn on_ask_repair(
 
 /// Asks other members to repair this member's share of a wallet, or to deal it a share in place of the member `lost`.
 /// If too few members are reachable, fails within two seconds and lists all that are missing.
-pub async fn repair_here(cx: &Arc<Context>, name: &str, lost: Option<MemberId>) -> Result<Done, QuorumError> {
+pub(crate) async fn repair_here(cx: &Arc<Context>, name: &str, lost: Option<MemberId>) -> Result<Done, QuorumError> {
     let own = cx.shares.by_name(name);
     let surveyed = ask_all(cx, own.as_deref()).await?;
     match too_few(cx, name, own.as_deref(), &surveyed.ready).await {
@@ -233,11 +273,7 @@ async fn ask_in_turn(
     let mut missing: Vec<Missing> = surveyed.missing.into_values().collect();
     for helper in surveyed.ready.into_keys() {
         match ask_one(cx, helper, (name, lost), own).await {
-            Ok(keys) => {
-                let dealers = keys.holders().filter_map(|party| keys.roster.member(party).copied());
-                let dealers = dealers.filter(|member| *member != cx.me()).collect();
-                return Ok(Done { keys: Arc::new(keys), dealers, refused: Vec::new() });
-            }
+            Ok(keys) => return Ok(Done::held_by_others(Arc::new(keys), &cx.me())),
             Err(why) => missing.push(why),
         }
     }

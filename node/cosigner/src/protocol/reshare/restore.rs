@@ -98,9 +98,9 @@ pub(crate) fn operator_allows_resume(cx: &Context, share_state: &EpochState, lat
     let outlives = reconcile::reached_since(epoch).max(later);
     let forgets = if share_state.is_rolled_back() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
     let text = format!(
-        "go on with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}): say yes \
-         only if all but the members seen now are gone for good, with their shares and backups. Otherwise two quorums \
-         could spend the same coins{forgets}"
+        "Continue with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}). Approve \
+         only if all members that are not online now are gone for good, with their shares and backups. Otherwise two \
+         quorums could spend the same coins.{forgets}"
     );
     let (request, question) = consent::bound(cx, &cx.me(), share_state.public(), text);
     let failed = |error| tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");

@@ -11,6 +11,7 @@ use tss_wallet::store::Batch;
 use crate::env::Observer;
 use crate::schema::approval::{Answer, Approval};
 use crate::share::approvals::{AnswerError, Approvals, Asked};
+use crate::wire::consent::Consent;
 use crate::wire::refusal::Refusal;
 
 /// The approval requests of wallets that this node is asked to join.
@@ -48,6 +49,10 @@ impl JoinApprovals {
             Ok(None) => Err(Refusal::TooManyApprovals),
             Err(error) => Err(Refusal::Storage(error.to_string())),
         }
+    }
+
+    pub(crate) fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
+        self.0.lock().consent(request, now)
     }
 
     /// The join requests that currently await an answer.

@@ -7,9 +7,9 @@ use tss_wallet::{Family, MemberId};
 
 use crate::error::state::StateError;
 use crate::schema::approval::{Answer, Approval, OPEN_SECONDS};
-use crate::schema::rows::encode;
 use crate::share::approvals::{AnswerError, Asked, OperatorReply, row_key};
 use crate::share::enforcer::{PolicyEnforcer, State};
+use crate::wire::consent::Consent;
 
 impl PolicyEnforcer {
     /// Returns the operator's answer to a roster request. Opens and logs the request if it does not exist yet.
@@ -44,6 +44,10 @@ impl PolicyEnforcer {
     pub(crate) fn question(&self, request: &[u8; 32]) -> Option<Approval> {
         let state = self.state();
         state.approvals.all.get(request).filter(|row| row.answer.is_none()).cloned()
+    }
+
+    pub(crate) fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
+        self.state().approvals.consent(request, now)
     }
 
     /// The approval requests that are open at `now`.
@@ -139,7 +143,7 @@ impl PolicyEnforcer {
             detail,
         };
         let mut batch = Batch::new();
-        let stored = encode(answered).map_err(|_| AnswerError::Unknown)?;
+        let stored = answered.to_row().map_err(|_| AnswerError::Unknown)?;
         batch.put(Family::Claims, row_key(request), stored);
         self.write_answer(state, batch, &entry)?;
         state.approvals.all.insert(*request, answered.clone());

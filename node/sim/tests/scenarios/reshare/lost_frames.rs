@@ -105,7 +105,10 @@ async fn member_retries_a_repair_after_missing_the_failure_report() {
         tokio::spawn(async move { manager.repair_share("w", None).await })
     };
     until("the repair has failed", || has_told.get().is_some()).await;
-    assert!(!has_told.get().unwrap().contains("not dealt again"), "each member would say so once more: {has_told:?}");
+    assert!(
+        !has_told.get().unwrap().contains("change of shares failed"),
+        "each member would say so once more: {has_told:?}"
+    );
     let failed = Instant::now();
     assert_eq!(repair.await.unwrap().unwrap().epoch, 1);
     // The member retries every 3 s, and another helper deals.

@@ -134,7 +134,7 @@ async fn repair_reports_all_missing_members_within_two_seconds() {
     let error = cluster.nodes[4].manager.repair_share("w", None).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}: {error}", started.elapsed());
     let reasons = [
-        "2 members with a share take part; 3 are needed".to_owned(),
+        "only 2 of the 3 required share holders can take part".to_owned(),
         format!("{} (does not answer)", name(&cluster, 2)),
         format!("{} (connection lost", name(&cluster, 3)),
     ];

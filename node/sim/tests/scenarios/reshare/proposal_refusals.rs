@@ -255,10 +255,13 @@ async fn invalid_proposal_gets_specific_refusal() {
     // operator can still approve a large epoch jump.
     let asked = one.asker.wallet().pending_approvals().unwrap();
     assert!(asked.iter().all(|question| question.coordinator == peer_name(&me)), "{asked:?}");
-    one.approve_matching("deal the shares again for epoch 2001. This member knows of epoch 0 at most").await;
+    one.approve_matching("Skip ahead to epoch 2001. This member knows of epoch 0 at most").await;
     one.accepted(epoch(2_001)).await;
     let few = one.refused(Proposal { dealers: vec![me], ..base.clone() }).await;
-    assert!(matches!(&few, Refusal::Malformed(why) if why.starts_with("1 members with a share take part")), "{few:?}");
+    assert!(
+        matches!(&few, Refusal::Malformed(why) if why.starts_with("only 1 of the 2 required share holders")),
+        "{few:?}"
+    );
     let header = SessionHeader { wallet: WalletId([7; 32]), ..one.asker.raw.header() };
     let elsewhere = one.asker.raw.ask_in(&header, victim, &Message::Reshare(Box::new(base.clone()))).await;
     assert_eq!(elsewhere, Message::Refuse(malformed("the topic does not fit the keys")));
@@ -498,7 +501,7 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     one.accepted(with_one).await;
     // Only the operator can know that both new members are permanently gone.
     assert!(matches!(one.refused(next.clone()).await, Refusal::Unsettled(1, _)));
-    one.approve_matching("go on although epoch 1 may be in force at").await;
+    one.approve_matching("Continue although epoch 1 may be in force at").await;
     one.accepted(next.clone()).await;
     // Corrupt the stored record of the pending epoch.
     let mut batch = Batch::new();

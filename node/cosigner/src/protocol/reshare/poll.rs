@@ -1,0 +1,65 @@
+//! Polls the members about the approval requests that a change has raised. A poll opens no request and logs nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tss_wallet::{Epoch, MemberId, WalletId};
+
+use crate::context::Context;
+use crate::session::channel::Session;
+use crate::session::gather::Reply;
+use crate::session::table::SessionKind;
+use crate::share::changes::{Change, Goal};
+use crate::timeouts::SURVEY_REPLY;
+use crate::wire::consent::Consent;
+use crate::wire::{Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
+
+/// Answers a poll. The asker learns the state of its own request, and that the share is locked if a repair request with
+/// the same arguments would tell it so.
+pub fn on_ask_consent(cx: &Context, from: MemberId, header: &SessionHeader, asked: (&str, Option<MemberId>)) {
+    cx.peers.send(header, 0, from, &Message::Consent(consent_for(cx, &from, header.wallet, asked)));
+}
+
+fn consent_for(cx: &Context, from: &MemberId, wallet: WalletId, (name, lost): (&str, Option<MemberId>)) -> Consent {
+    let now = cx.chain().now();
+    let consent = cx.latest_requests.find(from, wallet, name).map_or(Consent::NotAsked, |request| {
+        match cx.shares.get(&request.wallet) {
+            held if held.as_ref().map(|share_state| share_state.epoch()) != request.held => Consent::Outdated,
+            Some(share_state) => share_state.enforcer().consent(&request.id, now),
+            None => cx.join_approvals.consent(&request.id, now),
+        }
+    });
+    let held = if wallet == NO_WALLET { cx.shares.by_name(name) } else { cx.shares.get(&wallet) };
+    let is_locked = held.is_some_and(|held| held.share().is_none() && held.index_of(&lost.unwrap_or(*from)).is_some());
+    if is_locked && !matches!(consent, Consent::Rejected(_)) { Consent::Locked } else { consent }
+}
+
+/// Returns the replies of this member and of those that may take part in the change. Takes at most a second.
+pub(crate) async fn poll(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
+    let (wallet, epoch) = change.base.unwrap_or((NO_WALLET, Epoch(0)));
+    let mut members: BTreeSet<MemberId> = cx.shares.get(&wallet).iter().flat_map(|held| held.others()).collect();
+    let mut lost = None;
+    match &change.goal {
+        Goal::Refresh => {}
+        Goal::Reshare(roster) => members.extend(roster.members()),
+        Goal::Repair { lost: replaced, .. } => {
+            lost = *replaced;
+            members.extend(cx.membership().cosigners);
+        }
+    }
+    members.retain(|member| u32::from(cx.peers.negotiated(member).protocol) >= PROTOCOL_VERSION);
+
+    let mut replies = BTreeMap::from([(cx.me(), consent_for(cx, &cx.me(), wallet, (&change.name, lost)))]);
+    let header = cx.peers.fresh_header(wallet, epoch);
+    let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return replies };
+    let channel = Session::new(&cx.peers, header, inbox, members);
+    let deadline = channel.deadline(SURVEY_REPLY);
+    let mut gather = channel.gather(&Message::AskConsent { name: change.name.clone(), lost });
+    while let Ok(Some(reply)) = gather.next(deadline, |message| matches!(message, Message::Consent(_))).await {
+        if let Reply::Answer(from, message) = reply
+            && let Message::Consent(consent) = *message
+        {
+            replies.insert(from, consent);
+        }
+    }
+    replies
+}

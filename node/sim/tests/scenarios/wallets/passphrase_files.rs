@@ -1,0 +1,75 @@
+//! Unlocking from a passphrase file, and the record of a verified backup, which a new passphrase outdates.
+
+use std::time::Duration;
+
+use keyless_rpc::wallet::backend::{Encryption, Wallets};
+use keyless_sim::cluster::Cluster;
+use keyless_wallet::PassphraseFile;
+use tokio::time::sleep;
+
+use crate::backup::restore::back_up;
+use crate::rollback::detection::reconfigured;
+
+#[keyless_sim::test]
+async fn file_unlocks_a_wallet_at_each_load_until_it_is_locked() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    cluster.nodes[0].wallet("w").encrypt("right").await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let files = ["wrong", "right"].map(|text| {
+        std::fs::write(dir.path().join(text), format!("{text}\n")).unwrap();
+        PassphraseFile::open(dir.path().join(text)).unwrap()
+    });
+    reconfigured(&mut cluster, 0, |_, options| options.passphrase_files = files.to_vec()).await;
+    let node = &cluster.nodes[0];
+    let is_locked = || node.wallet("w").encryption() == Encryption::Locked;
+    assert!(!is_locked() && node.manager.startup_warnings().is_empty());
+
+    assert_eq!(node.wallet("w").unlock("wrong", 1).await.unwrap_err().code, -14);
+    node.wallet("w").unlock("right", 1).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    assert!(!is_locked(), "a script's timeout does not apply");
+    node.wallet("w").lock().await.unwrap();
+    assert!(is_locked());
+    node.wallet("w").unlock("right", 1).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    assert!(is_locked(), "after walletlock it does");
+
+    let reload = async || {
+        node.manager.unload("w", None).await.unwrap();
+        node.manager.load("w", None).await.unwrap().warnings
+    };
+    assert!(reload().await.is_empty() && !is_locked());
+    std::fs::remove_file(files[1].path()).unwrap();
+    let warnings = reload().await;
+    assert!(
+        warnings[0].contains("cannot be read") && warnings[1].contains("stays locked") && is_locked(),
+        "{warnings:?}"
+    );
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn backup_counts_as_verified_for_its_member_epoch_and_passphrase() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let dir = tempfile::tempdir().unwrap();
+    let is_verified =
+        async |cluster: &Cluster| cluster.nodes[0].wallet("w").quorum_status().await.unwrap().backup_verified;
+    let verify = async |cluster: &Cluster, file: &std::path::Path, passphrase: Option<&str>| {
+        assert_eq!(cluster.nodes[0].manager.verify_backup(file, passphrase).await.unwrap().reason, None);
+        is_verified(cluster).await
+    };
+    let plain = back_up(&cluster, dir.path(), "plain").await;
+    assert!(!verify(&cluster, &plain[1], None).await, "another member's backup");
+    assert!(verify(&cluster, &plain[0], None).await);
+    reconfigured(&mut cluster, 0, |_, _| {}).await;
+    assert!(is_verified(&cluster).await);
+
+    cluster.nodes[0].wallet("w").encrypt("secret").await.unwrap();
+    assert!(!verify(&cluster, &plain[0], None).await, "it lacks the passphrase");
+    let sealed = back_up(&cluster, dir.path(), "sealed").await;
+    assert!(verify(&cluster, &sealed[0], Some("secret")).await);
+    cluster.nodes[0].wallet("w").unlock("secret", 600).await.unwrap();
+    cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
+    assert!(!is_verified(&cluster).await);
+    cluster.shutdown().await;
+}

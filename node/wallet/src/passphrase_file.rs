@@ -1,0 +1,103 @@
+//! A file that holds a wallet's passphrase (`-walletpassphrasefile`). It is read each time a wallet loads, so that the
+//! passphrase does not stay in memory.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+const MAX_BYTES: usize = 4096;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error("it cannot be read: {0}")]
+    Io(#[from] io::Error),
+    #[error("it is not a regular file")]
+    NotAFile,
+    #[error("it is empty")]
+    Empty,
+    #[error("it is larger than {MAX_BYTES} bytes")]
+    TooLarge,
+    #[error("it is not UTF-8 text")]
+    Encoding,
+}
+
+/// Why a passphrase file cannot be used. The text has nothing of its contents.
+#[derive(Debug, thiserror::Error)]
+#[error("The passphrase file {} (-walletpassphrasefile) is unusable: {cause}", .path.display())]
+pub struct PassphraseFileError {
+    path: PathBuf,
+    cause: Cause,
+}
+
+#[derive(Debug, Clone)]
+pub struct PassphraseFile(PathBuf);
+
+impl PassphraseFile {
+    /// Checks that the file holds a passphrase.
+    pub fn open(path: PathBuf) -> Result<Self, PassphraseFileError> {
+        let file = Self(path);
+        file.read().map(|_| file)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Whether the file has any of these permission bits.
+    pub fn has_mode(&self, bits: u32) -> bool {
+        self.0.metadata().is_ok_and(|metadata| metadata.permissions().mode() & bits != 0)
+    }
+
+    /// The file's text without a byte order mark and one trailing line break.
+    pub(crate) fn read(&self) -> Result<Zeroizing<Vec<u8>>, PassphraseFileError> {
+        read(&self.0).map_err(|cause| PassphraseFileError { path: self.0.clone(), cause })
+    }
+}
+
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Cause> {
+    // A pipe could be read only once, and opening it may block.
+    if !path.metadata()?.is_file() {
+        return Err(Cause::NotAFile);
+    }
+    // The buffer never grows, which would leave a copy behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(2 * MAX_BYTES));
+    if File::open(path)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_BYTES {
+        return Err(Cause::TooLarge);
+    }
+    let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes);
+    let text = text.strip_suffix(b"\r\n").or_else(|| text.strip_suffix(b"\n")).unwrap_or(text);
+    match std::str::from_utf8(text) {
+        Ok("") => Err(Cause::Empty),
+        Ok(_) => Ok(Zeroizing::new(text.to_vec())),
+        Err(_) => Err(Cause::Encoding),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_byte_order_mark_and_one_line_break_are_dropped() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("passphrase");
+        assert!(matches!(read(&path), Err(Cause::Io(_))));
+        assert!(matches!(read(dir.path()), Err(Cause::NotAFile)));
+        let read_back = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).unwrap();
+            read(&path)
+        };
+        for (text, passphrase) in [("a", "a"), ("é\n", "é"), ("\u{feff} a \r\n", " a "), ("a\n\n", "a\n")] {
+            assert_eq!(*read_back(text.as_bytes()).unwrap(), passphrase.as_bytes());
+        }
+        for text in ["", "\n", "\u{feff}\r\n"] {
+            assert!(matches!(read_back(text.as_bytes()), Err(Cause::Empty)));
+        }
+        assert!(matches!(read_back(b"\xff\xfea\0"), Err(Cause::Encoding)));
+        assert!(matches!(read_back(&[b'a'; MAX_BYTES + 1]), Err(Cause::TooLarge)));
+    }
+}

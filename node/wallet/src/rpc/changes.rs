@@ -1,0 +1,93 @@
+//! Builds the RPC views of approval requests, waiting changes of shares and other nodes' wallets.
+
+use keyless_cosigner::Cosigner;
+use keyless_cosigner::protocol::reshare::remote;
+use keyless_cosigner::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
+use keyless_cosigner::share::changes::{Change, Progress};
+use keyless_p2p::cosigners::peer_id_of;
+use keyless_rpc::wallet::backend::{
+    ApprovalKind, ApprovalRequest, MemberChange, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange, SigningSession,
+};
+use tss_wallet::{MemberId, PublicKeys};
+
+use crate::rpc::views::pending_approval;
+
+fn peer_id(member: &MemberId) -> String {
+    peer_id_of(member.0).to_string()
+}
+
+/// An approval request as shown over RPC and the operator's other channels. `wallet` is `None` for a request to join one.
+pub fn approval_request(
+    wallet: Option<&str>,
+    member: &MemberId,
+    id: &[u8; 32],
+    approval: &Approval,
+) -> ApprovalRequest {
+    let plain = ApprovalRequest::from(pending_approval(member, id, approval));
+    let membership = approval.membership.as_ref();
+    let kind = match membership.map(|membership| membership.purpose) {
+        Some(Purpose::NewWallet) => ApprovalKind::NewWallet,
+        Some(Purpose::TakeShare) => ApprovalKind::TakeShare,
+        Some(Purpose::Refresh) => ApprovalKind::Refresh,
+        Some(Purpose::Reshare) => ApprovalKind::Reshare,
+        Some(Purpose::Repair) => ApprovalKind::Repair,
+        Some(Purpose::Replace) => ApprovalKind::Replace,
+        None if plain.kind == ApprovalKind::Other && approval.rule == KEY_IMPORT_RULE => ApprovalKind::Import,
+        None => plain.kind,
+    };
+    let change = |membership: &Membership| MemberChange {
+        joins: membership.joins().map(peer_id).collect(),
+        leaves: membership.leaves().map(peer_id).collect(),
+        members: membership.members.iter().map(peer_id).collect(),
+        threshold: membership.threshold.into(),
+        old_threshold: membership.old_threshold.map(u16::from),
+    };
+    let wallet = wallet.map(str::to_owned).or_else(|| membership.map(|membership| membership.wallet.clone()));
+    ApprovalRequest { wallet, kind, change: membership.map(change), ..plain }
+}
+
+/// The rows of kind "change" of `listsigningsessions`.
+pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
+    let view = |change: Change| {
+        let mut session = SigningSession {
+            id: change.id.to_string(),
+            kind: "change".to_owned(),
+            coordinator: peer_id(&core.me()),
+            started: change.started,
+            expires: change.expires,
+            ..SigningSession::default()
+        };
+        let (state, warnings) = match change.progress {
+            Progress::Waiting(wait) => {
+                session.waiting_for = wait.waiting_for().iter().map(peer_id).collect();
+                ("under way", Vec::new())
+            }
+            Progress::Done { result, .. } => {
+                session.signers = result.dealers.iter().map(peer_id).collect();
+                ("done", result.warnings)
+            }
+            Progress::Failed(error) => {
+                session.error = Some(error);
+                ("failed", Vec::new())
+            }
+        };
+        ShareChange { session: SigningSession { state: state.to_owned(), ..session }, wallet: change.name, warnings }
+    };
+    core.changes().list().into_iter().map(view).collect()
+}
+
+/// One entry of `listremotewallets`.
+pub(crate) fn remote_wallet(core: &Cosigner, claim: remote::RemoteWallet) -> RemoteWallet {
+    let member = |member: &MemberId| {
+        let is_self = *member == core.me();
+        RemoteMember { peerid: peer_id(member), online: is_self || core.is_member_online(member), is_self }
+    };
+    let quorum = |keys: PublicKeys| RemoteQuorum {
+        epoch: keys.epoch.0.into(),
+        threshold: keys.roster.threshold().into(),
+        fingerprint: keys.fingerprint(),
+        members: keys.roster.members().iter().map(member).collect(),
+    };
+    let reported_by = claim.reported_by.iter().map(peer_id).collect();
+    RemoteWallet { name: claim.name, quorum: claim.keys.map(quorum), reported_by }
+}

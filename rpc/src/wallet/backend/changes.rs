@@ -1,0 +1,117 @@
+//! Approval requests with their subjects, changes of shares that wait for approval, and what a recovery needs to know.
+
+use std::collections::BTreeMap;
+
+use super::{PendingApproval, SigningSession};
+
+/// What an approval request is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ApprovalKind {
+    Transaction,
+    Message,
+    NewWallet,
+    /// This node is to hold a share of an existing wallet.
+    TakeShare,
+    Refresh,
+    Reshare,
+    Repair,
+    Replace,
+    Import,
+    Other,
+}
+
+impl ApprovalKind {
+    /// The `kind` of `listpendingapprovals`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Transaction => "transaction",
+            Self::Message => "message",
+            Self::NewWallet => "newwallet",
+            Self::TakeShare => "takeshare",
+            Self::Refresh => "refresh",
+            Self::Reshare => "reshare",
+            Self::Repair => "repair",
+            Self::Replace => "replace",
+            Self::Import => "import",
+            Self::Other => "other",
+        }
+    }
+}
+
+/// The members, by PeerId, and the threshold that a request would lead to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberChange {
+    pub joins: Vec<String>,
+    pub leaves: Vec<String>,
+    pub members: Vec<String>,
+    pub threshold: u16,
+    /// `None` for a new wallet.
+    pub old_threshold: Option<u16>,
+}
+
+/// One entry of `listpendingapprovals`, with its subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApprovalRequest {
+    pub approval: PendingApproval,
+    /// The wallet's name, if it is known.
+    pub wallet: Option<String>,
+    pub kind: ApprovalKind,
+    pub change: Option<MemberChange>,
+}
+
+impl From<PendingApproval> for ApprovalRequest {
+    fn from(approval: PendingApproval) -> Self {
+        let kind = match (&approval.txid, &approval.signer) {
+            (Some(_), _) => ApprovalKind::Transaction,
+            (None, Some(_)) => ApprovalKind::Message,
+            (None, None) => ApprovalKind::Other,
+        };
+        Self { approval, wallet: None, kind, change: None }
+    }
+}
+
+/// A refresh, reshare or repair that waits or has waited for approval, for `listsigningsessions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShareChange {
+    pub session: SigningSession,
+    pub wallet: String,
+    /// Those of its result, once it is done.
+    pub warnings: Vec<String>,
+}
+
+/// How this member's share compares with the others', for `getquoruminfo`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QuorumStatus {
+    /// Why connected members would sign nothing, by PeerId.
+    pub unready: BTreeMap<String, String>,
+    /// The epoch that each connected member reports, by PeerId.
+    pub epochs: BTreeMap<String, u64>,
+    /// This member's share is of an older epoch than the quorum's, or was rolled back.
+    pub behind: bool,
+    pub backup_verified: bool,
+}
+
+/// One entry of `listremotewallets`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoteWallet {
+    pub name: String,
+    /// `None` if this node is not a member: the co-signers then only confirm the name.
+    pub quorum: Option<RemoteQuorum>,
+    pub reported_by: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoteQuorum {
+    pub epoch: u64,
+    pub threshold: u16,
+    pub fingerprint: String,
+    pub members: Vec<RemoteMember>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoteMember {
+    pub peerid: String,
+    pub online: bool,
+    pub is_self: bool,
+}
