@@ -8,7 +8,7 @@ use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::schema::approval::Approval;
 use keyless_p2p::cosigners::Names;
-use keyless_wallet::pending_approval;
+use keyless_wallet::approval_request;
 use tss_wallet::MemberId;
 
 use crate::alerts::Alerts;
@@ -38,11 +38,11 @@ impl Observer for Reporter {
     }
 
     fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
-        self.alerts.tell(wallet, || {
-            let mut row = pending_approval(member, id, approval);
+        self.alerts.tell(|| {
+            let mut row = approval_request(Some(wallet), member, id, approval);
             // A message to be signed stays exactly as it is.
-            if row.signer.is_none() {
-                row.text = row.text.map(|text| self.names.describe(&text));
+            if row.approval.signer.is_none() {
+                row.approval.text = row.approval.text.map(|text| self.names.describe(&text));
             }
             Some(row)
         });

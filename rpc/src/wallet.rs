@@ -23,9 +23,9 @@
 //! | `locking` | passphrases of the share, copies of the wallet |
 //! | `quorum` | co-signers, quorum, sessions |
 //! | `prose` | members' names in errors and other sentences |
-//! | `lifecycle` | shares dealt again, repaired; members suspended |
+//! | `lifecycle` | refresh, reshare and repair; suspension of members |
 //! | `unavailable` | what this version does not do, said plainly |
-//! | `select`, `params` | which wallet; checks of arguments |
+//! | `select`, `params`, `prefix` | which wallet; checks of arguments; IDs given by a prefix |
 //! | `ledger` | [`backend::Ledger`] for the real wallet |
 
 pub mod audit;
@@ -49,6 +49,7 @@ mod options;
 mod oversight;
 mod params;
 mod policy;
+mod prefix;
 mod prose;
 mod pruned;
 mod psbt;
@@ -68,7 +69,7 @@ mod tests;
 #[cfg(test)]
 mod twin;
 
-pub use oversight::announced;
-pub use policy::policy_text;
+pub use oversight::{announced, announced_request};
+pub use policy::{parse_policy_document, policy_text};
 pub(crate) use prose::with_names;
 pub use table::METHODS;

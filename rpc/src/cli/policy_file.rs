@@ -4,6 +4,7 @@ use std::io::Read as _;
 
 use super::CliError;
 use crate::json::Value;
+use crate::wallet::parse_policy_document;
 
 /// The policy that the argument of `setsigningpolicy` stands for: JSON, a file's name, or `-` for standard input.
 pub fn argument(word: &str) -> Result<Value, CliError> {
@@ -29,6 +30,6 @@ fn decode(bytes: &[u8], source: &str) -> Result<Value, CliError> {
     parse(std::str::from_utf8(bytes).map_err(not_text)?, source)
 }
 
-fn parse(text: &str, _source: &str) -> Result<Value, CliError> {
-    Ok(text.into())
+fn parse(text: &str, source: &str) -> Result<Value, CliError> {
+    parse_policy_document(text).map_err(|error| CliError::other(format!("{source}: {}", error.message)))
 }

@@ -129,7 +129,7 @@ fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
             "Members that must sign"
             input name="threshold" type="number" min="2" max="15" required
                 value=(page.typed_or("threshold", &quorum.threshold().to_string()));
-            small { "If the other operators must approve, submit this again once they have." }
+            small { "If the other operators must approve, the change goes on by itself once they have." }
         }
         button data-confirm="Reshare the wallet? Members that are not ticked leave the quorum." { "Reshare" }
     })
