@@ -64,6 +64,8 @@ fn rewrite_text(value: &mut Value, describe: &dyn Fn(&str) -> String) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     #[test]
