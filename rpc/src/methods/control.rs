@@ -202,8 +202,9 @@ mod tests {
     fn groups_and_names_are_sorted_as_core_sorts_them() {
         let kernel =
             "== Control ==\nstop\n\n== Rawtransactions ==\nanalyzepsbt \"psbt\"\n\n== Util ==\nvalidateaddress";
-        // ZMQ is answered here; its group is the last.
+        // faucet and ZMQ are answered here. Their groups are sorted in.
         let text = overview(kernel, false);
-        assert_eq!(text, format!("{kernel}\n\n== Zmq ==\ngetzmqnotifications"));
+        let merged = kernel.replace("== Raw", "== Mining ==\nfaucet \"address\" ( amount )\n\n== Raw");
+        assert_eq!(text, format!("{merged}\n\n== Zmq ==\ngetzmqnotifications"));
     }
 }
