@@ -11,7 +11,7 @@
 //! | [`call`] | credentials, address, waiting, errors of transport |
 //! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate, -ui |
 //! | `setup`, `approve`, `progress` | -setup, -approve, -progress, and the status line beside slow calls |
-//! | `node`, `members`, `checklist`, `passphrase`, `policy_file`, `format`, `terminal` | what those commands share |
+//! | `node`, `members`, `checklist`, `passphrase`, `policy_file`, `recovery`, `format`, `terminal` | what those commands share |
 //! | `audit` | -verifyauditlog, which needs no node |
 //! | [`help`], [`names`] | -help, -version; what the program calls itself |
 
@@ -34,6 +34,7 @@ mod passphrase;
 mod policy_file;
 mod progress;
 mod quorum;
+mod recovery;
 mod setup;
 mod shortcuts;
 mod terminal;

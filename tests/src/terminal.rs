@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::wait::until;
 
-const DEADLINE: Duration = Duration::from_secs(90);
+const DEADLINE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
 pub struct Terminal {

@@ -1,12 +1,13 @@
 //! `-approve`: shows each pending request and records the operator's answer.
 
+mod admit;
 mod describe;
 
 use super::format::now;
-use super::members::{Members, with_fingerprint};
-use super::node::{Node, POLL, is_locked, items, text};
+use super::members::Members;
+use super::node::{Node, is_locked, text};
 use super::terminal::{StatusLine, confirm_or_skip, say};
-use super::{CliError, Outcome, passphrase};
+use super::{CliError, Outcome};
 use crate::json::Value;
 
 const SETUP_CODE_PREFIX: &str = "keyless";
@@ -18,7 +19,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     }
     let recorded = match words {
         [] => answer_all(&node)?,
-        [word] if word.trim().to_lowercase().starts_with(SETUP_CODE_PREFIX) => admit(&node, word)?,
+        [word] if word.trim().to_lowercase().starts_with(SETUP_CODE_PREFIX) => admit::run(&node, word)?,
         [prefix] => answer(&node, &find(&node, prefix)?)? != Answer::Failed,
         _ => return Err(CliError::other("-approve takes at most one argument: a request's ID or a setup code")),
     };
@@ -26,7 +27,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+enum Answer {
     Approved,
     Rejected,
     Postponed,
@@ -35,7 +36,7 @@ pub enum Answer {
 }
 
 /// Shows one row of `listpendingapprovals`, asks, and passes the answer to the node.
-pub fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
+fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
     say("");
     describe::lines(request, &Members::load(node)?, now()).iter().for_each(|line| say(line));
     let (method, answer, report) = match confirm_or_skip("Approve?")? {
@@ -48,6 +49,24 @@ pub fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
     }
     say(report);
     Ok(answer)
+}
+
+/// Asks about each pending request of the given kinds that is not in `asked` yet, while a command waits.
+pub fn answer_new(
+    node: &Node<'_>,
+    kinds: &[&str],
+    asked: &mut Vec<String>,
+    status: &mut StatusLine,
+) -> Result<(), CliError> {
+    for request in node.approvals()? {
+        let id = text(&request, "id").to_owned();
+        if kinds.contains(&text(&request, "kind")) && !asked.contains(&id) {
+            status.clear();
+            answer(node, &request)?;
+            asked.push(id);
+        }
+    }
+    Ok(())
 }
 
 /// Goes through the requests that are pending now. Returns whether the node took every answer.
@@ -95,49 +114,4 @@ fn locked_wallets<'a>(node: &Node<'a>) -> Result<Vec<Node<'a>>, CliError> {
         }
     }
     Ok(locked)
-}
-
-/// Lets the node with this setup code connect, waits for the request that makes it a member, and asks about that.
-fn admit(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
-    let newcomer = node.call("decodesetupcode", Value::arr([code]))?;
-    let peer_id = text(&newcomer, "peerid");
-    let members = Members::load(node)?;
-    for wallet in locked_wallets(node)? {
-        passphrase::unlock(&wallet)?;
-    }
-    // A machine that replaces a lost one may have that member's name.
-    node.call("addcosigner", vec![code.into(), Value::from(true)].into())?;
-    say(&format!("The new machine is {}. It may now connect.", with_fingerprint(&newcomer)));
-    say(&format!("This member is {}. Give its setup code to the new machine:", with_fingerprint(&members.own)));
-    say("");
-    say(&format!("  {}", text(&members.own, "setupcode")));
-    say("");
-    let request = wait_for_request(node, peer_id)?;
-    let answer = answer(node, &request)?;
-    match answer {
-        Answer::Rejected if members.other(peer_id).is_none() => {
-            node.submit("removecosigner", Value::arr([peer_id]))?;
-        }
-        Answer::Approved => {
-            say("The change goes on by itself once the other operators have approved. It outdates all backups.");
-            say(&format!("Afterwards, make a new backup with: {}", node.command("-setup")));
-        }
-        _ => {}
-    }
-    Ok(answer != Answer::Failed)
-}
-
-fn wait_for_request(node: &Node<'_>, peer_id: &str) -> Result<Value, CliError> {
-    let concerns = |request: &Value| {
-        text(request, "coordinator") == peer_id
-            || items(request.member("joins")).iter().any(|id| id.val_str() == peer_id)
-    };
-    let mut status = StatusLine::default();
-    status.show("Waiting for the request that adds the new machine. Ctrl-C stops waiting.");
-    loop {
-        if let Some(request) = node.approvals()?.into_iter().find(concerns) {
-            return Ok(request);
-        }
-        std::thread::sleep(POLL);
-    }
 }

@@ -84,10 +84,7 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
             codes::exchange(node, codes::Offer::Code)?;
             create::join(node).map(Some)
         }
-        Goal::Recover => {
-            codes::exchange(node, codes::Offer::ApproveCommand)?;
-            recover::repair(node).map(Some)
-        }
+        Goal::Recover => recover::repair(node).map(Some),
         Goal::Restore => {
             codes::exchange(node, codes::Offer::Nothing)?;
             backup::restore(node)

@@ -61,12 +61,16 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (page.post("/setup/recover", "stack", html! {
                 p.muted {
                     "After exchanging codes, the other members can deal this node a new share. If their operators \
-                     must approve, submit this again once they have."
+                     must approve, the repair goes on by itself once they have."
                 }
                 label { "Wallet name" input name="recovered" value=(page.typed("recovered")) required; }
                 label {
                     "Peer ID of the lost member" input.mono name="lost" value=(page.typed("lost"));
                     small { "Only if this node has a new identity." }
+                }
+                label {
+                    "Wallet fingerprint" input.mono name="fingerprint" value=(page.typed("fingerprint"));
+                    small { "As another member shows it. Without it, this node asks you before it takes the share." }
                 }
                 button { "Ask for a new share" }
             }))
@@ -221,6 +225,7 @@ pub async fn create(mut page: Page) -> Response {
 
 pub async fn recover(page: Page) -> Response {
     let lost = Some(page.form.get("lost")).filter(|id| !id.is_empty());
-    let result = page.rpc.for_wallet(None).call("repairshare", json!([page.form.get("recovered"), lost])).await;
+    let params = json!([page.form.get("recovered"), lost, page.form.get("fingerprint")]);
+    let result = page.rpc.for_wallet(None).call("repairshare", params).await;
     page.finish("/setup", result.map(|result| new_epoch(&result)))
 }

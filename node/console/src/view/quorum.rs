@@ -198,6 +198,7 @@ fn session_row(page: &Page, session: &Value) -> Markup {
     let kind = match session["kind"].text() {
         "keygeneration" => "Creating a wallet",
         "redeal" => "Changing shares",
+        "change" => "Change awaiting approval",
         "message" => "Signing a message",
         "transaction" => "Signing a transaction",
         other => &capitalized(other),

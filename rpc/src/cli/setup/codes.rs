@@ -4,6 +4,7 @@ use crate::cli::CliError;
 use crate::cli::members::{Members, with_fingerprint};
 use crate::cli::names::names;
 use crate::cli::node::{Node, POLL, is_set, items, text};
+use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
 use crate::json::Value;
 
@@ -41,20 +42,25 @@ pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
     }
 }
 
-/// Shows this node's code, and adds the others' codes once their fingerprints are confirmed.
-pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<(), CliError> {
+/// Shows this node's code, and adds the others' codes once their fingerprints are confirmed. Returns the
+/// recoveries that came with them.
+pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError> {
+    let mut recoveries = Vec::new();
     heading("Exchange setup codes");
     let members = Members::load(node)?;
     show_own(node, &members.own, offer);
     members.others.iter().for_each(|peer| say(&format!("Already added: {}", with_fingerprint(peer))));
     loop {
-        let code = ask("Paste another member's setup code (Enter when all are added)")?;
-        if !code.is_empty() {
-            add(node, &code)?;
+        let line = ask("Paste another member's setup code (Enter when all are added)")?;
+        if !line.is_empty() {
+            let (code, recovery) = Recovery::split(&line);
+            if add(node, code)? {
+                recoveries.extend(recovery);
+            }
         } else if items(&node.get("enumeratecosigners")?).is_empty() {
             say("Add at least one other member first.");
         } else {
-            return Ok(());
+            return Ok(recoveries);
         }
     }
 }
@@ -64,7 +70,7 @@ fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
     let (request, line) = match offer {
         Offer::Code => ("Send this setup code to the other operators. It is not secret.", code.to_owned()),
         Offer::ApproveCommand => (
-            "Ask every other operator to run this on their node. It prints their setup code.",
+            "Ask every other operator to run this on their node. It prints the line to paste here.",
             format!("{} -chain={} -approve {code}", names().program, node.options.chain().name()),
         ),
         Offer::Nothing => return say("The other operators get their setup codes from getcosignerinfo."),
@@ -75,34 +81,33 @@ fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
     say("Compare fingerprints in person or by voice, not over the channel that carried the codes.");
 }
 
-fn add(node: &Node<'_>, code: &str) -> Result<(), CliError> {
-    let Some(member) = node.submit("decodesetupcode", Value::arr([code]))? else { return Ok(()) };
+/// Returns whether the member was added.
+fn add(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
+    let Some(member) = node.submit("decodesetupcode", Value::arr([code]))? else { return Ok(false) };
     say(&format!("That is {}.", with_fingerprint(&member)));
     if !confirm("Does its operator confirm this fingerprint?")? {
         say("Not added. Ask for the code again, over another channel.");
-    } else if node.submit("addcosigner", Value::arr([code]))?.is_some() {
-        say("Added.");
+        return Ok(false);
     }
-    Ok(())
+    Ok(node.submit("addcosigner", Value::arr([code]))?.inspect(|_| say("Added.")).is_some())
+}
+
+/// Names a link that is still missing among this node and its co-signers.
+pub fn awaited_link(members: &Members) -> Option<String> {
+    let name = |peer: &Value| members.short(text(peer, "peerid"));
+    if let Some(peer) = members.others.iter().find(|peer| !is_set(peer, "online")) {
+        return Some(format!("Waiting for {}: it must be reachable and have your code.", name(peer)));
+    }
+    let peer = members.others.iter().find(|peer| !items(peer.member("missing_links")).is_empty())?;
+    Some(format!("Waiting for {} to connect to {}.", name(peer), members.list(peer.member("missing_links"))))
 }
 
 /// Waits until all co-signers are connected to this node and to each other.
 pub fn wait_until_connected(node: &Node<'_>) -> Result<(), CliError> {
     let mut status = StatusLine::default();
-    loop {
-        let members = Members::load(node)?;
-        let name = |peer: &Value| members.short(text(peer, "peerid"));
-        if let Some(peer) = members.others.iter().find(|peer| !is_set(peer, "online")) {
-            status.show(&format!("Waiting for {}: it must be reachable and have your code.", name(peer)));
-        } else if let Some(peer) = members.others.iter().find(|peer| !items(peer.member("missing_links")).is_empty()) {
-            status.show(&format!(
-                "Waiting for {} to connect to {}.",
-                name(peer),
-                members.list(peer.member("missing_links"))
-            ));
-        } else {
-            return Ok(());
-        }
+    while let Some(line) = awaited_link(&Members::load(node)?) {
+        status.show(&line);
         std::thread::sleep(POLL);
     }
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{codes, member_wallets};
 use crate::cli::members::Members;
-use crate::cli::node::{Node, POLL, is_set, text};
+use crate::cli::node::{Node, POLL, text};
 use crate::cli::terminal::{StatusLine, ask, ask_or, choose, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
@@ -55,22 +55,9 @@ pub fn join(node: &Node<'_>) -> Result<String, CliError> {
         if let Some(name) = member_wallets(node)?.pop() {
             return Ok(name);
         }
-        for request in node.approvals()? {
-            if matches!(text(&request, "kind"), "newwallet" | "takeshare")
-                && !asked.iter().any(|id| id == text(&request, "id"))
-            {
-                status.clear();
-                approve::answer(node, &request)?;
-                asked.push(text(&request, "id").to_owned());
-            }
-        }
-        let members = Members::load(node)?;
-        let line = match members.others.iter().find(|peer| !is_set(peer, "online")) {
-            Some(peer) => {
-                format!("Waiting for {}: it must be reachable and have your code.", members.short(text(peer, "peerid")))
-            }
-            None => "Waiting for another member to create the wallet, or to add this node.".to_owned(),
-        };
+        approve::answer_new(node, &["newwallet", "takeshare"], &mut asked, &mut status)?;
+        let idle = || "Waiting for another member to create the wallet, or to add this node.".to_owned();
+        let line = codes::awaited_link(&Members::load(node)?).unwrap_or_else(idle);
         status.show(&progress::newest_session(node)?.unwrap_or(line));
         std::thread::sleep(POLL);
     }

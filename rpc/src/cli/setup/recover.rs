@@ -1,25 +1,38 @@
 //! Getting a new share from the other members, after a lost disk or a missed change of shares.
 
-use super::member_wallets;
+use std::time::{Duration, Instant};
+
+use super::{codes, member_wallets};
 use crate::cli::members::Members;
 use crate::cli::node::{Node, POLL, is_set, items, say_warnings, text};
+use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, ask, choose, confirm, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
 
-/// Finds the wallet on the other members and has them deal this node a share. Returns the wallet's name.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Finds the wallet and has the other members deal this node a share. Returns the wallet's name.
 pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
-    heading("Recover the share");
     loop {
-        let wallet = choose_wallet(node)?;
-        let (name, fingerprint) = (text(&wallet, "wallet"), text(&wallet, "fingerprint"));
-        say(&format!("Wallet \"{name}\" has the fingerprint {fingerprint}. The other operators see it in -quorum."));
-        if !confirm("Do they see the same wallet fingerprint?")? {
-            return Err(CliError::other("No share was requested. Check the setup codes with the other operators."));
+        let mut places = own_places(node)?;
+        if places.is_empty() {
+            places = codes::exchange(node, codes::Offer::ApproveCommand)?;
+            wait_for_helpers(node)?;
+            places.extend(own_places(node)?);
         }
-        let params = vec![name.into(), lost_member(node, &wallet)?, fingerprint.into()];
-        if request_share(node, name, params.into())? {
-            return wait_for_wallet(node, name);
+        heading("Recover the share");
+        let Some(Recovery { wallet, fingerprint, lost }) = choose_place(node, places)? else {
+            say("No wallet to recover is known. Paste a whole line that -approve printed on another member.");
+            say("It prints only its setup code if no member is offline or suspended there.");
+            continue;
+        };
+        say(&format!("Wallet \"{wallet}\" has the fingerprint {fingerprint}. The other operators see it in -quorum."));
+        if !confirm("Do they see the same wallet fingerprint?")? {
+            return Err(CliError::other("No share was requested. Check the pasted lines with the other operators."));
+        }
+        if request_share(node, &wallet, Value::arr([&wallet, &lost, &fingerprint]))? {
+            return wait_for_wallet(node, &wallet);
         }
         ask("Press Enter to try again")?;
     }
@@ -53,60 +66,41 @@ fn is_waiting_change(session: &Value) -> bool {
     text(session, "kind") == "change" && text(session, "state") == "under way"
 }
 
-/// Waits until enough co-signers to deal a share report a wallet, and lets the operator choose among several.
-fn choose_wallet(node: &Node<'_>) -> Result<Value, CliError> {
-    let mut status = StatusLine::default();
-    loop {
-        let mut wallets = items(&node.get("listremotewallets")?).to_vec();
-        wallets.retain(|wallet| node.options.wallet().is_none_or(|wanted| wanted == text(wallet, "wallet")));
-        let members = Members::load(node)?;
-        // A member that is not connected would be left out, and would need a repair of its own.
-        let absent = members.others.iter().find(|peer| !is_set(peer, "online"));
-        let reported = |wallet: &Value| i64::try_from(items(wallet.member("reported_by")).len()).ok();
-        let is_complete = |wallet: &Value| reported(wallet) >= wallet.member("threshold").as_i64();
-        if !wallets.iter().any(is_complete) {
-            status.show(&match (absent, wallets.first()) {
-                (Some(peer), _) => format!("Waiting for {} to connect.", members.short(text(peer, "peerid"))),
-                (None, Some(wallet)) => {
-                    let needed = text(wallet, "threshold");
-                    return Err(CliError::other(format!(
-                        "A repair needs at least {needed} other members. Run this command again and add their setup codes."
-                    )));
-                }
-                (None, None) => "Waiting for the other members to report a wallet that this node lacks.".to_owned(),
-            });
-            std::thread::sleep(POLL);
-            continue;
-        }
-        status.clear();
-        wallets.retain(is_complete);
-        let entries: Vec<(&str, &Value)> = wallets.iter().map(|wallet| (text(wallet, "wallet"), wallet)).collect();
-        return Ok(match entries.as_slice() {
-            [(_, only)] => (*only).clone(),
-            _ => (*choose("Which wallet?", &entries)?).clone(),
-        });
-    }
+/// The wallets of which this node is still a member, as the others report them.
+fn own_places(node: &Node<'_>) -> Result<Vec<Recovery>, CliError> {
+    let place = |wallet: &Value| Recovery {
+        wallet: text(wallet, "wallet").to_owned(),
+        fingerprint: text(wallet, "fingerprint").to_owned(),
+        lost: String::new(),
+    };
+    Ok(items(&node.get("listremotewallets")?).iter().map(place).collect())
 }
 
-/// The peer ID of the member that this node replaces, or null if it still has that member's identity.
-fn lost_member(node: &Node<'_>, wallet: &Value) -> Result<Value, CliError> {
-    let roster = items(wallet.member("members"));
-    if roster.iter().any(|member| is_set(member, "self")) {
-        return Ok(Value::Null);
+/// Gives the co-signers time to connect. A repair leaves out those that do not, and says so if they are needed.
+fn wait_for_helpers(node: &Node<'_>) -> Result<(), CliError> {
+    let (started, mut status) = (Instant::now(), StatusLine::default());
+    while started.elapsed() < CONNECT_TIMEOUT
+        && let Some(line) = codes::awaited_link(&Members::load(node)?)
+    {
+        status.show(&line);
+        std::thread::sleep(POLL);
     }
-    let members = Members::load(node)?;
-    let absent = roster.iter().filter(|member| !is_set(member, "online")).map(|member| text(member, "peerid"));
-    let entries: Vec<(String, &str)> = absent.map(|id| (members.full(id), id)).collect();
-    match entries.as_slice() {
-        [] => Err(CliError::other(
-            "Every member of this wallet is connected, so none is lost. To add a member, choose 2.",
-        )),
-        [(_, only)] => Ok((*only).into()),
-        _ => {
-            say("These members are not connected. The others see their peer IDs in getquoruminfo.");
-            Ok((*choose("Which one does this machine replace?", &entries)?).into())
+    Ok(())
+}
+
+fn choose_place(node: &Node<'_>, places: Vec<Recovery>) -> Result<Option<Recovery>, CliError> {
+    let mut entries: Vec<(String, Recovery)> = Vec::new();
+    for place in places {
+        let is_wanted = node.options.wallet().is_none_or(|wanted| wanted == place.wallet);
+        if is_wanted && !entries.iter().any(|(_, known)| *known == place) {
+            let replaced = if place.lost.is_empty() { String::new() } else { format!(", replacing {}", place.lost) };
+            entries.push((format!("\"{}\", fingerprint {}{replaced}", place.wallet, place.fingerprint), place));
         }
     }
+    if entries.len() < 2 {
+        return Ok(entries.pop().map(|(_, place)| place));
+    }
+    Ok(Some(choose("Which wallet?", &entries)?.clone()))
 }
 
 /// Calls `repairshare` and waits for the approvals that it needs. Returns whether the share has arrived.
@@ -145,15 +139,7 @@ fn follow(node: &Node<'_>, change: &Value) -> Result<bool, CliError> {
             return Ok(error.is_none());
         }
         // A member that was rolled back must approve its own repair.
-        for request in node.approvals()? {
-            if matches!(text(&request, "kind"), "repair" | "takeshare")
-                && !asked.iter().any(|id| id == text(&request, "id"))
-            {
-                status.clear();
-                approve::answer(node, &request)?;
-                asked.push(text(&request, "id").to_owned());
-            }
-        }
+        approve::answer_new(node, &["repair", "takeshare"], &mut asked, &mut status)?;
         status.show(&progress::newest_session(node)?.unwrap_or_default());
         std::thread::sleep(POLL);
     }
