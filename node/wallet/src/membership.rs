@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use keyless_cosigner::env::Instant;
 use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::protocol::reshare::change;
 use keyless_cosigner::share::changes::{Completed, Goal};
@@ -58,14 +57,13 @@ impl Membership {
     }
 
     async fn run(&self, keys: &Keys, goal: Goal) -> Result<Redealt, MembershipError> {
-        let started = Instant::now();
         let done =
             change::request(keys.quorum.core(), self.ledger.name(), Some(Arc::clone(&keys.share_state)), goal).await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
         if let Some(Keys { quorum: Quorum::Embedded(_), share_state }) = self.quorum.keys() {
             last_backup::warn_if_outdated(&share_state);
         }
-        Ok(ceremony_report(&done, started))
+        Ok(ceremony_report(&done))
     }
 
     /// `refreshshares`.
@@ -122,14 +120,13 @@ pub(crate) async fn reshare_after_leaving(
     threshold: u16,
     members: &[String],
 ) -> Option<Redealt> {
-    let started = Instant::now();
     let members = members.iter().map(|text| parse_member(text)).collect::<Option<_>>()?;
     let goal = Goal::Reshare(requested_roster(threshold, members, Split::Refused).ok()?);
-    Some(ceremony_report(&change::result_after_leaving(cosigner, name, &goal).await?, started))
+    Some(ceremony_report(&change::result_after_leaving(cosigner, name, &goal).await?))
 }
 
 /// The result of a refresh, reshare or repair, as reported to the caller.
-pub(crate) fn ceremony_report(done: &Completed, started: Instant) -> Redealt {
+pub(crate) fn ceremony_report(done: &Completed) -> Redealt {
     let keys = &done.keys;
     let members = keys.roster.members();
     Redealt {
@@ -138,7 +135,7 @@ pub(crate) fn ceremony_report(done: &Completed, started: Instant) -> Redealt {
         members: members.iter().map(peer_name).collect(),
         absent: keys.absent.iter().filter_map(|party| keys.roster.member(*party)).map(peer_name).collect(),
         helpers: done.dealers.iter().map(peer_name).collect(),
-        milliseconds: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        milliseconds: u64::try_from(done.took.as_millis()).unwrap_or(u64::MAX),
         warnings: done.warnings.clone(),
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod wait;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
@@ -47,6 +48,8 @@ pub struct Completed {
     pub warnings: Vec<String>,
     /// This node had no share of the wallet before.
     pub joined: bool,
+    /// The duration of the successful attempt.
+    pub took: Duration,
 }
 
 #[derive(Debug, Clone)]

@@ -61,12 +61,11 @@ impl ShareRepair<'_> {
         let lost = lost
             .filter(|lost| !lost.is_empty())
             .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));
-        let started = Instant::now();
         let cosigner = self.member.core().ok_or(RepairError::NoCosigners)?;
         let goal =
             Goal::Repair { lost: lost.transpose()?, fingerprint: fingerprint.map(parse_fingerprint).transpose()? };
         let done = change::request(cosigner, name, cosigner.state_by_name(name), goal).await?;
-        let mut repaired = ceremony_report(&done, started);
+        let mut repaired = ceremony_report(&done);
         if done.joined && !self.is_loaded_soon(cosigner, name).await {
             let text =
                 "The share is here, but its wallet is not loaded yet: it reads the chain, or the log says why not";

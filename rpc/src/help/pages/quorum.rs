@@ -121,7 +121,7 @@ const SESSION: &[Field] = &[
     strings(
         "waiting_for",
         "The peer IDs of the members whose answers are outstanding. For a \"change\": those whose operators have yet to \
-         approve it, unlock a share or bring a node back online.",
+         approve it, unlock a share or bring a node online and up to the chain tip.",
     ),
     string("error", "Why a \"payment\" or a \"change\" failed.").optional(),
     string("wallet", "For a \"change\": the wallet's name.").optional(),

@@ -413,6 +413,8 @@ fn cosigners_are_listed_with_null_for_what_is_unknown() {
             "ecdsa",
             "schnorr",
             "devquorum",
+            "behind",
+            "backup_verified",
             "refuses",
             "last_backup_epoch",
             "backup_outdated",

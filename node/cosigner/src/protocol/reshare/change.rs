@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tss_wallet::{MemberId, SessionId};
 
@@ -128,6 +129,7 @@ async fn attempt(
     own: Option<&Arc<EpochState>>,
     goal: &Goal,
 ) -> Result<Completed, QuorumError> {
+    let started = Instant::now();
     let done = match (goal, own) {
         (Goal::Repair { lost, fingerprint: None }, _) => repair::repair_here(cx, name, *lost).await?,
         (Goal::Repair { lost, fingerprint: Some(fingerprint) }, _) => {
@@ -148,13 +150,13 @@ async fn attempt(
         }
         (Goal::Refresh | Goal::Reshare(_), None) => return Err(QuorumError::Stopped),
     };
-    Ok(completed(done, goal, own.map(Arc::as_ref)))
+    Ok(Completed { took: started.elapsed(), ..completed(done, goal, own.map(Arc::as_ref)) })
 }
 
 /// `before` is the share that this node had when the change began.
 fn completed(done: Done, goal: &Goal, before: Option<&EpochState>) -> Completed {
     let warnings = done.warnings(before.filter(|_| matches!(goal, Goal::Reshare(_))));
-    Completed { keys: done.keys, dealers: done.dealers, warnings, joined: before.is_none() }
+    Completed { keys: done.keys, dealers: done.dealers, warnings, joined: before.is_none(), took: Duration::ZERO }
 }
 
 /// A change that has succeeded is done even if its wait was ended meanwhile.
@@ -267,12 +269,8 @@ async fn resume(cx: &Arc<Context>, id: &SessionId) {
         Some(Step::Attempt) => match attempt(cx, &change.name, share_of(cx, &change).as_ref(), &change.goal).await {
             Ok(result) => return finish(cx, id, result, false),
             Err(error) => {
-                // The others deal no share to a new node until it has caught up with their chain.
-                let is_syncing = change.base.is_none() && cx.chain().is_initial_block_download();
                 let blockers = Blockers::of(cx.me(), &error);
-                if cx.changes.update_wait(id, |wait| wait.on_failure(blockers, is_syncing, Instant::now()))
-                    == Some(true)
-                {
+                if cx.changes.update_wait(id, |wait| wait.on_failure(blockers, Instant::now())) == Some(true) {
                     return tracing::info!(wallet = change.name, change = %id, %error, "a change of shares still waits");
                 }
                 error.to_string()

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bitcoin::Network;
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::Context;
+use crate::protocol::reshare::plan;
+use crate::protocol::reshare::survey::MAX_BEHIND;
 use crate::session::channel::Session;
 use crate::session::gather::Reply;
 use crate::session::table::SessionKind;
@@ -33,8 +36,23 @@ fn consent_for(cx: &Context, from: &MemberId, wallet: WalletId, (name, lost): (&
     if is_locked && !matches!(consent, Consent::Rejected(_)) { Consent::Locked } else { consent }
 }
 
-/// Returns the replies of this member and of those that may take part in the change. Takes at most a second.
+/// Returns the replies of this member and of those that may take part in the change. A member that has to catch up with the
+/// chain first, such as a new node, has no reply.
 pub(crate) async fn poll(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
+    let mut replies = ask(cx, change).await;
+    let is_asked = |(_, reply): &(&MemberId, &Consent)| matches!(reply, Consent::Pending | Consent::Approved);
+    let asked = replies.iter().filter(is_asked).map(|(member, _)| *member).collect();
+    let Ok(surveyed) = plan::probe(cx, &asked).await else { return replies };
+    replies.retain(|member, _| !surveyed.missing.contains_key(member));
+    // One member that lies about its height must not stall the change.
+    let lowest = surveyed.ready.values().map(|status| status.tip_height).min().unwrap_or(0);
+    if cx.network() != Network::Regtest && cx.chain().tip().height.saturating_add(MAX_BEHIND) < lowest {
+        replies.remove(&cx.me());
+    }
+    replies
+}
+
+async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
     let (wallet, epoch) = change.base.unwrap_or((NO_WALLET, Epoch(0)));
     let mut members: BTreeSet<MemberId> = cx.shares.get(&wallet).iter().flat_map(|held| held.others()).collect();
     let mut lost = None;

@@ -23,7 +23,7 @@ use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, SessionHeader, Status};
 /// The maximum number of earlier epochs' public keys accepted from one member.
 const MAX_EARLIER: usize = 64;
 /// How many blocks a member may be behind this node. Not enforced on regtest.
-const MAX_BEHIND: u32 = 6;
+pub(crate) const MAX_BEHIND: u32 = 6;
 
 /// The answers to a survey.
 #[derive(Default)]

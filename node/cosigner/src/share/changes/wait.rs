@@ -116,7 +116,8 @@ impl Wait {
         &self.waiting_for
     }
 
-    /// Takes the replies to a poll, this member's own included. A member that is offline or silent has none.
+    /// Takes the replies to a poll, this member's own included. A member that is offline, silent or behind the chain
+    /// has none.
     pub(crate) fn on_poll(&mut self, me: MemberId, replies: &BTreeMap<MemberId, Consent>, now: Instant) -> Step {
         for (member, reply) in replies.iter().filter(|(member, _)| !self.leaving.contains(member)) {
             match reply {
@@ -154,11 +155,11 @@ impl Wait {
         if is_due && unready.is_empty() && now >= self.not_before { Step::Attempt } else { Step::Wait }
     }
 
-    /// Records a failed attempt. Returns false if the change must end. A failure that `is_excused` does not count toward that.
-    pub(crate) fn on_failure(&mut self, blockers: Blockers, is_excused: bool, now: Instant) -> bool {
+    /// Records a failed attempt. Returns false if the change must end.
+    pub(crate) fn on_failure(&mut self, blockers: Blockers, now: Instant) -> bool {
         self.attempts += 1;
         let is_explained = !blockers.awaited.is_empty() || !blockers.locked.is_empty();
-        self.failures = if is_explained || is_excused { 0 } else { self.failures + 1 };
+        self.failures = if is_explained { 0 } else { self.failures + 1 };
         self.not_before = match self.attempts.checked_sub(PROMPT_ATTEMPTS) {
             Some(excess) => now + AUTOMATIC_RETRY * 2_u32.pow(excess.min(MAX_DOUBLINGS)),
             None if is_explained => now,
@@ -195,7 +196,7 @@ mod tests {
         assert_eq!(wait.on_poll(ME, &replies(Consent::Pending, Consent::Rejected("no".into())), now), Step::Wait);
         assert_eq!(wait.on_poll(ME, &replies(Consent::Approved, Consent::Pending), now), Step::Attempt);
         // The others were too few to deal without it.
-        assert!(wait.on_failure(awaiting(&[LEAVES]), false, now));
+        assert!(wait.on_failure(awaiting(&[LEAVES]), now));
         assert_eq!(wait.on_poll(ME, &replies(Consent::Approved, Consent::Pending), now), Step::Wait);
         assert_eq!(wait.on_poll(ME, &replies(Consent::Approved, Consent::Approved), now), Step::Attempt);
     }
@@ -206,19 +207,19 @@ mod tests {
         let mut wait = Wait::new(awaiting(&[STAYS]), BTreeSet::new(), start);
         for now in (0..1_200).map(|tick| start + crate::timeouts::MAINTENANCE_INTERVAL * tick) {
             if wait.on_poll(ME, &replies(Consent::Approved, Consent::NotAsked), now) == Step::Attempt {
-                assert!(wait.on_failure(awaiting(&[STAYS]), false, now));
+                assert!(wait.on_failure(awaiting(&[STAYS]), now));
             }
         }
         assert!((PROMPT_ATTEMPTS..20).contains(&wait.attempts), "{} in an hour", wait.attempts);
     }
 
     #[test]
-    fn repeated_failures_end_the_change_unless_they_are_excused() {
+    fn repeated_failures_end_the_change() {
         let now = Instant::now();
         let mut wait = Wait::new(awaiting(&[STAYS]), BTreeSet::new(), now);
-        let mut fail = |is_excused| wait.on_failure(Blockers::of(ME, &QuorumError::Busy), is_excused, now);
-        assert!((0..2 * MAX_FAILURES).all(|_| fail(true)));
-        assert!((1..MAX_FAILURES).all(|_| fail(false)));
-        assert!(!fail(false));
+        let mut fail = |error| wait.on_failure(Blockers::of(ME, &error), now);
+        assert!((0..2 * MAX_FAILURES).all(|_| fail(QuorumError::Locked)));
+        assert!((1..MAX_FAILURES).all(|_| fail(QuorumError::Busy)));
+        assert!(!fail(QuorumError::Busy));
     }
 }

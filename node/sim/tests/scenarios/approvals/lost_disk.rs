@@ -1,9 +1,14 @@
 //! Outside regtest, a lost disk takes one command on the new node and one approval on each helper.
 
-use keyless_rpc::wallet::backend::{ApprovalKind, Wallets};
-use keyless_sim::cluster::{Cluster, Node, until};
+use std::sync::Arc;
 
-use crate::approvals::waiting_changes::{answer, ended, latest, on_signet, requests};
+use bitcoin::{Network, ScriptBuf};
+use keyless_rpc::wallet::backend::{ApprovalKind, Wallets};
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, Node, until};
+use tokio::time::sleep;
+
+use crate::approvals::waiting_changes::{A_WHILE, answer, ended, latest, on_signet, requests};
 use crate::backup::member_backups::new_machine;
 use crate::backup::restore::lose;
 use crate::reshare::missed_membership_change::name;
@@ -116,6 +121,25 @@ async fn locked_helper_is_asked_as_soon_as_it_is_unlocked() {
     }
     ended(&heir, "done").await;
     cluster.nodes.push(heir);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn approved_repair_waits_until_the_node_has_caught_up_with_the_chain() {
+    let mut cluster = on_signet(3).await;
+    let mine = |chain: &FakeChain| (0..8).for_each(|_| drop(chain.mine(&ScriptBuf::new_op_return([]))));
+    mine(&cluster.chain);
+    let lagging = Arc::new(FakeChain::on(Network::Signet));
+    let node = lose(cluster.nodes.pop().unwrap(), &lagging, &cluster.hub).await;
+    node.manager.repair_share_of("w", None, &fingerprint(&cluster).await).await.unwrap_err();
+    for helper in &cluster.nodes {
+        answer(helper, None).await;
+    }
+    sleep(A_WHILE).await;
+    assert_eq!(latest(&node).session.waiting_for, [node.options.identity.peer_id().to_string()]);
+    mine(&lagging);
+    ended(&node, "done").await;
+    cluster.nodes.push(node);
     cluster.shutdown().await;
 }
 

@@ -14,7 +14,7 @@ use crate::reshare::missed_membership_change::name;
 use crate::support::log_capture::Log;
 
 /// Many maintenance ticks of virtual time.
-const A_WHILE: Duration = Duration::from_secs(40);
+pub const A_WHILE: Duration = Duration::from_secs(40);
 
 pub async fn on_signet(count: usize) -> Cluster {
     Cluster::with_wallet_over(FakeChain::on(Network::Signet), count, |_| {}).await

@@ -126,7 +126,7 @@ async fn rolled_back_member_refuses_everything_until_repaired() {
         wallet.refresh_shares().await.unwrap_err(),
     ];
     for error in refused {
-        assert!(error.message.contains("2 are needed") || error.message.contains(ROLLED_BACK_ERROR), "{error}");
+        assert!(error.message.contains("of the 2 required") || error.message.contains(ROLLED_BACK_ERROR), "{error}");
     }
     cluster.hub.attach(&third);
     tokio::time::sleep(Duration::from_secs(4)).await;
@@ -235,7 +235,7 @@ async fn rolled_back_member_of_n_of_n_deals_only_for_its_own_repair() {
     let cluster = rolled_back(2, false).await;
     wait_for("it is fenced", async || share_state(&cluster, 1).is_rolled_back()).await;
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    assert!(error.message.contains("2 are needed"), "{error}");
+    assert!(error.message.contains("of the 2 required"), "{error}");
     assert!(send(&cluster.nodes[0].wallet("w"), SOME).await.is_err());
     cluster.nodes[1].manager.repair_share("w", None).await.unwrap();
     wait_for("they sign", async || send(&cluster.nodes[0].wallet("w"), SOME).await.is_ok()).await;

@@ -181,6 +181,7 @@ async fn rolled_back_policy_off_regtest_takes_effect_only_with_own_operators_app
     snapshot_then_set_policy(&mut cluster, old.path()).await;
     stopped(&mut cluster, 1, false, |dir| replace(dir, old.path())).await;
     until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
+    assert!(cluster.nodes[1].wallet("w").quorum_status().await.unwrap().behind);
     let asked = |node: usize| cluster.nodes[node].wallet("w").pending_approvals().unwrap();
     let is_repaired_by = async |operators: &[usize]| {
         for node in operators {
