@@ -10,6 +10,7 @@ mod limit;
 
 use std::fmt::Write as _;
 use std::os::raw::c_int;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Instant;
 
 use tracing::callsite::Identifier;
@@ -60,13 +61,25 @@ pub fn reopen() {
 pub struct CoreLog {
     /// Of lines that `-debug` does not ask for; none with `-logratelimit=0`.
     limit: Option<Limit<Identifier>>,
+    rewrite: Option<Rewrite>,
 }
+
+type Rewrite = Box<dyn Fn(&str) -> String + Send + Sync + RefUnwindSafe + UnwindSafe>;
 
 impl CoreLog {
     /// Makes this the process's subscriber; `false` when there is one already.
     pub fn install(is_limited: bool) -> bool {
         let limit = is_limited.then(Limit::default);
-        tracing::subscriber::set_global_default(CoreLog { limit }).is_ok()
+        tracing::subscriber::set_global_default(CoreLog { limit, rewrite: None }).is_ok()
+    }
+
+    /// Like [`CoreLog::install`], and passes each line through `rewrite`, which must not log or add control characters.
+    pub fn install_with(
+        is_limited: bool,
+        rewrite: impl Fn(&str) -> String + Send + Sync + RefUnwindSafe + UnwindSafe + 'static,
+    ) -> bool {
+        let limit = is_limited.then(Limit::default);
+        tracing::subscriber::set_global_default(CoreLog { limit, rewrite: Some(Box::new(rewrite)) }).is_ok()
     }
 }
 
@@ -100,6 +113,9 @@ impl tracing::Subscriber for CoreLog {
                 Fate::Last => text.push_str(" (too much of this: no more of it for an hour)"),
                 Fate::Dropped => return,
             }
+        }
+        if let Some(rewrite) = &self.rewrite {
+            text = rewrite(&text);
         }
         write(metadata.target(), level, &text);
     }

@@ -86,7 +86,8 @@ pub fn start(
 
     let events = Arc::new(Events::default());
     let kernel = Kernel::start(args, events.clone())?;
-    CoreLog::install(args.get_bool("-logratelimit", true));
+    let names = cosigning.setup.names.clone();
+    CoreLog::install_with(args.get_bool("-logratelimit", true), move |line| names.describe(line));
     log_start(args, &cosigning);
     for file in moved {
         tracing::info!("moved {} to {}", file.old.display(), file.new.display());
@@ -329,7 +330,9 @@ impl Node {
 fn log_start(args: &Args, cosigning: &CosignerOptions) {
     let fingerprint = cosigners::fingerprint(cosigning.identity.public_key());
     tracing::info!("Keyless {} on {}", env!("CARGO_PKG_VERSION"), args.chain_name());
-    tracing::info!("co-signer {} ({fingerprint})", cosigning.identity.peer_id());
+    // In quotes, the peer ID is not replaced by the node's name.
+    let quote = if cosigning.setup.names.own().is_some() { "\"" } else { "" };
+    tracing::info!("co-signer {quote}{}{quote} ({fingerprint})", cosigning.identity.peer_id());
     if let (Some(quorum), false) = (&cosigning.dev_quorum, args.get_bool("-disablewallet", false)) {
         tracing::info!(
             "development quorum: new wallets get {} of {} co-signers embedded in this process, which protects nothing; \

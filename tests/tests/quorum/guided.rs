@@ -49,7 +49,7 @@ fn introduce(node: &Daemon, goal: &str, name: &str) -> (Terminal, String) {
     setup.answer("Address and port to listen on", &format!("127.0.0.1:{}", free_port()));
     setup.answer("Behind NAT", "");
     setup.expect("Exchange setup codes");
-    let shown = setup.expect("Compare fingerprints");
+    let shown = setup.expect(if goal == "4" { "getcosignerinfo" } else { "Compare fingerprints" });
     (setup, shown)
 }
 

@@ -82,6 +82,7 @@ fn three_nodes_make_a_wallet_by_codes_and_replace_a_lost_member_by_name() {
     carol.kill9();
     wait_for_links(&alice, 1);
     assert_refused(&alice, "createwallet", json!(["other"]), -4, &lost);
+    assert!(alice.log().contains(&format!("co-signer is online peer={lost}")));
 
     let mut heir = named("Carol");
     let code = info(&heir, "setupcode");
