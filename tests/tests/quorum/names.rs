@@ -98,7 +98,7 @@ fn three_nodes_make_a_wallet_by_codes_and_replace_a_lost_member_by_name() {
     assert_eq!(listed(&alice), ["Carol", "bob", "carol (old)"]);
     [&alice, &bob, &heir].into_iter().for_each(|node| wait_for_links(node, 2));
     heir.fail("repairshare", json!(["w", lost_id]));
-    let expected = format!("{old} to {}", shown("Carol", &heir));
+    let expected = format!("{old} with {}", shown("Carol", &heir));
     for helper in [&alice, &bob] {
         let request = &helper.call("listpendingapprovals", json!([]))[0];
         assert!(request["message"].as_str().unwrap().contains(&expected), "{request}");
