@@ -78,6 +78,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=groups.cmake");
     println!("cargo:rerun-if-changed=shim");
     println!("cargo:rerun-if-env-changed=KEYLESS_CORE_BUILD");
     let source = core_source()?;
@@ -148,6 +149,8 @@ fn core_build_dir() -> Result<PathBuf> {
 fn configure_core(source: &Path, build: &Path) -> Result<()> {
     let mut command = Command::new("cmake");
     command.arg("-S").arg(source).arg("-B").arg(build).args(CMAKE_OPTIONS);
+    let groups = env_path("CARGO_MANIFEST_DIR")?.join("groups.cmake");
+    command.arg(format!("-DCMAKE_PROJECT_BitcoinCore_INCLUDE={}", groups.display()));
     if !build.join("CMakeCache.txt").exists() && found("ninja") {
         command.args(["-G", "Ninja"]);
     }
