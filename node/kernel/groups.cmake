@@ -31,8 +31,8 @@ function(keyless_groups)
   keyless_group(bitcoin_node indexes
     blockfilter index/base index/blockfilterindex index/txindex index/txospenderindex)
   keyless_group(bitcoin_common settings
-    chainparamsbase common/args common/config common/init common/interfaces common/license_info common/messages
-    common/settings common/system common/url init/common)
+    chainparamsbase common/args common/config common/interfaces common/license_info common/messages
+    common/settings common/system common/url)
   keyless_group(bitcoin_common addresses
     common/bloom common/netif common/pcp net_permissions net_types netaddress netbase protocol)
   keyless_group(bitcoin_common encodings
