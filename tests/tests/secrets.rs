@@ -215,7 +215,9 @@ fn the_group_secret_is_in_no_store_log_answer_or_memory() {
     let making = std::thread::spawn(move || maker.try_call("createwallet", json!([WALLET])));
     until_polling("the key generation has begun", Duration::from_millis(1), BEGUN_WITHIN, || {
         let sessions = quorum.members[2].rpc().try_call("listsigningsessions", json!([]));
-        (sessions.is_ok_and(|sessions| sessions != json!([])) || making.is_finished()).then_some(())
+        // The invitation has no secrets yet, and its deadline is shorter than a snapshot's pause.
+        (sessions.is_ok_and(|sessions| sessions.to_string().contains("generating keys")) || making.is_finished())
+            .then_some(())
     });
     let during = snapshot(&quorum);
     making.join().unwrap().unwrap();

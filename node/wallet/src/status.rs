@@ -1,6 +1,7 @@
 //! Whether a wallet's quorum is ready to sign, and the wallet's metrics.
 
 use keyless_cosigner::EpochState;
+use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::status::{self, Reports};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::peer_id_of;
@@ -24,14 +25,16 @@ pub(crate) fn has_share(share_state: &EpochState, member: &MemberId) -> bool {
 /// Asks the other online members about their shares, and compares this member's with them.
 pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
-    let mut reports = Reports::default();
+    let is_out = share_state.later().is_out();
+    let mut reports = if is_out { Reports::default() } else { status::reports(core, share_state).await };
     // Members send no wallet status to a member that has left, which would look as if they had no share.
-    if share_state.later().is_out() {
+    let unlisted_by = reports.unready.keys().filter(|member| !reports.epochs.contains_key(member)).count();
+    let removed = is_out || (unlisted_by > 1 && reshare::is_left_behind(core, share_state).await);
+    if removed {
         reports
             .unready
             .extend(share_state.others().map(|member| (member, "it goes on without this member".to_owned())));
     } else {
-        reports = status::reports(core, share_state).await;
         let suspending = share_state.suspended_by(&core.me()).into_iter();
         for member in suspending.filter(|member| *member != core.me() && core.is_member_online(member)) {
             reports.unready.entry(member).or_insert_with(|| "its operator has suspended this member".to_owned());
@@ -44,7 +47,8 @@ pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
     QuorumStatus {
         unready: reports.unready.into_iter().map(|(member, why)| (peer_id(member), why)).collect(),
         epochs: reports.epochs.into_iter().map(|(member, epoch)| (peer_id(member), epoch.0.into())).collect(),
-        behind: is_stale || share_state.is_rolled_back(),
+        behind: is_stale || removed || share_state.is_rolled_back(),
+        removed,
         backup_verified: last_backup::is_verified(share_state),
     }
 }

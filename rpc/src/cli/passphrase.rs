@@ -10,7 +10,7 @@ use crate::json::Value;
 pub type Passphrase = Zeroizing<String>;
 
 /// The longest timeout of `walletpassphrase`, about three years. A member must stay unlocked to be asked for approvals.
-pub const UNTIL_RESTART_SECS: i64 = 100_000_000;
+const UNTIL_RESTART_SECS: i64 = 100_000_000;
 
 fn try_unlock(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
     let unlocked =

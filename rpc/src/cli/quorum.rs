@@ -92,7 +92,11 @@ fn without_wallet(node: &Node<'_>, members: &Members, chain: &Value) -> Result<V
             lines.push(format!("  Load a wallet: {}", node.command(&words)));
         }
     }
-    lines.push(format!("  Create, join or recover a wallet: {}", node.command("-setup")));
+    let purpose = match items(&node.get("listremotewallets")?).first() {
+        Some(lost) => format!("Recover this member's share of wallet \"{}\"", text(lost, "wallet")),
+        None => "Create, join or recover a wallet".to_owned(),
+    };
+    lines.push(format!("  {purpose}: {}", node.command("-setup")));
     Ok(lines)
 }
 

@@ -73,7 +73,18 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
         return Ok(Some(name));
     }
     heading("What do you want to do?");
-    let goal = *choose("Choice", &GOALS)?;
+    let lost = node.get("listremotewallets")?;
+    let lost = items(&lost).first().map(|wallet| text(wallet, "wallet"));
+    let goal = match lost {
+        Some(name)
+            if confirm(&format!(
+                "The others report this node as a member of wallet \"{name}\". Recover its share?"
+            ))? =>
+        {
+            Goal::Recover
+        }
+        _ => *choose("Choice", &GOALS)?,
+    };
     codes::introduce(node)?;
     match goal {
         Goal::Create => {
@@ -94,6 +105,9 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
 
 /// The steps that every member takes for its own share.
 fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
+    if is_set(&wallet.get("getquoruminfo")?, "removed") {
+        return Err(CliError::other(format!("The quorum goes on without this member. {}", erase_hint(wallet, ""))));
+    }
     let policy = wallet.get("getsigningpolicy")?;
     // Setting a policy is the first step after the comparison, so it also records that.
     if policy.member("version").as_i64() == Some(0) {
@@ -130,16 +144,20 @@ fn compare_fingerprint(wallet: &Node<'_>) -> Result<(), CliError> {
         .iter()
         .for_each(|member| say(&format!("  {}", members.full(text(member, "peerid")))));
     say(&format!("Wallet fingerprint: {}", text(&quorum, "fingerprint")));
-    say("The other operators see it in -setup and -quorum. Compare it in person or by voice.");
+    say("The other operators see it at this step, or in -quorum. Compare it in person or by voice.");
     if confirm("Do they see the same wallet fingerprint?")? {
         return Ok(());
     }
-    let name = shell_word(text(&quorum, "wallet"));
     Err(CliError::other(format!(
-        "Send no coins to this wallet. Check that everyone is looking at the same wallet and epoch (-quorum). If it is \
-         not your wallet, erase this share with: {}",
-        wallet.command(&format!("deleteshare {name} {name} true"))
+        "Send no coins to this wallet. Check that everyone is looking at the same wallet and epoch (-quorum). If so, it \
+         is not your wallet. {}",
+        erase_hint(wallet, " true")
     )))
+}
+
+fn erase_hint(wallet: &Node<'_>, force: &str) -> String {
+    let name = shell_word(wallet.wallet.as_deref().unwrap_or_default());
+    format!("To erase this share: {}", wallet.command(&format!("deleteshare {name} {name}{force}")))
 }
 
 fn finish(wallet: &Node<'_>) -> Result<(), CliError> {

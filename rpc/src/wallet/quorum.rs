@@ -165,6 +165,7 @@ fn quorum_value(name: &str, quorum: QuorumInfo, status: &QuorumStatus, label: im
         .with("schnorr", Value::obj().with("xpub", quorum.schnorr_xpub))
         .with("devquorum", quorum.devquorum)
         .with("behind", status.behind)
+        .with("removed", status.removed)
         .with("backup_verified", status.backup_verified)
 }
 

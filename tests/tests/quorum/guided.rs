@@ -14,6 +14,7 @@ use super::{DEADLINE, INSTANT_RELAY};
 
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 const PASTE: &str = "Paste another member's setup code";
+const FOLDER: &str = "Folder on the node's machine";
 const SAME_WALLET: &str = "Do they see the same wallet fingerprint?";
 /// As a Windows editor saves it. The chain has no blocks, so the test signs messages.
 const POLICY: &str = "\u{feff}{\r\n\"messages\": true, \"max_tip_age\": null,\r\n\"rules\": [{\"name\": \"all\", \"action\": \"ask\"}]\r\n}\r\n";
@@ -67,8 +68,9 @@ fn set_passphrase(setup: &mut Terminal, passphrase: &str) {
     setup.answer("Repeat it", passphrase);
 }
 
-fn back_up(setup: &mut Terminal, folder: &Path) {
-    setup.answer("Folder or file", folder.to_str().unwrap());
+/// Backs up to a new folder below `parent`.
+fn back_up(setup: &mut Terminal, parent: &Path) {
+    setup.answer(FOLDER, tempfile::tempdir_in(parent).unwrap().keep().to_str().unwrap());
 }
 
 fn completes(mut setup: Terminal) {
@@ -105,17 +107,20 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     let configured: Vec<Vec<u8>> = nodes.iter().map(configuration).collect();
     assert!(printed(&nodes[0], &["-quorum"]).trim_end().ends_with(" -setup"));
 
-    let goals = nodes.iter().zip(["1", "2", "2"]).zip(NAMES);
+    let goals = nodes.iter().zip(["1", "2", "2"]).zip(["alice", "bob", "bob"]);
     let (mut setups, shown): (Vec<Terminal>, Vec<String>) =
         goals.map(|((node, goal), name)| introduce(node, goal, name)).unzip();
-    let codes: Vec<String> = shown.iter().map(|shown| code_in(shown)).collect();
+    let mut codes: Vec<String> = shown.iter().map(|shown| code_in(shown)).collect();
+    setups[2].answer(PASTE, &codes[1]);
+    setups[2].answer("New name for this member", "carol");
+    codes[2] = code_in(&setups[2].answer("Does its operator confirm this fingerprint?", "y"));
     setups[0].answer(PASTE, &codes[1][..codes[1].len() - 1]);
     setups[0].expect("Error: ");
     for (own, setup) in setups.iter_mut().enumerate() {
         paste_codes(setup, codes.iter().filter(|code| **code != codes[own]));
     }
     setups[0].answer("Wallet name", "");
-    assert!(setups[0].answer("How many members must sign?", "").contains("1) 2 of 3"));
+    assert!(setups[0].answer("How many members must sign?", "2").contains("2 of 3"));
     for setup in &mut setups {
         let shown = setup.answer(SAME_WALLET, "y");
         let fingerprint = nodes[0].call("getquoruminfo", json!([]))["fingerprint"].clone();
@@ -129,7 +134,8 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
         setup.answer("Policy file", policy);
     }
     setups[2].answer("Policy [1]", "2");
-    setups[2].answer("Most BTC in one payment", "0.02");
+    setups[2].answer("Most BTC in one payment", "0,02");
+    assert!(setups[2].answer("Most BTC in one payment", "0.02").contains("is not an amount"));
     setups[2].answer("Most BTC in a day", "");
     for (setup, name) in setups.iter_mut().zip(NAMES) {
         set_passphrase(setup, &format!("secret of {name}"));
@@ -137,7 +143,13 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["rules"][0]["max_amount"], json!(0.02));
 
     // Bob stops before his backup, and his node restarts. The checklist shows what is left, and -setup resumes there.
-    setups[1].expect("Folder or file");
+    setups[0].answer(FOLDER, backups.path().join("missing").to_str().unwrap());
+    setups[0].expect("missing must exist");
+    let shared = tempfile::tempdir().unwrap();
+    std::fs::write(shared.path().join("vault-0a1b2c3d-epoch0.bak"), "").unwrap();
+    setups[0].answer(FOLDER, shared.path().to_str().unwrap());
+    setups[0].answer("Use this folder anyway?", "n");
+    setups[1].expect(FOLDER);
     drop(setups.remove(1));
     nodes[1].restart();
     let status = printed(&nodes[1], &["-quorum"]);
@@ -202,6 +214,16 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     back_up(&mut setup, backups.path());
     completes(setup);
     until_true("bob is back", DEADLINE, || printed(&nodes[0], &["-quorum"]).contains("3 ready: it can sign"));
+
+    // Bob is removed without his approval, and is told to erase his share.
+    nodes[0].fail("resharequorum", json!([2, ["alice", "carol"]]));
+    let mut progress = terminal(&nodes[0], &["-progress"]);
+    progress.expect("waiting for approval");
+    let mut approve = terminal(&nodes[2], &["-approve"]);
+    assert!(approve.answer("Approve?", "y").contains("Leaves:    bob"));
+    progress.expect("Change of shares done");
+    until_true("bob knows", DEADLINE, || printed(&nodes[1], &["-quorum"]).contains("deleteshare vault vault"));
+    printed(&nodes[1], &["deleteshare", "vault", "vault"]);
 }
 
 #[test]

@@ -27,7 +27,10 @@ pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
         (wish(text(request, "kind")), change(request, members))
     };
     facts.push(("Agreed", members.list(request.member("agreed"))));
-    facts.push(("Rule", text(request, "rule").to_owned()));
+    // Only signatures are asked about because of the operator's own policy.
+    if matches!(text(request, "kind"), "transaction" | "message") {
+        facts.push(("Rule", text(request, "rule").to_owned()));
+    }
     let time = |key: &str| request.member(key).as_i64().unwrap_or(now);
     facts.push(("Asked", format!("{}; expires in {}", ago(now - time("asked")), duration(time("expires") - now))));
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());

@@ -3,7 +3,6 @@
 use super::view::View;
 use crate::cli::format::{count, shell_word};
 use crate::cli::node::{is_set, items, text};
-use crate::cli::passphrase::UNTIL_RESTART_SECS;
 use crate::json::Value;
 
 /// Says whether this member or the others lag, in blocks and in epochs.
@@ -21,7 +20,9 @@ pub fn who_is_behind(view: &View<'_>) -> Vec<String> {
             Some(format!("{} is {} behind this member", view.name(member), count(lag, "block")))
         })),
     }
-    if is_set(view.quorum, "behind") {
+    if is_set(view.quorum, "removed") {
+        lines.push("This member was removed: the quorum goes on without it".to_owned());
+    } else if is_set(view.quorum, "behind") {
         lines.push("This member is behind: its share is out of date, and the others must deal it a new one".to_owned());
     } else {
         let stale = view.others().filter(|member| has_stale_share(view, member));
@@ -37,40 +38,56 @@ fn has_stale_share(view: &View<'_>, member: &Value) -> bool {
 
 /// The next steps, most urgent first. `command` completes a command line for this node and wallet.
 pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<String> {
+    let step = |purpose: &str, words: &str| format!("  {purpose}: {}", command(words));
+    let wallet = shell_word(text(view.quorum, "wallet"));
+    if is_set(view.quorum, "removed") {
+        return vec![step("Erase this share", &format!("deleteshare {wallet} {wallet}"))];
+    }
     let mut steps = Vec::new();
-    let mut step = |purpose: &str, words: &str| steps.push(format!("  {purpose}: {}", command(words)));
-    let is_behind = is_set(view.quorum, "behind");
     if view.locked {
-        step("Unlock this share", &format!("-stdinwalletpassphrase walletpassphrase {UNTIL_RESTART_SECS}"));
+        steps.push(step("Unlock this share for a day", "-stdinwalletpassphrase walletpassphrase 86400"));
     }
     if view.approvals > 0 {
-        step(&format!("Answer {}", count(view.approvals, "request")), "-approve");
+        steps.push(step(&format!("Answer {}", count(view.approvals, "request")), "-approve"));
     }
-    if is_behind {
-        step("Get a new share", &format!("repairshare {}", shell_word(text(view.quorum, "wallet"))));
+    let is_changing = view.sessions.iter().any(|session| text(session, "kind") == "change");
+    if is_changing {
+        steps.push(step("Ask the other operators to run -approve, and follow the change", "-progress"));
+    } else if view.sync.is_some() {
+        steps.push(step("Follow the sync", "-progress"));
     }
-    if view.sync.is_some() {
-        step("Follow the sync", "-progress");
+    if is_set(view.quorum, "behind") {
+        steps.extend((!is_changing).then(|| step("Get a new share", &format!("repairshare {wallet}"))));
+        return steps;
     }
-    if !is_behind && view.checklist.is_some_and(|checklist| !checklist.is_done()) {
-        step("Finish the checklist", "-setup");
+    steps.extend(view.others().filter_map(|member| step_of_other(view, member)));
+    if view.checklist.is_some_and(|checklist| !checklist.is_done()) {
+        steps.push(step("Finish the checklist", "-setup"));
     }
     let is_former_member = |peer: &&Value| {
         !is_set(peer, "online")
             && items(peer.member("wallets")).is_empty()
             && view.quorum.member("epoch").as_i64() > Some(0)
     };
-    for peer in view.members.others.iter().filter(is_former_member) {
-        let id = text(peer, "peerid");
-        step(&format!("Forget {}, which is in no wallet", view.members.short(id)), &format!("removecosigner {id}"));
-    }
-    for member in view.others().filter(|_| !is_behind) {
-        let name = view.name(member);
-        if !is_set(member, "online") {
-            steps.push(format!("  Start {name}. If its disk is lost, run -setup on a new machine"));
-        } else if has_stale_share(view, member) {
-            steps.push(format!("  Have {name} run -setup, and approve its repair here: {}", command("-approve")));
-        }
+    for id in view.members.others.iter().filter(is_former_member).map(|peer| text(peer, "peerid")) {
+        let purpose = format!("Forget {}, which is in no wallet", view.members.short(id));
+        steps.push(step(&purpose, &format!("removecosigner {id}")));
     }
     steps
+}
+
+/// What another member's operator must do.
+fn step_of_other(view: &View<'_>, member: &Value) -> Option<String> {
+    let name = view.name(member);
+    if is_set(member, "suspended") {
+        None
+    } else if !is_set(member, "online") {
+        Some(format!("  Start {name}. If its disk is lost, run -setup on a new machine"))
+    } else if has_stale_share(view, member) && view.approvals > 0 {
+        // It has asked for its repair already.
+        None
+    } else {
+        (has_stale_share(view, member) || !member.member("refuses").is_null())
+            .then(|| format!("  Ask the operator of {name} to run -quorum, which names the next step there"))
+    }
 }

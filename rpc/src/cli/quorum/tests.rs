@@ -127,9 +127,13 @@ fn this_member_being_behind_is_told_from_the_others_being_behind() {
     let text = seen(true, 107, 4);
     assert!(text.contains("This member is behind: bob (0a1b 2c3d) has 7 blocks more"), "{text}");
     assert!(text.contains("its share is out of date") && text.contains("cli repairshare 'my vault'"), "{text}");
+    assert!(text.contains(" ahead ") && text.contains("this node cannot sign with the others"), "{text}");
     let text = seen(false, 99, 2);
     assert!(text.contains("bob (0a1b 2c3d) is 1 block behind this member"), "{text}");
     assert!(text.contains("bob (0a1b 2c3d) is behind: it has no share of this epoch"), "{text}");
-    assert!(text.contains("approve its repair here: cli -approve") && !text.contains("This member is"), "{text}");
+    assert!(
+        text.contains("Ask the operator of bob (0a1b 2c3d) to run -quorum") && !text.contains("This member is"),
+        "{text}"
+    );
     assert!(!seen(false, 100, 3).contains("Next:"));
 }

@@ -32,7 +32,8 @@ impl View<'_> {
         let able = members.iter().filter(|member| self.is_able(member)).count();
         let threshold = self.quorum.member("threshold").as_i64().unwrap_or(0);
         let verdict = match i64::try_from(able).is_ok_and(|able| able >= threshold) {
-            true if self.refuses().is_some() => "the others can sign, this node cannot",
+            false if is_set(self.quorum, "behind") => "this node cannot sign with the others",
+            true if self.refuses().is_some() || self.locked => "the others can sign, this node cannot",
             true => "it can sign",
             false => "too few are there to sign",
         };
@@ -62,7 +63,7 @@ impl View<'_> {
         lines.extend(
             members
                 .iter()
-                .filter(|member| !member.member("refuses").is_null())
+                .filter(|member| !member.member("refuses").is_null() && !self.is_ahead(member))
                 .map(|member| format!("{} signs nothing: {}", self.name(member), text(member, "refuses"))),
         );
         lines.extend(self.sync.clone());
@@ -71,7 +72,9 @@ impl View<'_> {
         lines.extend(self.backup_line());
         let warnings = self.quorum.member("warnings").as_arr().unwrap_or_default();
         lines.extend(warnings.iter().map(|warning| format!("Warning: {}", warning.val_str())));
-        if let Some(checklist) = self.checklist.filter(|checklist| !checklist.is_done()) {
+        if let Some(checklist) =
+            self.checklist.filter(|checklist| !checklist.is_done() && !is_set(self.quorum, "removed"))
+        {
             lines.push("Checklist:".to_owned());
             lines.extend(checklist.lines());
         }
@@ -147,13 +150,21 @@ impl View<'_> {
             (true, ..) => "suspended",
             (_, true, _) => "excluded",
             _ if self.locked && is_set(member, "self") => "locked",
+            _ if is_set(self.quorum, "behind") && is_set(member, "self") => "behind",
             _ if self.refuses().is_some() && is_set(member, "self") => "refuses",
+            (_, _, true) if self.is_ahead(member) => "ahead",
             _ if !member.member("refuses").is_null() => "refuses",
             // There or not, it counts as lost until its repair.
             _ if member.member("share").as_bool() == Some(false) => "no share",
             (_, _, true) => "online",
             _ => "offline",
         }
+    }
+
+    /// Whether another member refuses only because it has gone on to an epoch that this one lacks.
+    fn is_ahead(&self, member: &Value) -> bool {
+        let is_later = member.member("epoch").as_i64() > self.quorum.member("epoch").as_i64();
+        is_set(self.quorum, "behind") && !is_set(member, "self") && (is_later || is_set(self.quorum, "removed"))
     }
 
     fn is_able(&self, member: &Value) -> bool {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::member_wallets;
-use crate::cli::node::{Node, is_set, items, text};
+use crate::cli::node::{Node, is_set, text};
 use crate::cli::passphrase::Passphrase;
 use crate::cli::terminal::{ask, ask_secret, confirm, heading, say};
 use crate::cli::{CliError, progress};
@@ -26,21 +26,7 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
     if !is_encrypted {
         say("The share has no passphrase, so anyone who gets the file has the share.");
     }
-    let file = loop {
-        let mut file = ask_path("Folder or file on the node's machine (Enter skips this step)")?;
-        if file.as_os_str().is_empty() {
-            return Ok(());
-        }
-        if file.is_dir() || file.to_string_lossy().ends_with('/') {
-            file.push(file_name(&wallet.get("getquoruminfo")?));
-        }
-        if file.exists() && !confirm(&format!("{} exists. Overwrite it?", file.display()))? {
-            continue;
-        }
-        if wallet.submit("backupwallet", Value::arr([file.to_string_lossy().as_ref()]))?.is_some() {
-            break file;
-        }
-    };
+    let Some(file) = write(wallet)? else { return Ok(()) };
     say(&format!("Wrote {}.", file.display()));
     loop {
         if is_encrypted && passphrase.is_none() {
@@ -60,11 +46,35 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
     }
 }
 
-/// A name that differs between members and epochs, so that no backup overwrites another.
-fn file_name(quorum: &Value) -> String {
-    let wallet = text(quorum, "wallet").replace(|character: char| !character.is_alphanumeric(), "_");
-    let own = items(quorum.member("members")).iter().find(|member| is_set(member, "self"));
-    format!("{wallet}-member{}-epoch{}.bak", own.map_or("", |own| text(own, "index")), text(quorum, "epoch"))
+/// Asks for a folder until the node has written a backup there. Returns the file, or `None` if the operator skips that.
+fn write(wallet: &Node<'_>) -> Result<Option<PathBuf>, CliError> {
+    let (quorum, own) = (wallet.get("getquoruminfo")?, wallet.get("getcosignerinfo")?);
+    let prefix = format!("{}-", text(&quorum, "wallet").replace(|character: char| !character.is_alphanumeric(), "_"));
+    let own_prefix = format!("{prefix}{}-", text(&own, "fingerprint").split(' ').take(2).collect::<String>());
+    let is_anothers =
+        |name: &str| name.starts_with(&prefix) && name.ends_with(".bak") && !name.starts_with(&own_prefix);
+    loop {
+        let folder = ask_path("Folder on the node's machine (Enter skips this step)")?;
+        if folder.as_os_str().is_empty() {
+            return Ok(None);
+        }
+        // The folder may be visible only to the node.
+        let mut entries = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        if let Some(other) = entries.find(|entry| is_anothers(&entry.file_name().to_string_lossy())) {
+            say(&format!(
+                "{} is another member's backup. Together, backups can spend the coins.",
+                other.path().display()
+            ));
+            if !confirm("Use this folder anyway?")? {
+                continue;
+            }
+        }
+        let file = folder.join(format!("{own_prefix}epoch{}.bak", text(&quorum, "epoch")));
+        if wallet.submit("backupwallet", Value::arr([file.to_string_lossy().as_ref()]))?.is_some() {
+            return Ok(Some(file));
+        }
+        say(&format!("The folder {} must exist, and the node's user must be able to write to it.", folder.display()));
+    }
 }
 
 fn check(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
@@ -76,7 +86,7 @@ fn check(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Resul
 fn verify(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
     let Some(result) = check(node, file, passphrase)? else { return Ok(None) };
     if !is_set(&result, "valid") {
-        say(&format!("The backup is not valid: {}", text(&result, "reason")));
+        say(&format!("The backup could not be verified: {}", text(&result, "reason")));
         return Ok(None);
     }
     Ok(Some(result))
@@ -95,7 +105,7 @@ pub fn restore(node: &Node<'_>) -> Result<Option<String>, CliError> {
         let Some(checked) = check(node, &file, passphrase.as_ref())? else { continue };
         // An outdated backup still restores the member's identity, with which it asks for a repair.
         let Some(name) = checked.member("wallet").as_str() else {
-            say(&format!("The backup is not valid: {}", text(&checked, "reason")));
+            say(&format!("The backup could not be verified: {}", text(&checked, "reason")));
             continue;
         };
         let params = Value::obj()

@@ -54,7 +54,7 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
         let line = ask("Paste another member's setup code (Enter when all are added)")?;
         if !line.is_empty() {
             let (code, recovery) = Recovery::split(&line);
-            if add(node, code)? {
+            if add(node, code, offer)? {
                 recoveries.extend(recovery);
             }
         } else if items(&node.get("enumeratecosigners")?).is_empty() {
@@ -82,14 +82,46 @@ fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
 }
 
 /// Returns whether the member was added.
-fn add(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
+fn add(node: &Node<'_>, code: &str, offer: Offer) -> Result<bool, CliError> {
     let Some(member) = node.submit("decodesetupcode", Value::arr([code]))? else { return Ok(false) };
     say(&format!("That is {}.", with_fingerprint(&member)));
+    if !resolve_same_name(node, &member, offer)? {
+        return Ok(false);
+    }
     if !confirm("Does its operator confirm this fingerprint?")? {
         say("Not added. Ask for the code again, over another channel.");
         return Ok(false);
     }
     Ok(node.submit("addcosigner", Value::arr([code]))?.inspect(|_| say("Added.")).is_some())
+}
+
+/// Offers to rename this node if a new member has its name. Returns whether the new member's name is free.
+fn resolve_same_name(node: &Node<'_>, member: &Value, offer: Offer) -> Result<bool, CliError> {
+    let members = Members::load(node)?;
+    let name = text(member, "name").to_lowercase();
+    let has_it = |other: &Value| {
+        !name.is_empty()
+            && text(other, "name").to_lowercase() == name
+            && text(other, "peerid") != text(member, "peerid")
+    };
+    if members.others.iter().any(has_it) {
+        say("Another member already has that name. -setup asks the two to change one name; then paste the new code.");
+        return Ok(false);
+    }
+    if !has_it(&members.own) {
+        return Ok(true);
+    }
+    say("This member has the same name. One of you must change it, and send the new setup code to all others.");
+    loop {
+        let name = ask("New name for this member (Enter: the other one changes)")?;
+        if name.is_empty() {
+            return Ok(false);
+        }
+        if let Some(own) = node.submit("setupcosigner", Value::arr([name]))? {
+            show_own(node, &own, offer);
+            return Ok(true);
+        }
+    }
 }
 
 /// Names a link that is still missing among this node and its co-signers.

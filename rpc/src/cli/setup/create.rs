@@ -3,7 +3,7 @@
 use super::{codes, member_wallets};
 use crate::cli::members::Members;
 use crate::cli::node::{Node, POLL, text};
-use crate::cli::terminal::{StatusLine, ask, ask_or, choose, heading, say};
+use crate::cli::terminal::{StatusLine, ask, ask_or, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
 
@@ -16,7 +16,7 @@ pub fn create(node: &Node<'_>) -> Result<String, CliError> {
             Some(name) => name,
             None => ask_or("Wallet name", "vault")?,
         };
-        let threshold = *choose("How many members must sign?", &thresholds(members.others.len() + 1))?;
+        let threshold = ask_threshold(members.others.len() + 1)?;
         codes::wait_until_connected(node)?;
         // Another operator may have chosen to create the wallet too.
         if let Some(existing) = member_wallets(node)?.pop() {
@@ -33,17 +33,29 @@ pub fn create(node: &Node<'_>) -> Result<String, CliError> {
             say("The wallet is created on all members.");
             return Ok(name);
         }
+        say("If another operator chose to create it too, let only one of you try again first.");
         ask("Press Enter to try again")?;
+        if let Some(existing) = member_wallets(node)?.pop() {
+            return Ok(existing);
+        }
     }
 }
 
-/// The menu of thresholds for a number of members: every majority.
-fn thresholds(members: usize) -> Vec<(String, usize)> {
-    let entry = |threshold: usize| match members - threshold {
-        0 => (format!("{threshold} of {members}: one lost share without a backup loses the coins"), threshold),
-        spare => (format!("{threshold} of {members}: {spare} may be offline or lost"), threshold),
-    };
-    (members / 2 + 1..=members).map(entry).collect()
+/// Asks for a threshold, which must be a majority of the members.
+fn ask_threshold(members: usize) -> Result<usize, CliError> {
+    let majority = members / 2 + 1;
+    for threshold in majority..=members {
+        say(&match members - threshold {
+            0 => format!("  {threshold} of {members}: one lost share without a backup loses the coins"),
+            spare => format!("  {threshold} of {members}: {spare} may be offline or lost"),
+        });
+    }
+    loop {
+        match ask_or("How many members must sign?", &majority.to_string())?.parse() {
+            Ok(threshold) if (majority..=members).contains(&threshold) => return Ok(threshold),
+            _ => say(&format!("Please enter a number from {majority} to {members}.")),
+        }
+    }
 }
 
 /// Waits until this node has a wallet, and returns its name. Invitations that need approval are asked about.

@@ -1,5 +1,7 @@
 //! Choosing a signing policy from templates.
 
+use bitcoin::{Amount, Denomination};
+
 use crate::cli::node::Node;
 use crate::cli::terminal::{ask, ask_or, choose, heading, say};
 use crate::cli::{CliError, policy_file};
@@ -60,9 +62,25 @@ fn asking_about_the_rest(first: Value) -> Value {
     Value::obj().with("rules", vec![first, rule("rest", "ask")])
 }
 
+fn ask_amount(question: &str, default: &str) -> Result<Amount, CliError> {
+    loop {
+        let typed = ask_or(question, default)?;
+        match Amount::from_str_in(typed.trim_end_matches("BTC").trim_end(), Denomination::Bitcoin) {
+            Ok(amount) if amount <= Amount::MAX_MONEY => return Ok(amount),
+            _ => say(&format!(
+                "\"{typed}\" is not an amount. Enter BTC with a point and up to 8 decimals, such as 0.25."
+            )),
+        }
+    }
+}
+
 fn small_payments() -> Result<Value, CliError> {
-    let each = ask_or("Most BTC in one payment", "0.01")?;
-    let limit = Value::obj().with("amount", ask_or("Most BTC in a day", "0.1")?).with("seconds", DAY_SECS);
+    let each = ask_amount("Most BTC in one payment", "0.01")?;
+    let daily = ask_amount("Most BTC in a day, fees included", "0.1")?;
+    if daily < each {
+        say("The daily limit is the lower one, so it also caps each payment.");
+    }
+    let limit = Value::obj().with("amount", daily).with("seconds", DAY_SECS);
     Ok(rule("small", "sign").with("max_amount", each).with("limit", limit))
 }
 

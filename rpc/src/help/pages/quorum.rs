@@ -104,6 +104,7 @@ const QUORUM: &[Field] = &[
         "Whether this member's share is of an older epoch than the quorum's, or was rolled back. It then needs \
          repairshare, unless the quorum has removed it.",
     ),
+    boolean("removed", "Whether the quorum continues without this member. deleteshare then erases its share."),
     boolean(
         "backup_verified",
         "Whether verifysharebackup has accepted a backup of this member's current epoch and passphrase on this node.",

@@ -89,6 +89,8 @@ pub struct QuorumStatus {
     pub epochs: BTreeMap<String, u64>,
     /// This member's share is of an older epoch than the quorum's, or was rolled back.
     pub behind: bool,
+    /// The quorum continues without this member.
+    pub removed: bool,
     pub backup_verified: bool,
 }
 

@@ -414,6 +414,7 @@ fn cosigners_are_listed_with_null_for_what_is_unknown() {
             "schnorr",
             "devquorum",
             "behind",
+            "removed",
             "backup_verified",
             "refuses",
             "last_backup_epoch",
