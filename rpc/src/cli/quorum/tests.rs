@@ -121,7 +121,8 @@ fn this_member_being_behind_is_told_from_the_others_being_behind() {
     let members = Members { own: Value::Null, others: vec![bob] };
     let seen = |behind: bool, blocks: i64, epoch: i64| {
         let bob = Value::obj().with("peerid", "B").with("online", true).with("blocks", blocks).with("epoch", epoch);
-        let quorum = Value::obj().with("wallet", "my vault").with("epoch", 3).with("behind", behind);
+        let quorum =
+            Value::obj().with("wallet", "my vault").with("threshold", 2).with("epoch", 3).with("behind", behind);
         shown(&view(&quorum.with("members", vec![bob]), &members))
     };
     let text = seen(true, 107, 4);
