@@ -140,7 +140,7 @@ impl ChainSync {
 
     pub(crate) fn record_in_mempool(&self, wallet: &mut Wallet, transaction: &Transaction) -> Result<(), SyncError> {
         let touched = wallet.mempool_added(transaction, self.chain.now())?;
-        self.ledger.notify(wallet, &touched);
+        self.ledger.notify_mempool(wallet, &touched, Some(transaction));
         if wallet.ledger().concerns(transaction, wallet.keys()) {
             let mut cached = self.in_mempool.lock();
             cached.insert(transaction.compute_txid(), transaction.clone());
@@ -155,7 +155,7 @@ impl ChainSync {
         let Some(transaction) = cached.or(known) else { return Ok(()) };
         let reason = if reason == "conflict" { RemovalReason::Conflict } else { RemovalReason::Other };
         let touched = wallet.mempool_removed(&transaction, reason, self.chain.now())?;
-        self.ledger.notify(&wallet, &touched);
+        self.ledger.notify_mempool(&wallet, &touched, (reason == RemovalReason::Conflict).then_some(&transaction));
         Ok(())
     }
 

@@ -60,7 +60,24 @@ impl SharedLedger {
 
     /// Reports each changed transaction to the observer and to `-walletnotify`. `wallet` is the locked ledger.
     pub(crate) fn notify(&self, wallet: &Wallet, touched: &Touched) {
+        self.tell_observer(touched);
+        self.run_command(wallet, touched);
+    }
+
+    /// Reports the changes of a mempool event. As in Core, `-walletnotify` runs only for `subject`, the transaction that
+    /// has arrived or that a block conflicts with, and not for one that was replaced or evicted.
+    pub(crate) fn notify_mempool(&self, wallet: &Wallet, touched: &Touched, subject: Option<&Transaction>) {
+        self.tell_observer(touched);
+        if let Some(subject) = subject.filter(|_| !touched.is_empty()) {
+            self.run_command(wallet, &(touched & &Touched::from([subject.compute_txid()])));
+        }
+    }
+
+    fn tell_observer(&self, touched: &Touched) {
         touched.iter().for_each(|txid| self.observer.transaction_changed(&self.name, *txid));
+    }
+
+    fn run_command(&self, wallet: &Wallet, touched: &Touched) {
         if let Some(template) = self.notify_command.as_ref().filter(|_| !touched.is_empty()) {
             notify::run(template, &self.name, wallet, touched);
         }
@@ -69,11 +86,12 @@ impl SharedLedger {
     /// Reports the changes that a rescan found in a block. As in Core, `-walletnotify` also runs for the block's
     /// unchanged wallet transactions, so that an operator can replay missed notifications.
     pub(crate) fn notify_rescanned(&self, wallet: &Wallet, block: &Block, mut touched: Touched) {
+        self.tell_observer(&touched);
         if self.notify_command.is_some() {
             let txids = block.txdata.iter().map(Transaction::compute_txid);
             touched.extend(txids.filter(|txid| wallet.ledger().get(txid).is_some()));
         }
-        self.notify(wallet, &touched);
+        self.run_command(wallet, &touched);
     }
 
     /// Syncs the database to disk if due. Labels of new addresses are written without a sync of their own.
