@@ -100,7 +100,7 @@ impl ChainSync {
         match wallet.tip() {
             Some(tip) if tip.hash == block.header.prev_blockhash => {
                 let touched = wallet.block_connected(block, height, now)?;
-                self.ledger.notify(&wallet, &touched);
+                self.ledger.notify_block(&wallet, &touched);
                 drop(wallet);
                 self.forget_mined(block);
                 Ok(())
@@ -259,7 +259,7 @@ impl ChainSync {
             match block {
                 Some(block) => {
                     let touched = wallet.block_connected(&block, next, self.chain.now())?;
-                    self.ledger.notify(&wallet, &touched);
+                    self.ledger.notify_block(&wallet, &touched);
                 }
                 None => wallet.set_tip(Some(BlockId { height: next, hash })),
             }

@@ -7,7 +7,7 @@ mod notify;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bitcoin::{Block, OutPoint, Transaction};
+use bitcoin::{Block, OutPoint, Transaction, Txid};
 use keyless_cosigner::env::Observer;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::WalletDb;
@@ -71,6 +71,13 @@ impl SharedLedger {
         if let Some(subject) = subject.filter(|_| !touched.is_empty()) {
             self.run_command(wallet, &(touched & &Touched::from([subject.compute_txid()])));
         }
+    }
+
+    /// Reports the changes of a connected block. `-walletnotify` runs only for the transactions that it confirms.
+    pub(crate) fn notify_block(&self, wallet: &Wallet, touched: &Touched) {
+        self.tell_observer(touched);
+        let is_confirmed = |txid: &&Txid| wallet.ledger().get(txid).is_some_and(|record| record.is_confirmed());
+        self.run_command(wallet, &touched.iter().filter(is_confirmed).copied().collect());
     }
 
     fn tell_observer(&self, touched: &Touched) {
