@@ -10,3 +10,4 @@ pub mod reshare;
 pub mod rollback;
 pub mod signing;
 pub mod status;
+pub mod suspension;

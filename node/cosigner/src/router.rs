@@ -15,7 +15,7 @@ use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
-use crate::protocol::{address_lease, idempotency, keygen, reshare, rollback};
+use crate::protocol::{address_lease, idempotency, keygen, reshare, rollback, suspension};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot};
 use crate::timeouts::MAINTENANCE_INTERVAL;
@@ -194,7 +194,7 @@ impl Router {
             Message::ReleaseKey(request) => idempotency::on_release(&self.cx, from, header, &request),
             Message::GossipedPayments(payments) => payments::on_payments(&self.cx, from, &header, payments),
             Message::Suspensions { entries, members } => {
-                gossip::on_suspensions(&self.cx, from, &header, entries, &members);
+                suspension::on_suspensions(&self.cx, from, &header, entries, &members);
             }
             Message::Withdrawn(request) => {
                 self.cx

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::protocol::reshare::change;
+use keyless_cosigner::protocol::suspension;
 use keyless_cosigner::share::changes::{Completed, Goal};
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, QuorumError};
@@ -97,7 +97,7 @@ impl Membership {
         let is_known = |member: &MemberId| keys.share_state.index_of(member).is_some() || is_suspended(member);
         let member = parse_member(peerid).filter(is_known);
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        gossip::suspend(keys.quorum.core(), &keys.share_state, member, reason).map_err(DatabaseError::from)?;
+        suspension::suspend(keys.quorum.core(), &keys.share_state, member, reason).map_err(DatabaseError::from)?;
         let suspended = reason.is_some();
         tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
         Ok(())

@@ -1,9 +1,9 @@
-//! State gossip between the members of a wallet: unconfirmed payments, address labels, and operator suspensions. A
-//! member that was offline is updated when it reconnects.
+//! State gossip between the members of a wallet: unconfirmed payments and address labels. A member that was offline is
+//! updated when it reconnects.
 //!
 //! Each update is sent once, without retransmission; a member that misses it gets it on the next connection. No update
-//! has to be trusted: a transaction is validated by the receiver's own mempool, a label refers to an address that the
-//! receiver derives itself, and a suspension is only shown to operators and binds no other member.
+//! has to be trusted: a transaction is validated by the receiver's own mempool, and a label refers to an address that
+//! the receiver derives itself.
 
 pub mod payments;
 
@@ -13,20 +13,17 @@ use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{OutPoint, Transaction};
 use parking_lot::MutexGuard;
 use tss_wallet::MemberId;
-use tss_wallet::audit::{self, Entry};
-use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::wallet::keychain::KeyId;
 
 use crate::context::Context;
 use crate::context::config::Layout;
-use crate::error::state::StateError;
 use crate::protocol::signing::authorize;
-use crate::protocol::{address_lease, reshare, rollback};
+use crate::protocol::{address_lease, rollback, suspension};
 use crate::schema::rows;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
 use crate::validate::request::LEASE_WINDOW;
-use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::refusal::Refusal;
 use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
 
 /// The maximum number of labels in one message.
@@ -84,58 +81,6 @@ pub fn label(cx: &Context, share_state: &EpochState, label: AddressLabel) {
     }
 }
 
-/// Suspends a member for the given reason, or resumes it if the reason is `None`. The change is stored and in the audit
-/// log before the other members are notified and before this returns.
-pub fn suspend(
-    cx: &Context,
-    share_state: &EpochState,
-    member: MemberId,
-    reason: Option<&str>,
-) -> Result<(), StateError> {
-    share_state.suspend(member, reason)?;
-    if reason.is_some() {
-        reshare::abort_ceremonies_with(cx, share_state.wallet(), &member);
-    }
-    cx.limits.reset_aborted_reshares(share_state.wallet());
-    share_state.enforcer().log(&Entry {
-        time: cx.chain().now(),
-        kind: audit::Kind::Suspension,
-        request: None,
-        session: None,
-        member: Some(member),
-        txid: None,
-        outcome: if reason.is_some() { "suspend" } else { "resume" }.to_owned(),
-        detail: reason.unwrap_or_default().to_owned(),
-    })?;
-    share_state.enforcer().sync()?;
-    rollback::announce(cx, share_state);
-    for other in share_state.others().filter(|other| cx.peers.is_online(other)) {
-        send_suspensions(cx, share_state, other);
-    }
-    Ok(())
-}
-
-fn send_suspensions(cx: &Context, share_state: &EpochState, member: MemberId) {
-    let entries = share_state.enforcer().head().entries;
-    let message = Message::Suspensions { entries, members: share_state.suspended().into_iter().collect() };
-    cx.peers.send(&cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
-}
-
-/// Handles another member's list of the members that its operator has suspended.
-pub fn on_suspensions(cx: &Context, from: MemberId, header: &SessionHeader, entries: u64, members: &[MemberId]) {
-    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
-    if members.len() > MAX_MEMBERS {
-        tracing::warn!(%from, "suspensions dropped");
-        return;
-    }
-    for (member, suspended) in
-        share_state.suspensions().told_suspended(&share_state.public().roster, from, entries, members)
-    {
-        let (wallet, by, member) = (share_state.name(), peer_name(&from), peer_name(&member));
-        tracing::warn!(wallet, by, member, suspended, "suspension by another operator; it binds nobody here");
-    }
-}
-
 /// After this node opens a wallet, asks the other members for missed updates and for their address high-water marks.
 pub fn ask(cx: &Arc<Context>, share_state: &EpochState) {
     for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
@@ -168,7 +113,7 @@ pub fn catch_up(cx: &Context, member: MemberId) {
 
 fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
     rollback::return_replaced(cx, share_state, member);
-    send_suspensions(cx, share_state, member);
+    suspension::send_suspensions(cx, share_state, member);
     if let Some(ban) =
         rows::or_warn(share_state.db(), share_state.store().bans()).and_then(|bans| bans.get(&member).cloned())
     {
