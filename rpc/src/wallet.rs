@@ -11,6 +11,7 @@
 //! | `addresses`, `describe`, `groupings` | addresses, labels, getaddressinfo, keypoolrefill |
 //! | `coins`, `received` | balances, unspent, locks, what was received |
 //! | `history`, `entries` | transactions as lists, one, or since a block |
+//! | `lookup`, `shared` | transactions and blocks from other members; receive requests, the origin of labels |
 //! | `rescan` | rescanblockchain, abortrescan |
 //! | `policy`, `oversight` | the signing policy; approvals, audit log, accusations |
 //! | [`audit`] | the audit log as it is exported, and the check of such a file |
@@ -44,6 +45,7 @@ mod importing;
 mod ledger;
 mod lifecycle;
 mod locking;
+mod lookup;
 mod manage;
 mod options;
 mod oversight;
@@ -57,6 +59,7 @@ mod quorum;
 mod received;
 mod rescan;
 mod select;
+mod shared;
 mod signing;
 mod solving;
 mod spending;

@@ -6,6 +6,7 @@
 
 mod lock;
 mod options;
+mod range;
 mod recovery;
 mod schema;
 mod shares;

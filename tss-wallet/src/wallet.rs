@@ -26,12 +26,15 @@
 //! | [`imports`] | imported descriptors |
 //! | [`engine`] | the interface to Core's descriptor and PSBT code |
 //! | [`adopt`] | history and labels taken over from another wallet program |
+//! | [`requests`] | receive requests |
+//! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and its rescans |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
 pub mod addresses;
 pub mod adopt;
 pub mod balance;
 pub mod coins;
+pub mod coverage;
 pub mod descriptors;
 pub mod engine;
 pub mod export;
@@ -46,20 +49,23 @@ pub mod labels;
 pub mod ledger;
 pub mod locks;
 pub mod message;
+pub mod outbox;
 pub mod pool;
 pub mod psbt;
 pub mod record;
+pub mod requests;
+pub mod sharing;
 pub mod signing;
 pub mod solving;
 pub mod spend;
 pub mod storage;
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bdk_chain::BlockId;
-use bitcoin::{BlockHash, Network, OutPoint, Txid};
+use bitcoin::{BlockHash, Network, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
@@ -68,8 +74,11 @@ use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
 use self::ledger::Ledger;
 use self::locks::Locks;
+use self::outbox::{Change, Origin};
 use self::pool::Pool;
 use self::record::{TxRecord, TxState};
+use self::requests::ReceiveRequest;
+use self::sharing::Sharing;
 use self::storage::{Durability, Storage, StorageError, Table, Write};
 
 /// The birth time of a wallet that has no keys yet.
@@ -166,7 +175,10 @@ pub struct Wallet {
     ledger: Ledger,
     pool: Pool,
     book: AddressBook,
+    requests: BTreeMap<ScriptBuf, ReceiveRequest>,
     locks: Locks,
+    /// `None` for a wallet of one node.
+    sharing: Option<Sharing>,
     storage: Box<dyn Storage>,
     /// What a restart begins from: committed only when the chainstate has flushed.
     best_block: Option<BlockId>,
@@ -226,7 +238,9 @@ impl Wallet {
             ledger,
             pool: Pool::default(),
             book: AddressBook::default(),
+            requests: BTreeMap::new(),
             locks: Locks::default(),
+            sharing: None,
             storage,
             best_block: tip,
             scanning: None,
@@ -277,7 +291,9 @@ impl Wallet {
             ledger: Ledger::default(),
             pool: Pool::load(&storage.rows(Table::Pool)?)?,
             book: AddressBook::load(storage.rows(Table::Label)?)?,
+            requests: requests::load(&rows)?,
             locks: Locks::load(&storage.rows(Table::Lock)?)?,
+            sharing: None,
             storage,
             best_block,
             scanning: None,
@@ -369,6 +385,7 @@ impl Wallet {
         let before = std::mem::replace(&mut self.meta.avoid_reuse, value);
         self.ledger.changed();
         let mut writes = vec![self.meta_row()?];
+        writes.extend(self.share(Origin::User, Change::AvoidReuse)?);
         if value && !before {
             let txids: Vec<_> = self.ledger.ordered().map(|record| record.txid).collect();
             for txid in txids {
@@ -428,12 +445,14 @@ impl Wallet {
     /// Locks a coin against automatic selection; a persistent lock survives a restart.
     pub fn lock_coin(&mut self, outpoint: OutPoint, persistent: bool) -> Result<(), StorageError> {
         self.locks.lock(outpoint, persistent);
-        self.store_changes(vec![self.locks.row(outpoint)?], Durability::Promise)
+        let writes = self.lock_rows(outpoint)?;
+        self.store_changes(writes, Durability::Promise)
     }
 
     pub fn unlock_coin(&mut self, outpoint: OutPoint) -> Result<(), StorageError> {
         self.locks.unlock(outpoint);
-        self.store_changes(vec![self.locks.row(outpoint)?], Durability::Promise)
+        let writes = self.lock_rows(outpoint)?;
+        self.store_changes(writes, Durability::Promise)
     }
 
     pub fn unlock_all_coins(&mut self) -> Result<(), StorageError> {
@@ -441,9 +460,22 @@ impl Wallet {
         let mut writes = Vec::with_capacity(locked.len());
         for outpoint in locked {
             self.locks.unlock(outpoint);
-            writes.push(self.locks.row(outpoint)?);
+            writes.extend(self.lock_rows(outpoint)?);
         }
         self.store_changes(writes, Durability::Promise)
+    }
+
+    /// The rows that store and share the lock on a coin.
+    fn lock_rows(&mut self, outpoint: OutPoint) -> Result<Vec<Write>, StorageError> {
+        Ok([self.locks.row(outpoint)?]
+            .into_iter()
+            .chain(self.share(Origin::User, Change::CoinLock(outpoint))?)
+            .collect())
+    }
+
+    /// The rows that store and share a label.
+    fn label_rows(&mut self, script: &bitcoin::Script, origin: Origin) -> Result<Vec<Write>, StorageError> {
+        Ok([self.book.row(script)?].into_iter().chain(self.share(origin, Change::Label(script.to_owned()))?).collect())
     }
 
     /// Claims coins for a request, all or none, before anything is signed for it.
@@ -535,16 +567,21 @@ impl Wallet {
     fn store_changes(&mut self, mut writes: Vec<Write>, durability: Durability) -> Result<(), StorageError> {
         for txid in self.ledger.take_dirty() {
             writes.push(self.tx_row(txid)?);
+            writes.extend(self.share(Origin::Observed, Change::Transaction(txid))?);
         }
         writes.extend(self.keys.take_rows());
         writes.extend(self.keys.take_lookahead_rows());
+        // The node that made a change has it on its disk.
+        let durability = if self.is_applying() { Durability::Soon } else { durability };
         // What the disk did not take goes first: a later row of the same key stands. Some of it may be a promise.
         let durability = if self.unwritten.is_empty() { durability } else { Durability::Promise };
         writes.splice(0..0, std::mem::take(&mut self.unwritten));
         if writes.is_empty() {
             return Ok(());
         }
-        self.storage.write(&writes, durability).inspect_err(|_| self.unwritten = writes)
+        self.storage.write(&writes, durability).inspect_err(|_| self.unwritten = writes)?;
+        self.report_change();
+        Ok(())
     }
 }
 

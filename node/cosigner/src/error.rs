@@ -1,6 +1,7 @@
 //! User-facing errors of quorum operations. They always say which members are responsible, and why.
 
 mod ceremony;
+pub mod facts;
 mod missing;
 pub mod state;
 

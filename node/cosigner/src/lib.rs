@@ -12,10 +12,10 @@
 //! | [`schema`] | every stored key and row |
 //! | [`env`](mod@env) | the seams: clock, spawner, chain, store, entropy, observer |
 //! | [`session`] | the session table, channels, retransmission, admission control |
-//! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations |
+//! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations, facts |
 //! | [`context`] | what a protocol is given: the seams, the sessions and the shares |
 //! | [`validate`] | the checks of a transaction, and the facts for a policy decision |
-//! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, gossip |
+//! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, replication, gossip |
 //! | `router` | the event loop: dispatch and the maintenance tick |
 //! | `cosigner` | the public handle, [`Cosigner`] |
 //! | [`embedded`] | the in-process quorum of `-devquorum` |

@@ -13,16 +13,17 @@ use tss_wallet::{MemberId, SessionId};
 use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
-use crate::protocol::gossip::{self, payments};
+use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
-use crate::protocol::{address_lease, idempotency, keygen, reshare, rollback, suspension};
+use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot};
 use crate::timeouts::MAINTENANCE_INTERVAL;
 use crate::wire::refusal::Refusal;
+use crate::wire::replication::Request;
 use crate::wire::{self, Frame, Message, SessionHeader};
 
-/// Members also compare epochs and address high-water marks once in this many maintenance ticks.
+/// Members also compare epochs, facts and address high-water marks once in this many maintenance ticks.
 const COMPARE_EVERY: u32 = 10;
 
 pub(crate) struct Router {
@@ -44,7 +45,9 @@ impl Router {
         let cx = &self.cx;
         let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.is_stopping()) else { return };
         reshare::change::resume_all(cx);
-        if self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY) {
+        let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
+        replication::maintain(cx, compares);
+        if compares {
             let members: BTreeSet<MemberId> =
                 cx.shares.all().iter().flat_map(|share_state| share_state.others().collect::<Vec<_>>()).collect();
             for member in members.into_iter().filter(|member| cx.peers.is_online(member)) {
@@ -98,6 +101,7 @@ impl Router {
                 // A member that reconnects may have lost the state that it was sent.
                 self.cx.shares.all().iter().for_each(|share_state| share_state.nonces().forget(&member));
                 idempotency::on_disconnect(&self.cx, &member);
+                replication::on_disconnect(&self.cx, member);
             }
             Event::Frame { from, bytes } => {
                 let Some(member) = self.member_of(&from) else { return };
@@ -178,8 +182,9 @@ impl Router {
             }
             Message::AskNonces { count, stock } => one_round::on_ask_nonces(&self.cx, from, &header, count, stock),
             Message::Sent(transactions) => gossip::on_sent(&self.cx, from, &header, &transactions),
+            Message::Replicate(request) => replication::on_request(&self.cx, from, &header, request),
             Message::AskGossip => gossip::on_ask(&self.cx, from, &header).await,
-            Message::Labels { fill, labels } => gossip::on_labels(&self.cx, from, &header, fill, &labels),
+            Message::Labels { fill, labels } => without_facts::on_labels(&self.cx, from, &header, fill, &labels),
             Message::Reshare(proposal) => reshare::on_proposal(&self.cx, from, header, &proposal).await,
             Message::AskRepair { name, lost } => reshare::on_ask_repair(&self.cx, from, header, (&name, lost)).await,
             Message::AskConsent { name, lost } => reshare::on_ask_consent(&self.cx, from, &header, (&name, lost)),
@@ -218,7 +223,13 @@ impl Router {
 /// Whether a message is gossip that accompanies every payment and gets no reply. Such messages do not count toward the
 /// request rate limit.
 fn is_gossip(message: &Message) -> bool {
-    matches!(message, Message::Counter(_) | Message::Sent(_) | Message::ReleaseKey(_))
+    matches!(
+        message,
+        Message::Counter(_)
+            | Message::Sent(_)
+            | Message::ReleaseKey(_)
+            | Message::Replicate(Request::Push(_) | Request::Announce { .. })
+    )
 }
 
 pub(crate) async fn run(router: Weak<Router>, mut events: Events) {

@@ -8,6 +8,8 @@ pub mod deferred;
 pub mod directory;
 pub mod enforcer;
 pub mod epoch;
+pub mod exchange;
+pub mod facts;
 pub mod failures;
 pub mod gossiped;
 pub mod joins;

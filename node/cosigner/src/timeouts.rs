@@ -134,6 +134,18 @@ pub const KEY_LEASE_REPLY: Timeout = Timeout::new(1_500, 2);
 /// Poll interval for a key that another coordinator holds on too few members to pay.
 pub const KEY_LEASE_POLL: Duration = Duration::from_millis(500);
 
+// Replication
+
+/// The pause between two messages with new facts, in which further ones are collected.
+pub const FACT_PUSH_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause between two pulls from one member.
+pub const FACT_PULL_INTERVAL: Duration = Duration::from_millis(50);
+pub const FACT_REPLY: Timeout = Timeout::new(3_000, 2);
+/// How long a pull waits for the page that a pull from another member is fetching.
+pub const FACT_TURN: Duration = Duration::from_secs(1);
+/// How long a client waits while the other members are asked for a transaction.
+pub const FACT_LOOKUP: Timeout = Timeout::new(2_000, 8);
+
 // Address leases
 
 pub const ADDRESS_LEASE_REPLY: Timeout = Timeout::new(2_500, 2);

@@ -10,10 +10,12 @@ pub mod consent;
 pub mod contributions;
 pub mod counter;
 pub mod extension;
+pub mod facts;
 pub mod idempotency;
 pub mod imports;
 pub mod protocol13;
 pub mod refusal;
+pub mod replication;
 pub mod script_input;
 pub mod version;
 
@@ -395,6 +397,9 @@ pub enum Message {
         lost: Option<MemberId>,
     },
     Consent(Consent),
+    /// Opens a session, with `Feature::Facts`.
+    Replicate(replication::Request),
+    Replicated(replication::Reply),
 }
 
 impl Message {
@@ -424,6 +429,7 @@ impl Message {
                 | Self::GossipedPayments(_)
                 | Self::Withdrawn(_)
                 | Self::AskConsent { .. }
+                | Self::Replicate(_)
         )
     }
 }

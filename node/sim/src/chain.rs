@@ -76,6 +76,8 @@ pub struct FakeChain {
     takes_signed: AtomicBool,
     /// Height of the lowest stored block; 0 if nothing is pruned.
     lowest: AtomicU32,
+    /// No block can be read, although none is pruned.
+    has_lost_blocks: AtomicBool,
     /// Block reads and mempool acceptance tests.
     blocks: Gate,
     lookups: Gate,
@@ -110,6 +112,7 @@ impl FakeChain {
             downloading: AtomicBool::new(false),
             takes_signed: AtomicBool::new(false),
             lowest: AtomicU32::new(0),
+            has_lost_blocks: AtomicBool::new(false),
             blocks: Gate::default(),
             lookups: Gate::default(),
             slowness: Mutex::default(),
@@ -238,6 +241,11 @@ impl FakeChain {
     /// Prunes all blocks below height `lowest`.
     pub fn prune(&self, lowest: u32) {
         self.lowest.store(lowest, Ordering::Relaxed);
+    }
+
+    /// Makes every block unreadable, as if the block files were damaged.
+    pub fn lose_blocks(&self) {
+        self.has_lost_blocks.store(true, Ordering::Relaxed);
     }
 
     /// Evicts a transaction from the mempool, as if it had expired after two weeks.
@@ -403,7 +411,8 @@ impl Chain for FakeChain {
 impl ChainView for FakeChain {
     fn read_block(&self, hash: &BlockHash) -> Option<Block> {
         self.blocks.pass();
-        let lowest = self.lowest.load(Ordering::Relaxed);
+        let lowest =
+            if self.has_lost_blocks.load(Ordering::Relaxed) { u32::MAX } else { self.lowest.load(Ordering::Relaxed) };
         find(&self.state(), hash).filter(|(height, _)| *height >= lowest).map(|(_, block)| block)
     }
 

@@ -18,7 +18,6 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
-use crate::gossip::Gossip;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::quorum::QuorumAccess;
@@ -55,7 +54,6 @@ pub enum PoolError {
 pub(crate) struct AddressPool {
     ledger: Arc<SharedLedger>,
     quorum: Arc<QuorumAccess>,
-    gossip: Arc<Gossip>,
     chain: Arc<dyn ChainView>,
     options: Arc<WalletOptions>,
     env: Environment,
@@ -68,7 +66,6 @@ impl AddressPool {
     pub(crate) fn new(
         ledger: Arc<SharedLedger>,
         quorum: Arc<QuorumAccess>,
-        gossip: Arc<Gossip>,
         chain: Arc<dyn ChainView>,
         options: Arc<WalletOptions>,
         env: Environment,
@@ -76,7 +73,6 @@ impl AddressPool {
         Self {
             ledger,
             quorum,
-            gossip,
             chain,
             options,
             env,
@@ -206,9 +202,7 @@ impl AddressPool {
         if !self.ledger.lock().is_generated_active(chain) {
             return self.take_imported(kind, false, Some(label));
         }
-        let reserved = self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await?;
-        self.gossip.share_label(&reserved.key.script, label);
-        Ok(reserved.address)
+        self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await.map(|reserved| reserved.address)
     }
 
     /// Hands out a change address.

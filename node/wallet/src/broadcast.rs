@@ -66,6 +66,21 @@ impl Broadcaster {
         }
     }
 
+    /// `-walletbroadcast`.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.options.broadcast
+    }
+
+    /// Has a recorded transaction submitted at the next block.
+    pub(crate) fn defer(&self, txid: Txid) {
+        self.deferred.lock().insert(txid);
+    }
+
+    /// Whether [`Self::resubmit_after_load`] has anything to submit.
+    pub(crate) fn has_unsubmitted(&self) -> bool {
+        self.options.broadcast && self.ledger.lock().ledger().ordered().any(awaits_submission)
+    }
+
     /// Returns when the next payment reaches the mempool.
     pub(crate) async fn next_submission(&self) {
         self.sent.notified().await;
@@ -180,6 +195,7 @@ impl Broadcaster {
                 wallet.tip().and_then(|tip| self.chain.block_facts(&tip.hash)).map_or(0, |facts| u64::from(facts.time));
             let open = wallet.ledger().ordered().filter(|record| {
                 let unconfirmed = (record.in_mempool() && !record.tx.is_coinbase()) || awaits_submission(record);
+                let unconfirmed = unconfirmed && !wallet.is_withdrawn(&record.txid);
                 unconfirmed && record.time_received.saturating_add(REBROADCAST_MIN_AGE_S) <= best_time
             });
             open.map(|record| record.tx.as_ref().clone()).collect()

@@ -6,6 +6,7 @@
 //!
 //! Owns the cache of the wallet's mempool transactions.
 
+pub(crate) mod coverage;
 mod filter;
 mod progress;
 pub(crate) mod rescan;
@@ -241,12 +242,18 @@ impl ChainSync {
         let mut connected = 0_u32;
         let first = self.ledger.lock().tip().map_or(0, |tip| tip.height);
         let last = self.chain.tip().height;
+        // The other members supply a shared wallet's transactions in pruned blocks, with Merkle proofs.
+        let is_shared = self.ledger.lock().is_shared();
+        let replicated_below = is_shared.then(|| self.chain.prune_height()).flatten().unwrap_or(0);
+        let mut skipped = 0_u32;
         loop {
             let next = self.ledger.lock().tip().map_or(0, |tip| tip.height.saturating_add(1));
             let Some(hash) = self.chain.active_hash(next) else { break };
             let facts = self.chain.block_facts(&hash).ok_or(SyncError::MissingBlock(hash))?;
-            let is_too_old = self.ledger.lock().is_born_after(facts.time);
-            let must_read = !is_too_old && selector.must_read(next, &hash);
+            let is_too_old = self.ledger.lock().is_born_after_block(next, facts.time);
+            let is_replicated = next < replicated_below;
+            skipped += u32::from(is_replicated && !is_too_old);
+            let must_read = !is_too_old && !is_replicated && selector.must_read(next, &hash);
             let block =
                 must_read.then(|| self.chain.read_block(&hash).ok_or(SyncError::MissingBlock(hash))).transpose();
             self.stalled.store(block.is_err(), Ordering::Release);
@@ -266,6 +273,13 @@ impl ChainSync {
             connected += 1;
             drop(wallet);
             progress.log(self.ledger.name(), next, first, last);
+        }
+        if skipped > 0 {
+            tracing::warn!(
+                wallet = self.ledger.name(),
+                "{skipped} blocks that the wallet has not seen are pruned. Its balance is complete once it has caught up with \
+                 another member of this release"
+            );
         }
         if connected > 0 || disconnected > 0 {
             let ms = progress.elapsed_ms();

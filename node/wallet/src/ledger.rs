@@ -108,10 +108,11 @@ impl SharedLedger {
         }
     }
 
-    /// The transaction that spends a coin and may still confirm.
+    /// The transaction that spends a coin and may still confirm, unless a member has abandoned it.
     pub(crate) fn spender(&self, coin: &OutPoint) -> Option<Transaction> {
         let wallet = self.lock();
-        let spender = wallet.ledger().spenders(*coin).find(|record| record.is_live())?;
+        let spender =
+            wallet.ledger().spenders(*coin).find(|record| record.is_live() && !wallet.is_withdrawn(&record.txid))?;
         Some(spender.tx.as_ref().clone())
     }
 }

@@ -20,11 +20,12 @@
 //! | `options` | the settings that all wallets share |
 //! | `ledger` | a loaded wallet's ledger, its lock and `-walletnotify` |
 //! | `quorum` | a loaded wallet's share and quorum |
-//! | `gossip` | transactions and labels exchanged with the other members |
+//! | `gossip` | transactions for the other members' mempools |
 //! | `chain_sync` | chain events, catching up and rescans |
 //! | `imports` | imports of descriptors and proven transactions |
 //! | `address_pool` | address leases and the addresses handed out |
 //! | `broadcast` | recording, submission and rebroadcast of signed transactions |
+//! | `replication` | the ledger's changes as replicated facts, and the other members' facts in the ledger |
 //! | `signer` | signing requests for transactions, PSBTs and messages |
 //! | `fees` | fee rate selection |
 //! | `payments` | funding, sends, idempotent and background payments, fee bumps |
@@ -62,6 +63,7 @@ mod passphrase_file;
 mod payments;
 mod policy;
 mod quorum;
+mod replication;
 mod rpc;
 mod signer;
 mod status;

@@ -12,6 +12,7 @@ use crate::address_pool::AddressPool;
 use crate::backup::Backup;
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::ChainSync;
+use crate::chain_sync::coverage::ScanCoverage;
 use crate::chain_sync::rescan::Rescanner;
 use crate::chain_view::ChainView;
 use crate::disk::container::{ContainerError, Location};
@@ -25,6 +26,7 @@ use crate::passphrase::Passphrase;
 use crate::payments::{PaymentDependencies, Payments};
 use crate::policy::PolicyControl;
 use crate::quorum::{Keys, Quorum, QuorumAccess};
+use crate::replication::{ReplicationDependencies, Replicator};
 use crate::signer::Signer;
 
 /// How long an unload waits for an address pool refill to finish.
@@ -50,6 +52,8 @@ pub struct LoadedWallet {
     pub(crate) signer: Arc<Signer>,
 
     pub(crate) rescanner: Arc<Rescanner>,
+    pub(crate) coverage: Arc<ScanCoverage>,
+    pub(crate) replicator: Arc<Replicator>,
     pub(crate) importer: Arc<Importer>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) passphrase: Arc<Passphrase>,
@@ -66,14 +70,8 @@ impl LoadedWallet {
         let quorum = Arc::new(QuorumAccess::new(ledger.clone(), keys));
         let gossip = Arc::new(Gossip::new(ledger.clone(), quorum.clone()));
         let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));
-        let pool = Arc::new(AddressPool::new(
-            ledger.clone(),
-            quorum.clone(),
-            gossip.clone(),
-            chain.clone(),
-            options.clone(),
-            env.clone(),
-        ));
+        let pool =
+            Arc::new(AddressPool::new(ledger.clone(), quorum.clone(), chain.clone(), options.clone(), env.clone()));
         let broadcaster =
             Arc::new(Broadcaster::new(ledger.clone(), sync.clone(), gossip.clone(), chain.clone(), options.clone()));
         let signer = Arc::new(Signer::new(ledger.clone(), quorum.clone(), chain.clone()));
@@ -90,8 +88,22 @@ impl LoadedWallet {
         });
         let rescanner = Arc::new(Rescanner::new(ledger.clone(), chain.clone(), sync.clone()));
         let importer = Importer::new(ledger.clone(), quorum.clone(), rescanner.clone(), chain.clone(), env.clone());
+        let coverage =
+            Arc::new(ScanCoverage::new(ledger.clone(), quorum.clone(), sync.clone(), rescanner.clone(), env.clone()));
+        let replicator = Replicator::new(ReplicationDependencies {
+            ledger: ledger.clone(),
+            quorum: quorum.clone(),
+            sync: sync.clone(),
+            coverage: coverage.clone(),
+            pool: pool.clone(),
+            broadcaster: broadcaster.clone(),
+            chain: chain.clone(),
+            env: env.clone(),
+        });
         Self {
             rescanner,
+            coverage,
+            replicator: Arc::new(replicator),
             importer: Arc::new(importer),
             payments: Arc::new(payments),
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
@@ -125,7 +137,10 @@ impl LoadedWallet {
     /// Applies one chain event. Errors are logged: the wallet catches up at the next block.
     pub(crate) fn apply(&self, event: &Queued) {
         let result = match event {
-            Queued::Event(FeedEvent::TipChanged { .. }) => self.broadcaster.submit_deferred(true),
+            Queued::Event(FeedEvent::TipChanged { .. }) => {
+                self.replicator.maintain();
+                self.broadcaster.submit_deferred(true)
+            }
             event => self.sync.apply(event),
         };
         if let Err(error) = result {
@@ -136,6 +151,7 @@ impl LoadedWallet {
     /// Does the periodic work, while no chain event is pending.
     pub(crate) fn maintain(&self) {
         self.ledger.sync_disk();
+        self.replicator.maintain();
         self.broadcaster.rebroadcast_if_due();
     }
 
@@ -145,6 +161,7 @@ impl LoadedWallet {
         self.passphrase.lock();
         self.payments.drain(timeout).await;
         self.pool.await_refill(REFILL_TIMEOUT).await;
+        self.replicator.close().await;
         if let Err(error) = self.wallet().settle() {
             tracing::warn!(wallet = self.name(), %error, "addresses set aside will not be given out");
         }

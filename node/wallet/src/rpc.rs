@@ -8,6 +8,7 @@ mod errors;
 mod guarded;
 mod handle;
 mod scripts;
+mod shared;
 pub(crate) mod views;
 mod wallets;
 

@@ -10,6 +10,7 @@ mod oversight;
 mod policy;
 mod quorum;
 mod regtest;
+mod shared;
 mod signing;
 mod spending;
 
@@ -19,6 +20,7 @@ use super::*;
 pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Wallets", manage::PAGES),
     ("Addresses and labels", addresses::PAGES),
+    ("Receive requests and label origins", shared::PAGES),
     ("Balances and coins", coins::PAGES),
     ("Transaction history", history::PAGES),
     ("Payments", spending::PAGES),
@@ -61,6 +63,7 @@ const PAYMENTS: Field = list(
         string("address", "The recipient, if the script has an address.").optional(),
         hex("scriptPubKey", "The output script."),
         amount("amount", "The amount in BTC."),
+        object("label", "In listpendingapprovals: the recipient's label, and who set it.", shared::LABEL).optional(),
     ])],
 );
 const PROVEN_CHANGE: Field = amount("change", "The total in BTC that provably returns to the wallet.");

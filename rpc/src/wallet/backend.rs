@@ -10,6 +10,7 @@ mod guard;
 mod members;
 mod records;
 mod scripts;
+mod shared;
 mod spend;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ pub use records::{
     Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
+pub use shared::{LabelOrigin, ReceiveRequest, SharedWallet};
 pub use spend::{
     BumpRequest, Bumped, ChangeChoice, ChosenInput, DEFAULT_MAX_DEPTH, DEFAULT_TX_VERSION, EstimateMode, FeeChoice,
     FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, SendNote,
@@ -458,6 +460,10 @@ pub trait WalletHandle: Guarded {
         sighash: SighashType,
     ) -> Result<SignedTransaction>;
     async fn process_psbt(&self, psbt: Psbt, options: PsbtOptions) -> Result<ProcessedPsbt>;
+    /// `None` for a wallet that keeps no shared records.
+    fn shared(&self) -> Option<&dyn SharedWallet> {
+        None
+    }
     /// `None` for a wallet without a script engine.
     fn scripts(&self) -> Option<&dyn ScriptWallet> {
         None

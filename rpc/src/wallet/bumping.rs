@@ -54,6 +54,7 @@ async fn bump(ctx: Ctx, args: Args, want_psbt: bool) -> RpcResult {
     let version = params::optional(options, "psbt_version", args::int_of::<u32>)?.map(i64::from);
     let version = Version::chosen(version, wallet.as_ref())?;
     wallet.synced().await?;
+    super::lookup::transaction(wallet.as_ref(), txid).await?;
     select::ensure_unlocked(wallet.as_ref())?;
     let bumped = wallet.bump(&BumpRequest { txid, fee, rbf, outputs, change_index }, want_psbt).await?;
     let out = match bumped.replacement {

@@ -168,6 +168,9 @@ pub(super) async fn lockunspent(ctx: Ctx, args: Args) -> RpcResult {
     };
     let mut coins = Vec::with_capacity(entries.len());
     for entry in entries {
+        if let Ok(txid) = params::txid_of(entry.member("txid")) {
+            super::lookup::transaction(wallet.as_ref(), txid).await?;
+        }
         coins.push(lockable(wallet.as_ref(), entry, unlock, persistent)?);
     }
     if unlock {

@@ -15,7 +15,7 @@ use crate::table::RpcResult;
 use super::backend::{Ledger, Result, WalletHandle, WalletTx};
 use super::entries::{self, Style};
 use super::manage::last_processed_block;
-use super::{params, select};
+use super::{lookup, params, select};
 
 /// Rows of `listtransactions` unless the caller says.
 const DEFAULT_COUNT: i32 = 10;
@@ -58,6 +58,7 @@ pub(super) async fn gettransaction(ctx: Ctx, args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let txid = args.txid(0, "txid")?;
     let verbose = args.opt_bool(2)?.unwrap_or(false);
+    lookup::transaction(wallet.as_ref(), txid).await?;
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
     let style = Style { network, label: None, min_depth: 0, long: false, replaceable };
     let (mut out, tip, tx) = select::query(wallet.as_ref(), |ledger| {
@@ -117,6 +118,7 @@ async fn decoded(ctx: &Ctx, wallet: &dyn WalletHandle, tx: &WalletTx) -> Result<
 pub(super) async fn abandontransaction(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let txid = args.txid(0, "txid")?;
+    lookup::transaction(wallet.as_ref(), txid).await?;
     if select::query(wallet.as_ref(), |ledger| ledger.transaction(&txid, false).is_none())? {
         return Err(unknown());
     }
@@ -132,7 +134,11 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let since = match args.opt_str(0)?.filter(|text| !text.is_empty()) {
         None => None,
-        Some(_) => Some(fork_of(&ctx, args.block_hash(0, "blockhash")?).await?),
+        Some(_) => {
+            let cursor = args.block_hash(0, "blockhash")?;
+            lookup::branch(&ctx, wallet.as_ref(), cursor).await?;
+            Some(fork_of(&ctx, cursor).await?)
+        }
     };
     let target = args.opt_int::<i32>(1)?.unwrap_or(1);
     let target = u32::try_from(target).ok().filter(|target| *target > 0);

@@ -97,7 +97,8 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 
 async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
-    Ok(Value::arr(pending(&ctx)?.into_iter().map(|row| pending_value(row, network))))
+    let rows = Value::arr(pending(&ctx)?.into_iter().map(|row| pending_value(row, network)));
+    super::shared::with_labels(&ctx, rows).await
 }
 
 /// Applies the operator's answer to a request to join a wallet, or to a request of a covered wallet.

@@ -23,6 +23,7 @@ pub const METHODS: &[&[Method]] = &[
     SIGNING,
     KEYS,
     COSIGNERS,
+    super::shared::METHODS,
     lifecycle::METHODS,
     policy::METHODS,
     oversight::METHODS,

@@ -11,6 +11,7 @@ use bitcoin::{Address, Script, ScriptBuf};
 use super::Wallet;
 use super::keychain::{AddressType, Branch, ChainId, KeyId, KeyInfo};
 use super::labels::Purpose;
+use super::outbox::Origin;
 use super::storage::{Durability, StorageError};
 
 /// Core's words for an empty pool.
@@ -64,6 +65,7 @@ impl Wallet {
             writes.push(self.pool.row(*chain)?);
         }
         self.want_lookahead();
+        writes.extend(self.check_coverage()?);
         self.store_changes(writes, Durability::Promise)
     }
 
@@ -71,8 +73,8 @@ impl Wallet {
     pub fn leased_elsewhere(&mut self, chain: ChainId, range: Range<u32>) -> Result<(), StorageError> {
         self.pool.leased_elsewhere(chain, range);
         self.want_lookahead();
-        let row = self.pool.row(chain)?;
-        self.store_changes(vec![row], Durability::Promise)
+        let writes = [self.pool.row(chain)?].into_iter().chain(self.check_coverage()?).collect();
+        self.store_changes(writes, Durability::Promise)
     }
 
     /// Addresses ready to be handed out.
@@ -115,12 +117,13 @@ impl Wallet {
         let chain = ChainId::new(address_type, Branch::External);
         let reserved = self.take(chain)?;
         self.book.set(&reserved.key.script, label, Some(Purpose::Receive));
-        let labelled = self.book.row(&reserved.key.script)?;
+        let mut writes = self.label_rows(&reserved.key.script, Origin::User)?;
         if self.pool.is_set_aside(chain, reserved.key.index()) {
-            self.store_changes(vec![labelled], Durability::Soon)?;
+            self.store_changes(writes, Durability::Soon)?;
         } else {
             self.pool.set_aside(chain, reserved.key.index());
-            self.store_changes(vec![self.pool.row(chain)?, labelled], Durability::Promise)?;
+            writes.push(self.pool.row(chain)?);
+            self.store_changes(writes, Durability::Promise)?;
         }
         Ok(reserved)
     }
@@ -154,8 +157,8 @@ impl Wallet {
     /// Labels an address; the purpose is left as it is unless one is given.
     pub fn set_label(&mut self, script: &Script, label: &str, purpose: Option<Purpose>) -> Result<(), StorageError> {
         self.book.set(script, label, purpose);
-        let row = self.book.row(script)?;
-        self.store_changes(vec![row], Durability::Promise)
+        let writes = self.label_rows(script, Origin::User)?;
+        self.store_changes(writes, Durability::Promise)
     }
 
     /// Another member's word for a receiving address; `replace` changes one that has a label.

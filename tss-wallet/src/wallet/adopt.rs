@@ -8,7 +8,9 @@ use bitcoin::{OutPoint, ScriptBuf, Txid};
 
 use super::Wallet;
 use super::labels::AddressEntry;
+use super::outbox::{Change, Origin};
 use super::record::{TxRecord, TxState};
+use super::sharing::notes_of;
 use super::storage::{Durability, StorageError, Write};
 
 /// The records of another wallet.
@@ -26,12 +28,17 @@ impl Wallet {
     pub fn adopt(&mut self, records: ForeignRecords) -> Result<(), StorageError> {
         let oldest = records.transactions.iter().map(TxRecord::time).min();
         self.meta.birth_time = self.meta.birth_time.min(oldest.unwrap_or(u64::MAX));
+        let txids: Vec<Txid> = records.transactions.iter().map(|record| record.txid).collect();
         self.adopt_transactions(records.transactions);
         let mut writes = self.adopt_addresses(records.addresses)?;
+        let notes: Vec<Change> = txids.iter().filter_map(|txid| self.ledger.get(txid)).flat_map(notes_of).collect();
+        for change in notes {
+            writes.extend(self.share(Origin::Observed, change)?);
+        }
         for coin in records.locked_coins {
             if !self.ledger.is_spent(coin) {
                 self.locks.lock(coin, true);
-                writes.push(self.locks.row(coin)?);
+                writes.extend(self.lock_rows(coin)?);
             }
         }
         writes.push(self.meta_row()?);
@@ -82,7 +89,7 @@ impl Wallet {
             if entry.spent {
                 self.book.set_spent(&script, true);
             }
-            writes.push(self.book.row(&script)?);
+            writes.extend(self.label_rows(&script, Origin::Observed)?);
         }
         Ok(writes)
     }

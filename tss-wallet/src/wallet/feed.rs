@@ -15,7 +15,9 @@ use super::keychain::Branch;
 use super::keychain::imported::ScriptId;
 use super::labels::Purpose;
 use super::ledger::Arrival;
+use super::outbox::{Change, Origin};
 use super::record::{BlockPosition, TxState};
+use super::sharing::notes_of;
 use super::storage::{Durability, StorageError, Write};
 
 /// Seconds a block's time may be before the wallet's birth and still be looked at.
@@ -48,7 +50,7 @@ impl Wallet {
         let hash = block.block_hash();
         self.ledger.set_tip(Some(BlockId { height, hash }));
         let mut touched = Touched::new();
-        if self.is_born_after(block.header.time) {
+        if self.is_born_after_block(height, block.header.time) {
             return Ok(touched);
         }
         let writes = self.take_block(block, BlockId { height, hash }, Arrival::Live { now }, &mut touched)?;
@@ -59,6 +61,11 @@ impl Wallet {
     /// Whether a block with this time is too old to hold a transaction of the wallet.
     pub fn is_born_after(&self, block_time: u32) -> bool {
         u64::from(block_time).saturating_add(BIRTH_WINDOW_S) < self.meta.birth_time
+    }
+
+    /// Like [`Self::is_born_after`]. A shared wallet also goes by the height at which it was made.
+    pub fn is_born_after_block(&self, height: u32, block_time: u32) -> bool {
+        self.is_born_after(block_time) && self.sharing.as_ref().is_none_or(|sharing| height <= sharing.birth_height)
     }
 
     /// A block of the active chain is looked at again. `block_time_max` is the highest time of any block up to it.
@@ -176,12 +183,16 @@ impl Wallet {
         let is_new = self.ledger.get(&txid).is_none();
         let before = self.marks_of(tx);
         let state = self.ledger.get(&txid).map_or(TxState::Inactive { abandoned: false }, |record| record.state);
-        let writes = self.put_tx(tx, state, Arrival::Live { now }, &mut touched)?;
+        let mut writes = self.put_tx(tx, state, Arrival::Live { now }, &mut touched)?;
         self.ledger.edit(&txid, |record| {
             record.replaces = note.replaces.or(record.replaces);
             record.comment = note.comment.or(record.comment.take());
             record.comment_to = note.comment_to.or(record.comment_to.take());
         });
+        let notes = self.ledger.get(&txid).map(notes_of).into_iter().flatten();
+        for change in notes.chain([Change::Transaction(txid)]) {
+            writes.extend(self.share(Origin::User, change)?);
+        }
         if let Err(error) = self.store_changes(writes, Durability::Promise) {
             // Its sender is told that it was not sent: nothing may take it for a payment, or send it one day.
             if is_new {
@@ -219,7 +230,8 @@ impl Wallet {
     /// Notes that one transaction of ours was replaced by another. False when the first is not known.
     pub fn mark_replaced(&mut self, original: Txid, replacement: Txid) -> Result<bool, StorageError> {
         let known = self.ledger.edit(&original, |record| record.replaced_by = Some(replacement));
-        self.store_changes(Vec::new(), Durability::Promise)?;
+        let writes = Vec::from_iter(self.share(Origin::User, Change::Replacement(original))?);
+        self.store_changes(writes, Durability::Promise)?;
         Ok(known)
     }
 
@@ -252,15 +264,22 @@ impl Wallet {
         if self.ledger.depth(record) != 0 || record.in_mempool() {
             return Err(AbandonError::NotEligible);
         }
+        Ok(self.abandon_inactive(txid)?)
+    }
+
+    pub(super) fn abandon_inactive(&mut self, txid: Txid) -> Result<(), StorageError> {
+        let is_applying = self.is_applying();
         self.ledger.update_recursively(txid, &self.keys, |record| {
             let change = !record.is_block_conflicted() && !record.is_abandoned() && !record.is_confirmed();
+            // Another node's mempool may have dropped a child that this node's has kept.
+            let change = change && !(is_applying && record.in_mempool());
             if change {
                 record.state = TxState::Inactive { abandoned: true };
             }
             change
         });
-        self.store_changes(Vec::new(), Durability::Promise)?;
-        Ok(())
+        let writes = Vec::from_iter(self.share(Origin::User, Change::Abandoned(txid))?);
+        self.store_changes(writes, Durability::Promise)
     }
 
     /// The chainstate has flushed up to a block that this wallet has processed: a restart begins there.
@@ -292,7 +311,7 @@ impl Wallet {
         self.put_tx(tx, state, arrival, touched)
     }
 
-    fn put_tx(
+    pub(super) fn put_tx(
         &mut self,
         tx: &Transaction,
         state: TxState,
@@ -311,11 +330,12 @@ impl Wallet {
         if !new {
             return Ok(writes);
         }
-        if !tx.is_coinbase() {
+        // The node that shares a transaction shares the end of its locks too. A coin may have been locked again since.
+        if !tx.is_coinbase() && !self.is_applying() {
             for input in &tx.input {
                 if self.locks.is_locked(input.previous_output) {
                     self.locks.unlock(input.previous_output);
-                    writes.push(self.locks.row(input.previous_output)?);
+                    writes.extend(self.lock_rows(input.previous_output)?);
                 }
             }
         }
@@ -343,8 +363,8 @@ impl Wallet {
             let before = self.pool.used_end(key.chain);
             let fresh = self.pool.seen(key.chain, key.index);
             if key.chain.branch == Branch::External {
-                // One below was handed out by another coordinator.
-                let first = if fresh { before.min(key.index) } else { key.index };
+                // Those below were handed out too. In a shared wallet, the node that did so shares their labels.
+                let first = if fresh && !self.is_shared() { before.min(key.index) } else { key.index };
                 for index in first..=key.index {
                     let Some(info) = self.keys.derive(super::keychain::KeyId { chain: key.chain, index }) else {
                         continue;

@@ -194,3 +194,36 @@ fn derived_scripts_row(golden: &mut Golden) {
     let last = KeyId { chain: CHAIN, index: ROW_KEYS + 15 };
     assert_eq!(loaded.key_of(&keys.derive(last).unwrap().script), Some(last));
 }
+
+#[test]
+fn shared_ledger_rows() {
+    use super::outbox::{Change, Origin};
+    use super::requests::ReceiveRequest;
+
+    let store = MemoryStore::default();
+    let (name, network, kind) = ("shared".to_owned(), Network::Regtest, Kind::default());
+    let params = WalletParams { name, network, accounts: accounts(), birth_time: 1, avoid_reuse: false, kind };
+    let tip = Some(BlockId { height: 200, hash: position().hash });
+    let mut wallet = Wallet::create(params, WalletOptions::default(), tip, Box::new(store.clone())).unwrap();
+    let before = store.rows(Table::Meta).unwrap();
+    wallet.start_sharing(300).unwrap();
+    wallet.require_rescan(400).unwrap();
+    let request = ReceiveRequest { amount: Some(Amount::from_sat(500)), message: "a".to_owned(), time: 600 };
+    wallet.set_receive_request(&script(), Some(request)).unwrap();
+    check("shared-ledger-rows", |golden| {
+        let rows = store.rows(Table::Meta).unwrap();
+        rows.iter().filter(|row| !before.contains(row)).for_each(|(key, value)| golden.row("meta", key, value));
+        variants!(golden, "origin", Origin { "user" => User, "observed" => Observed });
+        variants!(golden, "change", Change {
+            "label" => Label(script()),
+            "coin-lock" => CoinLock(outpoint()),
+            "transaction" => Transaction(outpoint().txid),
+            "notes" => Notes(outpoint().txid),
+            "replacement" => Replacement(outpoint().txid),
+            "abandoned" => Abandoned(outpoint().txid),
+            "avoid-reuse" => AvoidReuse,
+            "descriptor" => Descriptor("d".to_owned()),
+            "receive-request" => ReceiveRequest(script()),
+        });
+    });
+}

@@ -4,12 +4,15 @@
 //! only grow. What is imported is on the disk before the call returns; finding its transactions is the rescan's.
 //! Source: Core's `CWallet::AddWalletDescriptor`, `DescriptorScriptPubKeyMan`.
 
+use std::ops::Range;
+
 use bitcoin::{Address, ScriptBuf};
 
 use super::keychain::described::DescriptorKeys;
 use super::keychain::imported::{ImportError, Imported, ScriptId, Scripts, StoredDescriptor};
 use super::keychain::{AddressType, Branch, ChainId};
 use super::labels::Purpose;
+use super::outbox::{Change, Origin};
 use super::storage::{Durability, StorageError, Table, Write};
 use super::{CORRUPT_META, Wallet};
 
@@ -86,13 +89,14 @@ impl Wallet {
     pub fn adopt_import(&mut self, mut request: Import, keys: DescriptorKeys) -> Result<(), ImportFailure> {
         if let Some(known) = self.imported(&request.desc).map(Imported::stored) {
             (request.start, request.end) = (request.start.min(known.start), request.end.max(known.end));
+            request.timestamp = if self.is_shared() { known.timestamp } else { request.timestamp };
             (request.next_index, request.active) = (known.next_index, known.active.is_some());
             request.internal = known.active.is_none_or(|(_, change)| change);
         }
         let since = self.rescan_owed()?.unwrap_or(u64::MAX).min(request.timestamp);
         let owed = Write { table: Table::Meta, key: RESCAN_KEY.to_vec(), value: Some(since.to_be_bytes().to_vec()) };
         self.store_changes(vec![owed], Durability::Promise)?;
-        self.import_with_keys(request, keys)?;
+        self.apply_shared(|wallet| wallet.import_with_keys(request, keys))?;
         self.look_again();
         Ok(())
     }
@@ -164,13 +168,39 @@ impl Wallet {
             writes.push(self.inactive_row()?);
         }
         for script in labelled {
-            self.book.set(&script, &request.label, Some(Purpose::Receive));
-            writes.push(self.book.row(&script)?);
+            let shared_label = self.book.label(&script).filter(|_| self.is_applying()).map(str::to_owned);
+            self.book.set(&script, shared_label.as_ref().unwrap_or(&request.label), Some(Purpose::Receive));
+            writes.extend(self.label_rows(&script, Origin::User)?);
         }
+        writes.extend(self.share_descriptor(number)?);
         self.meta.birth_time = self.meta.birth_time.min(request.timestamp);
         writes.push(self.meta_row()?);
         self.store_changes(writes, Durability::Promise)?;
         Ok(if request.active && kind.is_none() { Imports::NotActive } else { Imports::Done })
+    }
+
+    fn share_descriptor(&mut self, number: usize) -> Result<Option<Write>, StorageError> {
+        let desc = self.keys.imported().get(number).ok_or(CORRUPT)?.stored().desc.clone();
+        self.share(Origin::User, Change::Descriptor(desc))
+    }
+
+    /// Widens the range of an imported descriptor and sets its timestamp, as another node has. Finding its transactions is the
+    /// rescan's.
+    pub fn update_import(&mut self, desc: &str, range: Range<u32>, timestamp: u64) -> Result<(), StorageError> {
+        let Some(number) = self.keys.imported().iter().position(|known| known.stored().desc == desc) else {
+            return Ok(());
+        };
+        let imported = self.keys.imported_mut().get_mut(number).ok_or(CORRUPT)?;
+        let stored = &mut imported.stored;
+        let starts_earlier = range.start < stored.start;
+        (stored.start, stored.end, stored.timestamp) =
+            (stored.start.min(range.start), stored.end.max(range.end), timestamp);
+        imported.extend(0);
+        if starts_earlier {
+            self.keys.restart_imported(number);
+        }
+        self.meta.birth_time = self.meta.birth_time.min(timestamp);
+        self.store_changes(vec![self.descriptor_row(number)?, self.meta_row()?], Durability::Promise)
     }
 
     /// Another descriptor takes the place of the one that was active.
@@ -243,8 +273,10 @@ impl Wallet {
         let mut writes = self.imported_used(number, next, if is_hardened { 0 } else { self.options.keypool_size })?;
         if let Some(label) = label {
             self.book.set(&script, label, Some(Purpose::Receive));
-            writes.push(self.book.row(&script)?);
+            writes.extend(self.label_rows(&script, Origin::User)?);
         }
+        // The other nodes do not see the address before it is paid, and their look-ahead must reach it.
+        writes.extend(self.share_descriptor(number)?);
         self.store_changes(writes, Durability::Promise)?;
         Ok(Some(script))
     }
@@ -302,7 +334,7 @@ impl Wallet {
             for script in used.unwrap_or_default().concat() {
                 if self.book.entry(&script).is_none() {
                     self.book.set(&script, "", Some(Purpose::Receive));
-                    writes.push(self.book.row(&script)?);
+                    writes.extend(self.label_rows(&script, Origin::Observed)?);
                 }
             }
         }

@@ -374,6 +374,11 @@ impl Keychains {
         }
     }
 
+    /// Scripts below this index are watched, once [`Self::top_up`] has derived them.
+    pub(crate) fn wanted(&self, id: ChainId) -> u32 {
+        self.chain(id).map_or(0, |chain| chain.wanted)
+    }
+
     /// Scripts still to be derived before all wanted ones are watched.
     pub fn pending(&self) -> u32 {
         self.chains.iter().map(|chain| chain.wanted.saturating_sub(self.lookahead.end(chain))).sum()

@@ -91,6 +91,12 @@ impl AddressBook {
         }
     }
 
+    pub(crate) fn remove_label(&mut self, script: &Script) {
+        if self.entries.remove(script).is_some_and(|entry| entry.spent) {
+            self.set_spent(script, true);
+        }
+    }
+
     /// True when this is news.
     pub(crate) fn set_spent(&mut self, script: &Script, spent: bool) -> bool {
         let entry = self.entries.entry(script.to_owned()).or_default();

@@ -6,7 +6,9 @@
 //! which records changed, and [`super::Wallet`] stores them.
 //! Source: Core's `wallet.cpp` (AddToWallet, MarkConflicted, AbandonTransaction, ComputeTimeSmart).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+pub mod order;
+
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bdk_chain::{BlockId, ConfirmationBlockTime, TxGraph};
@@ -56,8 +58,9 @@ fn same_payment(one: &Transaction, other: &Transaction) -> bool {
 pub struct Ledger {
     records: HashMap<Txid, TxRecord>,
     graph: TxGraph<ConfirmationBlockTime>,
-    by_order: BTreeMap<u64, Txid>,
+    by_order: BTreeSet<(u64, Txid)>,
     next_order: u64,
+    is_ordered_by_chain: bool,
     tip: Option<BlockId>,
     /// Coins of ours that no confirmed transaction spends.
     open: BTreeSet<OutPoint>,
@@ -101,7 +104,7 @@ impl Ledger {
 
     /// Records by order of arrival.
     pub fn ordered(&self) -> impl DoubleEndedIterator<Item = &TxRecord> {
-        self.by_order.values().filter_map(|txid| self.records.get(txid))
+        self.by_order.iter().filter_map(|(_, txid)| self.records.get(txid))
     }
 
     pub(crate) fn take_dirty(&mut self) -> BTreeSet<Txid> {
@@ -176,7 +179,7 @@ impl Ledger {
     pub(crate) fn remove(&mut self, txid: &Txid, keys: &Keychains) -> bool {
         let Some(record) = self.records.remove(txid) else { return false };
         self.changed();
-        self.by_order.remove(&record.order);
+        self.by_order.remove(&(record.order, *txid));
         self.dirty.insert(*txid);
         self.refresh_open_around(*txid, &record.tx, keys);
         true
@@ -200,7 +203,7 @@ impl Ledger {
         let txid = record.txid;
         let tx = Arc::clone(&record.tx);
         self.next_order = self.next_order.max(record.order.saturating_add(1));
-        self.by_order.insert(record.order, txid);
+        self.by_order.insert((record.order, txid));
         let _ = self.graph.insert_tx(Arc::clone(&tx));
         keys.scan(&tx);
         self.records.insert(txid, record);
@@ -301,7 +304,7 @@ impl Ledger {
                     state,
                     time_received: arrival.now(),
                     time_smart,
-                    order: self.next_order,
+                    order: self.place(tx, txid, &state),
                     comment: None,
                     comment_to: None,
                     replaces: None,
@@ -320,6 +323,22 @@ impl Ledger {
             self.dirty.insert(txid);
         }
         (txid, changed)
+    }
+
+    /// The state of a transaction that arrives outside any block and the mempool: a block may have made it impossible already.
+    pub(crate) fn state_of_newcomer(&self, tx: &Transaction) -> TxState {
+        let coins = || tx.input.iter().map(|input| input.previous_output).filter(|_| !tx.is_coinbase());
+        let rivals = coins().flat_map(|coin| self.spenders(coin)).filter_map(TxRecord::confirmed);
+        let of_parents = coins().filter_map(|coin| match self.get(&coin.txid)?.state {
+            TxState::BlockConflicted { hash, height } => Some((height, hash)),
+            _ => None,
+        });
+        match rivals.map(|position| (position.height, position.hash)).chain(of_parents).min() {
+            Some((height, hash)) => TxState::BlockConflicted { hash, height },
+            None => TxState::Inactive {
+                abandoned: coins().filter_map(|coin| self.get(&coin.txid)).any(TxRecord::is_abandoned),
+            },
+        }
     }
 
     /// A coinbase that lost its block can never return, nor can what was paid from it.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::secp256k1::PublicKey;
-use bitcoin::{OutPoint, Transaction};
+use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use tss_wallet::keys::ImportRecord;
-use tss_wallet::{WalletDb, WalletId};
+use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::share::epoch::EpochState;
 use crate::wire::idempotency::PaymentClaim;
@@ -28,6 +28,14 @@ pub trait Host: Send + Sync + 'static {
     fn share_renewed(&self, wallet: WalletId);
     /// Called when these address indexes have been leased to another coordinator.
     fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]);
+    /// Called when this member has learned all the leases that another member knows.
+    fn leases_compared(&self, wallet: WalletId, member: MemberId);
+    /// Called when facts have arrived, or this member has caught up with another.
+    fn facts_received(&self, wallet: WalletId);
+    /// Publishes the facts of a transaction at once, because another member is looking for it.
+    fn publish_transaction(&self, wallet: WalletId, txid: Txid);
+    /// A block that this node has, in the active chain or not.
+    fn block(&self, hash: &BlockHash) -> Option<Block>;
     /// The transaction paid under an idempotency key, unless it was abandoned.
     fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction>;
     /// The transaction of a wallet that spends a coin and may still confirm.
@@ -36,8 +44,8 @@ pub trait Host: Send + Sync + 'static {
     fn unconfirmed(&self, wallet: WalletId) -> Vec<Transaction>;
     /// The labels of a wallet's receiving addresses.
     fn labels(&self, wallet: WalletId) -> Vec<AddressLabel>;
-    /// Called with address labels from another member. With `fill`, existing local labels are not overwritten.
-    fn labels_received(&self, wallet: WalletId, labels: &[AddressLabel], fill: bool);
+    /// Called with address labels from a member of an earlier release. With `fill`, existing local labels are not overwritten.
+    fn labels_received(&self, wallet: WalletId, from: MemberId, labels: &[AddressLabel], fill: bool);
     /// Checks an import before this member agrees to it. Returns one line that describes it to the operator, or what is wrong
     /// with it. The arguments are the importer's whole request, including keys and records that the wallet already holds.
     fn describe_import(&self, keys: &[PublicKey], _records: &[ImportRecord]) -> Result<String, String> {

@@ -152,6 +152,8 @@ fn quorum_messages() {
             "notice" => Notice(crate::wire::extension::Notice::Transferring),
             "ask-consent" => AskConsent { name: "savings".into(), lost: Some(member(2)) },
             "consent" => Consent(Consent::Pending),
+            "replicate" => Replicate(crate::wire::replication::Request::AskPayments),
+            "replicated" => Replicated(crate::wire::replication::Reply::Block(None)),
         });
         variants!(golden, "consent", Consent {
             "not-asked" => NotAsked,

@@ -298,6 +298,8 @@ pub async fn exchange_status(cx: &Arc<Context>, member: MemberId) {
         }
         if let Err(error) = adopt_marks(cx, &share_state, member, &row.marks) {
             tracing::warn!(wallet = share_state.name(), %error, "address leases of other coordinators not stored");
+        } else if let Some(host) = cx.host() {
+            host.leases_compared(row.wallet, member);
         }
     }
 }

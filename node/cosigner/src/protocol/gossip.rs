@@ -1,11 +1,10 @@
-//! State gossip between the members of a wallet: unconfirmed payments and address labels. A member that was offline is
-//! updated when it reconnects.
+//! Relays transactions between the members' mempools, and greets a member that has connected or opened a wallet.
 //!
-//! Each update is sent once, without retransmission; a member that misses it gets it on the next connection. No update
-//! has to be trusted: a transaction is validated by the receiver's own mempool, and a label refers to an address that
-//! the receiver derives itself.
+//! A relayed transaction is sent once, and the receiver's own mempool validates it. The lasting record of a wallet is
+//! [`crate::protocol::replication`]'s.
 
 pub mod payments;
+pub mod without_facts;
 
 use std::sync::Arc;
 
@@ -13,25 +12,16 @@ use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{OutPoint, Transaction};
 use parking_lot::MutexGuard;
 use tss_wallet::MemberId;
-use tss_wallet::wallet::keychain::KeyId;
 
 use crate::context::Context;
 use crate::context::config::Layout;
 use crate::protocol::signing::authorize;
-use crate::protocol::{address_lease, rollback, suspension};
+use crate::protocol::{address_lease, replication, rollback, suspension};
 use crate::schema::rows;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
-use crate::validate::request::LEASE_WINDOW;
 use crate::wire::refusal::Refusal;
-use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
-
-/// The maximum number of labels in one message.
-const MAX_LABELS: usize = 500;
-/// The maximum total size of the transactions in one message, in bytes.
-const MAX_MESSAGE_BYTES: usize = 500_000;
-/// The longest label that is gossiped, in bytes.
-const MAX_LABEL_BYTES: usize = 1_000;
+use crate::wire::{Blob, Message, SessionHeader};
 
 /// Sends the other members a transaction that is being broadcast.
 pub fn announce(cx: &Context, share_state: &EpochState, transaction: &Transaction) {
@@ -60,24 +50,6 @@ pub async fn on_finished(cx: &Context, from: MemberId, header: &SessionHeader, t
     let share_state = cx.shares.of_member(&header.wallet, &from);
     if let Some((share_state, transaction)) = share_state.zip(deserialize(&transaction.0).ok()) {
         authorize::try_finished(cx, &share_state, from, &transaction).await;
-    }
-}
-
-/// Sends an address label to the other members.
-pub fn label(cx: &Context, share_state: &EpochState, label: AddressLabel) {
-    if label.label.len() > MAX_LABEL_BYTES {
-        tracing::warn!(
-            wallet = share_state.name(),
-            "A label of {} bytes is kept on this node only. Use at most {MAX_LABEL_BYTES} bytes to share a label with the \
-             other members",
-            label.label.len()
-        );
-        return;
-    }
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-    let message = Message::Labels { fill: false, labels: vec![label] };
-    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
-        cx.peers.send(&header, 0, member, &message);
     }
 }
 
@@ -124,19 +96,11 @@ fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
             &Message::PairBanned(ban.epoch),
         );
     }
+    if replication::replicates(cx, &member) {
+        return replication::greet(cx, share_state, member);
+    }
     payments::send(cx, share_state, [member]);
-    let Some(host) = cx.host() else { return };
-    let (wallet, epoch) = (share_state.wallet(), share_state.epoch());
-    let transactions: Vec<Blob> = host.unconfirmed(wallet).iter().map(|tx| Blob(serialize(tx))).collect();
-    for transactions in by_size(&transactions) {
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
-    }
-    let mut labels = host.labels(wallet);
-    labels.retain(|label| label.label.len() <= MAX_LABEL_BYTES);
-    for labels in labels.chunks(MAX_LABELS) {
-        let message = Message::Labels { fill: true, labels: labels.to_vec() };
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &message);
-    }
+    without_facts::send_all(cx, share_state, member);
 }
 
 /// Submits transactions from another member to this node's mempool, which validates them like any others.
@@ -171,42 +135,6 @@ fn deferred(cx: &Context) -> MutexGuard<'_, DeferredTransactions> {
     cx.deferred.lock()
 }
 
-/// Splits a list into parts that each fit in one message. A single transaction always gets a part, whatever its size.
-fn by_size(mut transactions: &[Blob]) -> Vec<&[Blob]> {
-    let mut parts = Vec::new();
-    while !transactions.is_empty() {
-        let mut bytes = 0;
-        let fits = transactions.iter().take_while(|transaction| {
-            bytes += transaction.0.len();
-            bytes <= MAX_MESSAGE_BYTES
-        });
-        let (part, rest) = transactions.split_at(fits.count().max(1));
-        parts.push(part);
-        transactions = rest;
-    }
-    parts
-}
-
-/// Handles address labels from another member. With `fill`, only addresses that have no label here are labelled.
-pub fn on_labels(cx: &Context, from: MemberId, header: &SessionHeader, fill: bool, labels: &[AddressLabel]) {
-    let known = cx.shares.of_member(&header.wallet, &from);
-    let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
-    // Accept labels only for addresses that could have been handed out.
-    let marks = share_state.leases().high_water_marks();
-    let is_near = |key: &KeyId| {
-        let mark = marks.iter().find(|(chain, _)| *chain == key.chain).map_or(0, |(_, mark)| *mark);
-        key.index < mark.saturating_add(LEASE_WINDOW)
-    };
-    let fits = |label: &AddressLabel| label.label.len() <= MAX_LABEL_BYTES && is_near(&label.key);
-    if labels.len() > MAX_LABELS || !labels.iter().all(fits) {
-        tracing::warn!(%from, "labels dropped");
-        return;
-    }
-    if let Some(host) = cx.host() {
-        host.labels_received(header.wallet, labels, fill);
-    }
-}
-
 /// Refuses a payment that spends a coin already spent by another payment, and sends that other payment to the
 /// coordinator, which has not seen it.
 pub fn refuse_spent(cx: &Context, share_state: &EpochState, by: MemberId, inputs: &[OutPoint]) -> Option<Refusal> {
@@ -222,20 +150,4 @@ pub fn refuse_spent(cx: &Context, share_state: &EpochState, by: MemberId, inputs
         return Some(Refusal::CoinTaken(position as u32));
     }
     None
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
-    use super::*;
-
-    #[test]
-    fn transactions_are_cut_into_messages_by_their_size() {
-        let sizes = |list: &[usize]| list.iter().map(|size| Blob(vec![0; *size])).collect::<Vec<Blob>>();
-        let cut = |list: &[usize]| by_size(&sizes(list)).iter().map(|part| part.len()).collect::<Vec<usize>>();
-        assert_eq!(cut(&[]), [0; 0]);
-        assert_eq!(cut(&[10, 20, 30]), [3]);
-        assert_eq!(cut(&[400_000, 100_000, 1]), [2, 1]);
-        assert_eq!(cut(&[600_000, 600_000]), [1, 1]);
-    }
 }

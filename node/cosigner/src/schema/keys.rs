@@ -48,3 +48,18 @@ pub const OWN_COUNTER: &[u8] = b"fence/3/own";
 pub const PEER_COUNTER_PREFIX: &[u8] = b"fence/3/of/";
 /// Key prefix for the last counter of a member's previous run.
 pub const REPLACED_COUNTER_PREFIX: &[u8] = b"fence/3/replaced/";
+
+// Replicated facts
+
+/// Each author's latest fact, by topic, subject and author.
+pub const FACT_PREFIX: &[u8] = b"replica/fact/";
+/// The size, latest position and hash of each log.
+pub const LOG_HEAD_PREFIX: &[u8] = b"replica/head/";
+/// The topic and subject of each fact, by log and position.
+pub const LOG_INDEX_PREFIX: &[u8] = b"replica/index/";
+/// The digest of the idempotency records that each member sent last.
+pub const PAYMENTS_DIGEST_PREFIX: &[u8] = b"replica/payments/";
+/// The topics and subjects that the ledger cannot apply yet.
+pub const POSTPONED_PREFIX: &[u8] = b"replica/postponed/";
+/// The topics and subjects that the ledger has yet to apply, in order of arrival.
+pub const UNAPPLIED_PREFIX: &[u8] = b"replica/unapplied/";

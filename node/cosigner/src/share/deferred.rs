@@ -1,7 +1,7 @@
 //! Other members' transactions that this node's mempool cannot accept yet because its chain is behind.
 //!
-//! They are kept only in memory and not for long, with limits on number and size for each sender. The sender resends
-//! them on the next connection.
+//! They are kept only in memory and not for long, with limits on number and size for each sender. The replicated
+//! facts bring back one that is lost here.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,11 @@ const MAX_BYTES: usize = 2 << 20;
 const LATER: [&str; 4] =
     ["bad-txns-inputs-missingorspent", "bad-txns-premature-spend-of-coinbase", "non-final", "non-BIP68-final"];
 
+/// Whether a mempool may take a transaction that it has refused for this reason, once its chain has grown.
+pub fn may_pass_later(refusal: &str) -> bool {
+    LATER.iter().any(|reason| refusal.contains(reason))
+}
+
 #[derive(Default)]
 pub struct DeferredTransactions(BTreeMap<MemberId, Payments>);
 
@@ -27,7 +32,7 @@ struct Payments {
 impl DeferredTransactions {
     /// Keeps a transaction if its rejection may be temporary and its sender is within its limits.
     pub fn keep(&mut self, from: MemberId, transaction: Transaction, refusal: &str) {
-        if !LATER.iter().any(|reason| refusal.contains(reason)) {
+        if !may_pass_later(refusal) {
             return;
         }
         let (txid, bytes) = (transaction.compute_txid(), transaction.total_size());

@@ -44,7 +44,8 @@ fn find_departed(old: impl DoubleEndedIterator<Item = (Epoch, Roster)>, now: &Ro
     })
 }
 
-fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, StateError> {
+/// The rosters under which this member has held a share, oldest first.
+pub(crate) fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, StateError> {
     const WHAT: &str = "an old roster";
     let row = |(key, roster): (Vec<u8>, Roster)| {
         let epoch = key[ROSTER_PREFIX.len()..].try_into().map_err(|_| UnreadableRow::new(db, WHAT, &key))?;

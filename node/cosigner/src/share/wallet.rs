@@ -14,6 +14,8 @@ use crate::error::state::StateError;
 use crate::share::bans::PairBans;
 use crate::share::directory;
 use crate::share::enforcer::PolicyEnforcer;
+use crate::share::exchange::Exchange;
+use crate::share::facts::FactStore;
 use crate::share::gossiped::GossipedPayments;
 use crate::share::leases::AddressLeases;
 use crate::share::payments::PaymentRecords;
@@ -40,6 +42,8 @@ pub struct WalletState {
     coins: Arc<Mutex<CoinReservations>>,
     suspensions: Suspensions,
     pair_bans: PairBans,
+    replica: FactStore,
+    exchange: Arc<Exchange>,
 }
 
 impl WalletState {
@@ -72,6 +76,8 @@ impl WalletState {
             coins: Arc::default(),
             suspensions: Suspensions::open(&db, dir, &guard)?,
             pair_bans: PairBans::open(&store, &guard)?,
+            replica: FactStore::open(&db, public.wallet)?,
+            exchange: Arc::default(),
             db,
             store,
             guard,
@@ -80,6 +86,15 @@ impl WalletState {
 
     pub fn leases(&self) -> &AddressLeases {
         &self.leases
+    }
+
+    /// This member's copy of the wallet's replicated facts.
+    pub fn facts(&self) -> &FactStore {
+        &self.replica
+    }
+
+    pub fn exchange(&self) -> &Arc<Exchange> {
+        &self.exchange
     }
 
     pub fn payments(&self) -> &PaymentRecords {

@@ -70,3 +70,18 @@ pub(crate) fn at_most<'de, const MOST: usize, T: Deserialize<'de>, D: Deserializ
     }
     deserializer.deserialize_seq(Bounded(MOST, PhantomData))
 }
+
+/// Serializes optional bytes as one byte string.
+pub(crate) mod optional_bytes {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Blob;
+
+    pub(crate) fn serialize<S: Serializer>(bytes: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
+        bytes.clone().map(Blob).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u8>>, D::Error> {
+        Ok(Option::<Blob>::deserialize(deserializer)?.map(|blob| blob.0))
+    }
+}

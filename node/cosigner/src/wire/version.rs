@@ -19,6 +19,8 @@ pub enum Feature {
     AnyScript = 2,
     /// The member takes part in key imports, and carries imported keys from one epoch to the next.
     ImportedKeys = 3,
+    /// The member replicates facts.
+    Facts = 4,
 }
 
 impl Feature {
@@ -32,7 +34,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
     features: Feature::RerandomizedR.mask()
         | Feature::TransferNotices.mask()
         | Feature::AnyScript.mask()
-        | Feature::ImportedKeys.mask(),
+        | Feature::ImportedKeys.mask()
+        | Feature::Facts.mask(),
 };
 
 /// What this member and one peer both speak.

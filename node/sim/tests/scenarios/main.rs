@@ -61,6 +61,13 @@ mod policy {
     pub mod script_validation;
 }
 
+mod replication {
+    pub mod answers;
+    pub mod hostile;
+    pub mod random_calls;
+    pub mod shared_records;
+}
+
 mod reshare {
     pub mod absent_members;
     pub mod ceremony_end_races;

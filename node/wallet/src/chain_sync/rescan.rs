@@ -117,6 +117,19 @@ impl Rescanner {
         }
     }
 
+    /// Rescans the blocks that the node has from a height on, and those that arrive meanwhile: they may spend what it finds.
+    pub(crate) fn rescan_to_tip(&self, mut start: u32) -> Result<(), RescanError> {
+        start = start.max(self.chain.prune_height().unwrap_or(0));
+        while self.ledger.lock().tip().is_some_and(|tip| start <= tip.height) {
+            let scan = self.scan(start, None, Gaps::Skip)?;
+            if scan.end == ScanEnd::Aborted {
+                return Err(RescanError::Aborted);
+            }
+            start = scan.last.saturating_add(1);
+        }
+        Ok(())
+    }
+
     /// Runs a scan unless one is already running. `getwalletinfo` shows its progress.
     fn scan(&self, start: u32, stop: Option<u32>, gaps: Gaps) -> Result<Scan, RescanError> {
         match &mut *self.running.lock() {

@@ -17,7 +17,7 @@ use crate::imports::ledger_import;
 /// after its approval then has the same record.
 const TIMESTAMP_STEP_S: u64 = 1 << 20;
 /// The largest range that `importdescriptors` takes.
-const MAX_RANGE: u32 = 1_000_000;
+pub(crate) const MAX_RANGE: u32 = 1_000_000;
 
 /// The stored form. A later version is a further variant.
 #[derive(Serialize, Deserialize)]

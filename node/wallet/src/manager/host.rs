@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bitcoin::{OutPoint, Transaction};
+use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use keyless_cosigner::share::{directory, joins};
 use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
 use keyless_cosigner::{EpochState, Host};
-use tss_wallet::{WalletDb, WalletId};
+use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
 use crate::imports::record;
@@ -109,15 +109,41 @@ impl Host for WalletManager {
         self.registry.by_id(wallet).map(|loaded| loaded.gossip.labels()).unwrap_or_default()
     }
 
-    fn labels_received(&self, wallet: WalletId, labels: &[AddressLabel], keep_existing: bool) {
+    fn labels_received(&self, wallet: WalletId, from: MemberId, labels: &[AddressLabel], fill: bool) {
         if let Some(loaded) = self.registry.by_id(wallet) {
-            loaded.gossip.apply_labels(labels, keep_existing);
+            loaded.replicator.relay_labels(from, labels, fill);
+        }
+    }
+
+    fn facts_received(&self, wallet: WalletId) {
+        if let Some(loaded) = self.registry.by_id(wallet) {
+            loaded.replicator.wake();
+        }
+    }
+
+    fn publish_transaction(&self, wallet: WalletId, txid: Txid) {
+        if let Some(loaded) = self.registry.by_id(wallet) {
+            loaded.replicator.publish_transaction(txid);
+        }
+    }
+
+    fn block(&self, hash: &BlockHash) -> Option<Block> {
+        self.node.chain.read_block(hash)
+    }
+
+    fn leases_compared(&self, wallet: WalletId, member: MemberId) {
+        let Some(loaded) = self.registry.by_id(wallet) else { return };
+        // Another task may have raised the high-water marks and not told the ledger yet.
+        if let Err(error) = loaded.pool.watch_leased_addresses().and_then(|()| loaded.coverage.leases_compared(member))
+        {
+            tracing::warn!(wallet = loaded.name(), %error, "the progress of the scan could not be stored");
         }
     }
 
     fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]) {
         if let Some(loaded) = self.registry.by_id(wallet) {
             loaded.pool.record_foreign_leases(ranges);
+            loaded.replicator.maintain();
         }
     }
 }

@@ -39,6 +39,7 @@ use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
 use crate::payments::background::BackgroundError;
 use crate::quorum::{Keys, Quorum};
+use crate::replication::ReplicationError;
 
 /// Why a wallet was not loaded.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +91,8 @@ pub enum LoadError {
     BackgroundSync(u32),
     #[error("Error: {0}")]
     Sync(#[from] SyncError),
+    #[error("Error: {0}")]
+    Replication(#[from] ReplicationError),
     #[error(transparent)]
     CoreCopy(#[from] CopyError),
     #[error(transparent)]
@@ -348,7 +351,7 @@ impl Loader<'_> {
             keypool_size: self.node.options.keypool,
             spend_zero_conf_change: self.node.options.spend_zero_conf_change,
         };
-        let wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
+        let mut wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
             Wallet::load_with(storage, options, Some(self.node.chain.scripts()))
                 .map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
         } else {
@@ -357,6 +360,9 @@ impl Loader<'_> {
             Wallet::create_with(params, options, tip, storage, Some(self.node.chain.scripts()))
                 .map_err(DatabaseError::from)?
         };
+        if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
+            wallet.start_sharing(share_state.invitation().birth_height).map_err(DatabaseError::from)?;
+        }
         last_version::update(&db, name, &self.node.options.client_version).map_err(DatabaseError::from)?;
         let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
         loaded.pool.watch_leased_addresses()?;
@@ -379,12 +385,14 @@ impl Loader<'_> {
             let _applying = self.registry.lock_events();
             loaded.sync.catch_up()?;
             loaded.sync.scan_mempool()?;
+            loaded.replicator.load()?;
             self.registry.insert(Arc::clone(&loaded));
         }
         // Address high-water marks received before the wallet was in the loaded set reached only the share state.
         let opened = loaded.pool.watch_leased_addresses().map_err(LoadError::from).and_then(|()| {
             loaded.pool.extend_lookahead_in_background();
-            Ok(loaded.broadcaster.resubmit_after_load()?)
+            // A shared wallet first learns which of its transactions the other members have abandoned.
+            if loaded.replicator.start() { Ok(()) } else { Ok(loaded.broadcaster.resubmit_after_load()?) }
         });
         if let Err(error) = opened {
             self.registry.discard(&loaded);

@@ -182,10 +182,6 @@ impl Restorer<'_> {
         let share = UnpackedShare::open(dir).map_err(|error| unusable(dir, error))?;
         ensure_same_chain(self.chain, &share.db).map_err(|error| unusable(dir, error))?;
         let facts = directory::stored_invitation(&share.db).map_err(|error| unusable(dir, error))?;
-        // Check before changing anything: a node that lacks the blocks would fail to start with this wallet.
-        if !self.loader.has_blocks(Some(&share.db), facts.as_ref().map_or(0, |(_, facts)| facts.birth_height)) {
-            return Err(LoadError::Pruned.into());
-        }
         if let Some((_, facts)) = facts.filter(|(_, facts)| facts.name != request.name) {
             // Other members know the wallet by its original name, and may have another wallet with the requested name.
             return Err(unusable(dir, UnusableCause::OtherName(facts.name)).into());

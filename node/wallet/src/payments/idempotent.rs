@@ -62,6 +62,11 @@ pub enum SendError {
          is confirmed, it can no longer be made: use another key then"
     )]
     CoinSpentInMempool { key: String, by: Txid },
+    #[error(
+        "Error: the payment of idempotency_key \"{key}\" was cancelled by {by}. Once that is confirmed, use another key to \
+         pay again"
+    )]
+    Cancelled { key: String, by: Txid },
     #[error("Error: {0}")]
     KeyLease(#[from] QuorumError),
     #[error(transparent)]
@@ -139,10 +144,20 @@ impl IdempotentPayment<'_> {
             .and_then(|claim| find_claimed(self.ledger, &claim));
         let Some((tx, current)) = payment else { return Ok(None) };
         if pays(&tx, self.request, self.max_fee) {
-            Ok(Some(current.compute_txid()))
+            self.unless_cancelled(&current).map(Some)
         } else {
             Err(SendError::KeyReused { key: self.key.to_owned(), txid: current.compute_txid() })
         }
+    }
+
+    /// The txid of a payment's current version. A replacement that pays everything back to the wallet must not pass for the payment.
+    fn unless_cancelled(&self, current: &Transaction) -> Result<Txid, SendError> {
+        let (wallet, txid) = (self.ledger.lock(), current.compute_txid());
+        let is_recipient = |output: &TxOut| self.request.recipients.iter().any(|to| to.script == output.script_pubkey);
+        if current.output.iter().all(|output| wallet.is_mine(&output.script_pubkey) && !is_recipient(output)) {
+            return Err(SendError::Cancelled { key: self.key.to_owned(), by: txid });
+        }
+        Ok(txid)
     }
 
     /// Returns the coins that gossiped idempotency records list for a key that currently has no first-hand witness.
@@ -201,7 +216,7 @@ impl IdempotentPayment<'_> {
                         .payments()
                         .remember_payment(self.key, claim.txid, &inputs)
                         .map_err(DatabaseError::from)?;
-                    return Ok(Some(current.compute_txid()));
+                    return self.unless_cancelled(&current).map(Some);
                 }
                 true => {
                     return Err(SendError::TooFewWitnesses {
@@ -298,8 +313,20 @@ fn pays(tx: &Transaction, request: &SpendRequest, max_fee: Amount) -> bool {
 /// Follows a transaction's replacements and returns the version that currently spends its coins. Returns `None` if
 /// every version is abandoned or can no longer confirm.
 fn current_version<'a>(ledger: &'a Ledger, record: &'a TxRecord) -> Option<&'a TxRecord> {
-    // The chain of replacements is finite, because each pays a higher fee than the one before.
-    let replacements = std::iter::successors(Some(record), |record| ledger.get(&record.replaced_by?));
-    let possible = replacements.filter(|record| !record.is_abandoned() && !record.is_block_conflicted());
+    // Two members may have replaced one version at once, and a member can claim links that form a cycle.
+    let mut versions = vec![record];
+    let mut next = 0;
+    while let Some(version) = versions.get(next).copied() {
+        let rivals = ledger.conflicts(version).into_iter().filter_map(|txid| ledger.get(&txid));
+        for rival in
+            rivals.filter(|rival| version.replaced_by == Some(rival.txid) || rival.replaces == Some(version.txid))
+        {
+            if versions.iter().all(|known| known.txid != rival.txid) {
+                versions.push(rival);
+            }
+        }
+        next += 1;
+    }
+    let possible = versions.into_iter().filter(|record| !record.is_abandoned() && !record.is_block_conflicted());
     possible.min_by_key(|record| record.is_mempool_conflicted())
 }

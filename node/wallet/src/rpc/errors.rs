@@ -260,7 +260,8 @@ impl Code for SendError {
             | Self::TooFewWitnesses { .. }
             | Self::OnlyGossiped { .. }
             | Self::Conflicted { .. }
-            | Self::CoinSpentInMempool { .. } => code::RPC_WALLET_ERROR,
+            | Self::CoinSpentInMempool { .. }
+            | Self::Cancelled { .. } => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::KeyLease(error) => error.code(),
             Self::Payment(error) => error.code(),
@@ -370,7 +371,9 @@ impl Code for LoadError {
             | Self::BackgroundSync(_)
             | Self::Pruned => code::RPC_WALLET_ERROR,
             Self::Accounts(_) => code::RPC_INTERNAL_ERROR,
-            Self::DamagedLedger(_) | Self::Sync(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::DamagedLedger(_) | Self::Sync(_) | Self::Replication(_) | Self::Database(_) => {
+                code::RPC_DATABASE_ERROR
+            }
             Self::PaymentState(error) => error.code(),
             Self::CoreCopy(error) => error.code(),
             Self::CreateDir(error) => error.code(),

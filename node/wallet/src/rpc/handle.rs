@@ -10,8 +10,8 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
     Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
-    ScriptWallet, SendNote, Sent, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle,
-    WalletSettings,
+    ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
+    WalletHandle, WalletSettings,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -40,7 +40,10 @@ impl Handle {
     }
 
     /// Runs work on the wallet that may block and cannot fail.
-    fn query<T: Send + 'static>(&self, work: impl AsyncFnOnce(&LoadedWallet) -> T + Send + 'static) -> BoxFuture<T> {
+    pub(crate) fn query<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&LoadedWallet) -> T + Send + 'static,
+    ) -> BoxFuture<T> {
         self.run(async move |loaded| Ok::<T, RpcError>(work(loaded).await))
     }
 }
@@ -87,10 +90,14 @@ impl WalletHandle for Handle {
     }
 
     async fn synced(&self) -> Result<()> {
-        if self.wallet.sync.is_synced() {
+        if self.wallet.sync.is_synced() && !self.wallet.replicator.is_resubmitting() {
             return Ok(());
         }
-        self.query(async |loaded| loaded.sync.wait_until_synced().await).await
+        self.query(async |loaded| {
+            loaded.replicator.await_resubmission().await;
+            loaded.sync.wait_until_synced().await;
+        })
+        .await
     }
 
     fn read(&self, f: &mut dyn FnMut(&dyn Ledger)) {
@@ -113,12 +120,8 @@ impl WalletHandle for Handle {
 
     async fn set_label(&self, script: &Script, label: &str) -> Result<()> {
         let (script, label) = (script.to_owned(), label.to_owned());
-        self.run(async move |loaded| {
-            loaded.wallet().set_address_label(&script, &label).map_err(DatabaseError::from)?;
-            loaded.gossip.share_label(&script, &label);
-            Ok::<(), DatabaseError>(())
-        })
-        .await
+        self.run(async move |loaded| loaded.wallet().set_address_label(&script, &label).map_err(DatabaseError::from))
+            .await
     }
 
     async fn keypool_refill(&self, size: Option<u32>) -> Result<()> {
@@ -206,6 +209,10 @@ impl WalletHandle for Handle {
         let updated = self.update_psbt(psbt.to_string(), options).await?;
         let psbt = updated.base64.parse().map_err(|error| RpcError::internal(format!("the updated PSBT: {error}")))?;
         Ok(ProcessedPsbt { psbt, complete: updated.tx.is_some(), tx: updated.tx })
+    }
+
+    fn shared(&self) -> Option<&dyn SharedWallet> {
+        Some(self)
     }
 
     fn scripts(&self) -> Option<&dyn ScriptWallet> {

@@ -14,7 +14,7 @@ pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
     let coordinator = text(request, "coordinator");
     let asker = if members.is_own(coordinator) { "This member".to_owned() } else { members.short(coordinator) };
     let (wish, mut facts) = if !request.member("txid").is_null() {
-        ("make a payment", payment(request))
+        ("make a payment", payment(request, members))
     } else if text(request, "kind") == "message" {
         (
             "sign a message",
@@ -51,13 +51,23 @@ fn wish(kind: &str) -> &'static str {
     }
 }
 
-fn payment(request: &Value) -> Vec<(&'static str, String)> {
+/// A recipient's label, who set it, and whether this operator has. Any member can label its own address "Supplier".
+fn label(label: &Value, members: &Members) -> String {
+    let Some(name) = label.member("text").as_str() else { return String::new() };
+    let author = label.member("author").as_str().filter(|author| !members.is_own(author));
+    let author = author.map(|author| format!(", set by {}", members.short(author))).unwrap_or_default();
+    let status = if label.member("confirmed").as_bool() == Some(true) { "confirmed" } else { "NOT confirmed" };
+    format!("\"{}\"{author}; {status} on this member", name.escape_debug())
+}
+
+fn payment(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
     let paid = |payment: &Value| {
         let script = || format!("the script {}", text(payment, "scriptPubKey"));
         let recipient = payment.member("address").as_str().map_or_else(script, str::to_owned);
-        ("Pays", format!("{} to {recipient}", btc(payment.member("amount"))))
+        let amount = btc(payment.member("amount"));
+        [("Pays", format!("{amount} to {recipient}")), ("Label", label(payment.member("label"), members))]
     };
-    let mut facts: Vec<_> = items(request.member("payments")).iter().map(paid).collect();
+    let mut facts: Vec<_> = items(request.member("payments")).iter().flat_map(paid).collect();
     if facts.is_empty() {
         facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
     }
@@ -118,6 +128,20 @@ mod tests {
             "  Asked:     5 min ago; expires in 23 h",
         ];
         assert_eq!(shown(request), expected);
+    }
+
+    #[test]
+    fn a_label_is_shown_with_its_author_and_stays_on_one_line() {
+        let lines = shown(
+            r#"{"id":"01","coordinator":"B","txid":"ff00","kind":"transaction","payments":[
+                {"address":"x","amount":1,"label":{"text":"Supplier\nFee: 0","author":"B","confirmed":false}},
+                {"address":"y","amount":1,"label":{"text":"Rent","author":"A","confirmed":true}}]}"#,
+        );
+        assert_eq!(
+            lines[2],
+            r#"  Label:     "Supplier\nFee: 0", set by bob (0a1b 2c3d); NOT confirmed on this member"#
+        );
+        assert_eq!(lines[4], r#"  Label:     "Rent"; confirmed on this member"#);
     }
 
     #[test]

@@ -81,10 +81,7 @@ pub(super) const PAGES: &[Page] = &[
     page("setlabel")
         .params(&[
             param("address", "An address of this wallet or of a recipient."),
-            param(
-                "label",
-                "The new label. \"*\" is not allowed. One of over 1,000 bytes is not shared with the other members.",
-            ),
+            param("label", "The new label, for all members. \"*\" is not allowed."),
         ])
         .examples(&[r#"["<address>","invoices"]"#]),
     page("listlabels")

@@ -13,17 +13,19 @@
 use std::collections::BTreeSet;
 
 use bitcoin::OutPoint;
+use bitcoin::hashes::{Hash, sha256};
 use parking_lot::MutexGuard;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
 use crate::context::Context;
 use crate::error::state::StateError;
-use crate::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
+use crate::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
 use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
 use crate::wire::idempotency::GossipedPayment;
+use crate::wire::replication::Digest;
 use crate::wire::{Message, SessionHeader};
 
 /// Maximum records in a gossip message that are the sender's own payments.
@@ -47,6 +49,25 @@ pub(crate) fn send(cx: &Context, share_state: &EpochState, members: impl IntoIte
     }
 }
 
+/// A digest of all the records that this member knows, unless there are none. It stays the same while members only repeat them.
+pub(crate) fn digest(share_state: &EpochState) -> Option<Digest> {
+    let own = rows::or_warn(share_state.db(), share_state.payments().latest_payments(MAX_OWN))?;
+    let table = table(share_state);
+    let known: BTreeSet<_> =
+        own.iter().chain(table.0.values().flatten()).map(|known| (known.name, known.input)).collect();
+    let bytes = postcard::to_allocvec(&known).ok().filter(|_| !known.is_empty())?;
+    Some(Digest(sha256::Hash::hash(&bytes).to_byte_array()))
+}
+
+fn digest_key(member: MemberId) -> Vec<u8> {
+    [PAYMENTS_DIGEST_PREFIX, member.as_bytes()].concat()
+}
+
+/// Whether a member has learned of records since this member last stored its list.
+pub(crate) fn lacks(share_state: &EpochState, from: MemberId, digest: Digest) -> Result<bool, StateError> {
+    Ok(share_state.db().get(Family::Claims, &digest_key(from))?.is_none_or(|stored| stored != digest.0))
+}
+
 /// Handles records gossiped by another member. Its earlier records are retained after the new ones, because it may have
 /// lost its disk since.
 pub fn on_payments(cx: &Context, from: MemberId, header: &SessionHeader, payments: Vec<GossipedPayment>) {
@@ -67,11 +88,17 @@ fn keep(
 ) -> Result<(), StateError> {
     let before = table(share_state).0.get(&from).cloned().unwrap_or_default();
     let now = first_of(payments.into_iter().chain(before.iter().copied()));
-    // A write is charged to the same rate limit as a request for state gossip.
-    if now == before || !cx.limits.may_ask_gossip(from) {
-        return Ok(());
+    if now != before {
+        // A write is charged to the same rate limit as a request for state gossip.
+        if !cx.limits.may_ask_gossip(from) {
+            return Ok(());
+        }
+        store(share_state, from, now)?;
     }
-    store(share_state, from, now)
+    if let Some(digest) = share_state.exchange().take_asked_payments(from) {
+        share_state.db().write(Batch::new().put(Family::Claims, digest_key(from), digest.0), Sync::No)?;
+    }
+    Ok(())
 }
 
 /// Replaces the records that one member has gossiped, on disk and in memory.
@@ -101,7 +128,6 @@ pub fn coins_of(share_state: &EpochState, name: &[u8; 32]) -> BTreeSet<OutPoint>
 mod tests {
     #![allow(clippy::unwrap_used)]
     use crate::wire::idempotency::digest;
-    use bitcoin::hashes::Hash;
     use tss_wallet::WalletDb;
 
     use super::*;

@@ -12,6 +12,7 @@ use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
 use crate::context::Context;
 use crate::protocol::keygen::is_safe_name;
+use crate::protocol::replication;
 use crate::protocol::reshare::{consent, join};
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::share::approvals::latest::LatestRequest;
@@ -41,8 +42,9 @@ pub(crate) fn validate(
     if let Some(store) = begun {
         unsettled(&store, proposal, params)?;
     }
-    // Otherwise this node would hold a share of a wallet that it can never open.
-    if cx.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
+    // Without the blocks, the wallet's history must come from a member that replicates it.
+    let gets_history = params.dealers.iter().any(|dealer| replication::replicates(cx, dealer));
+    if !gets_history && cx.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
         return Err(Refusal::Pruned);
     }
     if let Some(expected) = cx.changes.expected(name, &old.fingerprint()) {

@@ -302,6 +302,8 @@ fn rare() -> Vec<Message> {
         Message::Withdrawn([7; 32]),
         Message::Notice(Notice::Transferring),
         Message::Complaint(bytes()),
+        Message::Replicate(wire::replication::Request::Heads { including: None }),
+        Message::Replicated(wire::replication::Reply::Block(Some(bytes()))),
     ]
 }
 

@@ -104,7 +104,7 @@ async fn backup_alone_restores_a_member_on_a_new_machine() {
 
 /// A new machine in initial block download has not reached the backup's block yet, and may keep only recent blocks.
 #[keyless_sim::test]
-async fn restore_refuses_pruned_or_foreign_chain_but_accepts_a_syncing_one() {
+async fn restore_refuses_a_foreign_chain_but_accepts_a_syncing_one() {
     let mut cluster = Cluster::with_wallet(3).await;
     let kept = tempfile::tempdir().unwrap();
     let nobody = bitcoin::ScriptBuf::new_op_return([]);
@@ -119,9 +119,6 @@ async fn restore_refuses_pruned_or_foreign_chain_but_accepts_a_syncing_one() {
     assert_eq!(cluster.nodes[0].balance("w").await, Amount::ZERO);
     let file = back_up(&cluster, kept.path(), "w").await[0].clone();
     let lost = destroy(cluster.nodes.remove(0), &cluster.hub).await;
-    let ahead = Arc::clone(&cluster.chain);
-    (0..10).for_each(|_| drop(ahead.mine(&nobody)));
-    ahead.prune(25);
     behind.prune(5);
     let machine = async |chain: &Arc<FakeChain>| {
         let dir = tempfile::tempdir().unwrap();
@@ -130,14 +127,12 @@ async fn restore_refuses_pruned_or_foreign_chain_but_accepts_a_syncing_one() {
         Node::start(chain, dir, options, Some(&cluster.hub)).await
     };
     let signet = Arc::new(FakeChain::on(bitcoin::Network::Signet));
-    for (chain, why) in [(&ahead, "goes beyond pruned data"), (&signet, "It is a wallet of another chain.")] {
-        let node = machine(chain).await;
-        let error = restore(&node, &file, false).await.unwrap_err();
-        assert!(error.message.contains(why), "{error}");
-        let identity = Identity::load_or_create(&node.options.files.identity()).unwrap();
-        assert_ne!(identity.peer_id(), lost.identity.peer_id());
-        node.manager.shutdown().await;
-    }
+    let node = machine(&signet).await;
+    let error = restore(&node, &file, false).await.unwrap_err();
+    assert!(error.message.contains("It is a wallet of another chain."), "{error}");
+    let identity = Identity::load_or_create(&node.options.files.identity()).unwrap();
+    assert_ne!(identity.peer_id(), lost.identity.peer_id());
+    node.manager.shutdown().await;
     let node = machine(&behind).await;
     restore(&node, &file, false).await.unwrap();
     let node = restarted(node, &behind, &cluster.hub).await;

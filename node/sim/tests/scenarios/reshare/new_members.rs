@@ -130,8 +130,9 @@ async fn retried_reshare_skips_epoch_that_new_member_already_certified() {
 }
 
 #[keyless_sim::test]
-async fn node_that_pruned_needed_blocks_refuses_share() {
+async fn node_that_pruned_needed_blocks_refuses_share_from_members_without_facts() {
     let (mut cluster, node) = with_a_lost_disk().await;
+    keyless_sim::links::set_featureless(node.options.identity.peer_id(), true);
     cluster.chain.prune(2);
     let error = node.manager.repair_share("w", None).await.unwrap_err();
     assert!(error.message.contains(&Refusal::Pruned.to_string()), "{error}");

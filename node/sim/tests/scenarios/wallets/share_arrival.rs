@@ -11,7 +11,6 @@ use std::time::Duration;
 use bitcoin::Amount;
 use futures::FutureExt;
 use keyless_cosigner::Cosigner;
-use keyless_cosigner::env::Chain;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
@@ -267,11 +266,11 @@ async fn wallet_loads_later_if_its_name_was_locked_when_the_share_arrived() {
 #[keyless_sim::test]
 async fn repair_waiting_for_wallet_load_does_not_delay_shutdown() {
     let (mut cluster, node) = with_a_lost_disk().await;
-    // Prune the blocks once the node has agreed to take the share, so that its wallet cannot load.
+    // Lose the blocks once the node has agreed to take the share, so that its wallet cannot load.
     let chain = Arc::clone(&cluster.chain);
     cluster.hub.set_rule(move |from, to, bytes| {
         if is_of_round(CERTIFICATE, from, to, bytes) {
-            chain.prune(chain.tip().height);
+            chain.lose_blocks();
         }
         Fate::Deliver
     });

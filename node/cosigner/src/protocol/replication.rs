@@ -1,0 +1,216 @@
+//! Replication of a wallet's facts between its members (ADR 29).
+//!
+//! An author pushes its new facts to the members that are online. Everything else is repaired by anti-entropy: members announce
+//! a digest of all their facts, and a member with another digest pulls what it lacks, of any author.
+
+mod authors;
+mod pull;
+
+use std::sync::Arc;
+
+use bitcoin::consensus::encode::{deserialize, serialize};
+use bitcoin::{Block, BlockHash, Txid};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tss_wallet::MemberId;
+
+use crate::context::Context;
+use crate::context::config::Layout;
+use crate::env::{Instant, sleep};
+use crate::error::facts::FactError;
+use crate::protocol::gossip::payments;
+use crate::share::epoch::EpochState;
+use crate::share::exchange::Outgoing;
+use crate::share::facts::{Draft, FactKey, Precedence};
+use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY};
+use crate::wire::facts::Topic;
+use crate::wire::replication::{Reply, Request};
+use crate::wire::version::Feature;
+use crate::wire::{Blob, Message, SessionHeader};
+
+/// Whether a member takes part in replication. Earlier releases get [`crate::protocol::gossip::without_facts`] instead.
+pub(crate) fn replicates(cx: &Context, member: &MemberId) -> bool {
+    cx.peers.is_online(member) && cx.peers.negotiated(member).has(Feature::Facts)
+}
+
+fn peers<'a>(cx: &'a Context, share_state: &'a EpochState) -> impl Iterator<Item = MemberId> + 'a {
+    share_state.others().filter(|member| replicates(cx, member))
+}
+
+/// The members whose facts this one takes.
+fn sources(cx: &Context, share_state: &EpochState) -> Vec<MemberId> {
+    let suspended = share_state.suspended();
+    peers(cx, share_state).filter(|member| !suspended.contains(member)).collect()
+}
+
+fn send(cx: &Context, share_state: &EpochState, member: MemberId, request: Request) {
+    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+    cx.peers.notify(&header, member, &Message::Replicate(request));
+}
+
+/// Writes a fact that supersedes all that this member has seen on its subject, and sends it in the background.
+pub fn publish(
+    cx: &Arc<Context>,
+    share_state: &EpochState,
+    topic: Topic,
+    subject: &[u8],
+    value: Option<Vec<u8>>,
+) -> Result<(), FactError> {
+    publish_draft(cx, share_state, Draft { key: FactKey::new(topic, subject), value, precedence: Precedence::Explicit })
+}
+
+/// Writes a fact, and sends it in the background.
+pub fn publish_draft(cx: &Arc<Context>, share_state: &EpochState, draft: Draft) -> Result<(), FactError> {
+    let fact = share_state.facts().append(cx.identity(), cx.chain().now(), draft)?;
+    if share_state.exchange().queue(fact) {
+        let (wallet, exchange) = (share_state.wallet(), Arc::clone(share_state.exchange()));
+        cx.spawn(async move |cx| {
+            while let Some(outgoing) = exchange.take_outgoing() {
+                cx.shares.get(&wallet).iter().for_each(|share_state| push(cx, share_state, &outgoing));
+                sleep(FACT_PUSH_INTERVAL).await;
+            }
+        });
+    }
+    Ok(())
+}
+
+fn push(cx: &Context, share_state: &EpochState, outgoing: &Outgoing) {
+    for member in peers(cx, share_state) {
+        match outgoing {
+            Outgoing::Facts(facts) => send(cx, share_state, member, Request::Push(facts.clone())),
+            Outgoing::Digest => announce(cx, share_state, member, false),
+        }
+    }
+}
+
+/// Sends a member the digest of this member's facts.
+fn announce(cx: &Context, share_state: &EpochState, member: MemberId, wants_answer: bool) {
+    let digest = share_state.facts().digest();
+    share_state.exchange().note_announced(member, digest);
+    send(cx, share_state, member, Request::Announce { digest, wants_answer });
+}
+
+/// Starts an exchange with a member that has connected or opened the wallet.
+pub(crate) fn greet(cx: &Context, share_state: &EpochState, member: MemberId) {
+    if has_anything_to_share(cx, share_state) {
+        announce(cx, share_state, member, true);
+    }
+    if let Some(digest) = payments::digest(share_state) {
+        send(cx, share_state, member, Request::OfferPayments(digest));
+    }
+}
+
+/// Embedded co-signers have one ledger, and so hardly any facts.
+fn has_anything_to_share(cx: &Context, share_state: &EpochState) -> bool {
+    !matches!(cx.layout, Layout::Embedded { .. }) || !share_state.facts().authors().is_empty()
+}
+
+pub(crate) fn on_disconnect(cx: &Context, member: MemberId) {
+    cx.shares.all().iter().for_each(|share_state| share_state.exchange().forget(member));
+}
+
+/// The maintenance tick: announces digests that have changed, or all with `announces_all`, and repeats failed pulls.
+pub(crate) fn maintain(cx: &Arc<Context>, announces_all: bool) {
+    for share_state in cx.shares.all().iter().filter(|share_state| has_anything_to_share(cx, share_state)) {
+        authors::vouch_for_former_members(cx, share_state);
+        let digest = share_state.facts().digest();
+        for member in peers(cx, share_state) {
+            if share_state.exchange().note_announced(member, digest) || announces_all {
+                send(cx, share_state, member, Request::Announce { digest, wants_answer: false });
+            }
+        }
+        sources(cx, share_state).into_iter().for_each(|member| pull::start(cx, share_state, member));
+    }
+}
+
+/// Handles a request from another member.
+pub(crate) fn on_request(cx: &Arc<Context>, from: MemberId, header: &SessionHeader, request: Request) {
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
+    // One request of a member at a time bounds the work that it can cause.
+    let turn = cx.limits.peer_lock(from);
+    let _turn = turn.lock();
+    match handle(cx, &share_state, from, request) {
+        Ok(None) => {}
+        Ok(Some(reply)) => drop(cx.peers.notify(header, from, &Message::Replicated(reply))),
+        Err(error) => pull::report(&share_state, from, &error),
+    }
+}
+
+fn handle(
+    cx: &Arc<Context>,
+    share_state: &EpochState,
+    from: MemberId,
+    request: Request,
+) -> Result<Option<Reply>, FactError> {
+    // A suspended member still gets this member's facts, so that its operator sees the suspension.
+    let is_source = !share_state.suspended().contains(&from);
+    match request {
+        Request::Announce { digest, wants_answer } => {
+            if wants_answer {
+                announce(cx, share_state, from, false);
+            }
+            if is_source {
+                pull::on_digest(cx, share_state, from, digest);
+            }
+        }
+        Request::Push(mut facts) if is_source => {
+            facts.retain(|fact| fact.author == from);
+            pull::merge(cx, share_state, &facts)?;
+        }
+        Request::Heads { including } => {
+            if let Some((txid, host)) = including.zip(cx.host()) {
+                host.publish_transaction(share_state.wallet(), txid);
+            }
+            authors::vouch_for_former_members(cx, share_state);
+            return Ok(Some(Reply::Heads(share_state.facts().heads())));
+        }
+        Request::Range(range) => return Ok(Some(Reply::Page(share_state.facts().answer(&range)?))),
+        Request::Block(hash) => {
+            let host = cx.host().filter(|_| is_source && cx.limits.may_ask_gossip(from));
+            let block = host.and_then(|host| host.block(&hash));
+            return Ok(Some(Reply::Block(block.map(|block| Blob(serialize(&block))))));
+        }
+        Request::OfferPayments(digest) if is_source && payments::lacks(share_state, from, digest)? => {
+            share_state.exchange().note_asked_payments(from, digest);
+            send(cx, share_state, from, Request::AskPayments);
+        }
+        Request::AskPayments if cx.limits.may_ask_gossip(from) => payments::send(cx, share_state, [from]),
+        Request::Push(_) | Request::OfferPayments(_) | Request::AskPayments => {}
+    }
+    Ok(None)
+}
+
+/// Asks the other members for a transaction that a client has named. Returns true once its facts are stored here.
+pub async fn find_transaction(cx: &Arc<Context>, share_state: &EpochState, txid: Txid) -> bool {
+    let has_facts = || share_state.facts().versions(Topic::TRANSACTION, txid.as_ref()).is_ok_and(|all| !all.is_empty());
+    if has_facts() || !share_state.exchange().may_look_up(Instant::now()) {
+        return has_facts();
+    }
+    let members = sources(cx, share_state);
+    let limit = FACT_LOOKUP.over(cx.peers.round_trip(&members));
+    let mut pulls: FuturesUnordered<_> =
+        members.into_iter().map(|member| pull::from_member(cx, share_state.wallet(), member, Some(txid))).collect();
+    let search = async { while pulls.next().await.is_some() && !has_facts() {} };
+    // After the limit, the regular pulls go on with what is missing.
+    let _ = tokio::time::timeout(limit, search).await;
+    has_facts()
+}
+
+/// Asks the other members for a block. Only its hash is checked.
+pub async fn find_block(cx: &Context, share_state: &EpochState, hash: BlockHash) -> Option<Block> {
+    if !share_state.exchange().may_look_up(Instant::now()) {
+        return None;
+    }
+    let ask = |member| pull::ask(cx, share_state.wallet(), member, Request::Block(hash), FACT_REPLY);
+    let mut replies: FuturesUnordered<_> = sources(cx, share_state).into_iter().map(ask).collect();
+    while let Some(reply) = replies.next().await {
+        if let Some(Reply::Block(Some(bytes))) = reply
+            && let Ok(block) = deserialize::<Block>(&bytes.0)
+            && block.block_hash() == hash
+            && block.check_merkle_root()
+        {
+            return Some(block);
+        }
+    }
+    None
+}

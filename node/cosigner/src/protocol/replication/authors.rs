@@ -1,0 +1,41 @@
+//! Whose logs a member keeps: those of present and former members.
+//!
+//! A member that joined late has not seen every earlier roster. It accepts an unknown author only if a threshold of one roster
+//! vouches for it, because one member could otherwise invent authors and fill a quota for each.
+
+use std::sync::Arc;
+
+use tss_wallet::{MemberId, Roster};
+
+use crate::context::Context;
+use crate::error::facts::FactError;
+use crate::protocol::replication::publish;
+use crate::schema::rows;
+use crate::share::epoch::EpochState;
+use crate::share::rosters;
+use crate::wire::facts::Topic;
+
+pub(super) fn is_author(share_state: &EpochState, author: &MemberId) -> Result<bool, FactError> {
+    if share_state.index_of(author).is_some() || share_state.facts().authors().contains(author) {
+        return Ok(true);
+    }
+    let vouchers = share_state.facts().versions(Topic::FORMER_MEMBER, author.as_bytes())?;
+    let knows_author = |roster: &Roster| {
+        let vouching = vouchers.iter().filter(|fact| roster.index_of(&fact.author).is_some()).count();
+        roster.index_of(author).is_some() || vouching >= usize::from(roster.threshold())
+    };
+    Ok(rosters::rosters(share_state.db())?.iter().any(|(_, roster)| knows_author(roster)))
+}
+
+/// Vouches for each former member whose log this member keeps.
+pub(super) fn vouch_for_former_members(cx: &Arc<Context>, share_state: &EpochState) {
+    let vouch = |author: MemberId| {
+        let vouchers = share_state.facts().versions(Topic::FORMER_MEMBER, author.as_bytes())?;
+        if vouchers.iter().any(|fact| fact.author == cx.me()) {
+            return Ok(());
+        }
+        publish(cx, share_state, Topic::FORMER_MEMBER, author.as_bytes(), Some(Vec::new()))
+    };
+    let mut former = share_state.facts().authors().into_iter().filter(|author| share_state.index_of(author).is_none());
+    rows::or_warn(share_state.db(), former.try_for_each(vouch));
+}

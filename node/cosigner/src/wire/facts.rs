@@ -1,0 +1,171 @@
+//! Replicated facts: the signed entries by which members share a wallet's records (ADR 29).
+//!
+//! A fact is its author's claim. It may be shown to users, and never widens what a member signs.
+
+use bitcoin::hashes::{Hash, HashEngine, sha256};
+use serde::{Deserialize, Deserializer, Serialize};
+use tss_wallet::identity::{SIGNATURE_BYTES, verify};
+use tss_wallet::{MemberId, SigningIdentity, WalletId};
+
+use crate::wire::blob::{Blob, at_most, optional_bytes};
+
+pub const MAX_SUBJECT_BYTES: usize = 200;
+pub const MAX_VALUE_BYTES: usize = 1 << 20;
+/// The maximum number of other authors' facts that one fact supersedes.
+pub const MAX_SUPERSEDED: usize = 256;
+
+const SIGNATURE_DOMAIN: &[u8] = b"keyless/fact/v1";
+
+/// What a fact is about. The two highest bits select its [`Class`], so members also relay topics that they do not know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Topic(pub u8);
+
+impl Topic {
+    pub const LABEL: Self = Self(0x01);
+    pub const NOTES: Self = Self(0x02);
+    pub const REPLACEMENT: Self = Self(0x03);
+    pub const ABANDONED: Self = Self(0x04);
+    pub const COIN_LOCK: Self = Self(0x05);
+    pub const FLAG: Self = Self(0x06);
+    pub const DESCRIPTOR: Self = Self(0x07);
+    pub const RECEIVE_REQUEST: Self = Self(0x08);
+    pub const WARNING: Self = Self(0x09);
+    /// The author vouches that the subject was a member.
+    pub const FORMER_MEMBER: Self = Self(0x0a);
+    pub const TRANSACTION: Self = Self(0x41);
+    pub const MERKLE_PROOF: Self = Self(0x42);
+    /// The course of a payment request.
+    pub const REQUEST: Self = Self(0x81);
+
+    pub const fn class(self) -> Class {
+        match self.0 >> 6 {
+            0 => Class::Settings,
+            1 => Class::History,
+            _ => Class::Requests,
+        }
+    }
+
+    /// Whether the wallet's ledger follows the facts of this topic. The others are read where they are stored.
+    pub const fn changes_ledger(self) -> bool {
+        matches!(self.0, 0x01..=0x08 | 0x41 | 0x42)
+    }
+}
+
+/// The topics that share one of an author's logs, and its quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Class {
+    Settings,
+    History,
+    Requests,
+}
+
+impl Class {
+    /// The size of a full log, in bytes. Every member drops the oldest facts beyond it.
+    pub const fn quota(self) -> u64 {
+        match self {
+            Self::Settings => 128 << 20,
+            Self::History => 256 << 20,
+            Self::Requests => 8 << 20,
+        }
+    }
+
+    /// Whether an author lets old facts go to make room. Otherwise it stops writing when its log is full.
+    pub const fn expires(self) -> bool {
+        !matches!(self, Self::Settings)
+    }
+}
+
+/// One author's facts of one class.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LogId {
+    pub author: MemberId,
+    pub class: Class,
+}
+
+/// The place of a fact in its log. The id orders two facts to which an author gave the same number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    pub sequence: u64,
+    pub id: FactId,
+}
+
+/// The hash of everything that a fact's signature covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FactId(pub [u8; 32]);
+
+/// One author's value for a topic and a subject.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fact {
+    pub author: MemberId,
+    /// Increases along the author's log.
+    pub sequence: u64,
+    /// A Lamport clock for this topic and subject. It orders facts whose authors had not seen each other's. Zero marks a
+    /// default, which loses against any explicit value.
+    pub clock: u64,
+    /// The other authors' facts on this topic and subject that the author had seen. They lose whatever their clocks say, so
+    /// no author can make a value final.
+    #[serde(deserialize_with = "superseded")]
+    pub supersedes: Vec<FactId>,
+    /// The author's clock, in seconds since 1970. For display only.
+    pub time: u64,
+    pub topic: Topic,
+    pub subject: Vec<u8>,
+    /// `None` records a removal.
+    #[serde(with = "optional_bytes")]
+    pub value: Option<Vec<u8>>,
+    pub signature: Blob,
+}
+
+fn superseded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FactId>, D::Error> {
+    at_most::<MAX_SUPERSEDED, FactId, D>(deserializer)
+}
+
+impl Fact {
+    pub const fn log(&self) -> LogId {
+        LogId { author: self.author, class: self.topic.class() }
+    }
+
+    pub const fn is_default(&self) -> bool {
+        self.clock == 0
+    }
+
+    pub fn is_within_limits(&self) -> bool {
+        self.subject.len() <= MAX_SUBJECT_BYTES
+            && self.value.as_ref().is_none_or(|value| value.len() <= MAX_VALUE_BYTES)
+    }
+
+    pub fn id(&self, wallet: &WalletId) -> FactId {
+        let mut engine = sha256::Hash::engine();
+        engine.input(SIGNATURE_DOMAIN);
+        engine.input(wallet.as_bytes());
+        engine.input(self.author.as_bytes());
+        for number in [self.sequence, self.clock, self.time, self.supersedes.len() as u64, self.subject.len() as u64] {
+            engine.input(&number.to_be_bytes());
+        }
+        self.supersedes.iter().for_each(|id| engine.input(&id.0));
+        engine.input(&[self.topic.0, u8::from(self.value.is_some())]);
+        engine.input(&self.subject);
+        engine.input(self.value.as_deref().unwrap_or_default());
+        FactId(sha256::Hash::from_engine(engine).to_byte_array())
+    }
+
+    pub fn position(&self, wallet: &WalletId) -> Position {
+        Position { sequence: self.sequence, id: self.id(wallet) }
+    }
+
+    #[must_use]
+    pub fn signed(self, wallet: &WalletId, identity: &SigningIdentity) -> Self {
+        let signature = Blob(identity.sign(&signed_message(&self.id(wallet))).to_vec());
+        Self { signature, ..self }
+    }
+
+    /// Whether the author has signed this fact, whose id is given.
+    pub fn has_valid_signature(&self, id: &FactId) -> bool {
+        <&[u8; SIGNATURE_BYTES]>::try_from(self.signature.0.as_slice())
+            .is_ok_and(|signature| verify(&self.author, &signed_message(id), signature).is_ok())
+    }
+}
+
+fn signed_message(id: &FactId) -> Vec<u8> {
+    [SIGNATURE_DOMAIN, &id.0].concat()
+}

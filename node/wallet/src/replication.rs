@@ -1,0 +1,337 @@
+//! Keeps the ledger of a networked wallet equal to the other members' (ADR 29).
+//!
+//! The ledger queues its own changes, and the co-signer queues the facts that arrive. One task, which runs only while there is
+//! work, turns the first into facts and applies the second. Both queues are on disk.
+
+mod labels;
+mod notes;
+mod proofs;
+mod schedule;
+mod settings;
+mod step;
+mod topics;
+mod transactions;
+mod values;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bitcoin::{Block, BlockHash, Script, Transaction, Txid};
+use keyless_cosigner::env::{Environment, Instant, sleep};
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::wire::AddressLabel;
+use keyless_cosigner::{Cosigner, EpochState};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tss_wallet::MemberId;
+use tss_wallet::wallet::feed::Touched;
+use tss_wallet::wallet::keychain::Branch;
+use tss_wallet::wallet::outbox::Origin;
+
+use crate::address_pool::AddressPool;
+use crate::broadcast::Broadcaster;
+use crate::chain_sync::ChainSync;
+use crate::chain_sync::coverage::ScanCoverage;
+use crate::chain_view::ChainView;
+use crate::ledger::SharedLedger;
+use crate::quorum::{Keys, Quorum, QuorumAccess};
+use crate::replication::schedule::{Knowledge, MAX_SUBMISSION_WAIT, Schedule};
+use crate::replication::step::{FollowUp, Result, Step};
+
+pub(crate) use self::labels::LabelSource;
+pub(crate) use self::step::ReplicationError;
+
+/// The number of changes or facts handled for each acquisition of the ledger's lock.
+const BATCH: usize = 64;
+/// How often waiting work checks whether its time has come.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a caller checks on the task.
+const CALLER_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a client waits for a transaction whose facts have arrived to enter the ledger, as it may with the next block.
+const ADOPTION_WAIT: Duration = Duration::from_secs(3);
+/// How long an unload waits for the task.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The components of a wallet that replication uses.
+pub(crate) struct ReplicationDependencies {
+    pub ledger: Arc<SharedLedger>,
+    pub quorum: Arc<QuorumAccess>,
+    pub sync: Arc<ChainSync>,
+    pub coverage: Arc<ScanCoverage>,
+    pub pool: Arc<AddressPool>,
+    pub broadcaster: Arc<Broadcaster>,
+    pub chain: Arc<dyn ChainView>,
+    pub env: Environment,
+}
+
+#[derive(Default)]
+struct TaskState {
+    is_started: bool,
+    is_running: bool,
+    /// There may be work that the running task has not seen.
+    is_woken: bool,
+    has_failed: bool,
+}
+
+pub(crate) struct Replicator {
+    parts: ReplicationDependencies,
+    task: Mutex<TaskState>,
+    woken: Notify,
+    schedule: Mutex<Schedule>,
+    /// Since when the wallet's unconfirmed transactions have waited to be submitted after its load.
+    resubmission: Mutex<Option<Instant>>,
+    has_warned: AtomicBool,
+}
+
+impl Replicator {
+    pub(crate) fn new(parts: ReplicationDependencies) -> Self {
+        Self {
+            parts,
+            task: Mutex::default(),
+            woken: Notify::new(),
+            schedule: Mutex::default(),
+            resubmission: Mutex::default(),
+            has_warned: AtomicBool::default(),
+        }
+    }
+
+    fn member(&self) -> Option<(Arc<Cosigner>, Arc<EpochState>)> {
+        match self.parts.quorum.keys()? {
+            Keys { quorum: Quorum::Network(cosigner), share_state } => Some((cosigner, share_state)),
+            Keys { quorum: Quorum::Embedded(_), .. } => None,
+        }
+    }
+
+    /// Runs work on the locked ledger, after publishing what users have changed: otherwise an older fact could overwrite that.
+    fn step<T: Default>(&self, work: impl FnOnce(&mut Step<'_>) -> Result<T>) -> Result<(T, FollowUp)> {
+        let (mut follow_up, mut touched) = (FollowUp::default(), Touched::new());
+        let Some((cosigner, share)) = self.member() else { return Ok((T::default(), follow_up)) };
+        let ReplicationDependencies { ledger, sync, chain, broadcaster, .. } = &self.parts;
+        let mut wallet = ledger.lock();
+        let result = wallet.apply_shared(|wallet| {
+            let (chain, broadcasts) = (chain.as_ref(), broadcaster.is_enabled());
+            let (follow_up, touched) = (&mut follow_up, &mut touched);
+            let mut step =
+                Step { cosigner: &cosigner, share: &share, chain, sync, broadcasts, wallet, follow_up, touched };
+            topics::publish_changes(&mut step, Origin::User, usize::MAX)?;
+            work(&mut step)
+        });
+        ledger.notify(&wallet, &touched);
+        Ok((result?, follow_up))
+    }
+
+    /// Restores the coin locks that other members hold. Must run before the wallet's first payment.
+    pub(crate) fn load(&self) -> Result<()> {
+        *self.resubmission.lock() =
+            self.member().filter(|_| self.parts.broadcaster.has_unsubmitted()).map(|_| Instant::now());
+        self.step(|step| settings::end_own_temporary_locks(step)?.iter().try_for_each(|key| topics::apply(step, key)))?;
+        Ok(())
+    }
+
+    /// Starts following the ledger's changes. Returns false if the wallet is not shared with other nodes.
+    pub(crate) fn start(self: &Arc<Self>) -> bool {
+        if self.member().is_none() {
+            return false;
+        }
+        let this = Arc::downgrade(self);
+        self.parts.ledger.lock().on_change(Box::new(move || this.upgrade().iter().for_each(|this| this.wake())));
+        self.task.lock().is_started = true;
+        self.wake();
+        true
+    }
+
+    /// Has the task look for work. Takes no lock but its own, so it may be called under the ledger's.
+    pub(crate) fn wake(self: &Arc<Self>) {
+        let mut task = self.task.lock();
+        task.is_woken = true;
+        if task.is_running {
+            self.woken.notify_one();
+        } else if task.is_started && !self.parts.ledger.is_closed() {
+            task.is_running = true;
+            let this = Arc::clone(self);
+            self.parts.env.spawn(async move || this.run().await);
+        }
+    }
+
+    /// Wakes the task if it has failed, or if a postponed fact may apply now.
+    pub(crate) fn maintain(self: &Arc<Self>) {
+        let Some((_, share)) = self.member() else { return };
+        let has_failed = self.task.lock().has_failed;
+        if has_failed || self.has_retries(&share) {
+            self.wake();
+        }
+    }
+
+    fn has_retries(&self, share: &EpochState) -> bool {
+        share.facts().has_postponed() && {
+            let knowledge = Knowledge::of(&self.parts.ledger.lock());
+            self.schedule.lock().has_learned(&knowledge)
+        }
+    }
+
+    async fn run(&self) {
+        loop {
+            self.task.lock().is_woken = false;
+            let progress = if self.parts.ledger.is_closed() { Ok(Progress::Finished) } else { self.work() };
+            match &progress {
+                Ok(Progress::Made) => tokio::task::yield_now().await,
+                Ok(Progress::Waiting) => drop(tokio::time::timeout(POLL_INTERVAL, self.woken.notified()).await),
+                Ok(Progress::Finished) | Err(_) => {
+                    let mut task = self.task.lock();
+                    task.has_failed = progress.is_err();
+                    if let (Err(error), false) = (&progress, self.has_warned.swap(progress.is_err(), Ordering::Relaxed))
+                    {
+                        let wallet = self.parts.ledger.name();
+                        tracing::error!(wallet, %error, "sharing with the other members has paused, and will be retried");
+                    }
+                    if task.has_failed || !task.is_woken || self.parts.ledger.is_closed() {
+                        task.is_running = false;
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Does one batch of each kind of work.
+    fn work(&self) -> Result<Progress> {
+        let Some((_, share)) = self.member() else { return Ok(Progress::Finished) };
+        let ReplicationDependencies { ledger, pool, coverage, broadcaster, .. } = &self.parts;
+        // A fact about an address applies only once that address is derived.
+        if share.facts().has_unapplied() || share.facts().has_postponed() {
+            pool.extend_lookahead();
+        }
+        let unapplied = share.facts().unapplied(BATCH)?;
+        let (mut done, mut follow_up) = self.step(|step| {
+            let retries =
+                self.schedule.lock().take_retries(BATCH, Knowledge::of(step.wallet), || share.facts().postponed());
+            unapplied.keys.iter().chain(&retries).try_for_each(|key| topics::apply(step, key))?;
+            Ok(unapplied.keys.len() + retries.len())
+        })?;
+        if share.facts().has_unapplied() {
+            share.facts().mark_applied(unapplied)?;
+        }
+        self.schedule.lock().queue_submissions(std::mem::take(&mut follow_up.to_submit));
+        self.prove(follow_up)?;
+
+        let is_current = share.exchange().is_current() && !share.facts().has_unapplied();
+        let (count, follow_up) = self.step(|step| {
+            let submissions = self.schedule.lock().take_submissions(BATCH, is_current);
+            submissions.iter().try_for_each(|txid| topics::adopt(step, *txid))?;
+            let queued = step.wallet.unshared_count(Origin::Observed);
+            let due = self.schedule.lock().due_observations(queued, share.me().get(), is_current);
+            let published = topics::publish_changes(step, Origin::Observed, due.min(BATCH))?;
+            self.schedule.lock().note_published(published);
+            Ok(submissions.len() + published)
+        })?;
+        done += count;
+        follow_up.to_defer.iter().for_each(|txid| broadcaster.defer(*txid));
+        self.prove(follow_up)?;
+
+        let resubmission = *self.resubmission.lock();
+        if resubmission.is_some_and(|since| is_current || since.elapsed() >= MAX_SUBMISSION_WAIT) {
+            let resubmitted = broadcaster.resubmit_after_load();
+            *self.resubmission.lock() = None;
+            resubmitted?;
+        }
+        if ledger.lock().due_rescan().is_some() {
+            coverage.rescan_in_background();
+        }
+        let is_waiting = self.schedule.lock().is_waiting() || self.is_resubmitting() || self.has_retries(&share);
+        Ok(match (done > 0 || share.facts().has_unapplied(), is_waiting) {
+            (true, _) => Progress::Made,
+            (false, true) => Progress::Waiting,
+            (false, false) => Progress::Finished,
+        })
+    }
+
+    /// Publishes the Merkle proofs that a step has found missing. Blocks are read without the ledger's lock.
+    fn prove(&self, follow_up: FollowUp) -> Result<()> {
+        for block in follow_up.to_prove.iter().filter_map(|hash| self.parts.chain.read_block(hash)) {
+            let txids: Vec<Txid> = block.txdata.iter().map(Transaction::compute_txid).collect();
+            self.step(|step| proofs::publish(step, &block, &txids))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the wallet's unconfirmed transactions still wait, after its load, for word of any that were abandoned.
+    pub(crate) fn is_resubmitting(&self) -> bool {
+        self.resubmission.lock().is_some()
+    }
+
+    /// Waits until they are in the mempool, so that balances include their change.
+    pub(crate) async fn await_resubmission(&self) {
+        wait_until(2 * MAX_SUBMISSION_WAIT, || !self.is_resubmitting() || self.parts.ledger.is_closed()).await;
+    }
+
+    /// Publishes what users have changed, and waits for the task of a closed wallet to end.
+    pub(crate) async fn close(&self) {
+        self.report(self.step(|_| Ok(())));
+        self.woken.notify_one();
+        wait_until(STOP_TIMEOUT, || !self.task.lock().is_running && !self.parts.coverage.is_rescanning()).await;
+    }
+
+    fn report<T>(&self, result: Result<T>) -> Option<T> {
+        result.inspect_err(|error| tracing::warn!(wallet = self.parts.ledger.name(), %error, "replication failed")).ok()
+    }
+
+    /// Publishes a transaction without waiting for its turn, because another member is looking for it.
+    pub(crate) fn publish_transaction(&self, txid: Txid) {
+        self.report(self.step(|step| transactions::publish(step, txid, Origin::Observed)));
+    }
+
+    /// Takes labels from a member of an earlier release.
+    pub(crate) fn relay_labels(&self, from: MemberId, sent: &[AddressLabel], fill: bool) {
+        self.report(self.step(|step| {
+            for label in sent.iter().filter(|label| label.key.chain.branch == Branch::External) {
+                labels::relay(step, from, label, fill)?.iter().try_for_each(|key| topics::apply(step, key))?;
+            }
+            Ok(())
+        }));
+    }
+
+    /// Who gave an address the label that it has here. `None` if it has none, or if the wallet is not shared.
+    pub(crate) fn label_source(&self, script: &Script) -> Option<LabelSource> {
+        let source = self.step(|step| match step.wallet.address_book().label(script) {
+            Some(text) => labels::source(step.share, step.cosigner.me(), script, text),
+            None => Ok(None),
+        });
+        self.report(source)?.0
+    }
+
+    /// Asks the other members for a transaction that the ledger lacks, and waits until it is there or nobody has it.
+    pub(crate) async fn find_transaction(&self, txid: Txid) {
+        let Some((cosigner, share)) = self.member() else { return };
+        let ReplicationDependencies { ledger, sync, chain, .. } = &self.parts;
+        let is_known = || ledger.lock().ledger().get(&txid).is_some();
+        // A transaction in this node's mempool is the wallet's, or never will be. Its event may still be queued.
+        if chain.mempool_transaction(&txid).is_some() {
+            chain.flush_notifications();
+            return sync.wait_until_synced().await;
+        }
+        if replication::find_transaction(&cosigner, &share, txid).await {
+            wait_until(ADOPTION_WAIT, is_known).await;
+        }
+    }
+
+    /// Asks the other members for a block that this node lacks.
+    pub(crate) async fn find_block(&self, hash: BlockHash) -> Option<Block> {
+        let (cosigner, share) = self.member()?;
+        replication::find_block(&cosigner, &share, hash).await
+    }
+}
+
+enum Progress {
+    Made,
+    /// Some work is waiting for its time.
+    Waiting,
+    Finished,
+}
+
+async fn wait_until(timeout: Duration, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + timeout;
+    while !holds() && Instant::now() < deadline {
+        sleep(CALLER_POLL_INTERVAL).await;
+    }
+}

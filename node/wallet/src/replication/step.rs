@@ -1,0 +1,105 @@
+//! One turn at the locked ledger, in which changes become facts or facts become changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bitcoin::{BlockHash, Txid};
+use keyless_cosigner::error::facts::FactError;
+use keyless_cosigner::protocol::replication::publish_draft;
+use keyless_cosigner::share::facts::{Draft, FactKey, Precedence};
+use keyless_cosigner::wire::facts::Fact;
+use keyless_cosigner::{Cosigner, EpochState};
+use serde::Serialize;
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::feed::Touched;
+use tss_wallet::wallet::outbox::Origin;
+use tss_wallet::wallet::storage::StorageError;
+
+use crate::chain_sync::{ChainSync, SyncError};
+use crate::chain_view::ChainView;
+
+/// Why replication has paused. The work stays queued.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicationError {
+    #[error(transparent)]
+    Facts(#[from] FactError),
+    #[error(transparent)]
+    Ledger(#[from] StorageError),
+    #[error(transparent)]
+    Sync(#[from] SyncError),
+    #[error(transparent)]
+    Encoding(#[from] postcard::Error),
+}
+
+pub(super) type Result<T> = std::result::Result<T, ReplicationError>;
+
+/// What became of the facts on one subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Applied,
+    /// They refer to a block, a transaction or an address that this member does not have yet.
+    Postponed,
+}
+
+impl Outcome {
+    pub fn postponed_if(condition: bool) -> Self {
+        if condition { Self::Postponed } else { Self::Applied }
+    }
+}
+
+/// What a step leaves to be done without the ledger's lock, or later.
+#[derive(Default)]
+pub(super) struct FollowUp {
+    /// Other members' transactions to offer to the mempool, once the facts that could forbid it have arrived.
+    pub to_submit: Vec<Txid>,
+    /// Blocks with wallet transactions that no Merkle proof covers.
+    pub to_prove: BTreeSet<BlockHash>,
+    /// Payments that a longer chain may let into the mempool.
+    pub to_defer: Vec<Txid>,
+}
+
+pub(super) struct Step<'a> {
+    pub cosigner: &'a Arc<Cosigner>,
+    pub share: &'a EpochState,
+    pub chain: &'a dyn ChainView,
+    pub sync: &'a ChainSync,
+    /// `-walletbroadcast`.
+    pub broadcasts: bool,
+    pub wallet: &'a mut Wallet,
+    pub follow_up: &'a mut FollowUp,
+    /// Transactions that have arrived or changed their state.
+    pub touched: &'a mut Touched,
+}
+
+impl Step<'_> {
+    /// Every author's latest fact on a subject, the last writer first.
+    pub fn versions(&self, key: &FactKey) -> Result<Vec<Fact>> {
+        Ok(self.share.facts().versions(key.topic, &key.subject)?)
+    }
+
+    /// Publishes a value, or with `None` a removal.
+    pub fn publish<T: Serialize>(&self, key: FactKey, value: Option<&T>, precedence: Precedence) -> Result<()> {
+        let value = value.map(postcard::to_allocvec).transpose()?;
+        match publish_draft(self.cosigner, self.share, Draft { key, value, precedence }) {
+            // Another attempt would fail too, and hold up all later changes.
+            Err(error @ (FactError::TooLarge | FactError::QuotaUsed)) => {
+                tracing::warn!(wallet = self.share.name(), "A change is kept on this node only: {error}");
+                Ok(())
+            }
+            published => Ok(published?),
+        }
+    }
+
+    /// Publishes what a user has set, unless it is in force already. What was only observed fills a gap.
+    pub fn publish_change<T: Serialize>(&self, key: FactKey, value: Option<&T>, origin: Origin) -> Result<()> {
+        let versions = self.versions(&key)?;
+        let encoded = value.map(postcard::to_allocvec).transpose()?;
+        match origin {
+            Origin::User if versions.first().and_then(|last| last.value.as_ref()) != encoded.as_ref() => {
+                self.publish(key, value, Precedence::Explicit)
+            }
+            Origin::Observed if versions.is_empty() && value.is_some() => self.publish(key, value, Precedence::Default),
+            _ => Ok(()),
+        }
+    }
+}

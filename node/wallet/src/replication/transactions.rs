@@ -1,0 +1,171 @@
+//! Wallet transactions as facts: their bytes, and their place in the history.
+//!
+//! Another member's word alone never puts a transaction into the ledger, where it could freeze coins or pose as a deposit. It
+//! takes one of: this node's mempool, valid signatures for the wallet's own coins, a Merkle proof, or t members that hold it.
+
+use bitcoin::consensus::encode::{deserialize, serialize};
+use bitcoin::{Transaction, Txid};
+use keyless_cosigner::share::deferred::may_pass_later;
+use keyless_cosigner::share::facts::Precedence;
+use keyless_cosigner::wire::Blob;
+use keyless_cosigner::wire::facts::Topic;
+use tss_wallet::MemberId;
+use tss_wallet::wallet::engine::satisfy::{TransactionJob, WalletInput};
+use tss_wallet::wallet::ledger::order::{MAX_ORDER, height_of};
+use tss_wallet::wallet::outbox::Origin;
+use tss_wallet::wallet::sharing::Sighting;
+
+use crate::replication::notes::{self, key_of};
+use crate::replication::step::{Outcome, Result, Step};
+use crate::replication::values::{Place, Role, SharedTransaction, decode};
+
+/// A transaction of this size without witnesses could pose as an inner node of a Merkle tree.
+const AMBIGUOUS_SIZE: usize = 64;
+
+/// One author's fact, whose transaction has the txid that it claims.
+pub(super) struct Report {
+    author: MemberId,
+    pub tx: Transaction,
+    shared: SharedTransaction,
+}
+
+pub(super) fn reports(step: &Step<'_>, txid: Txid) -> Result<Vec<Report>> {
+    let report = |fact: &_| {
+        let shared: SharedTransaction = decode(fact)?;
+        let tx: Transaction = deserialize(&shared.bytes.0).ok()?;
+        (tx.compute_txid() == txid && tx.base_size() != AMBIGUOUS_SIZE).then_some((tx, shared))
+    };
+    let versions = step.versions(&key_of(Topic::TRANSACTION, txid))?;
+    Ok(versions
+        .iter()
+        .filter_map(|fact| report(fact).map(|(tx, shared)| Report { author: fact.author, tx, shared }))
+        .collect())
+}
+
+fn is_attested(step: &Step<'_>, reports: &[Report]) -> bool {
+    reports.iter().filter(|report| report.shared.is_unconfirmed).count() >= usize::from(step.share.threshold())
+}
+
+/// The place that all members show. Only a payment of the wallet has a payer.
+fn shared_place(reports: &[Report], is_payment: bool) -> Option<Place> {
+    let places = reports.iter().filter_map(|report| report.shared.place).filter(|place| place.order <= MAX_ORDER);
+    places.map(|place| if is_payment { place } else { Place { role: Role::Observer, ..place } }).min()
+}
+
+/// Publishes a transaction of the ledger, unless the facts already tell the others all that they need. Then gives it the place
+/// and the notes that the facts say.
+pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result<()> {
+    let Some(record) = step.wallet.ledger().get(&txid) else { return Ok(()) };
+    let (reports, ledger, keys) = (reports(step, txid)?, step.wallet.ledger(), step.wallet.keys());
+    let is_payment = ledger.is_from_me(&record.tx, keys);
+    let is_self_evident = record.tx.input.iter().all(|input| ledger.coin(input.previous_output, keys).is_some());
+    let own = reports.iter().find(|report| report.author == step.cosigner.me()).map(|report| &report.shared);
+    let mut place = shared_place(&reports, is_payment);
+
+    let role = if origin == Origin::User && is_payment { Role::Payer } else { Role::Observer };
+    let Sighting { order, time_received, time_smart } = Sighting::of(record);
+    let claim = place.is_none_or(|place| role < place.role).then_some(Place { role, order, time_received, time_smart });
+    let is_unconfirmed = !record.is_confirmed();
+    let needs_witness =
+        is_unconfirmed && !is_self_evident && !is_attested(step, &reports) && own.is_none_or(|own| !own.is_unconfirmed);
+    // Another author's copy may lack valid witnesses.
+    let needs_bytes = own.is_none() && !reports.iter().any(|report| report.tx == *record.tx);
+    if claim.is_some() || needs_witness || needs_bytes {
+        let is_about_to_broadcast = origin == Origin::User && step.broadcasts && record.is_live();
+        let shared = SharedTransaction {
+            bytes: Blob(serialize(record.tx.as_ref())),
+            place: claim.or(own.and_then(|own| own.place)),
+            is_unconfirmed,
+            is_relayed: is_unconfirmed && (record.in_mempool() || is_about_to_broadcast),
+        };
+        step.publish(key_of(Topic::TRANSACTION, txid), Some(&shared), Precedence::Default)?;
+        place = claim.or(place);
+    }
+    if let Some(Place { order, time_received, time_smart, .. }) = place {
+        step.wallet.set_sighting(&txid, Sighting { order, time_received, time_smart })?;
+    }
+    notes::apply(step, txid).map(|_| ())
+}
+
+/// Applies the facts of a transaction. One that the ledger lacks waits for [`adopt`].
+pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
+    if step.wallet.ledger().get(&txid).is_none() {
+        let reports = reports(step, txid)?;
+        if reports.iter().any(|report| report.shared.is_unconfirmed && step.wallet.involves(&report.tx)) {
+            step.follow_up.to_submit.push(txid);
+        }
+        return Ok(Outcome::postponed_if(!reports.is_empty()));
+    }
+    publish(step, txid, Origin::Observed).map(|()| Outcome::Applied)
+}
+
+/// Takes an unconfirmed transaction into the ledger, through the mempool if possible.
+pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
+    let reports = reports(step, txid)?;
+    if step.wallet.ledger().get(&txid).is_none() {
+        submit(step, txid, &reports)?;
+    }
+    if step.wallet.ledger().get(&txid).is_none() {
+        adopt_inactive(step, txid, &reports)?;
+    }
+    if step.wallet.ledger().get(&txid).is_none() {
+        return Ok(Outcome::postponed_if(!reports.is_empty()));
+    }
+    publish(step, txid, Origin::Observed).map(|()| Outcome::Applied)
+}
+
+fn submit(step: &mut Step<'_>, txid: Txid, reports: &[Report]) -> Result<()> {
+    let is_replaced = !step.versions(&key_of(Topic::REPLACEMENT, txid))?.is_empty();
+    if step.chain.mempool_transaction(&txid).is_none() && !is_replaced && !notes::is_abandoned(step, txid)? {
+        for report in reports.iter().filter(|report| report.shared.is_relayed) {
+            match step.chain.submit(&report.tx, true) {
+                Ok(()) => break,
+                Err(refusal) if may_pass_later(&refusal.0) => step.follow_up.to_defer.push(txid),
+                Err(_) => {}
+            }
+        }
+    }
+    if let Some(tx) = step.chain.mempool_transaction(&txid) {
+        step.sync.record_in_mempool(step.wallet, &tx)?;
+    }
+    Ok(())
+}
+
+fn adopt_inactive(step: &mut Step<'_>, txid: Txid, reports: &[Report]) -> Result<()> {
+    let signed = reports.iter().find(|report| is_signed_by_wallet(step, &report.tx));
+    let height = shared_place(reports, false).map_or(0, |place| height_of(place.order));
+    let tip = step.wallet.tip().map_or(0, |tip| tip.height);
+    // A member whose chain is behind will most likely find a deposit in a block.
+    let attested = reports.first().filter(|_| height <= tip.saturating_add(1) && is_attested(step, reports));
+    let Some(Report { tx, .. }) = signed.or(attested).filter(|report| step.wallet.involves(&report.tx)) else {
+        return Ok(());
+    };
+    step.touched.extend(step.wallet.adopt_inactive(tx, step.chain.now())?);
+    for rival in tx.input.iter().filter_map(|input| step.chain.mempool_spender(&input.previous_output)) {
+        step.sync.record_in_mempool(step.wallet, &rival)?;
+    }
+    // A block may have spent its inputs by a transaction that is not the wallet's.
+    let is_open = step.wallet.ledger().get(&txid).is_some_and(|record| !record.is_block_conflicted());
+    if signed.is_none() && is_open && !tx.is_coinbase() && height <= tip {
+        step.wallet.require_rescan(height.max(step.share.invitation().birth_height))?;
+    }
+    Ok(())
+}
+
+/// Whether a transaction spends coins of the wallet, and Core's script interpreter accepts those inputs.
+fn is_signed_by_wallet(step: &Step<'_>, tx: &Transaction) -> bool {
+    let (ledger, keys) = (step.wallet.ledger(), step.wallet.keys());
+    if !ledger.is_from_me(tx, keys) {
+        return false;
+    }
+    let spent = tx.input.iter().map(|input| input.previous_output);
+    let coins: Vec<_> =
+        spent.map(|coin| step.wallet.output(coin).cloned().or_else(|| step.chain.output(&coin))).collect();
+    let inputs = vec![WalletInput::default(); tx.input.len()];
+    let is_own =
+        |input: usize| tx.input.get(input).is_none_or(|input| ledger.coin(input.previous_output, keys).is_some());
+    step.chain
+        .scripts()
+        .complete_transaction(&TransactionJob { tx, sighash: 0, coins: &coins, inputs })
+        .is_ok_and(|checked| !checked.errors.iter().any(|error| is_own(error.input)))
+}

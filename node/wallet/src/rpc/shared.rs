@@ -1,0 +1,49 @@
+//! The part of a loaded wallet's RPC interface that concerns what the members share.
+
+use async_trait::async_trait;
+use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
+use keyless_cosigner::peer_name;
+use keyless_rpc::wallet::backend::{LabelOrigin, ReceiveRequest, Result, SharedWallet};
+
+use crate::database::DatabaseError;
+use crate::replication::LabelSource;
+use crate::rpc::handle::Handle;
+
+#[async_trait]
+impl SharedWallet for Handle {
+    fn has_other_nodes(&self) -> bool {
+        self.wallet.wallet().is_shared()
+    }
+
+    async fn find_transaction(&self, txid: Txid) -> Result<()> {
+        self.query(async move |loaded| loaded.replicator.find_transaction(txid).await).await
+    }
+
+    async fn find_block(&self, hash: BlockHash) -> Result<Option<Block>> {
+        self.query(async move |loaded| loaded.replicator.find_block(hash).await).await
+    }
+
+    async fn label_origin(&self, script: &Script) -> Result<Option<LabelOrigin>> {
+        let script = script.to_owned();
+        let source = self.query(async move |loaded| loaded.replicator.label_source(&script)).await?;
+        Ok(source.map(|LabelSource { author, time, is_confirmed }| LabelOrigin {
+            author: peer_name(&author),
+            time,
+            confirmed: is_confirmed,
+        }))
+    }
+
+    fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)> {
+        let wallet = self.wallet.wallet();
+        let mut requests: Vec<_> = wallet.receive_requests().map(|(script, of)| (script.clone(), of.clone())).collect();
+        requests.sort_by_key(|(_, request)| request.time);
+        requests
+    }
+
+    async fn set_receive_request(&self, script: &Script, request: Option<ReceiveRequest>) -> Result<()> {
+        let (script, time) = (script.to_owned(), self.node.chain.now());
+        let request = request.map(|request| ReceiveRequest { time, ..request });
+        self.run(async move |loaded| loaded.wallet().set_receive_request(&script, request).map_err(DatabaseError::from))
+            .await
+    }
+}

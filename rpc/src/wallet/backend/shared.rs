@@ -1,0 +1,35 @@
+//! What a wallet knows together with the other members of its quorum.
+
+use async_trait::async_trait;
+use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
+
+pub use tss_wallet::wallet::requests::ReceiveRequest;
+
+use super::Result;
+
+/// Who gave an address its label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LabelOrigin {
+    /// The member's PeerId.
+    pub author: String,
+    /// By that member's clock, in seconds since 1970.
+    pub time: u64,
+    /// This node's operator has set the same label.
+    pub confirmed: bool,
+}
+
+#[async_trait]
+pub trait SharedWallet: Send + Sync {
+    /// Whether other nodes keep this wallet too.
+    fn has_other_nodes(&self) -> bool;
+    /// Asks them for a transaction that the wallet lacks. Returns once the wallet has it, or none of them has.
+    async fn find_transaction(&self, txid: Txid) -> Result<()>;
+    /// Asks them for a block.
+    async fn find_block(&self, hash: BlockHash) -> Result<Option<Block>>;
+    /// `None` where no member is known to have set the address's label.
+    async fn label_origin(&self, script: &Script) -> Result<Option<LabelOrigin>>;
+    /// Oldest first.
+    fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)>;
+    /// Sets or removes the request of one of the wallet's addresses. Its time is set to now.
+    async fn set_receive_request(&self, script: &Script, request: Option<ReceiveRequest>) -> Result<()>;
+}

@@ -1,0 +1,119 @@
+//! Records that the members of a quorum share and Core has no method for: receive requests, and who gave a label.
+
+use bitcoin::{Script, ScriptBuf};
+
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::error::{RpcError, code};
+use crate::json::Value;
+use crate::local;
+use crate::table::{Arg, Kind, Method, RpcResult};
+
+use super::backend::{ReceiveRequest, Result, SharedWallet, WalletHandle};
+use super::{params, select};
+
+const MAX_MESSAGE_BYTES: usize = 10_000;
+const ADDRESS: Arg = Arg::req("address", Kind::Str).text();
+
+pub(super) const METHODS: &[Method] = &[
+    Method::ours("getlabelinfo", &[ADDRESS], "Shows an address's label and which member set it.", local!(getlabelinfo)),
+    Method::ours(
+        "setreceiverequest",
+        &[ADDRESS, Arg::opt("amount", Kind::Amount), Arg::opt("message", Kind::Str).text()],
+        "Records what the payer of an address has been asked for.",
+        local!(setreceiverequest),
+    ),
+    Method::ours(
+        "removereceiverequest",
+        &[ADDRESS],
+        "Removes an address's receive request.",
+        local!(removereceiverequest),
+    ),
+    Method::ours("listreceiverequests", &[], "Lists the receive requests.", local!(listreceiverequests)),
+];
+
+fn shared(wallet: &dyn WalletHandle) -> Result<&dyn SharedWallet> {
+    wallet.shared().ok_or_else(|| RpcError::wallet("Error: this wallet keeps no receive requests"))
+}
+
+fn script_argument(ctx: &Ctx, args: &Args) -> Result<ScriptBuf> {
+    params::address_script(args.str(0)?, ctx.wallets()?.network(), "Invalid Bitcoin address")
+}
+
+/// An address's label with its origin. `None` if it has no label.
+async fn label_value(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Value>> {
+    let Some(text) = select::query(wallet, |ledger| ledger.label(script))? else { return Ok(None) };
+    let out = Value::obj().with("text", text);
+    let Some(shared) = wallet.shared().filter(|shared| shared.has_other_nodes()) else {
+        return Ok(Some(out.with("confirmed", true)));
+    };
+    Ok(Some(match shared.label_origin(script).await? {
+        Some(origin) => out.with("author", origin.author).with("time", origin.time).with("confirmed", origin.confirmed),
+        None => out.with("confirmed", false),
+    }))
+}
+
+async fn getlabelinfo(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::wallet(&ctx)?;
+    let unlabelled =
+        || RpcError::new(code::RPC_WALLET_INVALID_LABEL_NAME, "The address has no label. Set one with setlabel");
+    label_value(wallet.as_ref(), &script_argument(&ctx, &args)?).await?.ok_or_else(unlabelled)
+}
+
+/// Adds each recipient's label, with its origin, to the rows of `listpendingapprovals`.
+pub(super) async fn with_labels(ctx: &Ctx, mut rows: Value) -> RpcResult {
+    let Value::Arr(requests) = &mut rows else { return Ok(rows) };
+    for request in requests {
+        let wallet = request.member("wallet").as_str().zip(ctx.wallets().ok()).and_then(|(name, all)| all.get(name));
+        let (Some(wallet), Value::Obj(fields)) = (wallet, request) else { continue };
+        let Some((_, Value::Arr(payments))) = fields.iter_mut().find(|(key, _)| key == "payments") else { continue };
+        for payment in payments {
+            let script = ScriptBuf::from_hex(payment.member("scriptPubKey").as_str().unwrap_or_default());
+            let label = label_value(wallet.as_ref(), &script.unwrap_or_default()).await?;
+            if let Some(label) = label.filter(|label| label.member("text").as_str() != Some("")) {
+                payment.push("label", label);
+            }
+        }
+    }
+    Ok(rows)
+}
+
+async fn setreceiverequest(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::wallet(&ctx)?;
+    let script = script_argument(&ctx, &args)?;
+    if !select::query(wallet.as_ref(), |ledger| ledger.is_mine(&script))? {
+        return Err(RpcError::invalid_address_or_key("The address is not this wallet's. Use one from getnewaddress"));
+    }
+    let message = args.opt_str(2)?.unwrap_or_default().to_owned();
+    if message.len() > MAX_MESSAGE_BYTES {
+        return Err(RpcError::invalid_parameter(format!("The message may have at most {MAX_MESSAGE_BYTES} bytes")));
+    }
+    let request = ReceiveRequest { amount: args.opt_amount(1)?, message, time: 0 };
+    shared(wallet.as_ref())?.set_receive_request(&script, Some(request)).await?;
+    Ok(Value::Null)
+}
+
+async fn removereceiverequest(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::wallet(&ctx)?;
+    let (shared, script) = (shared(wallet.as_ref())?, script_argument(&ctx, &args)?);
+    if !shared.receive_requests().iter().any(|(of, _)| *of == script) {
+        return Err(RpcError::invalid_address_or_key("The address has no receive request. See listreceiverequests"));
+    }
+    shared.set_receive_request(&script, None).await?;
+    Ok(Value::Null)
+}
+
+async fn listreceiverequests(ctx: Ctx, _args: Args) -> RpcResult {
+    let (wallet, network) = (select::wallet(&ctx)?, ctx.wallets()?.network());
+    let requests = wallet.shared().map(SharedWallet::receive_requests).unwrap_or_default();
+    select::query(wallet.as_ref(), |ledger| {
+        Value::arr(requests.into_iter().map(|(script, request)| {
+            Value::obj()
+                .with_opt("address", params::address_of(&script, network))
+                .with("label", ledger.label(&script).unwrap_or_default())
+                .with_opt("amount", request.amount)
+                .with("message", request.message)
+                .with("time", request.time)
+        }))
+    })
+}
