@@ -11,6 +11,8 @@ mod guided;
 mod kills;
 #[path = "quorum/names.rs"]
 mod names;
+#[path = "quorum/one_wallet.rs"]
+mod one_wallet;
 #[path = "quorum/operator.rs"]
 mod operator;
 #[path = "quorum/peer_text.rs"]

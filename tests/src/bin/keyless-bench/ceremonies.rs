@@ -3,7 +3,7 @@
 //! does that); bytes that members send each other beside those of the machines' messages alone, and those of the libraries'
 //! own key generation, which their own refresh costs too.
 
-mod sent;
+pub mod sent;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 //! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
+//! `keyless-bench replication [--short]`,
 //! `keyless-bench compare [ROW...] [bech32] [bech32m]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -17,6 +18,7 @@ mod live;
 mod losses;
 mod many_wallets;
 mod node;
+mod replication;
 mod stats;
 mod wallet;
 
@@ -31,6 +33,7 @@ use crate::stats::{Sample, ms};
 const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n       keyless-bench losses [--short]\n       \
                      keyless-bench wallet [--short]\n       \
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
+                     keyless-bench replication [--short]\n       \
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
@@ -62,6 +65,8 @@ fn main() -> ExitCode {
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
         Some((&"wallet", [])) => wallet_command(&wallet::FULL),
         Some((&"wallet", ["--short"])) => wallet_command(&wallet::SHORT),
+        Some((&"replication", [])) => replication_command(100_000),
+        Some((&"replication", ["--short"])) => replication_command(5_000),
         Some((&"node", [])) => node_command(&node::FULL),
         Some((&"node", ["--short"])) => node_command(&node::SHORT),
         Some((&"many-wallets", [])) => many_wallets_command(100),
@@ -79,6 +84,11 @@ fn wallet_command(runs: &wallet::Runs) -> ExitCode {
 fn many_wallets_command(count: usize) -> ExitCode {
     println!("{}", machine());
     if many_wallets::run(count) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn replication_command(count: usize) -> ExitCode {
+    println!("{}", machine());
+    if replication::run(count) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn usage() -> ExitCode {
