@@ -21,6 +21,7 @@ use bitcoin::{Block, BlockHash, Script, Transaction, Txid};
 use keyless_cosigner::env::{Environment, Instant, sleep};
 use keyless_cosigner::protocol::replication;
 use keyless_cosigner::wire::AddressLabel;
+use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::{Cosigner, EpochState};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -209,6 +210,9 @@ impl Replicator {
             unapplied.keys.iter().chain(&retries).try_for_each(|key| topics::apply(step, key))?;
             Ok(unapplied.keys.len() + retries.len())
         })?;
+        if unapplied.keys.iter().any(|key| key.topic == Topic::TRANSACTION) {
+            self.schedule.lock().note_transaction_facts();
+        }
         if share.facts().has_unapplied() {
             share.facts().mark_applied(unapplied)?;
         }

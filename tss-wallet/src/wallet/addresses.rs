@@ -61,6 +61,7 @@ impl Wallet {
     pub fn pools_confirmed(&mut self, leases: &[(ChainId, Range<u32>)]) -> Result<(), StorageError> {
         let mut writes = Vec::with_capacity(leases.len());
         for (chain, range) in leases {
+            self.note_new_lease(*chain, range.clone());
             self.pool.confirmed(*chain, range.clone());
             writes.push(self.pool.row(*chain)?);
         }

@@ -5,6 +5,7 @@
 //! rescan from the checkpoint.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,15 @@ impl Wallet {
             writes.push(sharing.coverage.row()?);
         }
         self.store_changes(writes, Durability::Replayable)
+    }
+
+    /// Notes a lease that is being made now. No block holds a payment to its addresses, or to any beyond them, so they need no
+    /// rescan. That says nothing about a gap below the lease.
+    pub fn note_new_lease(&mut self, chain: ChainId, range: Range<u32>) {
+        let watched = self.sharing.as_mut().and_then(|sharing| sharing.coverage.checkpoint.watched.get_mut(&chain));
+        if let Some(watched) = watched.filter(|watched| range.start <= **watched) {
+            *watched = self.keys.wanted(chain).max(range.end);
+        }
     }
 
     /// Requires a rescan if leases now reach beyond the checkpoint. Returns the row to store with the leases.

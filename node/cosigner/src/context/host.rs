@@ -26,7 +26,9 @@ pub trait Host: Send + Sync + 'static {
     async fn wallet_left(&self, wallet: WalletId);
     /// Called when a wallet has a share of a new epoch. The host must drop the previous share.
     fn share_renewed(&self, wallet: WalletId);
-    /// Called when these address indexes have been leased to another coordinator.
+    /// Called when this member has granted address indexes to another coordinator, which has handed none of them out yet.
+    fn lease_granted(&self, wallet: WalletId, ranges: &[LeaseRange]);
+    /// Called when this member learns that address indexes were leased to another coordinator, at any time.
     fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]);
     /// Called when this member has learned all the leases that another member knows.
     fn leases_compared(&self, wallet: WalletId, member: MemberId);

@@ -118,7 +118,7 @@ pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, rang
     let granted = matches!(answer, Message::Granted { .. });
     cx.peers.send(&header, 0, from, &answer);
     if granted && let Some(host) = cx.host() {
-        host.leased_elsewhere(header.wallet, ranges);
+        host.lease_granted(header.wallet, ranges);
     }
 }
 

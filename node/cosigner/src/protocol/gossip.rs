@@ -20,6 +20,7 @@ use crate::protocol::{address_lease, replication, rollback, suspension};
 use crate::schema::rows;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
+use crate::wire::facts::Topic;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader};
 
@@ -105,12 +106,14 @@ fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
 
 /// Submits transactions from another member to this node's mempool, which validates them like any others.
 pub fn on_sent(cx: &Context, from: MemberId, header: &SessionHeader, transactions: &[Blob]) {
-    if cx.shares.get(&header.wallet).is_none_or(|share_state| share_state.index_of(&from).is_none()) {
-        return;
-    }
+    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
     for transaction in transactions {
         let Ok(transaction) = deserialize::<Transaction>(&transaction.0) else { return };
-        submit_or_defer(cx, from, transaction, true);
+        // The sender may not know yet that the transaction was abandoned.
+        let abandonments = share_state.facts().versions(Topic::ABANDONED, transaction.compute_txid().as_ref());
+        if abandonments.unwrap_or_default().is_empty() {
+            submit_or_defer(cx, from, transaction, true);
+        }
     }
 }
 

@@ -140,6 +140,16 @@ impl Host for WalletManager {
         }
     }
 
+    fn lease_granted(&self, wallet: WalletId, ranges: &[LeaseRange]) {
+        if let Some(loaded) = self.registry.by_id(wallet) {
+            let mut ledger = loaded.wallet();
+            for range in ranges {
+                ledger.note_new_lease(range.chain, range.first..range.first.saturating_add(range.count));
+            }
+        }
+        self.leased_elsewhere(wallet, ranges);
+    }
+
     fn leased_elsewhere(&self, wallet: WalletId, ranges: &[LeaseRange]) {
         if let Some(loaded) = self.registry.by_id(wallet) {
             loaded.pool.record_foreign_leases(ranges);

@@ -91,6 +91,11 @@ impl Schedule {
         self.retried_with.as_ref() != Some(knowledge)
     }
 
+    /// Notes that transactions have arrived as facts. A Merkle proof may have been waiting for them.
+    pub fn note_transaction_facts(&mut self) {
+        self.retried_with = None;
+    }
+
     /// The next postponed facts to try again. Begins a new pass if one is due.
     pub fn take_retries(
         &mut self,

@@ -35,7 +35,7 @@ use crate::reshare::epoch_switch::wait_for;
 use crate::support::scripted_member::ScriptedMember;
 
 /// Number of message variants in the wire protocol.
-const KINDS: usize = 44;
+const KINDS: usize = 46;
 /// Sampling interval: of each kind's mutants that still parse, the first and then one in this many are sent to a
 /// member.
 const MUTANT_SAMPLE_INTERVAL: usize = 500;
