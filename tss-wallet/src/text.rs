@@ -1,4 +1,6 @@
-//! Escaping of text that another member wrote, for error messages and terminals.
+//! Escaping of text that another member wrote, for error messages and terminals; and the [`encoding`] of input.
+
+pub mod encoding;
 
 use std::borrow::Cow;
 
