@@ -6,13 +6,15 @@
 //! has no rule for, and whatever it cannot judge because a fact is missing.
 
 mod book;
+mod recipient;
 mod rule;
 
 use bitcoin::{Amount, Network, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
 pub use book::{Reservation, SpendBook};
-pub use rule::{Action, Conditions, Destination, DestinationError, Hours, Rule};
+pub use recipient::{DestinationError, Recipient};
+pub use rule::{Action, Conditions, Destination, Hours, Rule};
 
 use self::rule::Fit;
 use crate::ids::MemberId;

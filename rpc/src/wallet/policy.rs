@@ -5,7 +5,10 @@
 use bitcoin::Network;
 use bitcoin::psbt::Psbt;
 use tss_wallet::MemberId;
-use tss_wallet::policy::{Action, Conditions, Destination, Hours, Limit, Policy, Rule, limit_factor};
+use tss_wallet::policy::{
+    Action, Conditions, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS, MAX_RULES, Policy, PolicyError,
+    Recipient, Rule, limit_factor,
+};
 
 use crate::amount;
 use crate::args::{self, Args};
@@ -53,8 +56,9 @@ async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     if let Some(path) = json::duplicate_key(document) {
         return Err(RpcError::invalid_parameter(format!("Invalid policy: duplicate key {path}")));
     }
-    let policy = read(document, network, &|peerid| wallet.member_of(peerid))?;
-    policy.validate().map_err(|error| RpcError::invalid_parameter(format!("Invalid policy: {error}")))?;
+    let draft = read(document, network, &|peerid| wallet.member_of(peerid))?;
+    let derived = tokio::task::spawn_blocking(move || draft.derive()).await;
+    let policy = derived.map_err(|_| RpcError::internal("the call was interrupted"))??;
     wallet.set_signing_policy(policy).await?;
     Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
 }
@@ -132,7 +136,48 @@ fn flag(object: &Value, name: &str, default: bool) -> Result<bool> {
     Ok(optional(object, name, args::bool_of)?.unwrap_or(default))
 }
 
-fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Policy> {
+/// A policy that is within every limit. The scripts of its recipients, which take time, are not derived yet.
+struct Draft {
+    policy: Policy,
+    /// For each rule.
+    recipients: Vec<Option<Vec<Recipient>>>,
+}
+
+impl Draft {
+    fn derive(self) -> Result<Policy> {
+        let Self { mut policy, recipients } = self;
+        for (number, (rule, recipients)) in policy.rules.iter_mut().zip(recipients).enumerate() {
+            let derived = recipients.map(|list| list.iter().map(Destination::derive).collect()).transpose();
+            rule.conditions.recipients = derived.map_err(|error| at("rules", number, bad_recipient(error)))?;
+        }
+        Ok(policy)
+    }
+}
+
+fn invalid(error: PolicyError) -> RpcError {
+    RpcError::invalid_parameter(format!("Invalid policy: {error}"))
+}
+
+fn bad_recipient(error: DestinationError) -> RpcError {
+    RpcError::invalid_address_or_key(error.to_string())
+}
+
+/// Checks the lengths of the lists whose items are slow to read.
+fn check_lengths(policy: &Value) -> Result<()> {
+    let rules = policy.member("rules").as_arr().unwrap_or_default();
+    if rules.len() > MAX_RULES {
+        return Err(invalid(PolicyError::Rules(MAX_RULES)));
+    }
+    let is_long = |rule: &&Value| rule.member("recipients").as_arr().is_some_and(|list| list.len() > MAX_DESTINATIONS);
+    match rules.iter().find(is_long) {
+        Some(rule) => {
+            Err(invalid(PolicyError::Destinations(rule.member("name").val_str().to_owned(), MAX_DESTINATIONS)))
+        }
+        None => Ok(()),
+    }
+}
+
+fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Draft> {
     args::obj_of(value)?;
     let known = [
         ("any_sighash", Some("bool")),
@@ -147,8 +192,9 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
         ("unknown_prevouts", Some("bool")),
     ];
     check_options(value, &known)?;
+    check_lengths(value)?;
     let strict = Policy::strict();
-    Ok(Policy {
+    let policy = Policy {
         max_fee: or_default(value, "max_fee", strict.max_fee, amount::from_value)?,
         max_fee_rate_sat_kvb: or_default(
             value,
@@ -163,17 +209,22 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
         resign: flag(value, "resign", strict.resign)?,
         messages: flag(value, "messages", strict.messages)?,
         max_tip_age_seconds: or_default(value, "max_tip_age", strict.max_tip_age_seconds, args::int_of)?,
-        rules: each(value, "rules", |item| rule(item, network, member_of))?,
-    })
+        rules: each(value, "rules", |item| rule(item, member_of))?,
+    };
+    policy.validate().map_err(invalid)?;
+    let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
+    let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
+    Ok(Draft { policy, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
 }
 
 /// Reads a list; what is wrong with an item is told with its place.
 fn each<T>(value: &Value, name: &str, read: impl Fn(&Value) -> Result<T>) -> Result<Vec<T>> {
-    let placed = |(number, item): (usize, &Value)| {
-        let wrong = |error: RpcError| RpcError { message: format!("{name}[{number}]: {}", error.message), ..error };
-        read(item).map_err(wrong)
-    };
+    let placed = |(number, item): (usize, &Value)| read(item).map_err(|error| at(name, number, error));
     value.member(name).as_arr().unwrap_or_default().iter().enumerate().map(placed).collect()
+}
+
+fn at(list: &str, number: usize, error: RpcError) -> RpcError {
+    RpcError { message: format!("{list}[{number}]: {}", error.message), ..error }
 }
 
 fn limit(value: &Value) -> Result<Limit> {
@@ -184,7 +235,8 @@ fn limit(value: &Value) -> Result<Limit> {
     Ok(Limit { amount, window_seconds: args::int_of(value.member(SECONDS))? })
 }
 
-fn rule(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Rule> {
+/// Reads a rule without its recipients.
+fn rule(value: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Rule> {
     args::obj_of(value)?;
     let known = [
         ("action", Some("string")),
@@ -213,15 +265,9 @@ fn rule(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     let texts = |list: &Value| -> Result<Vec<String>> {
         args::arr_of(list)?.iter().map(|text| args::str_of(text).map(str::to_owned)).collect()
     };
-    let destinations = |list: &Value| -> Result<Vec<Destination>> {
-        let parse = |text: String| {
-            Destination::parse(&text, network).map_err(|error| RpcError::invalid_address_or_key(error.to_string()))
-        };
-        texts(list)?.into_iter().map(parse).collect()
-    };
     let conditions = Conditions {
         max_amount: optional(value, "max_amount", amount::from_value)?,
-        recipients: optional(value, "recipients", destinations)?,
+        recipients: None,
         coordinators: optional(value, "coordinators", |list| {
             texts(list)?.iter().map(|text| member_of(text)).collect()
         })?,
@@ -298,4 +344,32 @@ fn rule_value(rule: &Rule, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
         .with_opt("coordinators", coordinators.as_ref().map(|list| Value::arr(list.iter().map(peerid_of))))
         .with_opt("hours", hours.map(|hours| format!("{}-{}", clock(hours.from_minute), clock(hours.to_minute))))
         .with_opt("limit", limit.as_ref().map(limit_value))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn draft(rules: Vec<Value>) -> Result<Draft> {
+        read(&Value::obj().with("rules", rules), Network::Regtest, &|_| Ok(MemberId([0; 32])))
+    }
+
+    fn rule(name: &str, recipients: usize) -> Value {
+        Value::obj().with("name", name).with("action", "sign").with("recipients", Value::arr(vec!["bad"; recipients]))
+    }
+
+    #[test]
+    fn every_limit_is_checked_before_a_recipient_is_read() {
+        let many = (0..=MAX_RULES).map(|number| rule(&number.to_string(), 1)).collect();
+        for (rules, error) in [
+            (vec![rule("a", 1), rule("b", 1_001)], PolicyError::Destinations("b".to_owned(), MAX_DESTINATIONS)),
+            (many, PolicyError::Rules(MAX_RULES)),
+            (vec![rule("a", 1), rule("a", 1)], PolicyError::NameTwice("a".to_owned())),
+            (vec![rule("a", 1), rule("", 1)], PolicyError::Name(64)),
+        ] {
+            assert_eq!(draft(rules).err().unwrap().message, invalid(error).message);
+        }
+        assert_eq!(draft(vec![rule("a", 1_000)]).err().unwrap().code, crate::code::RPC_INVALID_ADDRESS_OR_KEY);
+    }
 }

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use bitcoin::{Address, Amount, Network, Script, ScriptBuf};
-use miniscript::{Descriptor, DescriptorPublicKey, ForEachKey};
+use bitcoin::{Amount, Network, Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
+use super::recipient::{DestinationError, Recipient};
 use super::{Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
 use crate::ids::MemberId;
-
-/// Scripts of a ranged descriptor that an allow-list covers, from index 0.
-pub const DESCRIPTOR_WINDOW: u32 = 1_000;
 
 /// What follows when a rule fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,17 +39,6 @@ impl Hours {
     }
 }
 
-/// Why a destination cannot stand in an allow-list.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DestinationError {
-    #[error("\"{0}\" is neither an address of this network nor a descriptor")]
-    Neither(String),
-    #[error("the descriptor \"{0}\" has hardened steps after its key, which nobody but its owner can derive")]
-    Hardened(String),
-    #[error("the descriptor \"{0}\" cannot be derived")]
-    Underivable(String),
-}
-
 /// Whom a rule is about: an address, or all scripts of a descriptor in its window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
@@ -67,27 +53,15 @@ impl Destination {
     /// # Errors
     /// Fails for what is neither, and for descriptors whose scripts cannot be derived here.
     pub fn parse(text: &str, network: Network) -> Result<Self, DestinationError> {
-        if let Ok(address) = text.parse::<Address<_>>()
-            && let Ok(address) = address.require_network(network)
-        {
-            return Ok(Self { text: text.to_owned(), scripts: BTreeSet::from([address.script_pubkey()]) });
-        }
-        let parsed = text.parse::<Descriptor<DescriptorPublicKey>>();
-        let descriptor = parsed.map_err(|_| DestinationError::Neither(text.to_owned()))?;
-        if descriptor.for_any_key(DescriptorPublicKey::has_hardened_step) {
-            return Err(DestinationError::Hardened(text.to_owned()));
-        }
-        let underivable = || DestinationError::Underivable(text.to_owned());
-        let count = if descriptor.has_wildcard() { DESCRIPTOR_WINDOW } else { 1 };
-        let singles = descriptor.into_single_descriptors().map_err(|_| underivable())?;
-        let mut scripts = BTreeSet::new();
-        for single in &singles {
-            for index in 0..count {
-                let definite = single.at_derivation_index(index).map_err(|_| underivable())?;
-                scripts.insert(definite.script_pubkey());
-            }
-        }
-        Ok(Self { text: text.to_owned(), scripts })
+        Self::derive(&Recipient::parse(text, network)?)
+    }
+
+    /// Derives a recipient's scripts. A ranged descriptor takes tens of milliseconds: run it on a blocking thread.
+    ///
+    /// # Errors
+    /// Fails for descriptors whose scripts cannot be derived here.
+    pub fn derive(recipient: &Recipient) -> Result<Self, DestinationError> {
+        Ok(Self { text: recipient.text().to_owned(), scripts: recipient.scripts()? })
     }
 
     fn covers(&self, script: &Script) -> bool {
