@@ -94,7 +94,7 @@ impl fmt::Display for ChainId {
 pub enum SetupCodeError {
     #[error("it does not start with {PREFIX}. Copy the setupcode that getcosignerinfo shows on the other member")]
     NotACode,
-    #[error("it is mistyped: character {position}, {character:?}, occurs in no code. Copy it again as one word")]
+    #[error("it is mistyped: character {position}, {character:?}, occurs in no code. Copy it again")]
     BadCharacter { position: usize, character: char },
     #[error("it is mistyped: its checksum does not match. Copy it again")]
     Checksum,
@@ -172,8 +172,9 @@ impl SetupCode {
 
     /// Whether a text is meant as a setup code, valid or not. A code with a damaged start is longer than any peer ID.
     pub fn is_meant(text: &str) -> bool {
-        let text = trim_pasted(text).to_ascii_lowercase();
-        !text.contains(['/', '@']) && (text.starts_with("keyless") || (text.len() > 68 && !text.contains(['.', ' '])))
+        let text = trim_pasted(text);
+        let is_long_word = text.len() > 68 && !text.contains(['.', ' ']);
+        !text.contains(['/', '@']) && (unwrapped(text).starts_with("keyless") || is_long_word)
     }
 
     pub fn chain(&self) -> ChainId {
@@ -248,12 +249,22 @@ impl fmt::Display for SetupCode {
     }
 }
 
-/// Accepts either letter case, and white space or quotes around the code.
+/// The code in lower case, without what mail and chat programs add when they wrap or quote a long word. None of those
+/// characters occurs in a code, and the checksum finds a missing line.
+fn unwrapped(text: &str) -> String {
+    const INVISIBLE: [char; 4] = ['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}'];
+    let is_added = |character: char| character.is_whitespace() || character == '>' || INVISIBLE.contains(&character);
+    let lines = text.split(['\n', '\r']).map(|line| line.trim_end().trim_end_matches(['=', '-', '\\']));
+    let joined: String = lines.flat_map(str::chars).filter(|character| !is_added(*character)).collect();
+    trim_pasted(&joined).to_ascii_lowercase()
+}
+
+/// Accepts either letter case, quotes around the code, and a code that is wrapped over several lines.
 impl FromStr for SetupCode {
     type Err = SetupCodeError;
 
     fn from_str(text: &str) -> Result<Self, SetupCodeError> {
-        let text = trim_pasted(text).to_ascii_lowercase();
+        let text = unwrapped(text);
         let data = text.strip_prefix(PREFIX).ok_or(SetupCodeError::NotACode)?;
         let digit = |(index, character)| {
             let position = PREFIX.len() + index + 1;

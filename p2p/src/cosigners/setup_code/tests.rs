@@ -92,6 +92,20 @@ fn altered_contents_with_a_valid_checksum_yield_only_safe_values() {
 }
 
 #[test]
+fn a_wrapped_code_is_read_unless_a_line_is_missing() {
+    let (own, chain) = (Identity::generate().peer_id(), ChainId::from(Network::Regtest));
+    let code = alice(chain);
+    let text = code.to_string();
+    let lines = [&text[..5], &text[5..40], &text[40..72], &text[72..]];
+    for between in ["\n", "\r\n", "\r", "\n\t ", " ", "\u{a0}", "\u{ad}", "\r\n> > ", "=\r\n", "-\n", " \\\n"] {
+        let parse = |lines: &[&str]| SetupCode::parse_entry(&format!("> {}\n", lines.join(between)), &own, chain);
+        assert_eq!(parse(&lines).as_ref(), Ok(&code), "{between:?}");
+        assert_eq!(parse(&lines[..3]), Err(SetupCodeError::Truncated.into()), "{between:?}");
+        assert!(matches!(parse(&[lines[0], lines[1], lines[3]]), Err(EntryError::Code(_))), "{between:?}");
+    }
+}
+
+#[test]
 fn the_payload_has_the_documented_layout() {
     let code = alice(signet("51"));
     let expected = [&[0x29, 0x54, 0xd2, 0x6f, 0xbd][..], &code.key, b"\x05alice", &[0, 192, 0, 2, 1]].concat();
@@ -112,8 +126,8 @@ fn each_refusal_names_its_reason() {
     assert_eq!(SetupCode::parse_for(&text, &code.peer(), chain), Err(SetupCodeError::Own));
     assert_eq!(error(&text[1..]), SetupCodeError::NotACode);
     assert_eq!(error(&format!("{text}q")), SetupCodeError::Checksum);
-    let wrapped = format!("{}\n{}", &text[..40], &text[40..]);
-    assert_eq!(error(&wrapped), SetupCodeError::BadCharacter { position: 41, character: '\n' });
+    let mistyped = format!("{}o{}", &text[..40], &text[41..]);
+    assert_eq!(error(&mistyped), SetupCodeError::BadCharacter { position: 41, character: 'o' });
     let altered = |index: usize, byte: u8| {
         let mut payload = code.payload();
         payload[index] = byte;
