@@ -14,6 +14,7 @@ use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_rpc::wallet::backend::Encryption;
 use parking_lot::Mutex;
+use tss_wallet::seal::passphrase_readings;
 
 use crate::backup::last_backup;
 use crate::chain_view::ChainView;
@@ -110,7 +111,7 @@ impl Passphrase {
         let mut warnings = Vec::new();
         for file in files {
             let passphrase = file.read().map_err(|error| error.to_string());
-            match passphrase.and_then(|text| share_state.secret().unlock(&text).map_err(|error| error.to_string())) {
+            match passphrase.and_then(|text| unlock_with_file(&share_state, &text).map_err(|error| error.to_string())) {
                 Ok(true) => {
                     let mut relock = self.relock.lock();
                     let until = i64::try_from(self.chain.now()).unwrap_or(i64::MAX).saturating_add(UNTIMED_SECONDS);
@@ -134,7 +135,7 @@ impl Passphrase {
     /// member out of the quorum.
     pub(crate) fn unlock(self: &Arc<Self>, passphrase: &str, seconds: i64) -> Result<(), PassphraseError> {
         let share_state = &self.quorum.signing_keys()?.share_state;
-        if !share_state.secret().unlock(passphrase.as_bytes()).map_err(DatabaseError::from)? {
+        if !any_reading(passphrase, |reading| share_state.secret().unlock(reading)).map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
         }
         let generation = {
@@ -181,7 +182,9 @@ impl Passphrase {
     /// Reseals the share with a new passphrase. The share stays locked or unlocked as it was.
     pub(crate) async fn change_passphrase(&self, old: &str, new: &str) -> Result<(), PassphraseError> {
         let changed = self
-            .without_reshare(|share_state| share_state.secret().change_passphrase(old.as_bytes(), new.as_bytes()))
+            .without_reshare(|share_state| {
+                any_reading(old, |old| share_state.secret().change_passphrase(old, new.as_bytes()))
+            })
             .await?;
         if !changed.map_err(DatabaseError::from)? {
             return Err(PassphraseError::Incorrect);
@@ -192,4 +195,21 @@ impl Passphrase {
         last_backup::warn_if_outdated(&self.quorum.signing_keys()?.share_state);
         Ok(())
     }
+}
+
+/// Calls `open` with each form in which the passphrase may have sealed the share, until one fits.
+fn any_reading(passphrase: &str, open: impl Fn(&[u8]) -> Result<bool, StateError>) -> Result<bool, StateError> {
+    for reading in passphrase_readings(passphrase) {
+        if open(reading.as_bytes())? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Line ends that remain in a file's text may be part of the passphrase, or an editor's.
+fn unlock_with_file(share_state: &EpochState, text: &str) -> Result<bool, StateError> {
+    let unlock = |passphrase| any_reading(passphrase, |reading| share_state.secret().unlock(reading));
+    let line = text.trim_end_matches(['\r', '\n']);
+    Ok(unlock(text)? || (line != text && unlock(line)?))
 }

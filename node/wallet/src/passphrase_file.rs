@@ -6,10 +6,10 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use tss_wallet::text::encoding::{self, BYTE_ORDER_MARK};
 use zeroize::Zeroizing;
 
 const MAX_BYTES: usize = 4096;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Debug, thiserror::Error)]
 enum Cause {
@@ -21,7 +21,7 @@ enum Cause {
     Empty,
     #[error("it is larger than {MAX_BYTES} bytes")]
     TooLarge,
-    #[error("it is not UTF-8 text")]
+    #[error("it is not UTF-8 text. Save it as UTF-8")]
     Encoding,
 }
 
@@ -53,12 +53,12 @@ impl PassphraseFile {
     }
 
     /// The file's text without a byte order mark and one trailing line break.
-    pub(crate) fn read(&self) -> Result<Zeroizing<Vec<u8>>, PassphraseFileError> {
+    pub(crate) fn read(&self) -> Result<Zeroizing<String>, PassphraseFileError> {
         read(&self.0).map_err(|cause| PassphraseFileError { path: self.0.clone(), cause })
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Cause> {
+fn read(path: &Path) -> Result<Zeroizing<String>, Cause> {
     // A pipe could be read only once, and opening it may block.
     if !path.metadata()?.is_file() {
         return Err(Cause::NotAFile);
@@ -68,12 +68,14 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Cause> {
     if File::open(path)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_BYTES {
         return Err(Cause::TooLarge);
     }
-    let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes);
-    let text = text.strip_suffix(b"\r\n").or_else(|| text.strip_suffix(b"\n")).unwrap_or(text);
-    match std::str::from_utf8(text) {
-        Ok("") => Err(Cause::Empty),
-        Ok(_) => Ok(Zeroizing::new(text.to_vec())),
-        Err(_) => Err(Cause::Encoding),
+    // Valid UTF-8 is taken as such even if it looks like UTF-16: a passphrase may have NUL characters.
+    let text = Zeroizing::new(match str::from_utf8(&bytes) {
+        Ok(text) => text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).to_owned(),
+        Err(_) => encoding::decode(&bytes).map_err(|_| Cause::Encoding)?.into_owned(),
+    });
+    match text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(&text) {
+        "" => Err(Cause::Empty),
+        passphrase => Ok(Zeroizing::new(passphrase.to_owned())),
     }
 }
 
@@ -92,12 +94,13 @@ mod tests {
             read(&path)
         };
         for (text, passphrase) in [("a", "a"), ("é\n", "é"), ("\u{feff} a \r\n", " a "), ("a\n\n", "a\n")] {
-            assert_eq!(*read_back(text.as_bytes()).unwrap(), passphrase.as_bytes());
+            assert_eq!(*read_back(text.as_bytes()).unwrap(), passphrase);
         }
         for text in ["", "\n", "\u{feff}\r\n"] {
             assert!(matches!(read_back(text.as_bytes()), Err(Cause::Empty)));
         }
-        assert!(matches!(read_back(b"\xff\xfea\0"), Err(Cause::Encoding)));
+        assert_eq!(*read_back(b"\xff\xfe\xe9\0\r\0\n\0").unwrap(), "é");
+        assert!(matches!(read_back(b"caf\xe9\n"), Err(Cause::Encoding)));
         assert!(matches!(read_back(&[b'a'; MAX_BYTES + 1]), Err(Cause::TooLarge)));
     }
 }

@@ -73,3 +73,25 @@ async fn backup_counts_as_verified_for_its_member_epoch_and_passphrase() {
     assert!(!is_verified(&cluster).await);
     cluster.shutdown().await;
 }
+
+#[keyless_sim::test]
+async fn share_sealed_with_a_files_marks_opens_with_the_passphrase_as_typed() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    // What `-stdin` of an earlier release, or of bitcoin-cli, sends for a file from Windows.
+    cluster.nodes[0].wallet("w").encrypt("\u{feff}right\r").await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("passphrase");
+    std::fs::write(&file, "\u{feff}right\r\n\r\n").unwrap();
+    let file = PassphraseFile::open(file).unwrap();
+    reconfigured(&mut cluster, 0, |_, options| options.passphrase_files = vec![file.clone()]).await;
+    let (node, wallet) = (&cluster.nodes[0], cluster.nodes[0].wallet("w"));
+    assert_ne!(wallet.encryption(), Encryption::Locked);
+
+    let backup = &back_up(&cluster, dir.path(), "sealed").await[0];
+    assert_eq!(node.manager.verify_backup(backup, Some("right")).await.unwrap().reason, None);
+    wallet.unlock("right", 1).await.unwrap();
+    wallet.change_passphrase("right", "new").await.unwrap();
+    assert_eq!(wallet.unlock("new\r", 1).await.unwrap_err().code, -14, "no mark is taken away");
+    drop(wallet);
+    cluster.shutdown().await;
+}
