@@ -11,6 +11,7 @@ use bitcoin::hashes::{Hash, HashEngine, sha256d, sha512};
 use bitcoin::hex::FromHex;
 use bitcoin::secp256k1::{Secp256k1, SecretKey};
 use bitcoin::{Network, PublicKey, base58};
+use tss_wallet::seal::passphrase_readings;
 use tss_wallet::wallet::descriptors::with_checksum;
 use zeroize::Zeroizing;
 
@@ -66,7 +67,8 @@ impl MasterKey {
 /// Returns the master key.
 pub(super) fn unlock(master_keys: &[MasterKey], passphrase: Option<&str>) -> Result<Secret, KeyError> {
     let passphrase = passphrase.ok_or(KeyError::Passphrase)?;
-    master_keys.iter().find_map(|key| key.decrypt(passphrase)).ok_or(KeyError::Passphrase)
+    let decrypt = |reading: &Zeroizing<String>| master_keys.iter().find_map(|key| key.decrypt(reading));
+    passphrase_readings(passphrase).iter().find_map(decrypt).ok_or(KeyError::Passphrase)
 }
 
 /// Decrypts a 32-byte secret. Its padding is a whole block, so a wrong key does not pass.

@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
 
     /// Core does not require labels and comments to be UTF-8.
     fn text(&mut self) -> Option<String> {
-        self.bytes().map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+        self.bytes().map(tss_wallet::text::encoding::escape_invalid)
     }
 
     fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {

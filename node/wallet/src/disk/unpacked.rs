@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_p2p::cosigners::{Identity, IdentityError};
-use tss_wallet::seal::{Protection, SealError, SealKey};
+use tss_wallet::seal::{Protection, SealError, SealKey, passphrase_readings};
 use tss_wallet::store::{ShareStoreError, StoreError};
 use tss_wallet::{MemberId, PublicKeys, ShareStore, WalletDb};
 
@@ -73,6 +73,14 @@ impl UnpackedShare {
     /// Unseals the share and its member's identity, which proves that the backup is usable. Slow if a passphrase seals
     /// them.
     pub fn prove(&self, passphrase: Option<&str>) -> Result<Identity, UnpackedError> {
+        let Some(passphrase) = passphrase else { return self.prove_exactly(None) };
+        let readings = passphrase_readings(passphrase);
+        let mut outcomes = readings.iter().map(|reading| self.prove_exactly(Some(reading)));
+        let decided = outcomes.find(|outcome| !matches!(outcome, Err(UnpackedError::WrongPassphrase)));
+        decided.unwrap_or(Err(UnpackedError::WrongPassphrase))
+    }
+
+    fn prove_exactly(&self, passphrase: Option<&str>) -> Result<Identity, UnpackedError> {
         let key = match self.store.protection()? {
             Protection::Passphrase(params) => {
                 SealKey::from_passphrase(passphrase.ok_or(UnpackedError::Locked)?.as_bytes(), params)?
