@@ -9,13 +9,18 @@
 //! Exit codes and what goes to standard error are bitcoind's: 0 and nothing after a clean stop, 1 and one line
 //! `Error: …` when the start fails.
 
+mod config_files;
 mod core_dumps;
 mod ready;
 mod running;
 
+use std::ffi::OsString;
+use std::path::Path;
+
 use keyless_cosigner::session::table::MAX_SESSIONS;
 use keyless_kernel::daemon::{ChildStatus, Forked, ParentPipe, daemonize};
-use keyless_kernel::{Args, InitError, Kernel};
+use keyless_kernel::{Args, InitError, Kernel, RefusedFile};
+use tss_wallet::text::encoding::escape_invalid;
 
 use crate::cosigner_options::{self, CosignerOptions};
 use crate::regtest::{self, options::RegtestOptions};
@@ -31,9 +36,8 @@ const MAX_BLOCKING_THREADS: usize = 3 * MAX_SESSIONS;
 const MAX_FILES: u64 = 65_536;
 
 /// Runs the daemon, which was built from `commit`. The result is the exit code.
-pub fn run(argv: &[String], commit: &str) -> i32 {
-    // Core has printed what was wrong.
-    let Ok(args) = Args::parse(argv) else { return FAILURE };
+pub fn run(argv: &[OsString], commit: &str) -> i32 {
+    let Some(args) = parse(argv) else { return FAILURE };
     if args.help_requested() || args.version_requested() {
         // The first line keeps bitcoind's form and Core's version, for scripts that parse it.
         let text = args.help(PROGRAM);
@@ -48,6 +52,14 @@ pub fn run(argv: &[String], commit: &str) -> i32 {
     {
         eprintln!("Warning: cannot turn off core dumps, which would contain key shares: {error}");
     }
+    args.soft_set("-server", "1");
+    match config_files::check(&args).and_then(|warnings| check_data_dir(&args.datadir()).map(|()| warnings)) {
+        Ok(warnings) => warnings.iter().for_each(|warning| args.init_warning(warning)),
+        Err(error) => {
+            args.init_error(&error);
+            return FAILURE;
+        }
+    }
     if args.get_bool("-printcosignerid", false) {
         return print_cosigner_id(&args);
     }
@@ -56,7 +68,6 @@ pub fn run(argv: &[String], commit: &str) -> i32 {
         eprintln!("Warning: the limit of open files stays as it is: {error}");
     }
     keyless_kernel::memory::limit_retained_memory();
-    args.soft_set("-server", "1");
     if Kernel::prepare(&args).is_err() {
         return FAILURE;
     }
@@ -75,6 +86,49 @@ pub fn run(argv: &[String], commit: &str) -> i32 {
         Detached::Exit(code) => return code,
     };
     serve(&args, cosigning, regtest, parent)
+}
+
+/// Reads the command line and the configuration. Prints what is wrong with them.
+fn parse(argv: &[OsString]) -> Option<Args> {
+    let mut words = vec![PROGRAM];
+    for (position, word) in argv.iter().enumerate().skip(1) {
+        let Some(word) = word.to_str() else {
+            // The word is not quoted, because it may be a password.
+            eprintln!(
+                "Error: Argument {position} of the command line is not UTF-8 text. Set the terminal's encoding to UTF-8, or \
+                 save the script as UTF-8."
+            );
+            return None;
+        };
+        words.push(word);
+    }
+    // Core prints its own error.
+    let explain = |error: &_| {
+        let cause = Args::refused_file(error).and_then(|(file, args)| match file {
+            RefusedFile::Config => config_files::explain_config(&args),
+            RefusedFile::Settings => config_files::explain_settings(&args),
+        });
+        if let Some(cause) = cause {
+            eprintln!("Error: {cause}");
+        }
+    };
+    Args::parse(&words).inspect_err(explain).ok()
+}
+
+/// `$HOME` or the working directory can give the path any bytes, but wallet databases and RPC results need text.
+fn check_data_dir(dir: &Path) -> Result<(), String> {
+    if dir.to_str().is_some() {
+        return Ok(());
+    }
+    let mut error = format!(
+        "The path of the data directory {} is not UTF-8 text. Rename it, or give -datadir a symbolic link to it.",
+        escape_invalid(dir.as_os_str().as_encoded_bytes())
+    );
+    let replaced = dir.to_string_lossy();
+    if Path::new(replaced.as_ref()).is_dir() {
+        error += &format!(" First move into it the wallets and key files that an earlier release kept in {replaced}.");
+    }
+    Err(error)
 }
 
 /// Makes the co-signer's identity if there is none, and prints its PeerId alone.

@@ -4,7 +4,6 @@
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened until `setupcosigner`.
 
-mod config_lines;
 mod members;
 
 use std::time::Duration;
@@ -80,9 +79,6 @@ pub fn identity(args: &Args) -> Result<Identity, OptionError> {
 
 /// Reads all options of co-signing. Starts no thread and opens no socket, so it may run before the daemon forks.
 pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOptions, OptionError> {
-    if !args.get_bool("-disablewallet", false) {
-        config_lines::check(args)?;
-    }
     let identity = identity(args)?;
     let mut setup = members::read(args, &identity.peer_id())?;
     let members: Vec<Member> = setup.listed.iter().map(SetupCode::member).collect();

@@ -13,7 +13,7 @@ static ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 const COMMIT: &str = git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "unknown");
 
 fn main() {
-    let argv: Vec<String> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let argv: Vec<_> = std::env::args_os().collect();
     std::process::exit(keyless_node::app::run(&argv, COMMIT));
 }
 

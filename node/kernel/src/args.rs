@@ -3,8 +3,10 @@
 //! Owns the option names, their help and their errors. Texts that Core prints, it prints itself, on standard error, as
 //! bitcoind does; the caller only exits with 1.
 
+use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::os::raw::c_int;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use bitcoin::Network;
@@ -17,6 +19,15 @@ use crate::ffi;
 #[derive(Debug, Clone, Copy)]
 pub struct Args {
     _parsed: (),
+}
+
+/// A file that Core could not parse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusedFile {
+    /// `bitcoin.conf`, or a file that it includes.
+    Config,
+    /// `settings.json`.
+    Settings,
 }
 
 #[derive(Clone, Copy)]
@@ -40,6 +51,17 @@ impl Args {
         }
         Answer::new(ffi::kl_args_parse(joined.as_slice().into())).done()?;
         Ok(Args { _parsed: () })
+    }
+
+    /// The file that made [`Args::parse`] fail, if one did, and the options as far as Core had read them. After a refused
+    /// configuration file no chain is chosen, so nothing that depends on the chain may be asked for.
+    pub fn refused_file(error: &ArgsError) -> Option<(RefusedFile, Args)> {
+        let starts = [
+            ("Error reading configuration file: parse error", RefusedFile::Config),
+            ("Settings file could not be read", RefusedFile::Settings),
+        ];
+        let (_, file) = starts.into_iter().find(|(start, _)| error.0.starts_with(start))?;
+        Some((file, Args { _parsed: () }))
     }
 
     /// Whether `-help`, `-?` or `-h` was given.
@@ -200,5 +222,5 @@ fn text(buffer: ffi::Buffer) -> String {
 }
 
 fn path(which: PathOf) -> PathBuf {
-    PathBuf::from(text(ffi::kl_args_path(which as c_int)))
+    read(ffi::kl_args_path(which as c_int), |f| Ok(PathBuf::from(OsStr::from_bytes(f.bytes()?)))).unwrap_or_default()
 }

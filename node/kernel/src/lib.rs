@@ -58,7 +58,7 @@ pub mod unconfirmed;
 /// The vendored tree this crate was built from.
 pub const CORE_SOURCE: &str = env!("KEYLESS_CORE_SOURCE");
 
-pub use args::Args;
+pub use args::{Args, RefusedFile};
 pub use chain::{BlockInfo, BlockOutcome, BlockVerdict, BlockVerdictKind, Coin, HeadersOutcome, Tip};
 pub use error::{ArgsError, InitError, KernelError};
 pub use headers_sync::HeadersSync;
