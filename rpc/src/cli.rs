@@ -6,6 +6,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`options`], [`config`] | the command line; `bitcoin.conf`; which value wins |
+//! | `words`, `stdin`, `text_file` | arguments, standard input and files as text |
 //! | [`convert`] | words to JSON parameters, by the method table |
 //! | [`http`] | one POST |
 //! | [`call`] | credentials, address, waiting, errors of transport |
@@ -37,9 +38,12 @@ mod quorum;
 mod recovery;
 mod setup;
 mod shortcuts;
+mod stdin;
 mod terminal;
+mod text_file;
+mod words;
 
-use std::io::{BufRead as _, Write as _};
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use tss_wallet::text::is_display_control;
@@ -50,7 +54,9 @@ use call::Client;
 use names::names;
 use node::Node;
 use options::Options;
+use stdin::InputError;
 use terminal::{NoEcho, secret_line};
+use words::{CommandLine, join_setup_code};
 
 /// Why nothing came back that could be printed. Shown as `error: ...`, exit code 1.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -77,8 +83,13 @@ struct Outcome {
 
 /// Runs with the process's arguments.
 pub fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    let (mut options, rest) = match options::parse(&words) {
+    let line = CommandLine::new(&std::env::args_os().skip(1).collect::<Vec<_>>());
+    let words = &line.words;
+    let parsed = options::parse(words).and_then(|(options, rest)| {
+        line.check_first(words.len() - rest.len())?;
+        Ok((options, rest))
+    });
+    let (mut options, rest) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return start_failure(&format!("Error parsing command line arguments: {error}")),
     };
@@ -93,7 +104,13 @@ pub fn main() -> ExitCode {
         if let Err(error) = config::load(&mut options) {
             return start_failure(&error.to_string());
         }
-        run(&mut options, rest)
+        // With -stdinwalletpassphrase, the passphrase that opens the share is not among the words.
+        let checked = if options.bool("-stdinwalletpassphrase", false) {
+            line.check_first(words.len())
+        } else {
+            line.check_call(words.len() - rest.len())
+        };
+        checked.and_then(|()| run(&mut options, rest))
     };
     let outcome = outcome.unwrap_or_else(|error| Outcome { text: format!("error: {error}"), code: 1 });
     if !outcome.text.is_empty() {
@@ -138,7 +155,7 @@ fn run(options: &mut Options, mut words: Vec<String>) -> Result<Outcome, CliErro
         Some("-getinfo") => getinfo::run(&client, options, &words),
         Some("-quorum") => quorum::run(&node, &words),
         Some("-setup") => setup::run(&node, &words),
-        Some("-approve") => approve::run(&node, &words),
+        Some("-approve") => approve::run(&node, &join_setup_code(words)),
         Some("-progress") => progress::run(&node, &words),
         Some("-netinfo") => netinfo::run(&client, options, &words),
         Some("-addrinfo") => shortcuts::addrinfo(&client, &words),
@@ -153,6 +170,9 @@ fn plain(client: &Client<'_>, options: &Options, mut words: Vec<String>) -> Resu
         return Err(CliError::other("too few parameters (need at least command)"));
     }
     let method = words.remove(0);
+    if matches!(method.as_str(), "addcosigner" | "decodesetupcode") {
+        words = join_setup_code(words);
+    }
     let params = if let Some(policy) = policy_argument(options, &method, &words) {
         Value::arr([policy_file::argument(&policy)?])
     } else if options.bool("-named", false) {
@@ -240,7 +260,7 @@ fn error_outcome(error: &Value) -> Outcome {
 /// Words and secrets that come by standard input.
 fn read_secrets(options: &mut Options, words: &mut Vec<String>) -> Result<(), CliError> {
     if options.bool("-stdinrpcpass", false) {
-        let password = secret_line("RPC password> ")
+        let password = secret_line("RPC password> ")?
             .ok_or_else(|| CliError::other("-stdinrpcpass specified but failed to read from standard input"))?;
         options.force("-rpcpassword", password);
     }
@@ -249,14 +269,19 @@ fn read_secrets(options: &mut Options, words: &mut Vec<String>) -> Result<(), Cl
             let text = "-stdinwalletpassphrase is only applicable for walletpassphrase(change)";
             return Err(CliError::other(text));
         }
-        let passphrase = secret_line("Wallet passphrase> ").ok_or_else(|| {
+        let passphrase = secret_line("Wallet passphrase> ")?.ok_or_else(|| {
             CliError::other("-stdinwalletpassphrase specified but failed to read from standard input")
         })?;
         words.insert(1, passphrase);
     }
     if options.bool("-stdin", false) {
         let _echo = NoEcho::start();
-        words.extend(std::io::stdin().lock().lines().map_while(Result::ok));
+        let lines = stdin::rest()?;
+        // Arguments that run together would be lost inside the first. In JSON, a carriage return is only white space.
+        if lines.iter().any(|line| line.contains('\r') && Value::parse(line).is_err()) {
+            return Err(InputError::CarriageReturn.into());
+        }
+        words.extend(lines);
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use bitcoin::hex::DisplayHex;
 use tss_wallet::text::escape_controls;
 
-use super::{CliError, Outcome, shown};
+use super::{CliError, Outcome, shown, text_file};
 use crate::json::Value;
 use crate::wallet::audit;
 
@@ -12,7 +12,7 @@ pub fn run(file: &str, words: &[String]) -> Result<Outcome, CliError> {
     if !words.is_empty() {
         return Err(CliError::other("-verifyauditlog takes no arguments beside the file"));
     }
-    let text = std::fs::read_to_string(file).map_err(|error| CliError::other(format!("{file}: {error}")))?;
+    let text = text_file::read(file).map_err(|error| CliError::other(format!("{file}: {error}")))?;
     let checked = audit::check(&text).map_err(|error| CliError::other(escape_controls(&format!("{file}: {error}"))))?;
     let result = Value::obj()
         .with("valid", true)
@@ -36,6 +36,7 @@ mod tests {
         };
         let good = run("[]\n").unwrap();
         assert!(good.code == 0 && good.text.contains("\"valid\": true"), "{good:?}");
+        assert_eq!(run("\u{feff}[]\r\n").unwrap(), good);
         let error = run("[1]").unwrap_err().to_string();
         assert!(error.ends_with("log.json: entry 0 of the file has no readable \"number\""), "{error}");
         assert!(super::run("/does/not/exist", &[]).is_err() && super::run("a", &["b".to_owned()]).is_err());

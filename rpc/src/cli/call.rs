@@ -9,6 +9,7 @@ use super::CliError;
 use super::http;
 use super::names::names;
 use super::options::Options;
+use super::text_file;
 use crate::code;
 use crate::json::Value;
 
@@ -153,8 +154,8 @@ impl<'a> Client<'a> {
         }
         let file = self.options.get("-rpccookiefile").filter(|name| !name.is_empty());
         let path: PathBuf = self.options.net_dir().join(file.unwrap_or_else(|| ".cookie".to_owned()));
-        match std::fs::read_to_string(path) {
-            Ok(text) => (text.lines().next().unwrap_or_default().to_owned(), Secret::Cookie),
+        match text_file::read(path) {
+            Ok(text) => (text.split(['\r', '\n']).next().unwrap_or_default().to_owned(), Secret::Cookie),
             Err(_) => (String::new(), Secret::CookieUnreadable),
         }
     }

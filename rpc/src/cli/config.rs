@@ -4,7 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::options::{Options, given, negation};
+use tss_wallet::text::encoding::{self, BYTE_ORDER_MARK, EncodingError};
+
+use super::options::{Options, given, is_known, negation};
 
 /// The file's usual name.
 const CONFIG_NAME: &str = "bitcoin.conf";
@@ -30,6 +32,7 @@ pub fn load(options: &mut Options) -> Result<(), StartError> {
         checked.map_err(|text| StartError::Config(text.replacen("Specified", "specified", 1)))?;
     }
     options.chain = options.select_chain().map_err(|error| StartError::Plain(error.to_string()))?;
+    options.unread_numbers().for_each(|warning| super::complain(&warning));
     Ok(())
 }
 
@@ -47,13 +50,18 @@ fn read_all(options: &mut Options, asked: bool, base: &Path) -> Result<(), Strin
     if path.is_dir() {
         return Err(format!("Config file \"{}\" is a directory.", path.display()));
     }
-    let Ok(text) = std::fs::read_to_string(&path) else {
-        if asked {
-            return Err(format!("specified config file \"{}\" could not be opened.", path.display()));
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(_) if asked => return Err(format!("specified config file \"{}\" could not be opened.", path.display())),
+        Err(error) => {
+            // A user who may read only the cookie can still call the node.
+            if path.is_file() {
+                super::complain(&format!("Warning: {} is ignored, because it cannot be read: {error}", path.display()));
+            }
+            return Ok(());
         }
-        return Ok(());
     };
-    read(options, &text)?;
+    read(options, &path, &bytes)?;
     // Which section counts for includeconf is known once the chain is.
     options.chain = options.select_chain().map_err(|error| error.to_string())?;
     let mut sections = vec![String::new()];
@@ -66,25 +74,32 @@ fn read_all(options: &mut Options, asked: bool, base: &Path) -> Result<(), Strin
         .collect();
     for name in included {
         let path: PathBuf = base.join(&name);
-        let text = std::fs::read_to_string(&path)
-            .map_err(|_| format!("Failed to include configuration file {}", path.display()))?;
-        read(options, &text)?;
+        let bytes =
+            std::fs::read(&path).map_err(|_| format!("Failed to include configuration file {}", path.display()))?;
+        read(options, &path, &bytes)?;
     }
     Ok(())
 }
 
 /// Adds a file's settings to those there are.
-fn read(options: &mut Options, text: &str) -> Result<(), String> {
+fn read(options: &mut Options, path: &Path, bytes: &[u8]) -> Result<(), String> {
+    let not_text = |error: EncodingError| format!("{}: {error}. Save the file as UTF-8.", path.display());
+    // Comments and the node's options may be in any encoding. This program's options are checked below.
+    let (text, is_exact) = match encoding::decode(bytes) {
+        Err(EncodingError::NotUtf8 { .. }) => (String::from_utf8_lossy(bytes), false),
+        decoded => (decoded.map_err(not_text)?, true),
+    };
     let mut section = String::new();
-    for (index, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
         let number = index + 1;
         let uncommented = line.split('#').next().unwrap_or_default();
         let has_comment = uncommented.len() != line.len();
-        let line = uncommented.trim();
+        // As in Core, a value keeps white space that is not ASCII.
+        let line = uncommented.trim_start_matches(BYTE_ORDER_MARK).trim_start().trim_ascii_end();
         if line.is_empty() {
             continue;
         }
-        if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        if let Some(name) = line.trim_end().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name.to_owned();
             continue;
         }
@@ -100,7 +115,7 @@ fn read(options: &mut Options, text: &str) -> Result<(), String> {
             }
             return Err(text);
         };
-        let (name, value) = (name.trim(), value.trim());
+        let (name, value) = (name.trim(), value.trim_ascii());
         if has_comment && name.contains("rpcpassword") {
             return Err(format!(
                 "parse error on line {number}, using # in rpcpassword can be ambiguous and should be avoided"
@@ -111,6 +126,9 @@ fn read(options: &mut Options, text: &str) -> Result<(), String> {
             None => (section.clone(), name),
         };
         let (name, negated) = negation(name);
+        if !is_exact && value.contains(char::REPLACEMENT_CHARACTER) && (is_known(name) || name == "includeconf") {
+            return Err(not_text(EncodingError::NotUtf8 { line: number }));
+        }
         let values = options.config.entry(in_section).or_default().entry(name.to_owned()).or_default();
         values.push(given(negated, Some(value)));
     }
@@ -123,7 +141,7 @@ mod tests {
     use super::*;
     use crate::cli::options::{Chain, parse};
 
-    fn with_config(words: &[&str], config: &str) -> Result<Options, StartError> {
+    fn with_config(words: &[&str], config: impl AsRef<[u8]>) -> Result<Options, StartError> {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(CONFIG_NAME), config).unwrap();
         std::fs::write(dir.path().join("more.conf"), "rpcuser=included\n").unwrap();
@@ -153,6 +171,21 @@ mod tests {
         assert_eq!(options.get("-rpcuser").as_deref(), Some("included"));
         assert_eq!(options.get("-rpcport").as_deref(), Some("5"));
         assert!(!options.bool("-named", true));
+    }
+
+    #[test]
+    fn a_file_is_read_however_it_was_saved() {
+        let text = "regtest=1\n[regtest]\nrpcpassword=Köln\u{a0}\n";
+        let utf16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let latin1_comment = [text.as_bytes(), b"# K\xf6ln\nuacomment=K\xf6ln\n"].concat();
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes();
+        for bytes in [utf16, latin1_comment, marked, text.replace('\n', "\r").into_bytes()] {
+            let options = with_config(&[], bytes).unwrap();
+            assert_eq!(options.chain(), Chain::Regtest);
+            assert_eq!(options.get("-rpcpassword").as_deref(), Some("Köln\u{a0}"));
+        }
+        let error = with_config(&[], b"regtest=1\nrpcwallet=K\xf6ln\n").unwrap_err().to_string();
+        assert!(error.contains("bitcoin.conf: line 2 is not UTF-8 text"), "{error}");
     }
 
     #[test]

@@ -80,8 +80,16 @@ const CONNECTION: [&str; 11] = [
     "rpcwallet",
 ];
 
+/// The switches that decide what is sent, and to which chain.
+const SWITCHES: [&str; 9] =
+    ["named", "regtest", "rpcwait", "signet", "stdin", "stdinrpcpass", "stdinwalletpassphrase", "testnet", "testnet4"];
+
 fn rule(name: &str) -> Option<Rule> {
     KNOWN.iter().find(|(known, _)| *known == name).map(|(_, rule)| *rule)
+}
+
+pub(super) fn is_known(name: &str) -> bool {
+    rule(name).is_some()
 }
 
 /// A chain, with what depends on it.
@@ -173,6 +181,14 @@ impl Options {
     /// A number; what is no number counts as zero.
     pub fn int(&self, option: &str, default: i64) -> i64 {
         self.get(option).map_or(default, |text| text.trim().parse().unwrap_or(0))
+    }
+
+    /// A warning for each timeout that is not a number.
+    pub(super) fn unread_numbers(&self) -> impl Iterator<Item = String> {
+        ["-rpcclienttimeout", "-rpcwaittimeout"].into_iter().filter_map(|option| {
+            let text = self.get(option).filter(|text| text.trim().parse::<i64>().is_err())?;
+            Some(format!("Warning: {option}={text} is not a whole number of seconds, so there is no timeout."))
+        })
     }
 
     /// The wallet that `-rpcwallet` names.
@@ -270,6 +286,10 @@ fn is_true(text: &str) -> bool {
     text.is_empty() || number.into_iter().any(|digit| digit != b'0')
 }
 
+fn is_word_for_on(value: &str) -> bool {
+    ["true", "yes", "on"].iter().any(|word| value.eq_ignore_ascii_case(word))
+}
+
 /// Whether a name begins with `no` that negates, and the name itself.
 pub(super) fn negation(name: &str) -> (&str, bool) {
     match name.strip_prefix("no") {
@@ -309,6 +329,9 @@ pub fn parse(words: &[String]) -> Result<(Options, Vec<String>), CliError> {
         }
         if name == "approve" && value.is_some_and(|value| !matches!(value, "0" | "1")) {
             return Err(CliError::other("Put a space, not \"=\", between -approve and the request's ID or setup code"));
+        }
+        if SWITCHES.contains(&name) && value.is_some_and(is_word_for_on) {
+            return Err(CliError::other(format!("{word} would be read as -{key}=0. Write -{key} or -{key}=1")));
         }
         options.line.entry(name.to_owned()).or_default().push(given(negated, value));
     }

@@ -23,7 +23,10 @@ impl Recovery {
         let code = parts.next().unwrap_or_default();
         let mut rest = || {
             let (fingerprint, lost, wallet) = (parts.next()?, parts.next()?, parts.next()?);
-            Some(Self { wallet: wallet.to_owned(), fingerprint: fingerprint.replace('-', " "), lost: lost.to_owned() })
+            // A mail program may have wrapped the line.
+            let joined = |part: &str| part.split_whitespace().collect::<String>();
+            let (fingerprint, lost) = (joined(fingerprint).replace('-', " "), joined(lost));
+            (!wallet.is_empty()).then(|| Self { wallet: wallet.to_owned(), fingerprint, lost })
         };
         (code, rest())
     }
@@ -36,7 +39,8 @@ mod tests {
     #[test]
     fn a_line_keeps_any_wallet_name_and_a_bare_code_has_no_recovery() {
         let recovery = Recovery { wallet: "a/b c-d".into(), fingerprint: "0a1b 2c3d".into(), lost: "12D3".into() };
-        assert_eq!(Recovery::split(&recovery.line("keyless1q")), ("keyless1q", Some(recovery)));
+        assert_eq!(Recovery::split(&recovery.line("keyless1q")), ("keyless1q", Some(recovery.clone())));
+        assert_eq!(Recovery::split("keyless1q/0a 1b-2c3d/12 D3/a/b c-d").1, Some(recovery));
         assert_eq!(Recovery::split("keyless1q"), ("keyless1q", None));
         assert_eq!(Recovery::split("keyless1q/0a1b-2c"), ("keyless1q", None));
     }

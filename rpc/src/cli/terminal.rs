@@ -1,11 +1,12 @@
 //! Questions, messages and a status line for the operator's terminal.
 
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
+use std::io::{IsTerminal as _, Write as _};
 use std::process::Command;
 
 use tss_wallet::text::escape_controls;
 use zeroize::Zeroizing;
 
+use super::stdin::{self, InputError};
 use super::{CliError, print};
 
 /// A status line must not wrap, or it cannot be erased. Terminals are at least 80 columns wide.
@@ -22,23 +23,25 @@ pub fn heading(title: &str) {
     say(&format!("== {title}"));
 }
 
-/// The next line of standard input without its line ending, or `None` at the end of the input.
-fn read_line() -> Option<String> {
-    let mut line = String::new();
-    let read = std::io::stdin().lock().read_line(&mut line).ok()?;
-    line.truncate(line.trim_end_matches(['\n', '\r']).len());
-    (read > 0).then_some(line)
-}
-
 fn prompt(text: &str) -> Result<String, CliError> {
-    print(&escape_controls(text));
-    let _ = std::io::stdout().flush();
-    let line = read_line();
-    // Only a terminal echoes the Enter key.
-    if line.is_none() || !std::io::stdin().is_terminal() {
-        print("\n");
+    let is_terminal = std::io::stdin().is_terminal();
+    loop {
+        print(&escape_controls(text));
+        let _ = std::io::stdout().flush();
+        let line = stdin::line();
+        // Only a terminal echoes the Enter key.
+        if matches!(line, Ok(None)) || !is_terminal {
+            print("\n");
+        }
+        match line {
+            // A script's next line would answer the wrong question.
+            Err(error @ (InputError::Encoding(_) | InputError::CutOff(_))) if is_terminal => say(&error.to_string()),
+            line => {
+                let ended = "The input ended before the question was answered. Run the command again.";
+                return line?.ok_or_else(|| CliError::other(ended));
+            }
+        }
     }
-    line.ok_or_else(|| CliError::other("The input ended before the question was answered. Run the command again."))
 }
 
 /// Asks for a line of text, which may be empty.
@@ -94,12 +97,12 @@ pub fn choose<'a, T>(question: &str, entries: &'a [(impl AsRef<str>, T)]) -> Res
 }
 
 /// One line of standard input, prompted for and not echoed where that is a terminal.
-pub fn secret_line(prompt: &str) -> Option<String> {
+pub fn secret_line(prompt: &str) -> Result<Option<String>, InputError> {
     let _echo = NoEcho::start();
     if std::io::stdin().is_terminal() {
         let _ = write!(std::io::stderr(), "{prompt}");
     }
-    read_line()
+    stdin::line()
 }
 
 /// Turns a terminal's echo off, and on again when dropped.

@@ -19,6 +19,7 @@ fn unknown_and_misused_options_are_refused() {
     for (word, text) in [
         ("-foo", "Invalid parameter -foo"),
         ("-foo=1", "Invalid parameter -foo=1"),
+        ("-stdin=true", "-stdin=true would be read as -stdin=0. Write -stdin or -stdin=1"),
         ("-nodatadir", "Negating of -datadir is meaningless and therefore forbidden"),
         ("-rpcid", "Can not set -rpcid with no value. Please specify value with -rpcid=value."),
     ] {

@@ -43,8 +43,8 @@ pub fn parse_document(text: &str) -> Result<Value, DocumentError> {
 fn locate(text: &str, offset: usize) -> (usize, usize, Option<char>) {
     let start = (0..=offset.min(text.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
     let (before, rest) = text.split_at(start);
-    let column = before.chars().rev().take_while(|character| *character != '\n').count();
-    (before.matches('\n').count() + 1, column + 1, rest.chars().next())
+    let column = before.chars().rev().take_while(|character| !matches!(character, '\n' | '\r')).count();
+    (before.matches(['\n', '\r']).count() - before.matches("\r\n").count() + 1, column + 1, rest.chars().next())
 }
 
 /// The path of the first key that appears twice in one object, such as `rules[1].action`.
@@ -80,6 +80,7 @@ mod tests {
             ("", "syntax error at line 1, column 1: unexpected end of the text"),
             ("\u{feff}{,}", "syntax error at line 1, column 2: unexpected ','"),
             ("{\r\n  \"é\": [1,]\r\n}", "syntax error at line 2, column 11: unexpected ']'"),
+            ("{\r\r  ,}", "syntax error at line 3, column 3: unexpected ','"),
             ("{\n\u{201c}a\u{201d}: 1}", "syntax error at line 2, column 1: unexpected character U+201C"),
             ("{\"a\": \"b\n}", "syntax error at line 1, column 9: unexpected end of the line"),
             ("\"\\é\"", "syntax error at line 1, column 3: unexpected character U+00E9"),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::text::encoding;
 use tss_wallet::{MemberId, Roster, Split};
 
 use crate::Result;
@@ -53,7 +54,9 @@ impl Location {
         // The shell does not expand the tilde in --dir=~/name.
         let dir = dir.strip_prefix("~").ok().and_then(|rest| Some(variable("HOME")?.join(rest))).unwrap_or(dir);
         let dir = std::path::absolute(&dir).map_err(cannot("find", &dir))?;
-        let option = given.map(|_| format!(" --dir {}", shell_word(&dir.to_string_lossy())));
+        let not_text = || format!("{} is not UTF-8 text. Choose another directory with --dir.", dir.display());
+        let text = dir.to_str().ok_or_else(not_text)?;
+        let option = given.map(|_| format!(" --dir {}", shell_word(text)));
         Ok(Self { dir, command: format!("keyless-devnet{}", option.unwrap_or_default()) })
     }
 
@@ -103,11 +106,12 @@ pub struct Devnet {
 impl Devnet {
     pub fn find(location: Location) -> Result<Option<Self>> {
         let file = location.state_file();
-        let text = match fs::read_to_string(&file) {
+        let bytes = match fs::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(cannot("read", &file))?,
         };
-        let state = serde_json::from_str::<State>(&text).map_err(|error| error.to_string());
+        let text = encoding::decode(&bytes).map_err(|error| error.to_string());
+        let state = text.and_then(|text| serde_json::from_str::<State>(&text).map_err(|error| error.to_string()));
         let state = state.and_then(|state| state.check().map(|()| state)).map_err(|error| {
             format!("{} is damaged: {error}. Correct it, or choose another directory with --dir.", file.display())
         })?;

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tss_wallet::text::encoding::escape_invalid;
 
 use crate::{Result, say};
 
@@ -45,8 +46,9 @@ impl Member {
 
     /// An option's value in `bitcoin.conf`, which the user may have edited.
     pub fn setting(&self, option: &str) -> Option<String> {
-        let text = fs::read_to_string(self.config_file()).ok()?;
-        text.lines().find_map(|line| Some(line.strip_prefix(option)?.strip_prefix('=')?.trim().to_owned()))
+        let text = escape_invalid(&fs::read(self.config_file()).ok()?);
+        let mut options = text.lines().filter_map(|line| line.split('#').next()?.split_once('='));
+        options.find(|(name, _)| name.trim() == option).map(|(_, value)| value.trim().to_owned())
     }
 
     /// A program beside this one, or else on the `PATH`, with this member's data directory.

@@ -10,13 +10,19 @@ use crate::cli::{CliError, progress};
 use crate::json::Value;
 
 /// Asks for a path, which may be empty. Others are made absolute, because the node has another working directory.
+/// The result is UTF-8.
 pub fn ask_path(question: &str) -> Result<PathBuf, CliError> {
     let typed = PathBuf::from(ask(question)?);
     let path = match (typed.strip_prefix("~"), std::env::var_os("HOME")) {
         (Ok(rest), Some(home)) => Path::new(&home).join(rest),
         _ => typed,
     };
-    Ok(std::path::absolute(&path).unwrap_or(path))
+    let path = std::path::absolute(&path).unwrap_or(path);
+    if path.to_str().is_none() {
+        say("The name of the home or working directory is not UTF-8 text. Enter a full path outside it.");
+        return ask_path(question);
+    }
+    Ok(path)
 }
 
 /// Writes a backup and verifies it, unless the operator skips the step.

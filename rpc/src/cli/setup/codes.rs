@@ -6,6 +6,7 @@ use crate::cli::names::names;
 use crate::cli::node::{Node, POLL, is_set, items, text};
 use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
+use crate::cli::words::has_setup_code;
 use crate::json::Value;
 
 /// What the other operators need from this one.
@@ -50,12 +51,27 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
     let members = Members::load(node)?;
     show_own(node, &members.own, offer);
     members.others.iter().for_each(|peer| say(&format!("Already added: {}", with_fingerprint(peer))));
+    // What was pasted so far of a code that may be wrapped over several lines.
+    let mut start = String::new();
     loop {
         let line = ask("Paste another member's setup code (Enter when all are added)")?;
+        let earlier = std::mem::take(&mut start);
         if !line.is_empty() {
-            let (code, recovery) = Recovery::split(&line);
-            if add(node, code, offer)? {
-                recoveries.extend(recovery);
+            let pasted = if has_setup_code(&line) { line } else { earlier + line.trim_start_matches(['>', ' ']) };
+            let (code, recovery) = Recovery::split(&pasted);
+            let member = if recovery.is_none() && pasted.contains('/') {
+                say("Error: The line ends early. It has four parts, with / between them.");
+                None
+            } else {
+                node.submit("decodesetupcode", Value::arr([code]))?
+            };
+            match member {
+                Some(member) if add(node, code, &member, offer)? => recoveries.extend(recovery),
+                None if has_setup_code(&pasted) => {
+                    say("If the code goes on in another line, paste that line.");
+                    start = pasted;
+                }
+                _ => {}
             }
         } else if items(&node.get("enumeratecosigners")?).is_empty() {
             say("Add at least one other member first.");
@@ -82,10 +98,9 @@ fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
 }
 
 /// Returns whether the member was added.
-fn add(node: &Node<'_>, code: &str, offer: Offer) -> Result<bool, CliError> {
-    let Some(member) = node.submit("decodesetupcode", Value::arr([code]))? else { return Ok(false) };
-    say(&format!("That is {}.", with_fingerprint(&member)));
-    if !resolve_same_name(node, &member, offer)? {
+fn add(node: &Node<'_>, code: &str, member: &Value, offer: Offer) -> Result<bool, CliError> {
+    say(&format!("That is {}.", with_fingerprint(member)));
+    if !resolve_same_name(node, member, offer)? {
         return Ok(false);
     }
     if !confirm("Does its operator confirm this fingerprint?")? {
