@@ -52,7 +52,7 @@ mod policy;
 mod prefix;
 mod prose;
 mod pruned;
-mod psbt;
+pub(crate) mod psbt;
 mod quorum;
 mod received;
 mod rescan;
