@@ -14,6 +14,7 @@ mod gate;
 mod gateway;
 mod http1;
 mod listen;
+mod psbt_size;
 mod rest;
 
 use std::net::SocketAddr;

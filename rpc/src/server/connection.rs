@@ -154,12 +154,11 @@ async fn answer(request: &Request, sender: Option<String>, peer: SocketAddr, sha
         tokio::time::sleep(WRONG_PASSWORD_PAUSE).await;
         return Response::unauthorized();
     };
-    let ctx = Ctx {
-        services: Arc::clone(shared.dispatcher.services()),
-        user,
-        wallet: wallet_name,
-        uri: request.target.clone(),
+    let Ok(wallet) = wallet_name.transpose() else {
+        let text = "The wallet name in the URL is not UTF-8 text. Percent-encode its UTF-8 bytes.";
+        return failure(&Envelope::default(), &RpcError::new(code::RPC_WALLET_NOT_FOUND, text));
     };
+    let ctx = Ctx { services: Arc::clone(shared.dispatcher.services()), user, wallet, uri: request.target.clone() };
     // Calls that wait for people, blocks or scans must not keep those out that would end them.
     let mut reply = pin!(json_rpc(&request.body, &ctx, shared));
     match timeout(LONG_CALL, &mut reply).await {
@@ -313,8 +312,8 @@ fn whitelisted(envelope: &Envelope, requests: &[Value], ctx: &Ctx, shared: &Shar
     None
 }
 
-/// Decodes `%xx`; what is not such a triple stays as it is. Bytes that are no UTF-8 are replaced.
-pub(super) fn url_decode(text: &str) -> String {
+/// Decodes `%xx`; what is not such a triple stays as it is. Fails if the result is not UTF-8.
+pub(super) fn url_decode(text: &str) -> Result<String, std::string::FromUtf8Error> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
@@ -330,7 +329,7 @@ pub(super) fn url_decode(text: &str) -> String {
             }
         }
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8(bytes)
 }
 
 #[cfg(test)]
@@ -340,7 +339,7 @@ mod tests {
     #[test]
     fn wallet_names_are_decoded() {
         for (encoded, name) in [("a%20b", "a b"), ("%C3%A9", "é"), ("a%2", "a%2"), ("%zz", "%zz"), ("", "")] {
-            assert_eq!(url_decode(encoded), name);
+            assert_eq!(url_decode(encoded).as_deref(), Ok(name));
         }
     }
 }

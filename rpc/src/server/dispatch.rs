@@ -14,7 +14,7 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tracing::error;
 
-use super::StartReason;
+use super::{StartReason, psbt_size};
 use crate::args::Args;
 use crate::backend::{Ctx, Services};
 use crate::code;
@@ -66,6 +66,7 @@ impl Dispatcher {
     /// Calls a method; the result is JSON text.
     pub async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
         self.check_warm()?;
+        psbt_size::check(method, params)?;
         let params = params.compact();
         let mut extensions = Extensions::new();
         extensions.insert(ctx);

@@ -70,6 +70,38 @@ impl Running {
 }
 
 #[tokio::test]
+async fn a_wallet_name_that_is_not_text_names_no_wallet() {
+    let running = start().await;
+    let call = r#"{"method":"getblockcount","id":1}"#;
+    assert_eq!(running.post_to("/wallet/K%C3%B6ln", call).await.status, 200);
+    let reply = running.post_to("/wallet/K%F6ln", call).await;
+    assert!(reply.body.contains(r#""code":-18,"message":"The wallet name in the URL is not UTF-8"#), "{}", reply.body);
+}
+
+#[tokio::test]
+async fn a_psbt_with_too_many_inputs_or_outputs_reaches_no_method() {
+    use base64::Engine as _;
+    let running = start().await;
+    let psbt = |key: u8, count: u32| {
+        let bytes = [&b"psbt\xff\x01"[..], &[key, 5, 0xfe], &count.to_le_bytes(), &vec![0; 100_000]].concat();
+        base64::engine::general_purpose::STANDARD.encode(bytes)
+    };
+    for (method, params) in [
+        ("decodepsbt", r#"["PSBT"]"#),
+        ("joinpsbts", r#"[["", "PSBT"]]"#),
+        ("walletprocesspsbt", r#"{"psbt":"PSBT"}"#),
+        ("testsigningpolicy", r#"{"args":["PSBT"]}"#),
+    ] {
+        for (key, count, refusal) in [(4, 100_001, Some("inputs")), (5, 100_001, Some("outputs")), (5, 100_000, None)] {
+            let params = params.replace("PSBT", &psbt(key, count));
+            let reply = running.post(&format!(r#"{{"method":"{method}","params":{params},"id":1}}"#)).await;
+            let expected = format!("TX decode failed the PSBT has {count} {}", refusal.unwrap_or_default());
+            assert_eq!(reply.body.contains(&expected), refusal.is_some(), "{method}: {:.200}", reply.body);
+        }
+    }
+}
+
+#[tokio::test]
 async fn envelopes_and_statuses_are_cores() {
     let running = start().await;
     for (request, status, body) in [

@@ -224,6 +224,7 @@ pub(super) fn outputs(value: &Value, network: Network) -> Result<Vec<Output>> {
 
 fn parse_outputs<'a>(members: impl Iterator<Item = &'a (String, Value)>, network: Network) -> Result<Vec<Output>> {
     let mut outputs: Vec<Output> = Vec::new();
+    let mut paid = std::collections::HashSet::new();
     for (name, value) in members {
         let output = if name == "data" {
             if outputs.iter().any(|known| known.name == "data") {
@@ -235,7 +236,7 @@ fn parse_outputs<'a>(members: impl Iterator<Item = &'a (String, Value)>, network
             let amount = amount::from_value(value)?;
             let script =
                 script.ok_or_else(|| RpcError::invalid_address_or_key(format!("Invalid Bitcoin address: {name}")))?;
-            if outputs.iter().any(|known| known.name != "data" && known.script == script) {
+            if !paid.insert(script.clone()) {
                 let text = format!("Invalid parameter, duplicated address: {name}");
                 return Err(RpcError::invalid_parameter(text));
             }

@@ -32,12 +32,12 @@ const OUT_SCRIPT: u8 = 0x04;
 
 /// Inputs and outputs may still change.
 const MODIFIABLE: u8 = 0b11;
-/// More maps than any PSBT that fits in a request.
+/// The most inputs, and the most outputs, of a version 2 PSBT.
 const MAX_MAPS: u64 = 100_000;
 
 /// Why a text is no PSBT.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum DecodeError {
+pub(crate) enum DecodeError {
     #[error("invalid base64")]
     Base64,
     #[error("the bytes do not start as a PSBT")]
@@ -48,6 +48,8 @@ pub(super) enum DecodeError {
     Version(u32),
     #[error("a field of the PSBT is missing or malformed: {0}")]
     Field(&'static str),
+    #[error("the PSBT has {count} {what}, and at most {MAX_MAPS} are allowed. Split the transaction")]
+    TooMany { what: &'static str, count: u64 },
     #[error("inputs require lock times of both kinds")]
     LockTimes,
     #[error("Non-witness UTXO does not match outpoint hash")]
@@ -131,6 +133,26 @@ pub(super) fn decode(text: &str) -> Result<(Psbt, Version), DecodeError> {
     if spent.all(fits) { Ok((psbt, version)) } else { Err(DecodeError::OtherTransaction) }
 }
 
+/// Fails if the text is a PSBT that declares too many inputs or outputs. Any other fault is left to its reader.
+pub(crate) fn check_counts(text: &str) -> Result<(), DecodeError> {
+    // Each map takes at least a byte.
+    let bytes = Some(text).filter(|text| text.len() as u64 > MAX_MAPS).and_then(|text| STANDARD.decode(text).ok());
+    let Some(mut rest) = bytes.as_deref().and_then(|bytes| bytes.strip_prefix(MAGIC)) else { return Ok(()) };
+    while let Ok(key @ [_, ..]) = read_bytes(&mut rest)
+        && let Ok(value) = read_bytes(&mut rest)
+    {
+        let what = match key {
+            [GLOBAL_INPUT_COUNT] => "inputs",
+            [GLOBAL_OUTPUT_COUNT] => "outputs",
+            _ => continue,
+        };
+        if let Err(error @ DecodeError::TooMany { .. }) = count(value, what) {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
 /// Writes a PSBT in base64.
 pub(super) fn encode(psbt: &Psbt, version: &Version) -> String {
     let bytes = psbt.serialize();
@@ -150,8 +172,8 @@ fn read_version_two(mut global: Map, mut rest: &[u8]) -> Result<(Psbt, Version),
     let fallback = global.take(GLOBAL_FALLBACK_LOCKTIME).map(|value| number(&value, "fallback lock time"));
     let fallback_lock_time = fallback.transpose()?;
     let modifiable = global.take(GLOBAL_TX_MODIFIABLE).and_then(|value| value.first().copied());
-    let input_count = count(&global.need(GLOBAL_INPUT_COUNT, "input count")?)?;
-    let output_count = count(&global.need(GLOBAL_OUTPUT_COUNT, "output count")?)?;
+    let input_count = count(&global.need(GLOBAL_INPUT_COUNT, "input count")?, "inputs")?;
+    let output_count = count(&global.need(GLOBAL_OUTPUT_COUNT, "output count")?, "outputs")?;
     global.take(GLOBAL_VERSION);
     let mut inputs = Vec::new();
     let mut outputs = Vec::new();
@@ -334,29 +356,29 @@ fn read_map(rest: &mut &[u8]) -> Result<Map, DecodeError> {
         if key.is_empty() {
             return Ok(map);
         }
-        if !keys.insert(key.clone()) {
+        if !keys.insert(key) {
             return Err(DecodeError::Field("a key comes twice"));
         }
         let value = read_bytes(rest)?;
-        map.pairs.push((key, value));
+        map.pairs.push((key.to_vec(), value.to_vec()));
     }
 }
 
-fn read_bytes(rest: &mut &[u8]) -> Result<Vec<u8>, DecodeError> {
+fn read_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
     let length = VarInt::consensus_decode(rest).map_err(|_| DecodeError::Truncated)?;
     let length = usize::try_from(length.0).map_err(|_| DecodeError::Truncated)?;
     let (bytes, after) = rest.split_at_checked(length).ok_or(DecodeError::Truncated)?;
     *rest = after;
-    Ok(bytes.to_vec())
+    Ok(bytes)
 }
 
 fn number(value: &[u8], name: &'static str) -> Result<u32, DecodeError> {
     <[u8; 4]>::try_from(value).map(u32::from_le_bytes).map_err(|_| DecodeError::Field(name))
 }
 
-fn count(value: &[u8]) -> Result<u64, DecodeError> {
+fn count(value: &[u8], what: &'static str) -> Result<u64, DecodeError> {
     let count: VarInt = encode::deserialize(value).map_err(|_| DecodeError::Field("count"))?;
-    if count.0 > MAX_MAPS { Err(DecodeError::Field("count")) } else { Ok(count.0) }
+    if count.0 > MAX_MAPS { Err(DecodeError::TooMany { what, count: count.0 }) } else { Ok(count.0) }
 }
 
 #[cfg(test)]

@@ -61,7 +61,9 @@ impl<'a> Query<'a> {
     /// The first value of a name; both may be percent-encoded.
     pub fn get(&self, name: &str) -> Option<String> {
         let pairs = self.0?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        pairs.into_iter().find(|(key, _)| url_decode(key) == name).map(|(_, value)| url_decode(value))
+        // What is not text stays encoded, and is refused as any other bad value is.
+        let decode = |text: &str| url_decode(text).unwrap_or_else(|_| text.to_owned());
+        pairs.into_iter().find(|(key, _)| decode(key) == name).map(|(_, value)| decode(value))
     }
 }
 
