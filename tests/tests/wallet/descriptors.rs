@@ -170,3 +170,14 @@ fn psbts_are_refused_and_finalized_as_by_core_and_musig2_is_refused() {
 
     assert!(wallet.fail("sendall", json!([[ELSEWHERE]])).message.contains("MuSig2"));
 }
+
+#[test]
+fn a_hardened_range_beyond_the_quorums_limit_is_refused_before_it_is_derived() {
+    let node = start();
+    let desc = with_checksum(format!("wpkh({}/<0;1>/*h)", xprv(1)));
+    let request = json!([[{"desc": desc, "timestamp": "now", "range": 999_999}]]);
+    // Deriving two million keys would outlast the call.
+    let answer = blank(&node, "w", false).call("importdescriptors", request);
+    let message = answer[0]["error"]["message"].as_str().unwrap();
+    assert!(message.contains("would hold 2000000 imported keys") && message.contains("at most 20000"), "{message}");
+}

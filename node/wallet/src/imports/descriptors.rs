@@ -2,12 +2,15 @@
 //!
 //! Owns the lock that serializes imports with the adoption of other members' imports.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Environment, entropy, sleep};
 use keyless_cosigner::protocol::key_import;
 use keyless_rpc::wallet::backend::DescriptorRequest;
 use tss_wallet::keys::PrivateKeyToDeal;
+use tss_wallet::redeal::{ImportRefusal, MAX_IMPORTED_SHARES};
 use tss_wallet::wallet::descriptors::with_checksum;
 use tss_wallet::wallet::engine::{DescriptorFacts, ScriptEngine};
 use tss_wallet::wallet::imports::{Import, Imports};
@@ -111,6 +114,7 @@ impl Importer {
         let cached = |facts: &DescriptorFacts| self.ledger.lock().imported(&facts.normalized)?.keys()?.cache_end;
         let watched = watched.start..branches.iter().filter_map(cached).fold(watched.end, u32::max);
         let mut private = if branches.iter().any(|facts| facts.has_private_keys) {
+            self.check_key_count(&request.desc, &watched)?;
             self.engine.private_keys(&request.desc, watched.clone())?.into_iter()
         } else {
             Vec::new().into_iter()
@@ -143,6 +147,23 @@ impl Importer {
                 ..ledger_import(&facts.normalized, request.timestamp, range.clone())
             };
             batch.descriptors.push(Prepared { import, keys, dormant });
+        }
+        Ok(())
+    }
+
+    /// Refuses a hardened wildcard with more children than the quorum can hold, before they are derived.
+    fn check_key_count(&self, desc: &str, range: &Range<u32>) -> Result<(), ImportError> {
+        let Some(quorum) = self.quorum.keys().filter(|_| range.len() > 1) else { return Ok(()) };
+        let count = |indexes: u32| -> Result<usize, ImportError> {
+            let branches = self.engine.private_keys(desc, range.start..range.start + indexes)?;
+            let keys = branches.iter().flat_map(|branch| &branch.keys).map(|(key, _)| key.public_key());
+            Ok(keys.collect::<std::collections::BTreeSet<_>>().len())
+        };
+        let members = usize::from(quorum.share_state.public().roster.count());
+        let first = count(1)?;
+        let keys = first + count(2)?.saturating_sub(first) * (range.len() - 1);
+        if keys * members > MAX_IMPORTED_SHARES {
+            return Err(QuorumError::InvalidImport(ImportRefusal::TooManyKeys { keys, members }.to_string()).into());
         }
         Ok(())
     }
