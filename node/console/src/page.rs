@@ -110,13 +110,21 @@ impl FromRequest<Arc<App>> for Page {
         if head.method == Method::POST {
             let refuse = |status, text| (status, layout::refusal(app, text)).into_response();
             let body = axum::body::to_bytes(body, MAX_FORM_BYTES).await;
-            form = Form::parse(&body.map_err(|_| refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large."))?);
+            let body = body.map_err(|_| refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large."))?;
+            // The parser would replace the invalid bytes, also those of a passphrase.
+            if percent_encoding::percent_decode(&body).decode_utf8().is_err() {
+                return Err(refuse(StatusCode::BAD_REQUEST, "The form is not UTF-8 text. Nothing was changed."));
+            }
+            form = Form::parse(&body);
             if !same_token(form.get("csrf"), &session.csrf) {
                 return Err(refuse(
                     StatusCode::FORBIDDEN,
                     "The form belongs to another login. Reload it and try again.",
                 ));
             }
+        }
+        if percent_encoding::percent_decode_str(head.uri.query().unwrap_or_default()).decode_utf8().is_err() {
+            return Err((StatusCode::BAD_REQUEST, layout::refusal(app, "The URL is not UTF-8 text.")).into_response());
         }
         let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
         let outcome = query.number("outcome").ok().and_then(|id| session.outcome(id)).unwrap_or_default();

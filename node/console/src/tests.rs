@@ -236,6 +236,18 @@ async fn a_foreign_host_origin_or_client_is_refused() {
 }
 
 #[tokio::test]
+async fn a_form_or_url_that_is_not_utf8_is_refused() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    let headers = [("Cookie", login.cookie.as_str()), ("Origin", &fixture.origin)];
+    for (query, note, status) in [("", "%F6", 400), ("?wallet=%F6", "", 400), ("", "%C3%B6", 303)] {
+        let (line, form) = (format!("POST /approvals/approve{query}"), format!("csrf={}&id=01&a={note}", login.csrf));
+        assert_eq!(fixture.request(&line, &headers, &form).await.status, status);
+    }
+    assert_eq!(fixture.approvals(), 1);
+}
+
+#[tokio::test]
 async fn a_form_needs_the_token_of_its_own_session() {
     let fixture = Fixture::start(Network::Regtest).await;
     let (login, other) = (fixture.log_in("admin").await, fixture.log_in("admin").await);
