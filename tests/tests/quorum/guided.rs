@@ -111,7 +111,9 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     let (mut setups, shown): (Vec<Terminal>, Vec<String>) =
         goals.map(|((node, goal), name)| introduce(node, goal, name)).unzip();
     let mut codes: Vec<String> = shown.iter().map(|shown| code_in(shown)).collect();
-    setups[2].answer(PASTE, &codes[1]);
+    // A code that a mail program has wrapped and quoted.
+    setups[2].answer(PASTE, &format!("> {}", &codes[1][..40]));
+    setups[2].answer(PASTE, &format!("> {}", &codes[1][40..]));
     setups[2].answer("New name for this member", "carol");
     codes[2] = code_in(&setups[2].answer("Does its operator confirm this fingerprint?", "y"));
     setups[0].answer(PASTE, &codes[1][..codes[1].len() - 1]);
