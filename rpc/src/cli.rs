@@ -56,7 +56,7 @@ use node::Node;
 use options::Options;
 use stdin::InputError;
 use terminal::{NoEcho, secret_line};
-use words::{CommandLine, join_setup_code};
+use words::{CommandLine, join_setup_code, without_blank_end};
 
 /// Why nothing came back that could be printed. Shown as `error: ...`, exit code 1.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -281,7 +281,9 @@ fn read_secrets(options: &mut Options, words: &mut Vec<String>) -> Result<(), Cl
         if lines.iter().any(|line| line.contains('\r') && Value::parse(line).is_err()) {
             return Err(InputError::CarriageReturn.into());
         }
+        let given = words.len();
         words.extend(lines);
+        words.truncate(given.max(without_blank_end(words, options.bool("-named", false))));
     }
     Ok(())
 }

@@ -9,7 +9,8 @@ mod lines;
 use std::path::{Path, PathBuf};
 
 use keyless_kernel::Args;
-use tss_wallet::text::encoding::{BYTE_ORDER_MARK, is_utf16};
+use keyless_rpc::json::{DocumentError, parse_document};
+use tss_wallet::text::encoding::{BYTE_ORDER_MARK, EncodingError, decode, is_utf16};
 
 use self::lines::Line;
 
@@ -43,6 +44,8 @@ enum Fault {
     Ignored(usize, String),
     #[error(", line {0}: a setup code is wrapped over several lines. Join them into one")]
     WrappedCode(usize),
+    #[error(": {0}")]
+    NotJson(DocumentError),
 }
 
 fn message(path: &Path, fault: &Fault) -> String {
@@ -157,10 +160,11 @@ pub(super) fn explain_settings(args: &Args) -> Option<String> {
     let name = args.get("-settings").filter(|name| !name.is_empty());
     let path = args.datadir_net().join(name.as_deref().unwrap_or("settings.json"));
     let bytes = read(&path).ok()?;
-    let fault = match tss_wallet::text::encoding::decode(&bytes) {
+    let fault = match decode(&bytes) {
         _ if is_utf16(&bytes) => Fault::Utf16,
         _ if bytes.starts_with(BYTE_ORDER_MARK.as_bytes()) => Fault::ByteOrderMark,
-        Err(tss_wallet::text::encoding::EncodingError::NotUtf8 { line }) => Fault::NotUtf8(line),
+        Err(EncodingError::NotUtf8 { line }) => Fault::NotUtf8(line),
+        Ok(text) if text.contains("cosigner") => Fault::NotJson(parse_document(&text).err()?),
         _ => return None,
     };
     Some(format!("{}. Do not remove it: it may list this node's co-signers and wallets", message(&path, &fault)))

@@ -207,9 +207,14 @@ fn any_reading(passphrase: &str, open: impl Fn(&[u8]) -> Result<bool, StateError
     Ok(false)
 }
 
-/// Line ends that remain in a file's text may be part of the passphrase, or an editor's.
+/// White space at the end of a file's text may be part of the passphrase, or an editor's.
 fn unlock_with_file(share_state: &EpochState, text: &str) -> Result<bool, StateError> {
-    let unlock = |passphrase| any_reading(passphrase, |reading| share_state.secret().unlock(reading));
-    let line = text.trim_end_matches(['\r', '\n']);
-    Ok(unlock(text)? || (line != text && unlock(line)?))
+    let mut passphrases = vec![text, text.trim_end_matches(['\r', '\n']), text.trim_ascii_end()];
+    passphrases.dedup();
+    for passphrase in passphrases {
+        if any_reading(passphrase, |reading| share_state.secret().unlock(reading))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -4,7 +4,7 @@ use bitcoin::hex::DisplayHex;
 use tss_wallet::text::escape_controls;
 
 use super::{CliError, Outcome, shown, text_file};
-use crate::json::Value;
+use crate::json::{self, Value};
 use crate::wallet::audit;
 
 /// What is wrong with the file is an error, so that scripts see it.
@@ -13,6 +13,7 @@ pub fn run(file: &str, words: &[String]) -> Result<Outcome, CliError> {
         return Err(CliError::other("-verifyauditlog takes no arguments beside the file"));
     }
     let text = text_file::read(file).map_err(|error| CliError::other(format!("{file}: {error}")))?;
+    json::parse_document(&text).map_err(|error| CliError::other(format!("{file}: {error}")))?;
     let checked = audit::check(&text).map_err(|error| CliError::other(escape_controls(&format!("{file}: {error}"))))?;
     let result = Value::obj()
         .with("valid", true)
@@ -37,6 +38,7 @@ mod tests {
         let good = run("[]\n").unwrap();
         assert!(good.code == 0 && good.text.contains("\"valid\": true"), "{good:?}");
         assert_eq!(run("\u{feff}[]\r\n").unwrap(), good);
+        assert!(run("[\n,]").unwrap_err().to_string().contains("line 2, column 1"));
         let error = run("[1]").unwrap_err().to_string();
         assert!(error.ends_with("log.json: entry 0 of the file has no readable \"number\""), "{error}");
         assert!(super::run("/does/not/exist", &[]).is_err() && super::run("a", &["b".to_owned()]).is_err());

@@ -155,7 +155,7 @@ impl<'a> Client<'a> {
         let file = self.options.get("-rpccookiefile").filter(|name| !name.is_empty());
         let path: PathBuf = self.options.net_dir().join(file.unwrap_or_else(|| ".cookie".to_owned()));
         match text_file::read(path) {
-            Ok(text) => (text.split(['\r', '\n']).next().unwrap_or_default().to_owned(), Secret::Cookie),
+            Ok(text) => (text.split(['\r', '\n']).next().unwrap_or_default().trim_ascii().to_owned(), Secret::Cookie),
             Err(_) => (String::new(), Secret::CookieUnreadable),
         }
     }

@@ -32,7 +32,7 @@ pub fn load(options: &mut Options) -> Result<(), StartError> {
         checked.map_err(|text| StartError::Config(text.replacen("Specified", "specified", 1)))?;
     }
     options.chain = options.select_chain().map_err(|error| StartError::Plain(error.to_string()))?;
-    options.unread_numbers().for_each(|warning| super::complain(&warning));
+    options.misread_values().for_each(|warning| super::complain(&warning));
     Ok(())
 }
 
@@ -186,6 +186,16 @@ mod tests {
         }
         let error = with_config(&[], b"regtest=1\nrpcwallet=K\xf6ln\n").unwrap_err().to_string();
         assert!(error.contains("bitcoin.conf: line 2 is not UTF-8 text"), "{error}");
+    }
+
+    #[test]
+    fn values_that_count_as_zero_are_reported() {
+        let options = with_config(&["-rpcclienttimeout=5m"], "regtest=\"1\"\nnamed=false\nrpcwaittimeout=5\n").unwrap();
+        let warnings: Vec<String> = options.misread_values().collect();
+        assert!(
+            matches!(&warnings[..], [one, two] if one.contains("=5m") && two.contains("regtest=1")),
+            "{warnings:?}"
+        );
     }
 
     #[test]

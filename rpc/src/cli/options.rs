@@ -183,12 +183,18 @@ impl Options {
         self.get(option).map_or(default, |text| text.trim().parse().unwrap_or(0))
     }
 
-    /// A warning for each timeout that is not a number.
-    pub(super) fn unread_numbers(&self) -> impl Iterator<Item = String> {
-        ["-rpcclienttimeout", "-rpcwaittimeout"].into_iter().filter_map(|option| {
+    /// A warning for each value that counts as 0 although it was meant otherwise.
+    pub(super) fn misread_values(&self) -> impl Iterator<Item = String> {
+        let timeouts = ["-rpcclienttimeout", "-rpcwaittimeout"].into_iter().filter_map(|option| {
             let text = self.get(option).filter(|text| text.trim().parse::<i64>().is_err())?;
             Some(format!("Warning: {option}={text} is not a whole number of seconds, so there is no timeout."))
-        })
+        });
+        timeouts.chain(SWITCHES.into_iter().filter_map(|name| {
+            let text = self.get(name).filter(|text| is_misread_as_off(text))?;
+            Some(format!(
+                "Warning: {name}={text} in the configuration file is read as 0. To turn it on, write {name}=1."
+            ))
+        }))
     }
 
     /// The wallet that `-rpcwallet` names.
@@ -286,8 +292,9 @@ fn is_true(text: &str) -> bool {
     text.is_empty() || number.into_iter().any(|digit| digit != b'0')
 }
 
-fn is_word_for_on(value: &str) -> bool {
-    ["true", "yes", "on"].iter().any(|word| value.eq_ignore_ascii_case(word))
+fn is_misread_as_off(value: &str) -> bool {
+    let meant = value.trim_matches(['"', '\'']);
+    !is_true(value) && ["1", "true", "yes", "on"].iter().any(|word| meant.eq_ignore_ascii_case(word))
 }
 
 /// Whether a name begins with `no` that negates, and the name itself.
@@ -330,7 +337,7 @@ pub fn parse(words: &[String]) -> Result<(Options, Vec<String>), CliError> {
         if name == "approve" && value.is_some_and(|value| !matches!(value, "0" | "1")) {
             return Err(CliError::other("Put a space, not \"=\", between -approve and the request's ID or setup code"));
         }
-        if SWITCHES.contains(&name) && value.is_some_and(is_word_for_on) {
+        if SWITCHES.contains(&name) && value.is_some_and(is_misread_as_off) {
             return Err(CliError::other(format!("{word} would be read as -{key}=0. Write -{key} or -{key}=1")));
         }
         options.line.entry(name.to_owned()).or_default().push(given(negated, value));

@@ -6,7 +6,7 @@ use crate::wallet::parse_policy_document;
 
 /// The policy that the argument of `setsigningpolicy` stands for: JSON, a file's name, or `-` for standard input.
 pub fn argument(word: &str) -> Result<Value, CliError> {
-    if word.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[', '"']) {
+    if word.contains('\n') || word.trim_start_matches('\u{feff}').trim_start().starts_with(['{', '[', '"']) {
         return parse(word, "Error parsing JSON");
     }
     if word == "-" {

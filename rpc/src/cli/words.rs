@@ -1,4 +1,4 @@
-//! The words of the command line: their encoding, and setup codes that the shell has split.
+//! The words of the command line: their encoding, blank lines of `-stdin`, and setup codes that were split.
 
 use std::ffi::OsString;
 
@@ -68,6 +68,17 @@ fn opens_share(call: &[String], position: usize) -> bool {
     argument.is_some_and(|argument| OPENING_PASSPHRASES.contains(&(method.name, argument.names)))
 }
 
+/// How many words a call has without the blank lines at the end of a file. A blank line stays where it can be meant as an
+/// empty argument: in a place that the method has, unless it follows an argument by name.
+pub fn without_blank_end(call: &[String], is_named: bool) -> usize {
+    let Some(method) = call.first().and_then(|name| convert::method(name)) else { return call.len() };
+    let last = call.iter().rposition(|word| !word.trim().is_empty()).unwrap_or(0);
+    let name = call.get(last).and_then(|word| word.split_once('=')).filter(|_| is_named);
+    let is_by_name = name.is_some_and(|(name, _)| method.args.iter().any(|arg| arg.names == name));
+    let places = if is_by_name { 0 } else { method.args.len() };
+    call.len().min(1 + last.max(places))
+}
+
 /// Whether a setup code starts in this text.
 pub fn has_setup_code(text: &str) -> bool {
     text.to_ascii_lowercase().contains("keyless1")
@@ -120,6 +131,21 @@ mod tests {
             assert_eq!(line.check_call(1).err(), refused.map(not_utf8), "{call}");
         }
         assert_eq!(command_line("-regtest -rpcwallet=? getbalance").check_first(2), Err(not_utf8(1)));
+    }
+
+    #[test]
+    fn a_blank_last_line_is_kept_only_where_it_can_be_an_argument() {
+        for (call, is_named, count) in [
+            ("encryptwallet|secret|| ", false, 2),
+            ("encryptwallet|secret|more|", false, 3),
+            ("setlabel|address||", false, 3),
+            ("createwallet|w|passphrase=a|", true, 3),
+            ("setlabel|address|", true, 3),
+            ("unknown|a|", false, 3),
+        ] {
+            let words: Vec<String> = call.split('|').map(str::to_owned).collect();
+            assert_eq!(without_blank_end(&words, is_named), count, "{call}");
+        }
     }
 
     #[test]

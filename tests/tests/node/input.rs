@@ -54,17 +54,20 @@ fn the_daemon_names_the_cause_when_core_would_misread_a_file() {
     let output =
         Command::new(built("keylessd")).env("HOME", home).args(["-regtest", "-printcosignerid"]).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains(r"K\xf6ln/.bitcoin is not UTF-8"), "{output:?}");
+    fs::create_dir(node.net_dir()).unwrap();
     for (name, bytes, cause) in [
         ("bitcoin.conf", &b"# quorum\r[regtest]\rthreshold=2\r"[..], "bitcoin.conf, line 1: the line end is a lone"),
         ("bitcoin.conf", b"\xef\xbb\xbf[regtest]\n", "bitcoin.conf starts with a byte order mark"),
         ("bitcoin.conf", b"\xef\xbb\xbfproxy=127.0.0.1:1\n", "bitcoin.conf, line 1 would be ignored"),
         ("more.conf", b"rpcuser=a\nrpcpassword=K\xf6ln\n", "more.conf, line 2 is not UTF-8"),
         ("more.conf", b"\xff\xfea\0=\x001\0\n\0", "more.conf is UTF-16"),
+        ("regtest/settings.json", b"{\"cosigner\": [],\n}", "line 2, column 1: unexpected '}'. Do not remove it"),
         ("regtest/settings.json", b"\xef\xbb\xbf{}", "settings.json starts with a byte order mark"),
     ] {
         fs::write(node.datadir().join("bitcoin.conf"), b"\xef\xbb\xbfregtest=1\nincludeconf=more.conf # K\xf6ln\n")
             .unwrap();
         fs::write(node.datadir().join("more.conf"), "").unwrap();
+        fs::write(node.net_dir().join("settings.json"), "{}").unwrap();
         start(b"").unwrap();
         fs::write(node.datadir().join(name), bytes).unwrap();
         let error = start(b"").unwrap_err();

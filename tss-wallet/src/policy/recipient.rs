@@ -94,7 +94,13 @@ fn scripts_of(descriptor: &Descriptor<DescriptorPublicKey>) -> Option<Vec<Script
         }
         true
     });
-    let script = |index| Some(descriptor.translate_pk(&mut KeysAt { parents: &parents, index }).ok()?.script_pubkey());
+    let script = |index| match descriptor.translate_pk(&mut KeysAt { parents: &parents, index }).ok()? {
+        // The library would set up a new secp256k1 context for each tweak.
+        Descriptor::Tr(taproot) if taproot.tap_tree().is_none() => {
+            Some(ScriptBuf::new_p2tr(SECP256K1, taproot.internal_key().inner.into(), None))
+        }
+        derived => Some(derived.script_pubkey()),
+    };
     if descriptor.has_wildcard() {
         (0..DESCRIPTOR_WINDOW).into_par_iter().map(script).collect()
     } else {
@@ -142,6 +148,7 @@ mod tests {
         for (text, count) in [
             (format!("wpkh([01020304/84h/1h]{one}/0/*)"), 1_000),
             (format!("pkh({one}/7)"), 1),
+            (format!("tr({two}/1/*)"), 1_000),
             (format!("sh(wsh(sortedmulti(2,{one}/<0;1>/*,{two}/5,{plain})))"), 2_000),
             (format!("tr({x_only},and_v(v:pk({one}/*),older(9)))"), 1_000),
         ] {

@@ -81,7 +81,7 @@ async fn share_sealed_with_a_files_marks_opens_with_the_passphrase_as_typed() {
     cluster.nodes[0].wallet("w").encrypt("\u{feff}right\r").await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("passphrase");
-    std::fs::write(&file, "\u{feff}right\r\n\r\n").unwrap();
+    std::fs::write(&file, "\u{feff}right\r\n \r\n").unwrap();
     let file = PassphraseFile::open(file).unwrap();
     reconfigured(&mut cluster, 0, |_, options| options.passphrase_files = vec![file.clone()]).await;
     let (node, wallet) = (&cluster.nodes[0], cluster.nodes[0].wallet("w"));
