@@ -42,7 +42,8 @@ fn read(path: &Path) -> io::Result<FileFormat> {
     if std::fs::metadata(path)?.len() > MAX_FILE_BYTES {
         return Err(io::Error::other("too large"));
     }
-    Ok(serde_json::from_slice(&std::fs::read(path)?)?)
+    // An editor's byte order mark must not cost the bans.
+    Ok(serde_json::from_str(std::fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?)
 }
 
 impl Bans {
@@ -174,6 +175,8 @@ mod tests {
         assert!(bans.ban(net.clone(), None, 100, 200));
         assert!(!bans.ban(net.clone(), None, 100, 200));
         assert!(!bans.ban(Subnet::single(host), Some(host), 100, 200));
+        assert!(Bans::load(Some(file.clone()), 150).is_banned(host, 150));
+        std::fs::write(&file, format!("\u{feff}{}", std::fs::read_to_string(&file).unwrap())).unwrap();
         let mut again = Bans::load(Some(file), 150);
         assert!(again.is_banned(host, 150) && !again.is_banned(host, 200));
         assert_eq!(again.list(150).len(), 1);
