@@ -1,11 +1,10 @@
-//! State gossip between the members of a wallet: unconfirmed payments, address labels, and operator suspensions. A
-//! member that was offline is updated when it reconnects.
+//! Relays transactions between the members' mempools, and greets a member that has connected or opened a wallet.
 //!
-//! Each update is sent once, without retransmission; a member that misses it gets it on the next connection. No update
-//! has to be trusted: a transaction is validated by the receiver's own mempool, a label refers to an address that the
-//! receiver derives itself, and a suspension is only shown to operators and binds no other member.
+//! A relayed transaction is sent once, and the receiver's own mempool validates it. The lasting record of a wallet is
+//! [`crate::protocol::replication`]'s.
 
 pub mod payments;
+pub mod without_facts;
 
 use std::sync::Arc;
 
@@ -13,28 +12,16 @@ use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{OutPoint, Transaction};
 use parking_lot::MutexGuard;
 use tss_wallet::MemberId;
-use tss_wallet::audit::{self, Entry};
-use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::wallet::keychain::KeyId;
 
 use crate::context::Context;
 use crate::context::config::Layout;
-use crate::error::state::StateError;
 use crate::protocol::signing::authorize;
-use crate::protocol::{address_lease, reshare, rollback};
+use crate::protocol::{address_lease, replication, rollback, suspension};
 use crate::schema::rows;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
-use crate::validate::request::LEASE_WINDOW;
-use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
-
-/// The maximum number of labels in one message.
-const MAX_LABELS: usize = 500;
-/// The maximum total size of the transactions in one message, in bytes.
-const MAX_MESSAGE_BYTES: usize = 500_000;
-/// The longest label that is gossiped, in bytes.
-const MAX_LABEL_BYTES: usize = 1_000;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message, SessionHeader};
 
 /// Sends the other members a transaction that is being broadcast.
 pub fn announce(cx: &Context, share_state: &EpochState, transaction: &Transaction) {
@@ -63,76 +50,6 @@ pub async fn on_finished(cx: &Context, from: MemberId, header: &SessionHeader, t
     let share_state = cx.shares.of_member(&header.wallet, &from);
     if let Some((share_state, transaction)) = share_state.zip(deserialize(&transaction.0).ok()) {
         authorize::try_finished(cx, &share_state, from, &transaction).await;
-    }
-}
-
-/// Sends an address label to the other members.
-pub fn label(cx: &Context, share_state: &EpochState, label: AddressLabel) {
-    if label.label.len() > MAX_LABEL_BYTES {
-        tracing::warn!(
-            wallet = share_state.name(),
-            "A label of {} bytes is kept on this node only. Use at most {MAX_LABEL_BYTES} bytes to share a label with the \
-             other members",
-            label.label.len()
-        );
-        return;
-    }
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-    let message = Message::Labels { fill: false, labels: vec![label] };
-    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
-        cx.peers.send(&header, 0, member, &message);
-    }
-}
-
-/// Suspends a member for the given reason, or resumes it if the reason is `None`. The change is stored and in the audit
-/// log before the other members are notified and before this returns.
-pub fn suspend(
-    cx: &Context,
-    share_state: &EpochState,
-    member: MemberId,
-    reason: Option<&str>,
-) -> Result<(), StateError> {
-    share_state.suspend(member, reason)?;
-    if reason.is_some() {
-        reshare::abort_ceremonies_with(cx, share_state.wallet(), &member);
-    }
-    cx.limits.reset_aborted_reshares(share_state.wallet());
-    share_state.enforcer().log(&Entry {
-        time: cx.chain().now(),
-        kind: audit::Kind::Suspension,
-        request: None,
-        session: None,
-        member: Some(member),
-        txid: None,
-        outcome: if reason.is_some() { "suspend" } else { "resume" }.to_owned(),
-        detail: reason.unwrap_or_default().to_owned(),
-    })?;
-    share_state.enforcer().sync()?;
-    rollback::announce(cx, share_state);
-    for other in share_state.others().filter(|other| cx.peers.is_online(other)) {
-        send_suspensions(cx, share_state, other);
-    }
-    Ok(())
-}
-
-fn send_suspensions(cx: &Context, share_state: &EpochState, member: MemberId) {
-    let entries = share_state.enforcer().head().entries;
-    let message = Message::Suspensions { entries, members: share_state.suspended().into_iter().collect() };
-    cx.peers.send(&cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
-}
-
-/// Handles another member's list of the members that its operator has suspended.
-pub fn on_suspensions(cx: &Context, from: MemberId, header: &SessionHeader, entries: u64, members: &[MemberId]) {
-    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
-    if members.len() > MAX_MEMBERS {
-        tracing::warn!(%from, "suspensions dropped");
-        return;
-    }
-    for (member, suspended) in
-        share_state.suspensions().told_suspended(&share_state.public().roster, from, entries, members)
-    {
-        let (wallet, by, member) = (share_state.name(), peer_name(&from), peer_name(&member));
-        tracing::warn!(wallet, by, member, suspended, "suspension by another operator; it binds nobody here");
     }
 }
 
@@ -168,7 +85,7 @@ pub fn catch_up(cx: &Context, member: MemberId) {
 
 fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
     rollback::return_replaced(cx, share_state, member);
-    send_suspensions(cx, share_state, member);
+    suspension::send_suspensions(cx, share_state, member);
     if let Some(ban) =
         rows::or_warn(share_state.db(), share_state.store().bans()).and_then(|bans| bans.get(&member).cloned())
     {
@@ -179,19 +96,11 @@ fn send_state(cx: &Context, share_state: &EpochState, member: MemberId) {
             &Message::PairBanned(ban.epoch),
         );
     }
+    if replication::replicates(cx, &member) {
+        return replication::greet(cx, share_state, member);
+    }
     payments::send(cx, share_state, [member]);
-    let Some(host) = cx.host() else { return };
-    let (wallet, epoch) = (share_state.wallet(), share_state.epoch());
-    let transactions: Vec<Blob> = host.unconfirmed(wallet).iter().map(|tx| Blob(serialize(tx))).collect();
-    for transactions in by_size(&transactions) {
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
-    }
-    let mut labels = host.labels(wallet);
-    labels.retain(|label| label.label.len() <= MAX_LABEL_BYTES);
-    for labels in labels.chunks(MAX_LABELS) {
-        let message = Message::Labels { fill: true, labels: labels.to_vec() };
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &message);
-    }
+    without_facts::send_all(cx, share_state, member);
 }
 
 /// Submits transactions from another member to this node's mempool, which validates them like any others.
@@ -226,42 +135,6 @@ fn deferred(cx: &Context) -> MutexGuard<'_, DeferredTransactions> {
     cx.deferred.lock()
 }
 
-/// Splits a list into parts that each fit in one message. A single transaction always gets a part, whatever its size.
-fn by_size(mut transactions: &[Blob]) -> Vec<&[Blob]> {
-    let mut parts = Vec::new();
-    while !transactions.is_empty() {
-        let mut bytes = 0;
-        let fits = transactions.iter().take_while(|transaction| {
-            bytes += transaction.0.len();
-            bytes <= MAX_MESSAGE_BYTES
-        });
-        let (part, rest) = transactions.split_at(fits.count().max(1));
-        parts.push(part);
-        transactions = rest;
-    }
-    parts
-}
-
-/// Handles address labels from another member. With `fill`, only addresses that have no label here are labelled.
-pub fn on_labels(cx: &Context, from: MemberId, header: &SessionHeader, fill: bool, labels: &[AddressLabel]) {
-    let known = cx.shares.of_member(&header.wallet, &from);
-    let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
-    // Accept labels only for addresses that could have been handed out.
-    let marks = share_state.leases().high_water_marks();
-    let is_near = |key: &KeyId| {
-        let mark = marks.iter().find(|(chain, _)| *chain == key.chain).map_or(0, |(_, mark)| *mark);
-        key.index < mark.saturating_add(LEASE_WINDOW)
-    };
-    let fits = |label: &AddressLabel| label.label.len() <= MAX_LABEL_BYTES && is_near(&label.key);
-    if labels.len() > MAX_LABELS || !labels.iter().all(fits) {
-        tracing::warn!(%from, "labels dropped");
-        return;
-    }
-    if let Some(host) = cx.host() {
-        host.labels_received(header.wallet, labels, fill);
-    }
-}
-
 /// Refuses a payment that spends a coin already spent by another payment, and sends that other payment to the
 /// coordinator, which has not seen it.
 pub fn refuse_spent(cx: &Context, share_state: &EpochState, by: MemberId, inputs: &[OutPoint]) -> Option<Refusal> {
@@ -277,20 +150,4 @@ pub fn refuse_spent(cx: &Context, share_state: &EpochState, by: MemberId, inputs
         return Some(Refusal::CoinTaken(position as u32));
     }
     None
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
-    use super::*;
-
-    #[test]
-    fn transactions_are_cut_into_messages_by_their_size() {
-        let sizes = |list: &[usize]| list.iter().map(|size| Blob(vec![0; *size])).collect::<Vec<Blob>>();
-        let cut = |list: &[usize]| by_size(&sizes(list)).iter().map(|part| part.len()).collect::<Vec<usize>>();
-        assert_eq!(cut(&[]), [0; 0]);
-        assert_eq!(cut(&[10, 20, 30]), [3]);
-        assert_eq!(cut(&[400_000, 100_000, 1]), [2, 1]);
-        assert_eq!(cut(&[600_000, 600_000]), [1, 1]);
-    }
 }
