@@ -5,13 +5,18 @@
 //! Once a share leaves it stays; its owner has stored it by then. Conflicting spends of one coin count once, at their
 //! largest.
 
-use std::collections::{BTreeMap, HashMap};
+mod released;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
+use self::released::Released;
 use super::{BLOCK_TIME, FEE, Facts, Limit, Spend, Subject, saturating};
 use crate::ids::{MemberId, tagged_hash};
+
+type RequestId = [u8; 32];
 
 /// One request that was allowed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,46 +68,40 @@ fn recipients_hash(recipients: &[(ScriptBuf, Amount)]) -> [u8; 32] {
 /// Attempts at a request from which no share has left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Held {
+    reservation: Reservation,
     by: MemberId,
     attempts: u32,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Entry {
-    reservation: Reservation,
-    /// None once a share has left.
-    held: Option<Held>,
 }
 
 /// All reservations of one wallet that still matter, by request id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SpendBook {
-    entries: BTreeMap<[u8; 32], Entry>,
+    released: Released,
+    /// The requests that are being signed. None of them is in `released`.
+    held: BTreeMap<RequestId, Held>,
 }
 
 impl SpendBook {
     /// A share leaves: this stays, and counts whoever asks.
     pub fn insert(&mut self, request: [u8; 32], reservation: Reservation) {
-        self.entries.insert(request, Entry { reservation, held: None });
+        self.held.remove(&request);
+        self.released.insert(request, reservation);
     }
 
     /// An attempt at a request begins. What a share has left for stays as it is.
     pub fn hold(&mut self, request: [u8; 32], reservation: Reservation, by: MemberId) {
-        match self.entries.get_mut(&request).map(|entry| &mut entry.held) {
-            Some(None) => {}
-            Some(Some(held)) => *held = Held { by, attempts: held.attempts.saturating_add(1) },
-            None => {
-                self.entries.insert(request, Entry { reservation, held: Some(Held { by, attempts: 1 }) });
-            }
+        if !self.has_left(&request) {
+            let held = self.held.entry(request).or_insert(Held { reservation, by, attempts: 0 });
+            (held.by, held.attempts) = (by, held.attempts.saturating_add(1));
         }
     }
 
     /// An attempt has ended: after the last one nothing is reserved, unless a share has left.
     pub fn let_go(&mut self, request: &[u8; 32]) {
-        let Some(Entry { held: Some(held), .. }) = self.entries.get_mut(request) else { return };
+        let Some(held) = self.held.get_mut(request) else { return };
         held.attempts = held.attempts.saturating_sub(1);
         if held.attempts == 0 {
-            self.entries.remove(request);
+            self.held.remove(request);
         }
     }
 
@@ -118,46 +117,53 @@ impl SpendBook {
     }
 
     pub fn get(&self, request: &[u8; 32]) -> Option<&Reservation> {
-        self.entries.get(request).map(|entry| &entry.reservation)
+        self.released.get(request).or_else(|| self.held.get(request).map(|held| &held.reservation))
     }
 
     /// Whether a share has left for this request.
     pub fn has_left(&self, request: &[u8; 32]) -> bool {
-        self.entries.get(request).is_some_and(|entry| entry.held.is_none())
+        self.released.get(request).is_some()
     }
 
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.released.len() + self.held.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     /// Forgets what was allowed before a time; gives the requests that are gone.
     pub fn forget_before(&mut self, block_time: u64) -> Vec<[u8; 32]> {
-        let old: Vec<[u8; 32]> = self
-            .entries
-            .iter()
-            .filter(|(_, entry)| entry.reservation.block_time < block_time)
-            .map(|(request, _)| *request)
-            .collect();
-        for request in &old {
-            self.entries.remove(request);
-        }
+        let mut old = self.released.forget_before(block_time);
+        self.held.retain(|request, held| {
+            let is_old = held.reservation.block_time < block_time;
+            old.extend(is_old.then_some(*request));
+            !is_old
+        });
+        old.sort_unstable();
         old
     }
 
-    /// What other requests have reserved that counts for this one.
-    fn beside<'a>(&'a self, facts: &'a Facts) -> impl Iterator<Item = &'a Reservation> {
-        let counts = move |entry: &Entry| entry.held.as_ref().is_none_or(|held| held.by == facts.coordinator);
-        let others = self.entries.iter().filter(move |(request, entry)| **request != facts.request && counts(entry));
-        others.map(|(_, entry)| &entry.reservation)
+    /// The other requests of the same coordinator that are being signed.
+    fn held_beside<'a>(&'a self, facts: &'a Facts) -> impl Iterator<Item = (RequestId, &'a Reservation)> {
+        let others =
+            self.held.iter().filter(|(request, held)| **request != facts.request && held.by == facts.coordinator);
+        others.map(|(request, held)| (*request, &held.reservation))
+    }
+
+    /// Every other reservation that counts for this request and may have a coin in common with it.
+    fn rivals<'a>(&'a self, facts: &'a Facts, spend: &Spend) -> impl Iterator<Item = &'a Reservation> + use<'a> {
+        let mut requests: BTreeSet<RequestId> = self.released.spending(&spend.inputs).collect();
+        requests.extend(self.held_beside(facts).map(|(request, _)| request));
+        requests.remove(&facts.request);
+        requests.into_iter().filter_map(|request| self.get(&request))
     }
 
     /// How many coins other requests were signed for, each as often as it was.
     pub(super) fn coins_beside(&self, facts: &Facts) -> usize {
-        self.beside(facts).map(|other| other.inputs.len()).sum()
+        let own = self.released.get(&facts.request).map_or(0, |own| own.inputs.len());
+        self.released.coins() - own + self.held_beside(facts).map(|(_, other)| other.inputs.len()).sum::<usize>()
     }
 
     /// A coin of this spend that another request signed for other recipients. Change alone is for nobody, unless others can
@@ -168,7 +174,7 @@ impl SpendBook {
         if !pays(recipients, spend.is_loose) {
             return None;
         }
-        self.beside(facts)
+        self.rivals(facts, spend)
             .filter(|other| other.recipients != recipients && pays(other.recipients, other.is_loose))
             .find_map(|other| spend.inputs.iter().find(|input| other.inputs.contains(input)).copied())
     }
@@ -176,7 +182,7 @@ impl SpendBook {
     /// The coin of this spend that most other requests were signed for, and how many.
     pub(super) fn most_signed(&self, facts: &Facts, spend: &Spend) -> Option<(OutPoint, usize)> {
         let mut times: HashMap<&OutPoint, usize> = spend.inputs.iter().map(|input| (input, 0)).collect();
-        for coin in self.beside(facts).flat_map(|other| &other.inputs) {
+        for coin in self.rivals(facts, spend).flat_map(|other| &other.inputs) {
             if let Some(times) = times.get_mut(coin) {
                 *times += 1;
             }
@@ -189,12 +195,28 @@ impl SpendBook {
         let now = facts.block_time.ok_or(BLOCK_TIME)?;
         let outflow = spend.outflow().ok_or(FEE)?;
         let since = now.saturating_sub(limit.window_seconds);
-        let before = self
-            .beside(facts)
-            .filter(|other| other.block_time > since)
-            .map(|other| (binding(&other.inputs, other.is_loose), other.outflow));
+        let entangled = self.entangled(facts, spend, since);
+        let is_recent = |other: &&Reservation| other.block_time > since;
+        let released = entangled.iter().filter_map(|request| self.released.get(request)).filter(is_recent);
+        let released: u128 = released.map(|other| u128::from(other.outflow.to_sat())).sum();
+        let independent = u64::try_from(self.released.outflow_after(since) - released).unwrap_or(u64::MAX);
+
+        let others = entangled.iter().filter(|request| **request != facts.request);
+        let before = others.filter_map(|request| self.get(request)).filter(is_recent);
+        let before = before.map(|other| (binding(&other.inputs, other.is_loose), other.outflow));
         let this = (binding(&spend.inputs, spend.is_loose), outflow);
-        Ok(total_of(std::iter::once(this).chain(before)))
+        Ok(saturating(Amount::from_sat(independent), total_of(std::iter::once(this).chain(before))))
+    }
+
+    /// The requests whose outflows cannot simply be added up: this one, those being signed, and all that may conflict with
+    /// another.
+    fn entangled(&self, facts: &Facts, spend: &Spend, since: u64) -> BTreeSet<RequestId> {
+        let mut requests: BTreeSet<RequestId> = self.released.conflicting_after(since).collect();
+        requests.extend(self.released.spending(&spend.inputs).chain([facts.request]));
+        for (request, held) in self.held_beside(facts) {
+            requests.extend(self.released.spending(&held.inputs).chain([request]));
+        }
+        requests
     }
 }
 
@@ -207,7 +229,7 @@ const fn binding(inputs: &[OutPoint], is_loose: bool) -> &[OutPoint] {
 /// every spend is in one group, which makes the sum an upper bound whatever else conflicts.
 fn total_of<'a>(spends: impl Iterator<Item = (&'a [OutPoint], Amount)>) -> Amount {
     let mut groups: Vec<Group<'a>> = Vec::new();
-    // Which group a coin is common to: a day's payments are many, and each is asked about twice.
+    // Which group a coin is common to.
     let mut of_coin: HashMap<&OutPoint, usize> = HashMap::new();
     for (inputs, outflow) in spends {
         let found = inputs.iter().filter_map(|coin| of_coin.get(coin).copied()).min();
@@ -234,3 +256,6 @@ struct Group<'a> {
     /// The most that one of them pays.
     most: Amount,
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,95 @@
+#![allow(clippy::unwrap_used)]
+
+use bitcoin::Txid;
+use bitcoin::hashes::Hash;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::*;
+
+fn coin(number: u32) -> OutPoint {
+    OutPoint::new(Txid::all_zeros(), number)
+}
+
+fn id(number: u32) -> RequestId {
+    let mut id = [0; 32];
+    id[..4].copy_from_slice(&number.to_le_bytes());
+    id
+}
+
+fn request(number: u32, inputs: Vec<OutPoint>, sat: u64, block_time: u64) -> (Facts, Spend) {
+    let spend = Spend {
+        txid: Txid::all_zeros(),
+        inputs,
+        recipients: vec![(ScriptBuf::new(), Amount::from_sat(sat))],
+        fee: Some(Amount::ZERO),
+        fee_at_most: None,
+        vsize: None,
+        odd_sighash: None,
+        exposed: Amount::ZERO,
+        is_loose: false,
+        unknown_prevout: None,
+        unproven_prevout: None,
+        may_sign_text: false,
+    };
+    let facts = Facts {
+        request: id(number),
+        coordinator: MemberId([number as u8 % 2; 32]),
+        subject: Subject::Transaction(spend.clone()),
+        block_time: Some(block_time),
+        tip_age_seconds: None,
+        time_of_day: None,
+        redirected: None,
+    };
+    (facts, spend)
+}
+
+/// Every reservation that counts for a request, found without the indexes.
+fn scan<'a>(book: &'a SpendBook, facts: &Facts, requests: u32) -> Vec<&'a Reservation> {
+    let counts = |request: &RequestId| book.held.get(request).is_none_or(|held| held.by == facts.coordinator);
+    let others: BTreeSet<RequestId> = (0..requests).map(id).filter(|request| *request != facts.request).collect();
+    others.into_iter().filter(counts).filter_map(|request| book.get(&request)).collect()
+}
+
+#[test]
+fn the_indexes_give_the_answers_of_a_full_scan() {
+    const REQUESTS: u32 = 60;
+    let (mut rng, mut book) = (StdRng::seed_from_u64(1), SpendBook::default());
+    for _ in 0..3_000 {
+        let inputs: BTreeSet<OutPoint> = (0..rng.gen_range(1..4)).map(|_| coin(rng.gen_range(0..120))).collect();
+        let (number, sat, now) = (rng.gen_range(0..REQUESTS), rng.gen_range(0..50), rng.gen_range(100..120));
+        let (facts, mut spend) = request(number, inputs.into_iter().collect(), sat, now);
+        spend.is_loose = rng.gen_bool(0.1);
+        let limit = Limit { amount: Amount::ZERO, window_seconds: rng.gen_range(1..20) };
+
+        let others = scan(&book, &facts, REQUESTS);
+        let recent = others.iter().filter(|other| other.block_time > now - limit.window_seconds);
+        let recent = recent.map(|other| (binding(&other.inputs, other.is_loose), other.outflow));
+        let this = (binding(&spend.inputs, spend.is_loose), spend.outflow().unwrap());
+        assert_eq!(book.total_with(&facts, &spend, &limit), Ok(total_of(std::iter::once(this).chain(recent))));
+        assert_eq!(book.coins_beside(&facts), others.iter().map(|other| other.inputs.len()).sum::<usize>());
+        let times = |coin: &OutPoint| (others.iter().filter(|other| other.inputs.contains(coin)).count(), *coin);
+        assert_eq!(book.most_signed(&facts, &spend), spend.inputs.iter().map(times).max().map(|(n, coin)| (coin, n)));
+
+        let reservation = Reservation::of_spend(&facts, &spend).unwrap();
+        match rng.gen_range(0..20) {
+            0 => drop(book.forget_before(now)),
+            1..6 => book.hold(facts.request, reservation, facts.coordinator),
+            6..12 => book.let_go(&facts.request),
+            _ => book.insert(facts.request, reservation),
+        }
+    }
+}
+
+#[test]
+fn a_request_is_compared_only_with_the_payments_that_it_conflicts_with() {
+    let mut book = SpendBook::default();
+    for number in 0..1_000 {
+        let (facts, _) = request(number, vec![coin(number)], 10, 100);
+        book.insert(facts.request, Reservation::of(&facts).unwrap());
+    }
+    let (facts, spend) = request(1_000, vec![coin(7), coin(1_000)], 25, 100);
+    assert_eq!(book.entangled(&facts, &spend, 0), [id(7), id(1_000)].into());
+    let limit = Limit { amount: Amount::ZERO, window_seconds: 10 };
+    assert_eq!(book.total_with(&facts, &spend, &limit), Ok(Amount::from_sat(999 * 10 + 25)));
+}
