@@ -8,6 +8,7 @@ mod error;
 pub mod fees;
 pub mod mempool;
 mod params;
+mod partition;
 mod select;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -22,6 +23,7 @@ pub use self::error::SpendError;
 use self::error::{MAX_STANDARD_WEIGHT, MIN_STANDARD_WEIGHT};
 use self::fees::{dust_threshold, input_weight, is_dust, output_size, signed_weight, vbytes};
 pub use self::params::{ChangeSpec, Draft, DraftInput, PresetInput, Recipient, SpendParams};
+pub use self::partition::CoinPartition;
 use self::select::{Aim, Choice, Group, NoSelection, Surroundings};
 use super::Wallet;
 use super::addresses::AddressError;
@@ -99,6 +101,17 @@ impl Wallet {
 
     /// Funds a payment. Takes a change address from the confirmed pool when change is needed.
     pub fn create_transaction(&mut self, params: &SpendParams, rng: &mut dyn RngCore) -> Result<Draft, SpendError> {
+        self.create_transaction_preferring(params, None, rng)
+    }
+
+    /// Like [`Self::create_transaction`]. Selects from the `preferred` coins alone if they are as well confirmed as the best
+    /// selection, and either waste no more or need no more inputs.
+    pub fn create_transaction_preferring(
+        &mut self,
+        params: &SpendParams,
+        preferred: Option<CoinPartition>,
+        rng: &mut dyn RngCore,
+    ) -> Result<Draft, SpendError> {
         let (recipients_sum, subtract) = check_recipients(params)?;
         let change = self.plan_change(params);
         // Version, lock time, one byte each for the count of inputs and the witness marker, the outputs.
@@ -129,10 +142,11 @@ impl Wallet {
                 .then(|| max_weight.min(TRUC_CHILD_MAX_WEIGHT).saturating_sub(no_inputs_vbytes * 4)),
         };
         let room = max_weight.saturating_sub(no_inputs_vbytes * 4);
-        let chosen = self.choose_inputs(params, &aim, sats(recipients_sum), rng).map_err(|error| match error {
-            SpendError::InputsTooHeavy if room < change.output_vbytes * 4 => SpendError::NoRoomForChange,
-            other => other,
-        })?;
+        let chosen =
+            self.choose_inputs(params, &aim, sats(recipients_sum), preferred, rng).map_err(|error| match error {
+                SpendError::InputsTooHeavy if room < change.output_vbytes * 4 => SpendError::NoRoomForChange,
+                other => other,
+            })?;
         self.assemble(params, &aim, change, chosen, subtract, max_weight, rng)
     }
 
@@ -225,6 +239,7 @@ impl Wallet {
         params: &SpendParams,
         aim: &Aim,
         recipients_sum: i64,
+        preferred: Option<CoinPartition>,
         rng: &mut dyn RngCore,
     ) -> Result<Chosen, SpendError> {
         let cost = |input: &Input| sats(params.fee_rate.fee(vbytes(input.weight))) + input.bump;
@@ -261,6 +276,7 @@ impl Wallet {
             limits: params.chain_limits,
             zero_conf_change: self.options.spend_zero_conf_change,
             include_unsafe: params.include_unsafe,
+            preferred,
         };
         let poor = || {
             let total = value + coins.iter().map(|coin| sats(coin.output.value)).sum::<i64>();

@@ -10,7 +10,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch};
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::spend::fees::{FeeRate, dust_threshold};
 use tss_wallet::wallet::spend::mempool::{Chain, ChainLimits, MempoolView};
-use tss_wallet::wallet::spend::{ChangeSpec, Draft, PresetInput, SpendError, SpendParams};
+use tss_wallet::wallet::spend::{ChangeSpec, CoinPartition, Draft, PresetInput, SpendError, SpendParams};
 
 use crate::support::{BTC, Scene, chain, nowhere, scripts_hold, to};
 
@@ -421,4 +421,25 @@ fn chains_too_long_for_the_mempool_are_refused() {
     scene.pay(&SpendParams { chain_limits: limits, ..long });
     let full = crowded(to(&[(nowhere(9), BTC)]), 0, 2, false);
     assert_eq!(refused(&mut scene, &full), "too many unconfirmed transactions in cluster");
+}
+
+#[test]
+fn preferred_coins_are_selected_only_if_they_serve_as_well() {
+    let mut scene = Scene::new();
+    let outputs = [1, 1, 5, 1, 1, 1].map(|btc| (scene.address(AddressType::Bech32), btc * BTC));
+    let deposit = scene.foreign(&outputs);
+    let coins: Vec<OutPoint> = (0..6).map(|vout| OutPoint::new(deposit.compute_txid(), vout)).collect();
+    scene.mine(vec![deposit]);
+    let parts = [0, 1, 2].map(|index| CoinPartition::new(index, 3).unwrap());
+    assert!(CoinPartition::new(3, 3).is_none() && CoinPartition::new(0, 0).is_none());
+    assert!(coins.iter().all(|coin| parts.iter().filter(|part| part.contains(coin)).count() == 1));
+    for part in parts {
+        let mut selected = |amount| {
+            let params = SpendParams { fee_rate: FeeRate(20_000), ..to(&[(nowhere(9), amount)]) };
+            scene.wallet.create_transaction_preferring(&params, Some(part), &mut scene.rng).unwrap().outpoints()
+        };
+        assert!(matches!(selected(BTC / 2)[..], [coin] if part.contains(&coin)));
+        assert_eq!(selected(3 * BTC / 2), [coins[2]], "two preferred coins would cost more");
+        assert_eq!(selected(19 * BTC / 2).len(), 6, "the preferred coins are too few");
+    }
 }

@@ -14,6 +14,7 @@ use rand::seq::SliceRandom;
 
 use super::fees::FeeRate;
 use super::mempool::{ChainLimits, MempoolView};
+use super::partition::CoinPartition;
 use super::sats;
 use crate::wallet::keychain::AddressType;
 
@@ -187,6 +188,8 @@ pub(super) struct Surroundings<'m> {
     pub limits: ChainLimits,
     pub zero_conf_change: bool,
     pub include_unsafe: bool,
+    /// The coins that other members avoid.
+    pub preferred: Option<CoinPartition>,
 }
 
 impl Surroundings<'_> {
@@ -217,21 +220,42 @@ pub(super) fn choose(
             groups.iter().filter(|group| tier.admits(group)).filter(|group| aim.worth(group) > 0).collect();
         let child = aim.max_child_weight.filter(|_| tier.own == 0 || tier.others == 0);
         let aim = Aim { max_input_weight: child.unwrap_or(aim.max_input_weight), ..*aim };
-        let mut best: Option<Best> = None;
-        for address_type in AddressType::ALL {
-            let of_type: Vec<&Group> =
-                admitted.iter().copied().filter(|group| group.address_type == address_type).collect();
-            consider(&of_type, &aim, around, rng, &mut best, &mut refusal);
+        let Some(mut best) = best_of(&admitted, tier, &aim, around, rng, &mut refusal) else { continue };
+        if let Some(part) = around.preferred {
+            let is_own = |group: &&Group| group.outpoints.first().is_some_and(|coin| part.contains(coin));
+            let own: Vec<&Group> = admitted.iter().copied().filter(is_own).collect();
+            // Address types are mixed no sooner than without a preference.
+            let mixed = best.chosen.windows(2).any(|pair| pair[0].address_type != pair[1].address_type);
+            let own = best_of(&own, Tier { mixed, ..tier }, &aim, around, rng, &mut None);
+            if let Some(own) = own.filter(|own| own.waste <= best.waste || inputs(&own.chosen) <= inputs(&best.chosen))
+            {
+                best = own;
+            }
         }
-        if best.is_none() && tier.mixed {
-            consider(&admitted, &aim, around, rng, &mut best, &mut refusal);
-        }
-        if let Some(best) = best {
-            let outpoints = best.chosen.iter().flat_map(|group| group.outpoints.iter().copied()).collect();
-            return Ok(Choice { outpoints, discount: best.discount });
-        }
+        let outpoints = best.chosen.iter().flat_map(|group| group.outpoints.iter().copied()).collect();
+        return Ok(Choice { outpoints, discount: best.discount });
     }
     Err(refusal.unwrap_or(NoSelection::NotEnough))
+}
+
+/// The least wasteful selection from groups that a tier admits.
+fn best_of<'a>(
+    groups: &[&'a Group],
+    tier: Tier,
+    aim: &Aim,
+    around: &Surroundings<'_>,
+    rng: &mut dyn RngCore,
+    refusal: &mut Option<NoSelection>,
+) -> Option<Best<'a>> {
+    let mut best = None;
+    for address_type in AddressType::ALL {
+        let of_type: Vec<&Group> = groups.iter().copied().filter(|group| group.address_type == address_type).collect();
+        consider(&of_type, aim, around, rng, &mut best, refusal);
+    }
+    if best.is_none() && tier.mixed {
+        consider(groups, aim, around, rng, &mut best, refusal);
+    }
+    best
 }
 
 /// Groups that no tier admits do not count; where those in long chains would have sufficed, that is the reason.
