@@ -54,6 +54,23 @@ pub const LINK_POLL: Duration = Duration::from_millis(100);
 pub const TRANSFER_NOTICE_INTERVAL: Duration = Duration::from_millis(400);
 pub const TRANSFER_NOTICE_TTL: Duration = Duration::from_millis(1_000);
 
+// Short gaps
+
+/// How long a call waits for a link that is down. A peer that can be reached again is dialed within two seconds.
+pub const LINK_GRACE: Duration = Duration::from_millis(2_500);
+/// How long after its start a member expects its first links.
+pub const START_GRACE: Duration = Duration::from_secs(6);
+/// A wait that begins this soon after one that failed belongs to the same call, and is skipped.
+pub const SAME_CALL: Duration = Duration::from_millis(500);
+/// How long a coordinator waits for a signer's chain to reach its own, and how often it looks.
+pub const CATCH_UP_GRACE: Duration = Duration::from_secs(6);
+pub const CATCH_UP_POLL: Duration = Duration::from_millis(100);
+
+/// Shortens one of these waits, so that it leaves part of a short signing timeout for signing.
+pub fn gap_within(grace: Duration, signing_timeout: Duration) -> Duration {
+    grace.min(signing_timeout * 3 / 5)
+}
+
 // Signing, as coordinator
 
 /// The round trips that a request gets on top of its timeout: enough for a failed attempt and a successful one.
@@ -128,6 +145,8 @@ pub const MAX_COIN_WAIT: Duration = Duration::from_secs(6);
 pub const COIN_WAIT_ROUND_TRIPS: u32 = 4;
 /// A refused member that has not retried for this long is no longer considered waiting.
 pub const COIN_WAITER_TTL: Duration = Duration::from_secs(3);
+/// How often a payment that waits for its own member's operator checks that its coins are unspent.
+pub const SPENT_COIN_POLL: Duration = Duration::from_secs(1);
 /// A member stops counting as waiting for a key if it does not repeat its request within this time.
 pub const KEY_WAITER_TTL: Duration = Duration::from_secs(5);
 pub const KEY_LEASE_REPLY: Timeout = Timeout::new(1_500, 2);
@@ -139,6 +158,8 @@ pub const KEY_LEASE_POLL: Duration = Duration::from_millis(500);
 pub const ADDRESS_LEASE_REPLY: Timeout = Timeout::new(2_500, 2);
 /// Extra time per index, because a member derives every script before it answers.
 pub const ADDRESS_LEASE_PER_INDEX: Duration = Duration::from_millis(1);
+/// The longest pause before a busy member is asked for a lease again.
+pub const MAX_LEASE_BACKOFF: Duration = Duration::from_secs(1);
 pub const STATUS_REPLY: Timeout = Timeout::new(1_500, 2);
 
 // All ceremonies
@@ -149,7 +170,7 @@ pub const CEREMONY_SILENCE: Timeout = Timeout::new(8_000, 6);
 pub const CEREMONY_SILENCE_PER_MEMBER: Duration = Duration::from_secs(3);
 /// What a participant exchanges with each other one at most, retransmissions included.
 pub const CEREMONY_BYTES_PER_MEMBER: u64 = 512 << 10;
-/// The time within which a reachable member answers. Together with the answer to the proposal, the total is two
+/// The time within which a connected member answers. Together with the answer to the proposal, the total is two
 /// seconds.
 pub const SURVEY_REPLY: Timeout = Timeout::new(950, 2);
 /// How long members may take to connect to each other after the start of a session that needs all participants.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bitcoin::Address;
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Environment, Instant, sleep};
-use keyless_cosigner::protocol::address_lease;
+use keyless_cosigner::protocol::{address_lease, link_wait};
 use keyless_cosigner::wire::LeaseRange;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
@@ -25,6 +25,9 @@ use crate::quorum::QuorumAccess;
 
 /// Number of addresses leased for each derivation chain at wallet creation: enough to start with, and quick to lease.
 const FIRST_LEASE: u32 = 10;
+
+/// How often a call refills the pool again because concurrent calls have taken all new addresses.
+pub(crate) const MAX_POOL_RETRIES: u32 = 100;
 
 /// Number of scripts derived per acquisition of the wallet lock.
 const LOOKAHEAD_BATCH: usize = 50;
@@ -108,12 +111,24 @@ impl AddressPool {
             if counts.is_empty() || self.ledger.is_closed() {
                 return Ok(());
             }
+            // The lease waits for links too, but would keep a closed wallet open meanwhile.
+            tokio::select! {
+                biased;
+                () = link_wait::for_threshold(keys.quorum.core(), &keys.share_state) => {}
+                () = self.closed() => return Ok(()),
+            }
             let mut leased = Vec::new();
             for range in address_lease::lease(keys.quorum.core(), &keys.share_state, &counts).await? {
                 missing.entry(range.chain).and_modify(|count| *count = count.saturating_sub(range.count));
                 leased.push((range.chain, range.first..range.first.saturating_add(range.count)));
             }
             self.ledger.lock().pools_confirmed(&leased).map_err(DatabaseError::from)?;
+        }
+    }
+
+    async fn closed(&self) {
+        while !self.ledger.is_closed() {
+            sleep(REFILL_POLL_INTERVAL).await;
         }
     }
 
@@ -185,7 +200,7 @@ impl AddressPool {
         chain: ChainId,
         mut take: impl FnMut(&mut Wallet) -> Result<T, AddressError>,
     ) -> Result<T, PoolError> {
-        for _ in 0..3 {
+        for _ in 0..MAX_POOL_RETRIES {
             let taken = take(&mut self.ledger.lock());
             match taken {
                 Ok(taken) => {
@@ -205,6 +220,10 @@ impl AddressPool {
         let chain = ChainId::new(kind, Branch::External);
         if !self.ledger.lock().is_generated_active(chain) {
             return self.take_imported(kind, false, Some(label));
+        }
+        // The other members hear of every label, and a large pool would not slow the caller down.
+        if let Some(keys) = self.quorum.keys() {
+            link_wait::pace(keys.quorum.core(), keys.share_state.members()).await;
         }
         let reserved = self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await?;
         self.gossip.share_label(&reserved.key.script, label);

@@ -26,13 +26,14 @@ use crate::env::{Instant, entropy, sleep};
 use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
+use crate::protocol::link_wait::{self, LinkWait, Need};
 use crate::protocol::{reshare, rollback};
 use crate::session::channel::{Received, Session};
 use crate::session::gather::Reply;
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
-use crate::share::leases::Grant;
-use crate::timeouts::{ADDRESS_LEASE_PER_INDEX, ADDRESS_LEASE_REPLY, STATUS_REPLY};
+use crate::share::leases::{Grant, PER_SECOND};
+use crate::timeouts::{ADDRESS_LEASE_PER_INDEX, ADDRESS_LEASE_REPLY, BUSY_BACKOFF, MAX_LEASE_BACKOFF, STATUS_REPLY};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{LeaseRange, Message, NO_WALLET, SessionHeader};
 
@@ -42,8 +43,10 @@ const MAX_RANGES: usize = 8;
 /// Upper bound on leased indexes. Non-hardened BIP32 indexes end at 2³¹.
 const MAX_INDEX: u32 = 1 << 30;
 
-/// Maximum attempts at a lease, each starting above the ranges that other coordinators have taken.
-const MAX_TRIES: u32 = 16;
+/// Attempts at a lease that are made however long they take. Further ones are made until the signing timeout.
+const MIN_TRIES: u32 = 16;
+/// How often a lease waits until the members' limit on the leasing rate allows its whole size.
+const MAX_RATE_WAITS: u32 = 3;
 /// Base of the randomized exponential backoff after coordinators collide on an index.
 const STEP_BACK_MS: u64 = 8;
 
@@ -148,7 +151,12 @@ async fn lease_in(
     // After a restore from an old backup, the chain can show payments above every high-water mark that the members
     // remember.
     let used = share_state.leases().used_ends().map_err(storage)?;
-    for tries in 0..MAX_TRIES {
+    link_wait::for_threshold(cx, share_state).await;
+    let mut retries = Retries { cx, began: Instant::now(), failures: 0, rate_waits: 0 };
+    for tries in 0.. {
+        if tries >= MIN_TRIES && retries.is_late() {
+            break;
+        }
         let marks: BTreeMap<ChainId, u32> = share_state.leases().high_water_marks().into_iter().collect();
         let ranges: Vec<LeaseRange> = counts
             .iter()
@@ -170,13 +178,64 @@ async fn lease_in(
             Ok(false) => {}
             Err(error) => {
                 share_state.leases().put_back(&ranges).map_err(storage)?;
-                return Err(error);
+                if !retries.wait_out(&error, index_count(&ranges)).await {
+                    return Err(error);
+                }
+                continue;
             }
         }
         let most = STEP_BACK_MS << tries.min(5);
         sleep(Duration::from_millis(entropy::number() % most)).await;
     }
     Err(QuorumError::Busy)
+}
+
+fn index_count(ranges: &[LeaseRange]) -> u32 {
+    ranges.iter().map(|range| range.count).fold(0, u32::saturating_add)
+}
+
+/// The waits of one lease for members that limit its rate or have lost their link.
+struct Retries<'a> {
+    cx: &'a Context,
+    began: Instant,
+    failures: u32,
+    rate_waits: u32,
+}
+
+impl Retries<'_> {
+    fn is_late(&self) -> bool {
+        self.began.elapsed() >= self.cx.signing_timeout || self.cx.is_stopping()
+    }
+
+    /// Waits until a lease of so many indexes that failed is worth another attempt. Returns false if it is not.
+    async fn wait_out(&mut self, error: &QuorumError, indexes: u32) -> bool {
+        let QuorumError::NotEnough { needed, ready, missing, .. } = error else { return false };
+        let with = |is_it: fn(&Absence) -> bool| -> Vec<MemberId> {
+            missing.0.iter().filter(|missing| is_it(&missing.why)).map(|missing| missing.member).collect()
+        };
+        let busy = with(|why| matches!(why, Absence::Refused(Refusal::Busy))).len();
+        let limiting = with(|why| matches!(why, Absence::Refused(Refusal::AddressRate(_)))).len();
+        let offline = with(|why| matches!(why, Absence::Offline { .. }));
+        let lacking = needed.saturating_sub(ready + busy + limiting);
+        if self.is_late() || !LinkWait::new(self.cx).until_online(&offline, lacking, Need::Required).await {
+            return false;
+        }
+        sleep((BUSY_BACKOFF * 2_u32.saturating_pow(self.failures)).min(MAX_LEASE_BACKOFF)).await;
+        self.failures += 1;
+        if limiting == 0 {
+            return true;
+        }
+        self.rate_waits += 1;
+        let allowed_at = Instant::now() + Duration::from_secs(indexes.into()) / PER_SECOND;
+        while self.rate_waits <= MAX_RATE_WAITS && !self.cx.is_stopping() {
+            if Instant::now() >= allowed_at {
+                self.began = Instant::now();
+                return true;
+            }
+            sleep(BUSY_BACKOFF).await;
+        }
+        false
+    }
 }
 
 /// Requests grants for the ranges. Returns false, after raising the high-water marks, if another coordinator holds part
@@ -189,7 +248,7 @@ async fn ask(
 ) -> Result<bool, QuorumError> {
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let info = cx.session_info(&header, SessionKind::Lease, cx.me());
-    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
     let suspended = share_state.suspended();
     let asked = share_state.members().iter().copied().filter(|member| !suspended.contains(member));
     let channel = Session::new(&cx.peers, header, inbox, asked);
@@ -199,7 +258,7 @@ async fn ask(
     let needed = usize::from(share_state.threshold());
     let mut granted = 1;
     let mut behind = Vec::new();
-    let indexes = ranges.iter().map(|range| range.count).fold(0, u32::saturating_add);
+    let indexes = index_count(ranges);
     let deadline =
         channel.deadline(ADDRESS_LEASE_REPLY.plus(ADDRESS_LEASE_PER_INDEX * indexes).within(cx.signing_timeout));
     while granted < needed

@@ -24,6 +24,7 @@ use crate::env::{Instant, entropy, sleep};
 use crate::error::QuorumError;
 use crate::error::state::StateError;
 use crate::protocol::gossip::{self, payments};
+use crate::protocol::link_wait;
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::channel::Session;
 use crate::session::gather::Reply;
@@ -117,6 +118,8 @@ pub fn on_release(cx: &Context, from: MemberId, header: SessionHeader, request: 
 struct Round {
     granted: usize,
     answered: usize,
+    /// The members that will answer once their rate limits allow it.
+    busy: usize,
     asks: bool,
 }
 
@@ -148,6 +151,7 @@ pub async fn lease<'a>(
     let (asked, answered, claims, heard_of) = Default::default();
     let mut lease = KeyLease { cx, share_state: Arc::clone(share_state), request, asked, answered, claims, heard_of };
     let needed = usize::from(share_state.threshold());
+    link_wait::for_threshold(cx, share_state).await;
     let started = Instant::now();
     for looks in 0.. {
         if cx.is_stopping() || is_over() {
@@ -156,7 +160,8 @@ pub async fn lease<'a>(
         let round = lease.ask_once().await?;
         let timeout = if round.asks { approval } else { cx.signing_timeout };
         // By this time the current holder has been preempted.
-        if round.granted >= needed || round.answered < needed || started.elapsed() >= timeout + KEY_LEASE_REPLY.work {
+        let is_hopeless = round.answered + round.busy < needed;
+        if round.granted >= needed || is_hopeless || started.elapsed() >= timeout + KEY_LEASE_REPLY.work {
             return Ok(lease);
         }
         // Two coordinators may each hold the key on some members, so release it and back off for a random time.
@@ -224,13 +229,13 @@ impl KeyLease<'_> {
     async fn ask_once(&mut self) -> Result<Round, QuorumError> {
         let Self { cx, ref share_state, request, .. } = *self;
         let own = answer(cx, share_state, cx.me(), &request).map_err(QuorumError::from)?;
-        let mut round = Round { granted: usize::from(!own.held), answered: 1, asks: own.asks };
+        let mut round = Round { granted: usize::from(!own.held), answered: 1, busy: 0, asks: own.asks };
         self.answered = BTreeSet::from([cx.me()]);
         self.claims.extend(own.known.map(|claim| (cx.me(), claim)));
         self.heard_of.insert(cx.me(), own.heard_of);
         let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
         let info = cx.session_info(&header, SessionKind::Lease, cx.me());
-        let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+        let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
         let suspended = share_state.suspended();
         let channel =
             Session::new(&cx.peers, header, inbox, share_state.others().filter(|member| !suspended.contains(member)));
@@ -248,6 +253,7 @@ impl KeyLease<'_> {
         {
             match reply {
                 Reply::Answer(from, message) => {
+                    round.busy += usize::from(*message == Message::Refuse(Refusal::Busy));
                     let Message::KeyLease(answer) = *message else { continue };
                     round.answered += 1;
                     self.answered.insert(from);

@@ -19,6 +19,7 @@ mod bans;
 mod ceremony;
 pub mod change;
 mod consent;
+mod helpers;
 pub(crate) mod imports;
 pub mod join;
 mod newcomer;
@@ -302,6 +303,9 @@ pub(crate) async fn run_importing(
     let before = cx.shares.get(&share_state.wallet()).map_or_else(|| share_state.epoch(), |now| now.epoch());
     let roster = share_state.public().roster.clone();
     let mut tries = Tries { import, count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
+    if !request.unasked {
+        plan::await_links(cx, share_state, request).await;
+    }
     loop {
         let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
         if let Some(done) = tries.settled(request, &current)? {
@@ -380,7 +384,7 @@ async fn attempt(
     let mut info = cx.session_info(&header, SessionKind::Reshare, cx.me());
     let participants = params.participants();
     info.signers.clone_from(&participants);
-    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
     let channel = Session::new(&cx.peers, header, inbox, participants).for_reshare();
     imports::allow_transfer(&channel, &params, &imports);
     let extra_time = imports::reply_time(&proposal, &imports);

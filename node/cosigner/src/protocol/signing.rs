@@ -1,6 +1,7 @@
 //! Threshold signing: the coordinator, the signers, and what both check before a partial signature is released.
 
 pub mod authorize;
+mod collision;
 pub mod coordinator;
 pub mod pairs;
 pub mod signer;

@@ -1,6 +1,7 @@
 //! Admission control: how many requests, bytes and session slots each member may use here. No member can use those of another.
 
 pub mod limits;
+pub mod pace;
 pub mod rate;
 
 use std::collections::HashMap;
@@ -11,11 +12,18 @@ use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::session::admission::rate::RateLimit;
+use crate::wire::Message;
 
 /// Requests of one peer that may be opening at once, per session slot. Messages that accompany a session count too.
 const OPENING_PER_SESSION: usize = 2;
 
 type Counts = Arc<Mutex<HashMap<MemberId, usize>>>;
+
+/// Whether a message is gossip that accompanies every payment and gets no reply. Such messages do not count toward the
+/// request rate limit.
+pub(crate) fn is_gossip(message: &Message) -> bool {
+    matches!(message, Message::Counter(_) | Message::Sent(_) | Message::ReleaseKey(_))
+}
 
 /// The limits on requests that have just arrived.
 #[derive(Default)]

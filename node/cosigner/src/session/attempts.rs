@@ -9,7 +9,7 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
 use crate::env::Instant;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
-use crate::session::table::{Inbound, Inbox, OpenError, SessionInfo, Sessions};
+use crate::session::table::{Inbound, Inbox, OpenError, SessionInfo};
 use crate::wire::{Message, SessionHeader};
 
 /// An event received on any of the request's sessions.
@@ -32,22 +32,16 @@ pub(crate) struct Attempts<'a> {
 }
 
 impl<'a> Attempts<'a> {
-    pub fn new(
-        peers: &'a Messenger,
-        sessions: &Sessions,
-        keys: &'a PublicKeys,
-        first: SessionInfo,
-    ) -> Result<Self, OpenError> {
-        let id = first.id;
-        let inbox = sessions.open(first)?;
-        Ok(Self {
+    /// `inbox` is that of the request's first session.
+    pub fn new(peers: &'a Messenger, keys: &'a PublicKeys, first: SessionId, inbox: Inbox) -> Self {
+        Self {
             peers,
             wallet: keys.wallet,
             epoch: keys.epoch,
             members: keys.roster.members(),
             inbox,
-            open: BTreeMap::from([(id, Evidence::default())]),
-        })
+            open: BTreeMap::from([(first, Evidence::default())]),
+        }
     }
 
     /// Opens another session.

@@ -12,7 +12,10 @@ use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletId};
 use crate::env::{Instant, entropy};
 use crate::error::{Absence, Missing};
 use crate::session::aborted::AbortedCeremonies;
+use crate::session::admission::is_gossip;
+use crate::session::admission::pace::Pacer;
 use crate::session::admission::rate::CountedBytes;
+use crate::session::outages::Outages;
 use crate::timeouts::{MAX_ROUND_TRIP, SUSPICION_TTL};
 use crate::wire::refusal::Refusal;
 use crate::wire::version::Negotiated;
@@ -28,6 +31,8 @@ pub struct Messenger {
     expected_bytes: AtomicU64,
     /// Aborts to repeat to members that were offline.
     pub(crate) aborted: AbortedCeremonies,
+    pub(crate) outages: Outages,
+    pub(crate) pacer: Pacer,
 }
 
 impl Messenger {
@@ -39,6 +44,8 @@ impl Messenger {
             suspects: Mutex::default(),
             expected_bytes: AtomicU64::new(0),
             aborted: AbortedCeremonies::default(),
+            outages: Outages::new(),
+            pacer: Pacer::default(),
         }
     }
 
@@ -105,9 +112,10 @@ impl Messenger {
         }
     }
 
-    /// Clears the suspicion of a member that has reconnected.
-    pub(crate) fn trust(&self, member: &MemberId) {
-        self.suspects.lock().remove(member);
+    /// Clears the suspicion and the outage of a member that has connected.
+    pub(crate) fn on_connect(&self, member: MemberId) {
+        self.suspects.lock().remove(&member);
+        self.outages.connected(member);
     }
 
     pub(crate) fn fresh_session(&self) -> SessionId {
@@ -137,7 +145,12 @@ impl Messenger {
             self.carrier.send_in_group(&peer, frame, FrameGroup(header.session.0))
         };
         match queued {
-            Ok(()) => true,
+            Ok(()) => {
+                if message.opens() {
+                    self.pacer.note_sent(to, !is_gossip(message), Instant::now());
+                }
+                true
+            }
             Err(error) => {
                 tracing::debug!(session = %header.session, %to, %error, "message not sent");
                 false

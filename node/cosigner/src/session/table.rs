@@ -24,6 +24,7 @@ use crate::session::admission::rate::{ByteQuota, MEMBER_BYTES};
 use crate::session::table::early::EarlyFrames;
 use crate::session::table::ended::EndedSessions;
 use crate::session::table::mailbox::Mailbox;
+use crate::session::turns::SigningTurns;
 use crate::timeouts::{OWN_SESSION_ACTIVE, PEER_SESSION_ACTIVE};
 use crate::wire::refusal::Refusal;
 
@@ -166,6 +167,7 @@ struct Shared {
     table: Mutex<Table>,
     closed: Notify,
     room: ByteQuota,
+    turns: SigningTurns,
 }
 
 impl Sessions {
@@ -188,6 +190,22 @@ impl Sessions {
     /// The per-member byte quotas.
     pub fn byte_quota(&self) -> &ByteQuota {
         &self.shared.room
+    }
+
+    pub(crate) fn turns(&self) -> &SigningTurns {
+        &self.shared.turns
+    }
+
+    /// Opens a session that this member coordinates. If its slots are all taken, waits up to `patience` for one.
+    pub async fn open_own(&self, info: SessionInfo, patience: Duration) -> Result<Inbox, OpenError> {
+        let deadline = Instant::now() + patience;
+        loop {
+            let closed = self.shared.closed.notified();
+            let opened = self.open(info.clone());
+            if !matches!(opened, Err(OpenError::TooMany)) || timeout_at(deadline, closed).await.is_err() {
+                return opened;
+            }
+        }
     }
 
     /// Opens a session. Frames that arrived early are already in its inbox.
@@ -371,6 +389,10 @@ impl Inbox {
 
 impl Drop for Inbox {
     fn drop(&mut self) {
+        // An attempt to open that failed frees no slot, and must not wake those who wait for one.
+        if self.ids.is_empty() {
+            return;
+        }
         let mut table = self.sessions.table();
         self.ids.iter().for_each(|id| table.end(id));
         drop(table);

@@ -257,13 +257,17 @@ impl PolicyEnforcer {
     /// The final check before a partial signature is released, run for one request at a time. The current policy must
     /// allow the request, given everything released in the meantime. An approval counts if it was valid when the
     /// request was decided. The reservation becomes permanent and is durable on return.
-    pub fn release(&self, facts: &Facts, decided: u64, entry: Option<&Entry>) -> Result<(), Refusal> {
+    /// Returns whether there was one, and so all earlier writes are durable too.
+    pub fn release(&self, facts: &Facts, decided: u64, entry: Option<&Entry>) -> Result<bool, Refusal> {
         let mut state = self.state();
         check_still_allowed(&state, facts, decided).map_err(Refusal::Policy)?;
         let storage = |error: StateError| Refusal::Storage(error.to_string());
         let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
         drop(state);
-        if is_reserved { self.sync().map_err(storage) } else { Ok(()) }
+        if is_reserved {
+            self.sync().map_err(storage)?;
+        }
+        Ok(is_reserved)
     }
 
     /// Writes the reservation and audit entry of a release. Returns true if something was reserved.

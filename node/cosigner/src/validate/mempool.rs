@@ -1,10 +1,13 @@
 //! Asks this node's mempool whether it would accept a transaction.
 
-use bitcoin::Transaction;
+use std::collections::HashSet;
+
 use bitcoin::absolute::LockTime;
+use bitcoin::{OutPoint, Transaction, Txid};
+use tss_wallet::policy::Denial;
 
 use crate::context::Context;
-use crate::env::chain::{PoolMark, Tested};
+use crate::env::chain::{Chain, PoolMark, Tested};
 use crate::env::sleep;
 use crate::timeouts::PARENT_POLL;
 use crate::validate::request::Checked;
@@ -19,6 +22,13 @@ pub(crate) const ALREADY_KNOWN: [&str; 3] =
 
 /// Bitcoin Core's reject reasons for a transaction whose absolute or relative lock time has not passed.
 const PREMATURE: [&str; 2] = ["non-final", "non-BIP68-final"];
+
+const MISSING_INPUTS: &str = "bad-txns-inputs-missingorspent";
+const IMMATURE_COINBASE: &str = "bad-txns-premature-spend-of-coinbase";
+
+/// Limits on the ancestors sent to a signer: Core's default size of a cluster, and what fits in one message.
+const MAX_ANCESTORS: usize = 64;
+const MAX_ANCESTOR_BYTES: usize = 500_000;
 
 /// The bit of a sequence number that disables its relative lock time (BIP68).
 const NO_RELATIVE_LOCK: u32 = 1 << 31;
@@ -49,7 +59,7 @@ pub(crate) async fn acceptable(cx: &Context, checked: &Checked) -> Result<Option
     }
     match tested {
         Tested::Accepted | Tested::ScriptsFail => Ok(mark),
-        Tested::MissingInputs => Err(Refusal::Mempool("bad-txns-inputs-missingorspent".to_owned())),
+        Tested::MissingInputs => Err(Refusal::Mempool(MISSING_INPUTS.to_owned())),
         Tested::Refused(reason) => Err(Refusal::Mempool(reason)),
     }
 }
@@ -70,4 +80,48 @@ pub(crate) fn objection(tested: Tested) -> Option<String> {
         Tested::Refused(reason) if ALREADY_KNOWN.iter().any(|there| reason.starts_with(there)) => None,
         Tested::Refused(reason) => Some(format!("refused by the mempool: {reason}")),
     }
+}
+
+fn is_unknown_coin(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::UnknownPrevout(_)
+            | Refusal::Policy(Denial::UnknownPrevout(_) | Denial::UnprovenPrevout(_) | Denial::Missing { .. })
+    )
+}
+
+/// Whether a member may refuse like this because another transaction spends one of the coins.
+pub(crate) fn is_about_coins(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Mempool(_)) || is_unknown_coin(refusal)
+}
+
+/// Whether a member may refuse like this only because it lacks a block or an unconfirmed parent.
+pub(crate) fn may_need_a_block(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::Mempool(reason) => {
+            PREMATURE.iter().chain(&[MISSING_INPUTS, IMMATURE_COINBASE]).any(|early| reason.starts_with(early))
+        }
+        Refusal::Policy(Denial::NotCurrent) => true,
+        other => is_unknown_coin(other),
+    }
+}
+
+/// The mempool transactions that these coins descend from, parents first, as far as they fit in one message.
+pub(crate) fn unconfirmed_ancestors(chain: &dyn Chain, coins: &[OutPoint]) -> Vec<Transaction> {
+    fn visit(chain: &dyn Chain, txid: Txid, seen: &mut HashSet<Txid>, found: &mut Vec<Transaction>) {
+        if seen.len() >= MAX_ANCESTORS || seen.contains(&txid) {
+            return;
+        }
+        let Some(tx) = chain.mempool_transaction(&txid) else { return };
+        seen.insert(txid);
+        tx.input.iter().for_each(|input| visit(chain, input.previous_output.txid, seen, found));
+        found.push(tx);
+    }
+    let (mut seen, mut found, mut bytes) = (HashSet::new(), Vec::new(), 0);
+    coins.iter().for_each(|coin| visit(chain, coin.txid, &mut seen, &mut found));
+    found.retain(|tx| {
+        bytes += tx.total_size();
+        bytes <= MAX_ANCESTOR_BYTES
+    });
+    found
 }

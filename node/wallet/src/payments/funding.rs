@@ -1,19 +1,21 @@
 //! Coin selection and change for unsigned payments.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bitcoin::absolute::LockTime;
 use bitcoin::{Amount, OutPoint, Weight};
-use keyless_cosigner::env::entropy;
+use keyless_cosigner::env::{Instant, entropy};
 use keyless_rpc::wallet::backend::SpendRequest;
+use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::locks::AlreadyClaimed;
-use tss_wallet::wallet::spend::{ChangeSpec, Draft, PresetInput, Recipient, SpendError, SpendParams};
+use tss_wallet::wallet::spend::{ChangeSpec, CoinPartition, Draft, PresetInput, Recipient, SpendError, SpendParams};
 use tss_wallet::wallet::storage::StorageError;
 
-use crate::address_pool::{AddressPool, PoolError};
+use crate::address_pool::{AddressPool, MAX_POOL_RETRIES, PoolError};
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::fees::{self, ChosenFee, FeeError};
@@ -21,8 +23,8 @@ use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::payments::mempool::NodeMempool;
 
-/// Maximum number of retries to obtain a change address for one coin selection.
-const MAX_CHANGE_RETRIES: u32 = 10;
+/// How long after a collision with another member's payment this member prefers its own part of the coins.
+const CONTENTION_TTL: Duration = Duration::from_secs(60);
 
 /// No anti-fee-sniping lock time is set if the tip is older than this.
 const MAX_TIP_AGE_S: u64 = 8 * 60 * 60;
@@ -72,6 +74,7 @@ pub(crate) struct Funder {
     pool: Arc<AddressPool>,
     chain: Arc<dyn ChainView>,
     options: Arc<WalletOptions>,
+    last_collision: Mutex<Option<Instant>>,
 }
 
 impl Funder {
@@ -81,7 +84,17 @@ impl Funder {
         chain: Arc<dyn ChainView>,
         options: Arc<WalletOptions>,
     ) -> Self {
-        Self { ledger, pool, chain, options }
+        Self { ledger, pool, chain, options, last_collision: Mutex::default() }
+    }
+
+    /// Records that another member was spending a selected coin.
+    pub(crate) fn note_collision(&self) {
+        *self.last_collision.lock() = Some(Instant::now());
+    }
+
+    /// Whether other members have been paying at the same time lately.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.last_collision.lock().is_some_and(|at| at.elapsed() < CONTENTION_TTL)
     }
 
     pub(crate) fn spend_params(
@@ -173,7 +186,7 @@ impl Funder {
             match fund() {
                 Err(error) if error.is_pool_empty() => match lease_error {
                     // A concurrent payment took the prepared address.
-                    None if attempts < MAX_CHANGE_RETRIES => attempts += 1,
+                    None if attempts < MAX_POOL_RETRIES => attempts += 1,
                     None => return Err(error),
                     Some(cause) => {
                         return Err(FundingError::ChangeNotLeased { error: Box::new(error), cause: Box::new(cause) });
@@ -204,9 +217,19 @@ pub(crate) fn draft(
     params: &SpendParams,
     max_extra: Option<Amount>,
 ) -> Result<Draft, FundingError> {
+    draft_preferring(wallet, params, max_extra, None)
+}
+
+/// Like [`draft`], from the `preferred` coins if they serve as well.
+pub(crate) fn draft_preferring(
+    wallet: &mut Wallet,
+    params: &SpendParams,
+    max_extra: Option<Amount>,
+    preferred: Option<CoinPartition>,
+) -> Result<Draft, FundingError> {
     let make = |wallet: &mut Wallet, params: &SpendParams| {
-        let made = wallet.create_transaction(params, &mut entropy::rng());
-        made.map_err(|error| classify(wallet, error))
+        let made = wallet.create_transaction_preferring(params, preferred, &mut entropy::rng());
+        made.map_err(|error| classify(wallet, params, error))
     };
     let first = make(wallet, params)?;
     let Some(max_extra) = max_extra.filter(|_| !params.avoid_partial_spends && first.fee > Amount::ZERO) else {
@@ -258,7 +281,7 @@ pub(crate) fn draft(
 
 /// Classifies a funding error. A shortage of coins is retryable only while coins are reserved: a payment in progress
 /// returns its coins or its change before its reservation ends, so without reservations there is nothing to wait for.
-fn classify(wallet: &Wallet, error: SpendError) -> FundingError {
+fn classify(wallet: &Wallet, params: &SpendParams, error: SpendError) -> FundingError {
     let lacks_coins = matches!(
         error,
         SpendError::InsufficientFunds
@@ -269,9 +292,23 @@ fn classify(wallet: &Wallet, error: SpendError) -> FundingError {
             | SpendError::CombinationTooHeavy
             | SpendError::TooLarge
     );
-    if lacks_coins && !wallet.locks().claims().is_empty() {
+    if lacks_coins && reserved_coins_may_help(wallet, params) {
         FundingError::Shortage(error)
     } else {
         FundingError::Draft(error)
     }
+}
+
+/// Whether coins are reserved, and would cover the recipients' amounts together with the free ones.
+fn reserved_coins_may_help(wallet: &Wallet, params: &SpendParams) -> bool {
+    let claims = wallet.locks().claims();
+    if claims.is_empty() {
+        return false;
+    }
+    let reserved = claims.values().flatten().filter_map(|coin| wallet.output(*coin));
+    let preset = params.inputs.iter().filter_map(|input| wallet.output(input.outpoint).or(input.prevout.as_ref()));
+    let free = wallet.unspent(&params.coin_filter());
+    let coins = reserved.chain(preset).chain(free.iter().map(|coin| &coin.output));
+    let available: u128 = coins.map(|coin| u128::from(coin.value.to_sat())).sum();
+    available >= params.recipients.iter().map(|recipient| u128::from(recipient.amount.to_sat())).sum()
 }

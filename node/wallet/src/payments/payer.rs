@@ -22,7 +22,7 @@ use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
-use tss_wallet::wallet::spend::{Draft, PresetInput, SpendParams};
+use tss_wallet::wallet::spend::{CoinPartition, Draft, PresetInput, SpendParams};
 
 use crate::broadcast::Broadcaster;
 use crate::chain_view::ChainView;
@@ -30,8 +30,9 @@ use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::payments::background::BackgroundPayments;
+use crate::payments::coin_wait::CoinWait;
 use crate::payments::error::{PaymentError, Purpose};
-use crate::payments::funding::{Funder, FundingError, draft};
+use crate::payments::funding::{Funder, FundingError, draft, draft_preferring};
 use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::reservation::CoinReservation;
@@ -43,6 +44,9 @@ const MAX_SELECTIONS: u32 = 8;
 
 /// Approximate duration of another co-signer's payment.
 const RETRY_DELAY: Duration = Duration::from_millis(60);
+
+/// The longest pause after a collision. Members forget a coordinator that waits for a coin if it is silent for much longer.
+const MAX_BACKOFF: Duration = Duration::from_millis(1_500);
 
 /// Poll interval while waiting for payments to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -117,7 +121,7 @@ impl Payer {
             Ok(draft)
         };
         let draft = self
-            .with_free_coins(async || {
+            .with_free_coins(&self.coin_wait(), async || {
                 let _in_progress = self.begin_payment()?;
                 self.funder.with_change(&params, draft_and_lock).await.map_err(unfunded)
             })
@@ -141,16 +145,20 @@ impl Payer {
         Ok(Sent { txid: paid.tx.compute_txid(), fee_reason: chosen.reason })
     }
 
+    fn coin_wait(&self) -> CoinWait<'_> {
+        CoinWait::new(&self.ledger, self.options.signing_timeout)
+    }
+
     /// Retries `fund` while it lacks coins that payments in progress have reserved. Those payments end soon and may
     /// produce change.
     async fn with_free_coins<T>(
         &self,
+        wait: &CoinWait<'_>,
         mut fund: impl AsyncFnMut() -> Result<T, PaymentError>,
     ) -> Result<T, PaymentError> {
-        let deadline = Instant::now() + self.options.signing_timeout;
         loop {
             match fund().await {
-                Err(error) if error.lacks_free_coins() && Instant::now() < deadline => {
+                Err(error) if error.lacks_free_coins() && !wait.is_over() => {
                     let _ = tokio::time::timeout(jitter(RETRY_DELAY), self.broadcaster.next_submission()).await;
                 }
                 Err(error) if error.lacks_free_coins() => {
@@ -171,22 +179,35 @@ impl Payer {
     ) -> Result<Paid, PaymentError> {
         let idempotency_key = note.idempotency_key.as_deref();
         let approval_seconds = if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS };
-        let deadline = Instant::now() + self.options.signing_timeout;
+        let wait = self.coin_wait();
         let mut selections = 0;
-        self.with_free_coins(async || {
+        self.with_free_coins(&wait, async || {
             let contested = CoinReservation::new(&self.ledger);
+            // How long the last attempt took to collide.
+            let mut collided_in = None;
             loop {
+                let began = Instant::now();
                 let last_draw = selections >= MAX_SELECTIONS;
                 let (coins, payment) = (CoinChoice::Wallet, note.session);
                 let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment };
                 let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
-                match result.as_ref().err().and_then(PaymentError::contested_coin) {
+                let coin = result.as_ref().err().and_then(PaymentError::contested_coin);
+                if coin.is_some() {
+                    self.funder.note_collision();
+                    collided_in = Some(began.elapsed());
+                } else if let Some(took) = collided_in
+                    && result.as_ref().is_err_and(PaymentError::lacks_free_coins)
+                {
+                    // No other coins are left. Keeping the contested ones holds back this member's other payments too.
+                    sleep(backoff(took)).await;
+                }
+                match coin {
                     // The coin is a required input and has been spent meanwhile.
                     Some(coin) if is_preset(params, &coin) && self.ledger.spender(&coin).is_some() => return result,
                     Some(coin) if selections < MAX_SELECTIONS => {
                         selections += 1;
                         if is_preset(params, &coin) || self.partially_signed.has_input(params, &coin) {
-                            sleep(jitter(RETRY_DELAY)).await;
+                            sleep(jitter(RETRY_DELAY) + backoff(began.elapsed())).await;
                         } else if let Err(error) = self.ledger.lock().claim(&[coin], contested.id) {
                             let wallet = self.ledger.name();
                             tracing::debug!(wallet, %error, "a coin that another co-signer spends");
@@ -194,9 +215,9 @@ impl Payer {
                     }
                     // Every selection conflicted with a payment in progress. Those payments end soon, so wait and start
                     // over.
-                    Some(_) if Instant::now() < deadline => {
+                    Some(_) if !wait.is_over() => {
+                        sleep(jitter(RETRY_DELAY) + backoff(began.elapsed())).await;
                         contested.release();
-                        sleep(jitter(RETRY_DELAY)).await;
                         selections = 0;
                     }
                     _ => return result,
@@ -244,12 +265,19 @@ impl Payer {
         Ok(Paid { tx: result?, fee: draft.fee })
     }
 
+    /// This member's part of the coins, while other members are paying too. A single caller selects from all, as in Core.
+    fn preferred_coins(&self) -> Option<CoinPartition> {
+        let keys = self.quorum.keys().filter(|_| self.funder.is_contended())?;
+        CoinPartition::new(keys.share_state.me().get() - 1, keys.share_state.public().roster.count())
+    }
+
     fn draft_and_reserve(
         &self,
         params: &SpendParams,
         reservation: ClaimId,
         coins: CoinChoice,
     ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
+        let preferred = self.preferred_coins();
         let mut wallet = self.ledger.lock();
         let mut params = Cow::Borrowed(params);
         // A fee bump is not a new payment and need not conflict with partially signed ones.
@@ -260,7 +288,7 @@ impl Payer {
                 params.to_mut().inputs.extend(conflicting.into_iter().map(preset));
             }
         }
-        let draft = draft(&mut wallet, &params, self.options.max_aps_fee)?;
+        let draft = draft_preferring(&mut wallet, &params, self.options.max_aps_fee, preferred)?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.claim(&draft.outpoints(), reservation) {
             if let Some(change) = &draft.change {
@@ -342,6 +370,12 @@ impl Payer {
 
 fn is_preset(params: &SpendParams, coin: &OutPoint) -> bool {
     params.inputs.iter().any(|input| input.outpoint == *coin)
+}
+
+/// A random pause after an attempt that collided. Members that refuse each other a coin all fail together, and one gets it only
+/// if the others pause for longer than an attempt takes on their links.
+fn backoff(attempt: Duration) -> Duration {
+    (attempt * 4).min(MAX_BACKOFF).mul_f64(entropy::rng().gen_range(0.0..=1.0))
 }
 
 /// A random delay between half of `time` and all of it, so that two coordinators do not collide again.

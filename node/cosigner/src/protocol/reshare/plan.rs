@@ -11,6 +11,7 @@ use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
 use crate::context::Context;
 use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
+use crate::protocol::link_wait::{self, LinkWait, Need};
 use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
 use crate::protocol::reshare::survey::{self, Survey};
 use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
@@ -20,6 +21,21 @@ use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
 use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, Status};
+
+/// Waits for the links that a change needs. A short outage of a member that stays is waited out too, because being left out
+/// would cost that member its share. One that leaves is waited for only if the others are too few.
+pub(crate) async fn await_links(cx: &Context, share_state: &EpochState, request: &Request) {
+    let (links, old, holders) = (LinkWait::new(cx), &share_state.public().roster, link_wait::partners(share_state));
+    let dealers = if request.kind == ReshareKind::Import { holders.len() } else { enough(old).saturating_sub(1) };
+    let next = request.roster.members().iter().copied();
+    let joining: Vec<MemberId> = next.clone().filter(|member| old.index_of(member).is_none()).collect();
+    if links.until_online(&holders, dealers, Need::Required).await
+        && links.until_online(&joining, joining.len(), Need::Required).await
+    {
+        links.for_short_outages(&Vec::from_iter(next.filter(|member| holders.contains(member)))).await;
+    }
+    link_wait::pace(cx, &holders).await;
+}
 
 /// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
 pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::{Epoch, MemberId, PartyIndex, PublicKeys, RedealRefusal, Roster, RosterError, Split, WalletId};
+use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, RosterError, Split};
 
 use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::survey::Survey;
-use crate::protocol::reshare::{Done, Request, change, decode_keys, encode_keys, plan, reconcile, run};
+use crate::protocol::reshare::helpers::Helpers;
+use crate::protocol::reshare::{Done, Request, change, decode_keys, encode_keys, plan, run};
 use crate::session::admission::limits::Automatic;
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
@@ -25,7 +25,7 @@ use crate::share::epoch::EpochState;
 use crate::timeouts::CEREMONY_BYTES_PER_MEMBER;
 use crate::timeouts::{REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT};
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader, Status};
+use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader};
 
 /// Starts an automatic repair in the background when this member's share is stale, or unusable after a rollback. Does
 /// nothing if repairs are left to the operator, one is waiting for approval, or an attempt has just failed.
@@ -53,8 +53,8 @@ pub(crate) fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
         // Other members may still be connecting, so do not count them here: the helper checks for itself who is
         // reachable.
         let repair = async {
-            let surveyed = ask_all(cx, own.as_deref()).await?;
-            ask_in_turn(cx, (&wallet, None), own.as_deref(), surveyed).await
+            let helpers = Helpers::find(cx, &wallet, own.as_deref()).await?;
+            ask_in_turn(cx, (&wallet, None), own.as_deref(), helpers).await
         };
         let goal = Goal::Repair { lost: None, fingerprint: None };
         let wait = |error| change::wait_if_unapproved(cx, &wallet, own.as_deref(), goal, started, error);
@@ -75,6 +75,10 @@ async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, re
     }
     if share_state.share().is_none() {
         return Some(Refusal::Locked);
+    }
+    // The quorum has removed this member, so its operator's approval would be of no use.
+    if share_state.later().is_out() && share_state.later().proven_later().is_some() {
+        return Some(Refusal::NoMember(peer_name(&cx.me())));
     }
     if share_state.is_rolled_back()
         && let Err(refusal) = is_needed(cx, share_state, from, request).await
@@ -209,69 +213,21 @@ pub async fn on_ask_repair(
 }
 
 /// Asks other members to repair this member's share of a wallet, or to deal it a share in place of the member `lost`.
-/// If too few members are reachable, fails within two seconds and lists all that are missing.
+/// If too few members are reachable, fails within seconds and lists all that are missing.
 pub(crate) async fn repair_here(cx: &Arc<Context>, name: &str, lost: Option<MemberId>) -> Result<Done, QuorumError> {
     let own = cx.shares.by_name(name);
-    let surveyed = ask_all(cx, own.as_deref()).await?;
-    match too_few(cx, name, own.as_deref(), &surveyed.ready).await {
-        Some((why, away)) => {
-            let mut missing = surveyed.missing;
-            // Members that joined in the meantime were not probed.
-            away.into_iter().for_each(|member| {
-                missing.entry(member).or_insert_with(|| cx.peers.unreachable(member));
-            });
-            Err(QuorumError::CannotReshare { why, missing: MissingList(missing.into_values().collect()) })
-        }
-        None => ask_in_turn(cx, (name, lost), own.as_deref(), surveyed).await,
-    }
-}
-
-/// Asks all possible helpers for their status. Members that are offline, silent, on an old version or on another chain
-/// are identified within a second.
-async fn ask_all(cx: &Context, own: Option<&EpochState>) -> Result<Survey, QuorumError> {
-    // Include the configured co-signers: every member of the roster known here may have been replaced since.
-    let mut helpers = cx.membership().cosigners;
-    helpers.extend(own.iter().flat_map(|own| own.others()));
-    Ok(plan::probe(cx, &helpers).await?.for_ceremony())
-}
-
-/// If every set of public keys that the reachable members report implies too few dealers, returns the reason and the
-/// absent share holders. This avoids asking each helper in turn, which would wait for the silent members again and
-/// reach the same result. Every dealer must be able to reach this member, so this member sees all that count.
-async fn too_few(
-    cx: &Context,
-    name: &str,
-    own: Option<&EpochState>,
-    there: &BTreeMap<MemberId, Status>,
-) -> Option<(Obstacle, Vec<MemberId>)> {
-    let rows = || there.values().flat_map(|status| &status.wallets);
-    let named = || rows().filter(|row| row.name == name).map(|row| row.wallet).collect();
-    let named: BTreeSet<WalletId> = own.map_or_else(named, |own| [own.wallet()].into());
-    // Several wallets may have this name: another member's own, or one invented by a Byzantine member.
-    let (Some(wallet), 1) = (named.first(), named.len()) else { return None };
-    let latest = rows().filter(|row| row.wallet == *wallet).map(|row| row.epoch).max()?;
-    let shown = reconcile::ask(cx, *wallet, latest, &there.keys().copied().collect()).await;
-    let lacks = |(_, keys): &(MemberId, PublicKeys)| {
-        // This member's own share may be intact, or usable for its own repair.
-        let has_own = own.is_some_and(|own| own.public().statement() == keys.statement());
-        let is_here = |member: &MemberId| there.contains_key(member) || (has_own && *member == cx.me());
-        let holders = keys.holders().filter_map(|party: PartyIndex| keys.roster.member(party).copied());
-        let (here, away): (Vec<MemberId>, Vec<MemberId>) = holders.partition(is_here);
-        let (got, needed) = (here.len(), plan::enough(&keys.roster));
-        let away = || away.into_iter().filter(|member| *member != cx.me()).collect();
-        (got < needed).then(|| (Obstacle::Rules(RedealRefusal::TooFewDealers { got, needed }), away()))
-    };
-    shown.iter().map(lacks).collect::<Option<Vec<_>>>()?.pop()
+    let helpers = Helpers::find_enough(cx, (name, lost), own.as_deref()).await?;
+    ask_in_turn(cx, (name, lost), own.as_deref(), helpers).await
 }
 
 async fn ask_in_turn(
     cx: &Context,
     (name, lost): (&str, Option<MemberId>),
     own: Option<&EpochState>,
-    surveyed: Survey,
+    helpers: Helpers,
 ) -> Result<Done, QuorumError> {
-    let mut missing: Vec<Missing> = surveyed.missing.into_values().collect();
-    for helper in surveyed.ready.into_keys() {
+    let mut missing: Vec<Missing> = helpers.missing.into_values().collect();
+    for helper in helpers.ready {
         match ask_one(cx, helper, (name, lost), own).await {
             Ok(keys) => return Ok(Done::held_by_others(Arc::new(keys), &cx.me())),
             Err(why) => missing.push(why),

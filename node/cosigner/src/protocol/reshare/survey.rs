@@ -72,7 +72,7 @@ pub(crate) async fn ask(
     timeout: Timeout,
 ) -> Result<Survey, QuorumError> {
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
-    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, timeout.work).await.map_err(|_| QuorumError::Busy)?;
     let channel = Session::new(&cx.peers, header, inbox, how.union(keys).copied());
     let deadline = channel.deadline(timeout);
     let mut surveyed = Survey::default();

@@ -168,11 +168,11 @@ async fn check_before_release(
     }
     idempotency::check_consistent(share_state, checked)?;
     let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, cx.chain().now()));
-    share_state.enforcer().release(&facts(cx, coordinator, checked), allowed.entry.time, entry.as_ref())?;
+    let enforcer = share_state.enforcer();
+    let is_synced = enforcer.release(&facts(cx, coordinator, checked), allowed.entry.time, entry.as_ref())?;
     // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
     // its only record and must be synced too.
-    let settled =
-        if allowed.logged { share_state.enforcer().sync_up_to(allowed.count) } else { share_state.enforcer().sync() };
+    let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
     settled.map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
     match share_state.payments().remember_payment(name, *txid, &checked.own) {

@@ -5,11 +5,13 @@
 //! the next attempt; one that is merely silent is retried when no other is left. Every attempt is a new session with
 //! new nonces. A member that needs operator approval is waited for only when no other member can sign.
 //!
-//! A request ends within the signing timeout, or as soon as fewer than t members are ready, and lists the missing
+//! A request ends within the signing timeout, or as soon as fewer than t members are ready or expected, and lists the missing
 //! members. Round trips and transfer time extend the timeout, and so do attempts that fail with no identifiable culprit. A
 //! transaction with very many inputs is signed in several chunks, each with the full timeout plus an allowance for its
 //! ECDSA signatures.
 
+mod coins;
+mod gaps;
 mod operators;
 mod roast;
 mod rounds;
@@ -32,6 +34,7 @@ use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
 use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
 use crate::protocol::signing::signer::{members_of, needs_ecdsa, session_kind};
 use crate::schema::approval::OPEN_SECONDS;
@@ -40,7 +43,7 @@ use crate::session::messenger::ExpectedBytes;
 use crate::session::table::SessionInfo;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
-use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, PROMPT_REFUSAL, SIGNING_ROUND_TRIPS, SMALL_TRANSFER};
+use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, SIGNING_ROUND_TRIPS, SMALL_TRANSFER};
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
@@ -239,25 +242,16 @@ struct Request<'a> {
 
 impl Request<'_> {
     async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
-        let mut coins = match (self.terms.coins, self.checked.txid) {
-            (CoinChoice::Wallet, Some(txid)) => {
-                self.share_state.set_round_trip(self.cx.peers.round_trip(self.share_state.members()));
-                let taken = self.share_state.reserve_coins(self.cx.me(), txid, &self.checked.inputs);
-                let failed = |refusal: Refusal| match self.coin_of(&refusal) {
-                    Some(coin) => QuorumError::CoinTaken(coin),
-                    None => QuorumError::OwnRefusal(refusal),
-                };
-                Some(taken.map_err(failed)?)
-            }
-            _ => None,
-        };
+        self.await_links().await?;
+        let mut coins = self.reserve_coins()?;
         idempotency::admit(self.share_state, &self.cx.me(), &self.checked)
             .map_err(|refusal| self.turned_away(refusal))?;
         self.spare_operator()?;
-        let allowed = self.own_decision().await?;
+        let allowed = self.own_decision_unless_spent().await?;
         self.agreed.borrow_mut().insert(self.share_state.me());
         let mut selection = Selection::after(self.share_state.failures().recent(Instant::now()));
         let result = self.rounds(&mut selection, &allowed).await;
+        let result = result.map_err(|error| self.name_lag(self.or_collision(error)));
         match &result {
             Ok(_) => coins.iter_mut().for_each(ReservedCoins::signed),
             Err(error) => {
@@ -273,12 +267,16 @@ impl Request<'_> {
     /// Makes attempts with one signer set after another.
     async fn rounds(&self, selection: &mut Selection, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
         let one_round = !needs_ecdsa(&self.checked.items);
+        let mut lag = Lag::default();
         loop {
+            let turn = self.take_turn().await?;
+            self.note_lag(&mut lag);
             let tried = if one_round {
                 self.roast(selection, allowed).await.map(Some)
             } else {
                 self.one_set(selection, allowed).await
             };
+            drop(turn);
             match tried {
                 Ok(Some(signatures)) => return Ok(signatures),
                 Ok(None) => {}
@@ -290,6 +288,7 @@ impl Request<'_> {
                 Err(error) if selection.asks() && self.may_suffice(selection) => {
                     self.wait_for_answers(selection, error).await?
                 }
+                Err(QuorumError::NotEnough { .. }) if self.wait_out_gap(selection, &mut lag).await? => {}
                 // The other payment that spends these coins will soon finish or have to release them.
                 Err(error @ QuorumError::NotEnough { .. }) => {
                     let taken = self.last_taken.get().filter(|_| !self.released.get());
@@ -329,35 +328,6 @@ impl Request<'_> {
         QuorumError::OwnRefusal(refusal)
     }
 
-    /// The coin that a refusal, by this member or another, reports as spent by another payment. `None` if the report
-    /// cannot be true or other coins may no longer be selected.
-    fn coin_of(&self, refusal: &Refusal) -> Option<OutPoint> {
-        let Refusal::CoinTaken(input) = refusal else { return None };
-        let coin = self.checked.inputs.get(*input as usize)?;
-        (self.terms.coins == CoinChoice::Wallet && !self.released.get()).then_some(*coin)
-    }
-
-    /// Returns the error that ends the request when a member reports a coin as taken, so that other coins can be
-    /// selected. The report may be false, so it does not end the last coin selection, and a member that was slow to
-    /// report is asked last next time. While other members' operators are being waited for, the coin must also be seen
-    /// spent here, because those operators would have to be asked again.
-    fn taken(&self, refusal: &Refusal, from: MemberId, asked: Instant, selection: &Selection) -> Option<QuorumError> {
-        if *refusal == Refusal::KeyHeld && self.checked.named.is_some() {
-            self.later.set(true);
-        }
-        let coin = self.coin_of(refusal)?;
-        let is_spent = || self.cx.host().is_some_and(|host| host.spender(self.share_state.wallet(), &coin).is_some());
-        if self.terms.last_draw || selection.asks() && !self.waited.get().is_zero() && !is_spent() {
-            self.last_taken.set(Some(coin));
-            self.later.set(true);
-            return None;
-        }
-        if asked.elapsed() > PROMPT_REFUSAL.over(self.cx.peers.round_trip([&from])) {
-            self.cx.peers.suspect(from);
-        }
-        Some(QuorumError::CoinTaken(coin))
-    }
-
     /// Extends the deadline by the duration of an attempt that unidentified Byzantine members made fail, because many
     /// signer sets may contain one. The total extension is at most the original timeout.
     fn make_up_for(&self, attempt: Duration) {
@@ -385,16 +355,6 @@ impl Request<'_> {
         let can = |member: &MemberId| self.cx.peers.negotiated(member).has(Feature::RerandomizedR);
         let all_can = needs_ecdsa(&self.checked.items) && members_of(self.share_state, signers).iter().all(can);
         if all_can { LowR::Rerandomize } else { protocol13::low_r() }
-    }
-
-    /// If the wallet selected the coins, reports as taken a coin that would need this node's operator approval, so that
-    /// other coins are selected.
-    fn spare_operator(&self) -> Result<(), QuorumError> {
-        if self.terms.coins != CoinChoice::Wallet || self.terms.last_draw {
-            return Ok(());
-        }
-        let facts = facts::facts(self.cx, self.cx.me(), &self.checked);
-        self.share_state.enforcer().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }
 
     fn asking(&self, session: Option<SessionId>) -> Requester {

@@ -17,6 +17,7 @@ use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError,
 use crate::context::Context;
 use crate::env::entropy;
 use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::collision;
 use crate::protocol::signing::pairs::Pairs;
 use crate::protocol::{gossip, idempotency, rollback};
 use crate::schema::accusation::Accusation;
@@ -172,8 +173,7 @@ async fn take_part(
             if let Some(refusal) = gossip::refuse_spent(cx, share_state, from, &checked.inputs) {
                 return Err(refusal);
             }
-            share_state.set_round_trip(cx.peers.round_trip(share_state.members()));
-            Some(share_state.reserve_coins(from, txid, &checked.inputs)?)
+            Some(collision::reserve(cx, share_state, from, txid, &checked)?)
         }
         _ => None,
     };
@@ -206,7 +206,9 @@ async fn take_part(
     *judged = true;
     let allowed = authorize::decide(cx, share_state, &asking, &checked).await?;
     let params = AnyKeyParams { session: header.session, signers, items, banned };
-    let part = Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked };
+    let is_reserved = coins.is_some();
+    let part =
+        Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked, is_reserved };
     let signed = match envelope {
         None => run(part, &params, request.low_r, deadline).await,
         Some(envelope) => one_round::sign(part, &params, &request.nonces, envelope, deadline).await,
@@ -237,11 +239,23 @@ struct Part<'a> {
     asking: &'a Requester,
     allowed: &'a Allowed,
     checked: &'a Checked,
+    /// Whether the payment's coins are reserved here.
+    is_reserved: bool,
+}
+
+impl Part<'_> {
+    /// The last checks before this member's partial signature is released.
+    async fn release(self) -> Result<(), Refusal> {
+        if self.is_reserved {
+            collision::release(self.share_state, self.asking.coordinator, self.checked)?;
+        }
+        authorize::release(self.cx, self.share_state, self.allowed, self.checked).await
+    }
 }
 
 /// Runs the signing protocol. Returns true if this member completed its part.
 async fn run(part: Part<'_>, params: &AnyKeyParams, low_r: LowR, deadline: Deadline) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, allowed, checked } = part;
+    let Part { cx, share_state, channel, asking, allowed, checked, .. } = part;
     let coordinator = asking.coordinator;
     let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
     let stuck_after =
@@ -271,7 +285,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, low_r: LowR, deadline: Deadl
                     match pairs.receive(&mut session, index, &body.0) {
                         Ok(outgoing) => {
                             if session.gives_share() {
-                                authorize::release(cx, share_state, allowed, checked).await?;
+                                part.release().await?;
                             }
                             if !outgoing.is_empty() {
                                 pairs.check().map_err(|error| failed(cx, share_state, channel, &error))?;

@@ -16,7 +16,7 @@ pub const BURST: u32 = 8 * CONCURRENT_SIGNATURES as u32;
 pub const PER_SECOND: u32 = 256;
 /// Frames read per request allowed. It is more than one because a payment request comes with gossip that needs no
 /// answer, and refused requests are retried.
-const READ: u32 = 8;
+pub(crate) const READ: u32 = 8;
 
 /// Byte quota per peer. Covers requests being validated, frames queued for their sessions, and data held by open
 /// sessions. The largest frame fits six times.

@@ -4,7 +4,7 @@
 //! the second request. Reservations are advisory, among honest members, and in memory only; the wallet tracks spends in
 //! the mempool and in blocks. Coins that the caller selected explicitly are never refused. A member that reserves coins
 //! without paying cannot block the others: a coordinator that has been refused for longer than a payment takes gets the
-//! coins.
+//! coins. That wait starts over whenever the coin it was last refused is really spent.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -30,14 +30,25 @@ struct Taken {
     until: Instant,
     /// Signing attempts in progress for the payment.
     attempts: u32,
+    /// This member has released its partial signature.
+    released: bool,
     signed: bool,
+}
+
+/// A coordinator that is being refused coins.
+struct Waiter {
+    wait: Wait,
+    /// The coin that it was refused last.
+    coin: OutPoint,
+    /// When it first met a payment whose partial signature was released. That payment gets time for its broadcast.
+    met_released: Option<Instant>,
 }
 
 /// The coin reservations of one wallet.
 #[derive(Default)]
 pub struct CoinReservations {
     taken: HashMap<OutPoint, Taken>,
-    waits: HashMap<MemberId, Wait>,
+    waits: HashMap<MemberId, Waiter>,
     /// What the quorum's round trips add to a payment.
     latency: Duration,
 }
@@ -52,18 +63,22 @@ impl CoinReservations {
     /// has reserved.
     pub fn take(&mut self, by: MemberId, txid: Txid, coins: &[OutPoint], now: Instant) -> Result<(), usize> {
         self.taken.retain(|_, taken| taken.until > now);
-        self.waits.retain(|_, wait| now.saturating_duration_since(wait.last) < COIN_WAITER_TTL + self.latency);
+        self.waits
+            .retain(|_, Waiter { wait, .. }| now.saturating_duration_since(wait.last) < COIN_WAITER_TTL + self.latency);
         let others = |coin: &OutPoint| self.taken.get(coin).filter(|taken| taken.by != by);
-        if let Some(position) = coins.iter().position(|coin| others(coin).is_some()) {
+        if let Some((position, coin)) = coins.iter().enumerate().find(|(_, coin)| others(coin).is_some()) {
             let payments: HashSet<Txid> = coins.iter().filter_map(others).map(|taken| taken.txid).collect();
             let timeout = self.wait_limit(&payments) + self.latency;
-            let wait = self.waits.entry(by).or_insert(Wait { since: now, last: now });
-            wait.last = now;
-            if now.saturating_duration_since(wait.since) < timeout {
+            let is_released = coins.iter().filter_map(others).any(|taken| taken.released);
+            let first = Waiter { wait: Wait { since: now, last: now }, coin: *coin, met_released: None };
+            let waiter = self.waits.entry(by).or_insert(first);
+            (waiter.wait.last, waiter.coin) = (now, *coin);
+            let is_being_sent = is_released && now < *waiter.met_released.get_or_insert(now) + COIN_WAIT + self.latency;
+            if now.saturating_duration_since(waiter.wait.since) < timeout || is_being_sent {
                 return Err(position);
             }
         }
-        self.waits.remove(&by);
+        self.end_wait(&by);
         if self.taken.len().saturating_add(coins.len()) <= MAX_COINS {
             for coin in coins {
                 let known = self.taken.get(coin).filter(|taken| taken.txid == txid);
@@ -73,12 +88,37 @@ impl CoinReservations {
                     txid,
                     until: now + COIN_RESERVED_WHILE_SIGNING,
                     attempts: attempts.saturating_add(1),
+                    released: known.is_some_and(|taken| taken.released),
                     signed,
                 };
                 self.taken.insert(*coin, taken);
             }
         }
         Ok(())
+    }
+
+    /// Records that this member releases its partial signature for a payment. The error is the position of a coin that another
+    /// coordinator has taken over meanwhile, and has got a partial signature for.
+    pub fn release(&mut self, by: MemberId, txid: Txid, coins: &[OutPoint]) -> Result<(), usize> {
+        let is_lost = |coin: &OutPoint| self.taken.get(coin).is_some_and(|taken| taken.by != by && taken.released);
+        if let Some(position) = coins.iter().position(is_lost) {
+            return Err(position);
+        }
+        for coin in coins {
+            if let Some(taken) = self.taken.get_mut(coin).filter(|taken| taken.txid == txid) {
+                taken.released = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// The coin that a waiting coordinator was refused last.
+    pub fn awaited_by(&self, coordinator: &MemberId) -> Option<OutPoint> {
+        self.waits.get(coordinator).map(|waiter| waiter.coin)
+    }
+
+    pub fn end_wait(&mut self, coordinator: &MemberId) {
+        self.waits.remove(coordinator);
     }
 
     /// How long other coordinators must wait for the slowest of these payments.
@@ -217,6 +257,27 @@ mod tests {
             assert_eq!(coins.take(TWO, txid(11), &[coin(1)], start + waited), Err(0), "{waited:?}");
         }
         coins.take(TWO, txid(11), &[coin(1)], start + timeout).unwrap();
+    }
+
+    #[test]
+    fn a_takeover_lets_only_one_of_two_payments_be_signed() {
+        let (start, wanted) = (Instant::now(), [coin(1)]);
+        let due = start + COIN_WAIT + COIN_WAIT_PER_COIN;
+        let contested = || {
+            let mut coins = CoinReservations::default();
+            coins.take(ONE, txid(10), &wanted, start).unwrap();
+            assert_eq!(coins.take(TWO, txid(11), &wanted, start), Err(0));
+            coins
+        };
+        let mut coins = contested();
+        coins.take(TWO, txid(11), &wanted, due).unwrap();
+        coins.release(TWO, txid(11), &wanted).unwrap();
+        assert_eq!(coins.release(ONE, txid(10), &wanted), Err(0));
+
+        let mut coins = contested();
+        coins.release(ONE, txid(10), &wanted).unwrap();
+        assert_eq!(coins.take(TWO, txid(11), &wanted, due), Err(0), "the first payment is being broadcast");
+        coins.take(TWO, txid(11), &wanted, due + COIN_WAIT).unwrap();
     }
 
     #[test]

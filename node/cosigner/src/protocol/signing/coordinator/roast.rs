@@ -72,8 +72,8 @@ impl Request<'_> {
         let internal = |error: SignError| QuorumError::Internal(error.to_string());
         let machine = Roast::for_any_key(self.share()?, self.checked.items.clone()).map_err(internal)?;
         let home = self.cx.peers.fresh_session();
-        let channels = Attempts::new(&self.cx.peers, &self.cx.sessions, self.share_state.public(), self.info(home))
-            .map_err(|_| QuorumError::Busy)?;
+        let inbox = self.cx.sessions.open_own(self.info(home), self.time).await.map_err(|_| QuorumError::Busy)?;
+        let channels = Attempts::new(&self.cx.peers, self.share_state.public(), home, inbox);
         let mut run = Run {
             request: self,
             allowed,
@@ -394,7 +394,7 @@ impl Run<'_> {
         next: &[u8],
         selection: &mut Selection,
     ) -> Result<Option<Vec<Signature>>, QuorumError> {
-        let Request { cx, share_state, .. } = *self.request;
+        let share_state = self.request.share_state;
         let Some(party) = share_state.index_of(&from) else { return Ok(None) };
         let waiting = self.machine.waiting_for(session);
         if waiting.contains(&party) {
@@ -415,8 +415,7 @@ impl Run<'_> {
                 if signatures.is_some() {
                     // The signatures include this member's partial signature, so run the final checks before releasing
                     // them.
-                    let released = authorize::release(cx, share_state, self.allowed, &self.request.checked).await;
-                    released.map_err(QuorumError::OwnRefusal)?;
+                    self.request.release(self.allowed).await?;
                 }
                 Ok(signatures)
             }
@@ -478,7 +477,8 @@ impl Run<'_> {
         }
         let begun = || self.attempts.iter().find(|begun| begun.session == session).map(|begun| begun.at);
         let asked = asked.or_else(begun).unwrap_or_else(|| self.now()) + self.clock.paused();
-        if let Some(taken) = self.request.taken(&refusal, from, asked, selection) {
+        let others_sign = share_state.threshold() > 2 || self.attempts.len() > 1;
+        if let Some(taken) = self.request.taken(&refusal, (from, asked), others_sign, selection) {
             return Err(taken);
         }
         match refusal {

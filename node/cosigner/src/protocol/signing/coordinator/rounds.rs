@@ -123,7 +123,7 @@ impl Request<'_> {
         signers.sort_unstable();
         let mut info = self.session_info(&header);
         info.signers = members_of(share_state, &signers);
-        let inbox = cx.sessions.open(info).map_err(|_| Failure::Final(QuorumError::Busy))?;
+        let inbox = cx.sessions.open_own(info, self.time).await.map_err(|_| Failure::Final(QuorumError::Busy))?;
         let channel = Session::new(&cx.peers, header, inbox, partners.iter().copied());
         let result = self.drive(&channel, signers, allowed, selection).await;
         self.allow_for_transfer(channel.transfer_time());
@@ -195,9 +195,7 @@ impl Request<'_> {
                         match pace.time(|| pairs.receive(&mut session, index, &body.0)) {
                             Ok(outgoing) => {
                                 if session.gives_share() {
-                                    authorize::release(cx, share_state, allowed, &self.checked)
-                                        .await
-                                        .map_err(own_refusal)?;
+                                    self.release(allowed).await.map_err(Failure::Final)?;
                                     self.released.set(self.checked.txid.is_some());
                                 }
                                 if !outgoing.is_empty() {
@@ -235,7 +233,7 @@ impl Request<'_> {
                     return Err(Failure::Set(format!("{from}: {why}")));
                 }
                 Received::Message(from, Message::Refuse(refusal)) => {
-                    if let Some(taken) = self.taken(&refusal, from, asked, selection) {
+                    if let Some(taken) = self.taken(&refusal, (from, asked), false, selection) {
                         return Err(Failure::Final(taken));
                     }
                     if let Refusal::OtherEpoch(theirs) = refusal {

@@ -83,7 +83,7 @@ pub(super) async fn sign(
     envelope: CountedBytes,
     deadline: Deadline,
 ) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, allowed, checked } = part;
+    let Part { cx, share_state, channel, asking, allowed, checked, .. } = part;
     let coordinator = asking.coordinator;
     let malformed = || Refusal::Malformed("its nonces".to_owned());
     let share = share_state.share().ok_or(Refusal::Locked)?;
@@ -99,7 +99,7 @@ pub(super) async fn sign(
     // Free the envelope: it is no longer needed, and the session may last a while.
     drop(envelope);
     let body = answer(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
-    authorize::release(cx, share_state, allowed, checked).await?;
+    part.release().await?;
     let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
     channel.progressed();
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });

@@ -1,0 +1,74 @@
+//! Keeps two members' payments from spending the same coin. The coordinator and every signer run these checks on a payment
+//! whose coins the wallet selected.
+//!
+//! A reservation covers a coin from the request until its payment is in every mempool, and the mempool from then on. The
+//! wallet's ledger is not enough, because it learns of a transaction later than the mempool does.
+
+use std::collections::HashSet;
+
+use bitcoin::consensus::encode::serialize;
+use bitcoin::{OutPoint, Transaction, Txid};
+use tss_wallet::MemberId;
+
+use crate::context::Context;
+use crate::context::config::Layout;
+use crate::share::epoch::EpochState;
+use crate::share::reservations::coins::ReservedCoins;
+use crate::validate::request::Checked;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message};
+
+/// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
+pub(crate) fn reserve(
+    cx: &Context,
+    share_state: &EpochState,
+    coordinator: MemberId,
+    txid: Txid,
+    checked: &Checked,
+) -> Result<ReservedCoins, Refusal> {
+    if let Some((input, rival)) = mempool_rival(cx, checked) {
+        if coordinator != cx.me() {
+            let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+            cx.peers.send(&header, 0, coordinator, &Message::Sent(vec![Blob(serialize(&rival))]));
+        }
+        return Err(Refusal::CoinTaken(input));
+    }
+    // Only a member that reserves coins without paying loses them to a coordinator that has waited long enough.
+    let awaited = share_state.coin_reservations().lock().awaited_by(&coordinator);
+    if awaited.is_some_and(|coin| cx.chain().mempool_spender(&coin).is_some() || cx.chain().output(&coin).is_none()) {
+        share_state.coin_reservations().lock().end_wait(&coordinator);
+    }
+    share_state.set_round_trip(cx.peers.round_trip(share_state.members()));
+    share_state.reserve_coins(coordinator, txid, &checked.inputs)
+}
+
+/// Called before a partial signature is released for a payment with reserved coins. Fails if they were lost meanwhile.
+pub(crate) fn release(share_state: &EpochState, coordinator: MemberId, checked: &Checked) -> Result<(), Refusal> {
+    let Some(txid) = checked.txid else { return Ok(()) };
+    let released = share_state.coin_reservations().lock().release(coordinator, txid, &checked.inputs);
+    // The number of inputs fits in a u32.
+    released.map_err(|position| Refusal::CoinTaken(position as u32))
+}
+
+/// The first input of the wallet that a mempool transaction spends, and that transaction.
+fn mempool_rival(cx: &Context, checked: &Checked) -> Option<(u32, Transaction)> {
+    contestable(cx, checked).find_map(|(input, coin)| Some((input, cx.chain().mempool_spender(coin)?)))
+}
+
+/// The first input of the wallet that another transaction spends, in the mempool or in a block.
+pub(crate) fn spent_input(cx: &Context, share_state: &EpochState, checked: &Checked) -> Option<u32> {
+    let is_mined = |coin: &OutPoint| {
+        let has_spender = || cx.host().is_some_and(|host| host.spender(share_state.wallet(), coin).is_some());
+        cx.chain().output(coin).is_none() && (checked.own.contains(coin) || has_spender())
+    };
+    let mut inputs = contestable(cx, checked);
+    inputs.find(|(_, coin)| cx.chain().mempool_spender(coin).is_some() || is_mined(coin)).map(|(input, _)| input)
+}
+
+/// The inputs that another member could spend, with their positions. An embedded quorum has one coordinator, which may replace
+/// its own transactions as in Core.
+fn contestable<'a>(cx: &Context, checked: &'a Checked) -> impl Iterator<Item = (u32, &'a OutPoint)> + use<'a> {
+    let spend = checked.spend.as_ref().filter(|_| !matches!(cx.layout, Layout::Embedded { .. }));
+    let signed: HashSet<&OutPoint> = spend.iter().flat_map(|spend| &spend.inputs).collect();
+    (0..).zip(&checked.inputs).filter(move |(_, coin)| signed.contains(coin))
+}

@@ -1,0 +1,55 @@
+//! A member that was removed while it was offline still has its old share, and delays nothing.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use keyless_cosigner::MembershipConfig;
+use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::cluster::{Cluster, until};
+use tokio::time::{Instant, sleep};
+
+use crate::approvals::waiting_changes::{answer, ended, latest, on_signet, requests};
+use crate::reshare::missed_membership_change::name;
+
+const STALE: usize = 3;
+const REMOVED: usize = 4;
+
+fn skip_approvals(cluster: &Cluster, accepts_any: bool) {
+    for core in cluster.nodes.iter().map(|node| node.manager.core().unwrap()) {
+        core.set_membership(MembershipConfig { accepts_any, ..core.membership() });
+    }
+}
+
+#[keyless_sim::test]
+async fn repair_of_a_stale_member_neither_asks_nor_awaits_a_removed_one() {
+    let cluster = on_signet(5).await;
+    let peer = |index: usize| cluster.nodes[index].options.identity.peer_id();
+    [STALE, REMOVED].iter().for_each(|index| cluster.hub.detach(&peer(*index)));
+    skip_approvals(&cluster, true);
+    let staying: Vec<String> = (0..REMOVED).map(|index| name(&cluster, index)).collect();
+    cluster.nodes[0].wallet("w").reshare(3, &staying).await.unwrap();
+    skip_approvals(&cluster, false);
+
+    // The removed member reaches only the stale one, so it does not learn of the change.
+    (0..STALE).for_each(|index| cluster.hub.cut(&peer(index), &peer(REMOVED)));
+    [REMOVED, STALE].iter().for_each(|index| cluster.hub.attach(&peer(*index)));
+    let stale = &cluster.nodes[STALE];
+    until("the repair waits for approval", || !stale.manager.share_changes().is_empty()).await;
+    assert_eq!(BTreeSet::from_iter(latest(stale).session.waiting_for), staying[..STALE].iter().cloned().collect());
+    assert!(requests(&cluster.nodes[REMOVED]).is_empty());
+
+    // Nor is it waited for, or reported, when it has just gone offline.
+    cluster.hub.detach(&peer(REMOVED));
+    sleep(Duration::from_millis(100)).await;
+    let started = Instant::now();
+    let error = stale.manager.repair_share("w", None).await.unwrap_err();
+    assert!(!error.message.contains(&name(&cluster, REMOVED)), "{error}");
+    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
+
+    for helper in &cluster.nodes[..STALE] {
+        answer(helper, None).await;
+    }
+    ended(stale, "done").await;
+    assert!(started.elapsed() < Duration::from_secs(6), "{:?}", started.elapsed());
+    cluster.shutdown().await;
+}
