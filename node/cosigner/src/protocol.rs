@@ -6,6 +6,7 @@ pub mod gossip;
 pub mod idempotency;
 pub mod key_import;
 pub mod keygen;
+pub mod link_wait;
 pub mod reshare;
 pub mod rollback;
 pub mod signing;

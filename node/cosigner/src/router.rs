@@ -17,7 +17,7 @@ use crate::protocol::gossip::{self, payments};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::{address_lease, idempotency, keygen, reshare, rollback};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
-use crate::session::admission::{Admission, RequestSlot};
+use crate::session::admission::{Admission, RequestSlot, is_gossip};
 use crate::timeouts::MAINTENANCE_INTERVAL;
 use crate::wire::refusal::Refusal;
 use crate::wire::{self, Frame, Message, SessionHeader};
@@ -80,7 +80,7 @@ impl Router {
             Event::Up(peer) => {
                 let Some(member) = self.member_of(&peer) else { return };
                 tracing::info!(%peer, "co-signer connected");
-                self.cx.peers.trust(&member);
+                self.cx.peers.on_connect(member);
                 for (header, why) in self.cx.peers.aborted.with(&member) {
                     self.cx.peers.notify(&header, member, &Message::Refuse(why));
                 }
@@ -94,6 +94,7 @@ impl Router {
             Event::Down(peer, reason) => {
                 let Some(member) = self.member_of(&peer) else { return };
                 tracing::info!(%peer, %reason, "co-signer disconnected");
+                self.cx.peers.outages.disconnected(member);
                 self.cx.sessions.peer_down(member);
                 // A member that reconnects may have lost the state that it was sent.
                 self.cx.shares.all().iter().for_each(|share_state| share_state.nonces().forget(&member));
@@ -213,12 +214,6 @@ impl Router {
             _ => {}
         }
     }
-}
-
-/// Whether a message is gossip that accompanies every payment and gets no reply. Such messages do not count toward the
-/// request rate limit.
-fn is_gossip(message: &Message) -> bool {
-    matches!(message, Message::Counter(_) | Message::Sent(_) | Message::ReleaseKey(_))
 }
 
 pub(crate) async fn run(router: Weak<Router>, mut events: Events) {

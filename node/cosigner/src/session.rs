@@ -9,4 +9,6 @@ pub mod early_messages;
 pub mod evidence;
 pub mod gather;
 pub mod messenger;
+pub mod outages;
 pub mod table;
+pub mod turns;

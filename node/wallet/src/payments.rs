@@ -5,6 +5,7 @@
 
 pub(crate) mod background;
 pub(crate) mod bump;
+mod coin_wait;
 pub(crate) mod error;
 pub(crate) mod funding;
 pub(crate) mod idempotent;

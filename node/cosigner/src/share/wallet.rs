@@ -137,6 +137,10 @@ impl WalletState {
         PendingEpochs::read(&self.store, &self.dir)
     }
 
+    pub(crate) fn coin_reservations(&self) -> &Mutex<CoinReservations> {
+        &self.coins
+    }
+
     /// Tells the coin reservations the longest round trip to another member.
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         self.coins.lock().set_round_trip(round_trip);

@@ -9,6 +9,7 @@ mod addresses {
 mod admission {
     pub mod concurrent_sessions;
     pub mod floods;
+    pub mod honest_callers;
     pub mod non_members;
     pub mod overload;
     pub mod replays_and_mutations;
@@ -43,11 +44,13 @@ mod keygen {
 }
 
 mod links {
+    pub mod short_gaps;
     pub mod slow_links;
     pub mod versions;
 }
 
 mod payments {
+    pub mod concurrent_members;
     pub mod network_partitions;
 }
 
@@ -74,6 +77,7 @@ mod reshare {
     pub mod new_members;
     pub mod preflight;
     pub mod proposal_refusals;
+    pub mod removed_members;
     pub mod share_lifecycle;
     pub mod slow_members;
     pub mod suspension_during_refresh;

@@ -475,7 +475,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
         assert_eq!(release(&asked), Err(Refusal::Policy(coin)));
         assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
         agree();
-        assert_eq!((decide(&guard, &asked), release(&asked)), (SIGN, Ok(())));
+        assert_eq!((decide(&guard, &asked), release(&asked)), (SIGN, Ok(true)));
     }
 }
 
@@ -530,5 +530,5 @@ fn expired_approval_releases_no_partial_signature() {
     // Another payment uses that capacity before the partial signature is released.
     release(&Facts { block_time: later, ..payment(3, ONE * 2) }, expired).unwrap();
     assert_eq!(release(&asked, expired), Err(Refusal::Policy(Denial::NoRule)));
-    assert_eq!(release(&asked, expired - 1), Ok(()), "what was begun while it held is finished");
+    assert_eq!(release(&asked, expired - 1), Ok(true), "what was begun while it held is finished");
 }
