@@ -32,6 +32,7 @@ use crate::protocol::keygen::invitation::{roster_of, validate};
 pub use crate::protocol::keygen::pending::{
     give_up, on_ask_outcome, open_all, open_one, outcomes, remove_unfinished, resolve_pending,
 };
+use crate::protocol::link_wait;
 use crate::protocol::reshare::survey;
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
@@ -83,6 +84,7 @@ fn ceremony_failed(error: impl Into<CeremonyFailure>) -> QuorumError {
 pub async fn create(cx: &Arc<Context>, mut invitation: Invitation) -> Result<Arc<EpochState>, QuorumError> {
     invitation.version = PROTOCOL_VERSION;
     let roster = roster_of(&invitation).map_err(ceremony_failed)?;
+    link_wait::for_all(cx, roster.members()).await;
     resolve_pending(cx).await;
     let _name = cx
         .locks
