@@ -4,7 +4,7 @@
 //! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
-//! `keyless-bench compare [ROW...] [bech32] [bech32m]`
+//! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
@@ -17,6 +17,7 @@ mod live;
 mod losses;
 mod many_wallets;
 mod node;
+mod payments;
 mod stats;
 mod wallet;
 
@@ -33,6 +34,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
+                     keyless-bench payments [COUNT] [bech32|bech32m]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
                      [sign-1400] [send] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;
@@ -58,6 +60,7 @@ fn main() -> ExitCode {
         Some((&"signing", rest)) => signing_command(rest),
         Some((&"ceremonies", rest)) => ceremonies_command(rest),
         Some((&"compare", rest)) => compare_command(rest),
+        Some((&"payments", rest)) => payments_command(rest),
         Some((&"losses", [])) => losses_command(FULL.losses),
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
         Some((&"wallet", [])) => wallet_command(&wallet::FULL),
@@ -79,6 +82,22 @@ fn wallet_command(runs: &wallet::Runs) -> ExitCode {
 fn many_wallets_command(count: usize) -> ExitCode {
     println!("{}", machine());
     if many_wallets::run(count) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn payments_command(args: &[&str]) -> ExitCode {
+    let (mut count, mut address_type) = (payments::DEFAULT_COUNT, AddressType::Bech32);
+    for arg in args {
+        match (arg.parse(), SCHEMES.into_iter().find(|scheme| type_name(*scheme) == *arg)) {
+            (Ok(number), _) if number >= payments::PARTS => count = number,
+            (_, Some(scheme)) => address_type = scheme,
+            _ => {
+                eprintln!("error: \"{arg}\" is neither a count of {} or more nor an address type", payments::PARTS);
+                return usage();
+            }
+        }
+    }
+    println!("{}", machine());
+    if payments::run(count, address_type) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn usage() -> ExitCode {
