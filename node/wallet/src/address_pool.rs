@@ -18,7 +18,6 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
-use crate::gossip::Gossip;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::quorum::QuorumAccess;
@@ -58,7 +57,6 @@ pub enum PoolError {
 pub(crate) struct AddressPool {
     ledger: Arc<SharedLedger>,
     quorum: Arc<QuorumAccess>,
-    gossip: Arc<Gossip>,
     chain: Arc<dyn ChainView>,
     options: Arc<WalletOptions>,
     env: Environment,
@@ -71,7 +69,6 @@ impl AddressPool {
     pub(crate) fn new(
         ledger: Arc<SharedLedger>,
         quorum: Arc<QuorumAccess>,
-        gossip: Arc<Gossip>,
         chain: Arc<dyn ChainView>,
         options: Arc<WalletOptions>,
         env: Environment,
@@ -79,7 +76,6 @@ impl AddressPool {
         Self {
             ledger,
             quorum,
-            gossip,
             chain,
             options,
             env,
@@ -225,9 +221,7 @@ impl AddressPool {
         if let Some(keys) = self.quorum.keys() {
             link_wait::pace(keys.quorum.core(), keys.share_state.members()).await;
         }
-        let reserved = self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await?;
-        self.gossip.share_label(&reserved.key.script, label);
-        Ok(reserved.address)
+        self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await.map(|reserved| reserved.address)
     }
 
     /// Hands out a change address.

@@ -13,6 +13,7 @@ use tss_wallet::MemberId;
 use crate::env::Instant;
 use crate::session::admission::rate::RateLimit;
 use crate::wire::Message;
+use crate::wire::replication::Request;
 
 /// Requests of one peer that may be opening at once, per session slot. Messages that accompany a session count too.
 const OPENING_PER_SESSION: usize = 2;
@@ -22,7 +23,13 @@ type Counts = Arc<Mutex<HashMap<MemberId, usize>>>;
 /// Whether a message is gossip that accompanies every payment and gets no reply. Such messages do not count toward the
 /// request rate limit.
 pub(crate) fn is_gossip(message: &Message) -> bool {
-    matches!(message, Message::Counter(_) | Message::Sent(_) | Message::ReleaseKey(_))
+    matches!(
+        message,
+        Message::Counter(_)
+            | Message::Sent(_)
+            | Message::ReleaseKey(_)
+            | Message::Replicate(Request::Push(_) | Request::Announce { .. })
+    )
 }
 
 /// The limits on requests that have just arrived.
