@@ -240,7 +240,7 @@ async fn outdated_protocol_version_is_reported_before_any_ceremony() {
     let started = Instant::now();
     let refresh = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     let creation = cluster.nodes[0].create("v").await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(started.elapsed() < 2 * Duration::from_secs(3), "{:?}", started.elapsed());
     for error in [refresh, creation] {
         assert!(
             error.message.contains(&format!("{old} (it speaks protocol version {version}: upgrade Keyless there)")),

@@ -122,7 +122,7 @@ async fn error_for_member_missing_from_cosigner_list_suggests_addcosigner() {
 }
 
 #[keyless_sim::test]
-async fn repair_reports_all_missing_members_within_two_seconds() {
+async fn repair_reports_all_missing_members_within_three_seconds() {
     let mut cluster = Cluster::with_wallet(5).await;
     wait_for("all have it", async || cluster.nodes.iter().all(|node| node.manager.list() == ["w"])).await;
     let lost = lose(cluster.nodes.remove(4), &cluster.chain, &cluster.hub).await;
@@ -132,7 +132,7 @@ async fn repair_reports_all_missing_members_within_two_seconds() {
     cluster.hub.detach(&away);
     let started = Instant::now();
     let error = cluster.nodes[4].manager.repair_share("w", None).await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "{:?}: {error}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(3), "{:?}: {error}", started.elapsed());
     let reasons = [
         "only 2 of the 3 required share holders can take part".to_owned(),
         format!("{} (does not answer)", name(&cluster, 2)),

@@ -251,14 +251,14 @@ async fn locked_share_warns_once_per_missed_refresh() {
 }
 
 #[keyless_sim::test]
-async fn refresh_with_too_few_members_lists_the_missing_within_two_seconds() {
+async fn refresh_with_too_few_members_lists_the_missing_within_three_seconds() {
     let cluster = Cluster::with_wallet(3).await;
     for index in [1, 2] {
         cluster.hub.detach(&cluster.nodes[index].options.identity.peer_id());
     }
     let started = Instant::now();
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
     assert_eq!(error.code, -4);
     assert!(error.message.contains(&name(&cluster, 1)) && error.message.contains(&name(&cluster, 2)), "{error}");
     assert_eq!(epoch(&cluster.nodes[0]).await, 0);

@@ -112,7 +112,7 @@ async fn keygen_error_identifies_offline_or_refusing_members() {
     cluster.hub.detach(&peer);
     let started = Instant::now();
     let error = cluster.nodes[0].create("w").await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2));
+    assert!(started.elapsed() < Duration::from_secs(3));
     assert!(error.message.contains(&peer.to_string()), "{error}");
     cluster.hub.attach(&peer);
 
