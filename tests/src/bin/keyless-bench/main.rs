@@ -5,7 +5,7 @@
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`,
-//! `keyless-bench compare [ROW...] [bech32] [bech32m]`
+//! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
@@ -18,6 +18,7 @@ mod live;
 mod losses;
 mod many_wallets;
 mod node;
+mod payments;
 mod replication;
 mod stats;
 mod wallet;
@@ -36,6 +37,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench replication [--short]\n       \
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
+                     keyless-bench payments [COUNT] [bech32|bech32m]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
                      [sign-1400] [send] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
         Some((&"signing", rest)) => signing_command(rest),
         Some((&"ceremonies", rest)) => ceremonies_command(rest),
         Some((&"compare", rest)) => compare_command(rest),
+        Some((&"payments", rest)) => payments_command(rest),
         Some((&"losses", [])) => losses_command(FULL.losses),
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
         Some((&"wallet", [])) => wallet_command(&wallet::FULL),
@@ -89,6 +92,22 @@ fn many_wallets_command(count: usize) -> ExitCode {
 fn replication_command(count: usize) -> ExitCode {
     println!("{}", machine());
     if replication::run(count) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn payments_command(args: &[&str]) -> ExitCode {
+    let (mut count, mut address_type) = (payments::DEFAULT_COUNT, AddressType::Bech32);
+    for arg in args {
+        match (arg.parse(), SCHEMES.into_iter().find(|scheme| type_name(*scheme) == *arg)) {
+            (Ok(number), _) if number >= payments::PARTS => count = number,
+            (_, Some(scheme)) => address_type = scheme,
+            _ => {
+                eprintln!("error: \"{arg}\" is neither a count of {} or more nor an address type", payments::PARTS);
+                return usage();
+            }
+        }
+    }
+    println!("{}", machine());
+    if payments::run(count, address_type) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn usage() -> ExitCode {
