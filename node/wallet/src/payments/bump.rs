@@ -200,7 +200,10 @@ impl FeeBumper<'_> {
                 FeeChoice::Rate { rate, override_min: false }
             }
             estimate => {
-                let rate = self.estimate_rate(original, estimate)?;
+                let mut rate = self.estimate_rate(original, estimate)?;
+                if !request.outputs.is_empty() {
+                    rate = rate.max(self.rate_to_replace(original, self.signed_size(original, outputs, &spend)?));
+                }
                 FeeChoice::Rate { rate: RequestedRate { sat_per_kvb: rate.0 }, override_min: false }
             }
         };
@@ -251,6 +254,13 @@ impl FeeBumper<'_> {
         }
         let tx = Transaction { output: outputs.to_vec(), ..original.tx.clone() };
         Ok(vbytes(tss_wallet::wallet::spend::fees::signed_weight(&tx, &sizes)))
+    }
+
+    /// The lowest rate at which a replacement of this size pays the original's fee and its own relay (BIP125). With
+    /// fewer outputs than the original, a higher rate alone may be a lower fee.
+    fn rate_to_replace(&self, original: &Original, size: u64) -> FeeRate {
+        let fee = original.fee + self.chain.incremental_fee().fee(size);
+        FeeRate(fee.to_sat().saturating_mul(1_000).div_ceil(size.max(1)))
     }
 
     /// Core's `EstimateFeeRate`: the original rate plus the replacement increment, or the estimate if that is higher.

@@ -34,10 +34,18 @@ pub(crate) fn ensure_replaceable(
     if wallet.ledger().depth(record) != 0 {
         return Err(NotReplaceable::Mined);
     }
-    if let Some(by) = record.replaced_by {
+    if let Some(by) = record.replaced_by.or_else(|| replacement_in_mempool(wallet, record)) {
         return Err(NotReplaceable::AlreadyReplaced { txid: record.txid, by });
     }
     Ok(())
+}
+
+/// Another member's replacement can reach the mempool before the record of what it replaces reaches this member.
+/// Bumping the original then would undo a cancellation.
+fn replacement_in_mempool(wallet: &Wallet, record: &TxRecord) -> Option<Txid> {
+    let ledger = wallet.ledger();
+    let mut spenders = record.tx.input.iter().flat_map(|input| ledger.spenders(input.previous_output));
+    spenders.find(|other| other.txid != record.txid && other.in_mempool()).map(|other| other.txid)
 }
 
 pub(crate) fn outputs_of(txid: Txid, tx: &Transaction) -> impl Iterator<Item = OutPoint> {

@@ -2,24 +2,25 @@
 
 use super::*;
 
-const CONF_TARGET: Param =
+pub(super) const CONF_TARGET: Param =
     param("conf_target", "Estimate a fee that confirms within this many blocks, from 1 to 1008.")
         .default("-txconfirmtarget");
-const ESTIMATE_MODE: Param =
+pub(super) const ESTIMATE_MODE: Param =
     param("estimate_mode", "\"economical\", \"conservative\", or \"unset\" to let the wallet choose.")
         .default("\"unset\"");
-const FEE_RATE: Param =
+pub(super) const FEE_RATE: Param =
     param("fee_rate", "The fee rate in sat/vB. Cannot be combined with conf_target or estimate_mode.")
         .default("an estimate");
 const REPLACEABLE: Param = param("replaceable", "Signal BIP125 replaceability.").default("-walletrbf");
-const COMMENT: Param = param("comment", "A note that stays in this node's wallet. It is not part of the transaction.");
+pub(super) const COMMENT: Param =
+    param("comment", "A note that stays in this node's wallet. It is not part of the transaction.");
 const VERBOSE: Param = param("verbose", "Return an object that also says how the fee was chosen.").default("false");
 const IDEMPOTENCY_KEY: Param = param(
     "idempotency_key",
     "Your own identifier for this payment, at most 255 bytes. Repeating the call with the same key returns the same \
      txid or an error, and does not pay again. An empty string means no key.",
 );
-const WAIT: Param = param(
+pub(super) const WAIT: Param = param(
     "wait",
     "false returns a session ID at once, without waiting for the signatures. listsigningsessions shows the outcome.",
 )
@@ -142,7 +143,7 @@ const BUMP_OPTIONS: &[Param] = &[
     .default("detected by the wallet"),
 ];
 const BUMPED_TXID: Param = param("txid", "The unconfirmed wallet transaction to replace.");
-const BUMPED: &[Field] = &[
+pub(super) const BUMPED: &[Field] = &[
     amount("origfee", "The original transaction's fee in BTC."),
     amount("fee", "The replacement's fee in BTC."),
     strings("errors", "Problems that did not prevent the replacement. Usually empty."),
@@ -168,7 +169,7 @@ const SENT: &[Field] = &[record(&[
     boolean("complete", "Whether every input is signed."),
 ])];
 
-const QUORUM_SIGNS: &str =
+pub(super) const QUORUM_SIGNS: &str =
     "This member's share must be unlocked. Each signing member checks the transaction against its own signing policy.";
 const UNSIGNED_FALLBACK: &str =
     "If the wallet is watch-only or this member's share is locked, the call returns an unsigned PSBT.";

@@ -1,0 +1,167 @@
+//! Transactions that do not confirm: `cancelpayment` takes a payment back, and `bumpdeposit` pays for a deposit's
+//! confirmation with a child transaction.
+
+use bitcoin::{OutPoint, ScriptBuf, Transaction, TxOut, Txid};
+
+use crate::args::{self, Args};
+use crate::backend::Ctx;
+use crate::error::RpcError;
+use crate::json::Value;
+use crate::local;
+use crate::table::{Arg, Kind, Method, RpcResult};
+
+use super::backend::{
+    BumpRequest, ChosenInput, CoinState, FeeChoice, Ledger, PsbtOptions, Recipient, Replacement, Result, SpendRequest,
+    WalletHandle, WalletTx,
+};
+use super::{params, select, updating};
+
+const ARGS: &[Arg] = &[
+    Arg::req("txid", Kind::Hex),
+    Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[
+        Arg::opt("conf_target", Kind::Num),
+        Arg::opt("fee_rate", Kind::Amount),
+        Arg::opt("estimate_mode", Kind::Str),
+        Arg::opt("psbt", Kind::Bool),
+    ]),
+];
+
+pub(super) const METHODS: &[Method] = &[
+    Method::ours(
+        "cancelpayment",
+        ARGS,
+        "Replaces an unconfirmed payment with one that pays its coins back to the wallet.",
+        local!(cancelpayment),
+    ),
+    Method::ours(
+        "bumpdeposit",
+        ARGS,
+        "Speeds up an unconfirmed deposit by spending it back to the wallet with a higher fee (child pays for parent).",
+        local!(bumpdeposit),
+    ),
+];
+
+/// The arguments of both methods.
+struct Request {
+    txid: Txid,
+    /// The unconfirmed wallet transaction with that ID.
+    stuck: WalletTx,
+    fee: FeeChoice,
+    as_psbt: bool,
+}
+
+fn request(wallet: &dyn WalletHandle, args: &Args) -> Result<Request> {
+    let (txid, options) = (args.txid(0, "txid")?, args.get(1));
+    let known = [
+        ("conf_target", Some("number")),
+        ("estimate_mode", Some("string")),
+        ("fee_rate", None),
+        ("psbt", Some("bool")),
+    ];
+    params::check_options(options, &known)?;
+    let [target, mode, rate] = ["conf_target", "estimate_mode", "fee_rate"].map(|name| options.member(name));
+    let fee = params::fee_choice(target, mode, rate, false)?;
+    let as_psbt = params::optional(options, "psbt", args::bool_of)?.unwrap_or(false);
+    if !as_psbt {
+        select::ensure_keys(wallet)?;
+        select::ensure_unlocked(wallet)?;
+    }
+    let stuck = select::query(wallet, |ledger| ledger.transaction(&txid, true))?
+        .ok_or_else(|| RpcError::invalid_address_or_key("Invalid or non-wallet transaction id"))?;
+    if stuck.confirmations != 0 {
+        return Err(RpcError::wallet("Transaction has been mined, or is conflicted with a mined transaction"));
+    }
+    Ok(Request { txid, stuck, fee, as_psbt })
+}
+
+async fn new_change(wallet: &dyn WalletHandle) -> Result<ScriptBuf> {
+    let settings = wallet.settings();
+    Ok(wallet.change_address(settings.change_type.unwrap_or(settings.address_type)).await?.script_pubkey())
+}
+
+async fn unsigned(wallet: &dyn WalletHandle, tx: Transaction) -> RpcResult {
+    let update = PsbtOptions { sign: false, sighash: None, bip32_derivs: true, finalize: true };
+    Ok(Value::obj().with("psbt", updating::funded(wallet, tx, wallet.settings().psbt_version, update).await?.base64))
+}
+
+async fn cancelpayment(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let wallet = wallet.as_ref();
+    let Request { txid, stuck, fee, as_psbt } = request(wallet, &args)?;
+    if !stuck.is_from_me() {
+        return Err(RpcError::invalid_parameter(
+            "This transaction is a deposit, so only its sender can cancel it. To speed it up, use bumpdeposit",
+        ));
+    }
+    let (pays_nobody, old_change) = select::query(wallet, |ledger| {
+        let is_change =
+            |script: &ScriptBuf| ledger.is_change(script) && ledger.key(script).is_some_and(|key| key.internal);
+        let mut scripts = stuck.tx.output.iter().map(|output| &output.script_pubkey);
+        (scripts.clone().all(is_change), scripts.find(|script| is_change(script)).cloned())
+    })?;
+    if pays_nobody {
+        return Err(RpcError::invalid_parameter(
+            "This transaction already pays everything back to the wallet. To speed it up, use bumpfee",
+        ));
+    }
+    let script_pubkey = match old_change {
+        Some(script) => script,
+        None => new_change(wallet).await?,
+    };
+    // A replacement whose only output is change takes its fee from that output.
+    let outputs = vec![TxOut { value: stuck.debit, script_pubkey }];
+    let bumped = wallet.bump(&BumpRequest { txid, fee, rbf: true, outputs, change_index: None }, as_psbt).await?;
+    let out = match bumped.replacement {
+        Replacement::Sent(txid) => Value::obj().with("txid", txid),
+        Replacement::Unsigned(tx) => unsigned(wallet, tx).await?,
+    };
+    Ok(out.with("origfee", bumped.old_fee).with("fee", bumped.fee).with("errors", Value::arr(bumped.errors)))
+}
+
+async fn bumpdeposit(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let wallet = wallet.as_ref();
+    let Request { txid, stuck, fee, as_psbt } = request(wallet, &args)?;
+    if wallet.ancestry(&txid).is_none() {
+        return Err(RpcError::wallet(
+            "The transaction is not in this node's mempool, so a child cannot pay for it. Ask its sender to send it \
+             again with a higher fee",
+        ));
+    }
+    let is_free =
+        |ledger: &dyn Ledger, vout| ledger.coin(&OutPoint { txid, vout }) == CoinState::Unspent { locked: false };
+    let largest = select::query(wallet, |ledger| {
+        stuck.received.iter().filter(|output| is_free(ledger, output.vout)).max_by_key(|output| output.amount).copied()
+    })?;
+    let coin = largest.ok_or_else(|| {
+        RpcError::wallet(
+            "The wallet has no unspent, unlocked output of this transaction. Unlock the coin, or use bumpfee on the \
+             transaction that spends it",
+        )
+    })?;
+    let outpoint = OutPoint { txid, vout: coin.vout };
+    let (rate, _) = wallet.fee_rate(fee).await?;
+    if wallet.bump_fee(&[outpoint], rate).await?.to_sat() == 0 {
+        return Err(RpcError::invalid_parameter(format!(
+            "The transaction already pays at least {} sat/vB. Choose a higher fee rate",
+            rate.sat_per_kvb as f64 / 1e3
+        )));
+    }
+    let child = SpendRequest {
+        recipients: vec![Recipient { script: new_change(wallet).await?, amount: coin.amount, subtract_fee: true }],
+        inputs: vec![ChosenInput { outpoint, sequence: None, weight: None }],
+        add_inputs: false,
+        fee: FeeChoice::Rate { rate, override_min: false },
+        rbf: Some(true),
+        // The child of an unconfirmed version 3 transaction must have version 3 (BIP431).
+        version: if stuck.tx.version.0 == 3 { 3 } else { 2 },
+        ..SpendRequest::default()
+    };
+    let funded = wallet.fund(&child).await?;
+    let out = if as_psbt {
+        unsigned(wallet, funded.tx).await?
+    } else {
+        Value::obj().with("txid", wallet.send_built(funded.tx).await?)
+    };
+    Ok(out.with("fee", funded.fee))
+}
