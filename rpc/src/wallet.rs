@@ -16,6 +16,7 @@
 //! | [`audit`] | the audit log as it is exported, and the check of such a file |
 //! | `spending`, `options`, `sweep` | sendtoaddress, sendmany, send, fundrawtransaction, sendall |
 //! | `bumping` | bumpfee, psbtbumpfee |
+//! | `stuck` | cancelpayment, bumpdeposit |
 //! | `pruned` | importprunedfunds, removeprunedfunds |
 //! | `solving` | `solving_data` |
 //! | `signing`, `psbt` | raw transactions, PSBTs of both versions, messages |
@@ -60,6 +61,7 @@ mod select;
 mod signing;
 mod solving;
 mod spending;
+mod stuck;
 mod sweep;
 mod unavailable;
 mod updating;

@@ -12,6 +12,7 @@ mod quorum;
 mod regtest;
 mod signing;
 mod spending;
+mod stuck;
 
 use super::*;
 
@@ -22,6 +23,7 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Balances and coins", coins::PAGES),
     ("Transaction history", history::PAGES),
     ("Payments", spending::PAGES),
+    ("Stuck transactions", stuck::PAGES),
     ("Signing", signing::PAGES),
     ("Descriptors, backups and passphrases", keys::PAGES),
     ("Co-signers and sessions", quorum::PAGES),

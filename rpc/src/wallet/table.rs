@@ -20,6 +20,7 @@ pub const METHODS: &[&[Method]] = &[
     COINS,
     HISTORY,
     SPENDING,
+    super::stuck::METHODS,
     SIGNING,
     KEYS,
     COSIGNERS,

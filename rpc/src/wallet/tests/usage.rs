@@ -88,6 +88,8 @@ fn what_is_ours_is_marked_so() {
     assert_eq!(
         ours,
         [
+            "cancelpayment",
+            "bumpdeposit",
             "getcosignerinfo",
             "setupcosigner",
             "decodesetupcode",
