@@ -1,0 +1,34 @@
+//! Payments whose transaction the caller has drafted and reviewed. It is signed unchanged or not at all.
+
+use bitcoin::{Transaction, Txid};
+use keyless_cosigner::protocol::signing::coordinator::Terms;
+use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_cosigner::wire::CoinChoice;
+use keyless_rpc::wallet::backend::SendNote;
+use tss_wallet::wallet::feed::SendNote as LedgerNote;
+
+use crate::payments::bump::{BumpError, FeeBumper};
+use crate::payments::error::PaymentError;
+use crate::payments::payer::Payer;
+
+/// Signs, records and broadcasts `tx`, as a new payment or in place of `replaces`.
+pub(crate) async fn send(
+    payer: &Payer,
+    tx: &Transaction,
+    replaces: Option<Txid>,
+    note: &SendNote,
+) -> Result<Txid, BumpError> {
+    if payer.background.must_stop(note.session) {
+        return Err(PaymentError::Aborted.into());
+    }
+    let approval_seconds = if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS };
+    let terms = Terms { approval_seconds, payment: note.session, ..Terms::default() };
+    let Some(original) = replaces else {
+        // The wallet chose the coins, so the other members refuse one that another payment has taken meanwhile.
+        let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..terms };
+        let note = LedgerNote { comment: note.comment.clone(), ..LedgerNote::default() };
+        return Ok(payer.send_unchanged(tx, &note, terms).await?);
+    };
+    let bumper = FeeBumper { ledger: &payer.ledger, chain: payer.chain.as_ref(), options: &payer.options, payer };
+    bumper.replace_with(original, tx, note.comment.clone(), terms).await
+}

@@ -1,0 +1,123 @@
+//! Payments that are read from a list, reviewed, and then signed unchanged.
+
+use super::*;
+
+const OUTPUT: &[Field] = &[record(&[
+    string("address", "The address, if the script has one.").optional(),
+    hex("scriptPubKey", "The output script."),
+    amount("amount", "The amount in BTC."),
+])];
+
+pub(super) const REPLACES: Field = object(
+    "replaces",
+    "Present if other wallet transactions spend the same coins, according to this node's own records. Either they or \
+     this transaction can confirm.",
+    &[
+        hexes("txids", "Those transactions."),
+        string("effect", "\"feebump\" (the same payments), \"cancellation\" (no payments) or \"different\"."),
+        boolean("confirmed", "Whether one of them has confirmed, so that this transaction cannot."),
+        list("payments", "Their outputs other than change.", OUTPUT),
+        amount("fee", "Their fee in BTC, if known.").optional(),
+        amount("extra_fee", "How much higher this transaction's fee is, if known.").optional(),
+    ],
+)
+.optional();
+
+const PSBT: Param = param("psbt", "A PSBT in base64 that spends only this wallet's coins.");
+
+pub(super) const PAGES: &[Page] = &[
+    page("decoderecipients")
+        .details(&[
+            "Each line has an address or a bitcoin: link, an amount and optionally a label, separated by commas, \
+             semicolons or tabs. A header allows any order and further columns. An amount may name its unit, BTC or \
+             sats, and may have a decimal point or comma.",
+            "If an amount has two readings, the result has a question and no recipients. Call again with the answer.",
+        ])
+        .params(&[
+            param("text", "The list, with at most 2000 recipients."),
+            OPTIONS,
+            param("unit", "\"btc\" or \"sat\", for amounts whose unit the text does not name.")
+                .default("\"btc\" if one of them has a fraction"),
+            param("decimal_mark", "\"point\" or \"comma\", for amounts such as 1,250.")
+                .default("that of the other amounts"),
+        ])
+        .returns(&[
+            object(
+                "if every amount is clear",
+                "",
+                &[
+                    list(
+                        "recipients",
+                        "In the order of the text.",
+                        &[record(&[
+                            string("address", "The address."),
+                            amount("amount", "The amount in BTC."),
+                            string("label", "The label, if there is one.").optional(),
+                        ])],
+                    ),
+                    amount("total", "The sum in BTC."),
+                    strings("skipped", "The lines and columns that were not used, such as a title."),
+                ],
+            ),
+            object(
+                "otherwise",
+                "",
+                &[object(
+                    "question",
+                    "What must be answered.",
+                    &[
+                        string("option", "The option that takes the answer."),
+                        string("text", "The question in words."),
+                        list(
+                            "answers",
+                            "The possible answers.",
+                            &[record(&[string("value", "The option's value."), string("text", "What it means.")])],
+                        ),
+                    ],
+                )],
+            ),
+        ])
+        .examples(&[r#"["<address>;0,015"]"#, r#"["<address>;50000",{"unit":"sat"}]"#]),
+    page("reviewpsbt")
+        .details(&["The coins' amounts come from the wallet's records, not from the PSBT. Nothing is signed."])
+        .params(&[PSBT])
+        .returns(&[record(&[
+            hex("txid", "The ID of the unsigned transaction."),
+            list(
+                "inputs",
+                "The coins that it spends.",
+                &[record(&[
+                    inline(OUTPOINT),
+                    amount("amount", "The coin's value in BTC."),
+                    boolean("locked", "Whether the coin is locked. sendpsbt spends it anyway."),
+                ])],
+            ),
+            list("payments", "The outputs other than change.", OUTPUT),
+            list("change", "The outputs to the wallet's change addresses.", OUTPUT),
+            amount("fee", "The fee in BTC."),
+            number("vsize", "The virtual size once signed, at most."),
+            number("locktime", "The lock time, or 0 if none applies."),
+            hex("sent", "The signed transaction's ID, if the wallet already has it.").optional(),
+            REPLACES,
+        ])])
+        .examples(&[r#"["<psbt>"]"#]),
+    page("sendpsbt")
+        .details(&[
+            "Inputs, outputs and fee stay as they are. Signatures and sighash types in the PSBT are not used. Repeating \
+             the call cannot pay twice: if the wallet already has the transaction, its ID is returned.",
+            "The call fails if another transaction spends one of the coins, unless replaces names that transaction.",
+            spending::QUORUM_SIGNS,
+        ])
+        .params(&[
+            PSBT,
+            OPTIONS,
+            param("comment", "A note that is kept with the transaction.").default("that of the replaced transaction"),
+            param("replaces", "The unconfirmed transaction that this one is to replace."),
+            spending::WAIT,
+        ])
+        .returns(&[record(&[
+            hex("txid", "The transaction ID, unless there is a session.").optional(),
+            hex("session", "If wait is false and signing has begun: its ID in listsigningsessions.").optional(),
+        ])])
+        .examples(&[r#"["<psbt>"]"#, r#"["<psbt>",{"replaces":"<txid>","wait":false}]"#]),
+];

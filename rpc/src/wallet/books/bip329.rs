@@ -1,0 +1,157 @@
+//! Labels as JSON Lines (BIP329). An import checks the whole file before it changes anything.
+
+use std::collections::BTreeMap;
+
+use bitcoin::{Network, OutPoint, ScriptBuf};
+
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::error::RpcError;
+use crate::json::{self, Value};
+use crate::table::RpcResult;
+use crate::wallet::backend::{CoinState, Result};
+use crate::wallet::{params, select};
+
+pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let network = ctx.wallets()?.network();
+    let record = |kind: &str, reference: String| Value::obj().with("type", kind).with("ref", reference);
+    let records = select::query(wallet.as_ref(), |ledger| {
+        let addresses = ledger.address_book().into_iter().filter(|entry| !entry.label.is_empty()).filter_map(|entry| {
+            Some(record("addr", params::address_of(&entry.script, network)?.to_string()).with("label", entry.label))
+        });
+        let comments = ledger.txids().into_iter().filter_map(|txid| {
+            Some(record("tx", txid.to_string()).with("label", ledger.transaction(&txid, false)?.comment?))
+        });
+        let locked = ledger.locked_coins().into_iter();
+        let locks = locked.map(|coin| record("output", coin.to_string()).with("spendable", false));
+        addresses.chain(comments).chain(locks).collect::<Vec<Value>>()
+    })?;
+    Ok(records.iter().map(|record| record.compact() + "\n").collect::<String>().into())
+}
+
+/// What a file asks for. Of several records for one address or coin, the last counts.
+#[derive(Debug, Default)]
+struct Import {
+    labels: BTreeMap<ScriptBuf, String>,
+    spendable: BTreeMap<OutPoint, bool>,
+    /// How many records were passed over, by reason.
+    skipped: BTreeMap<&'static str, u64>,
+}
+
+impl Import {
+    fn read(text: &str, network: Network) -> Result<Self> {
+        let mut import = Self::default();
+        for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
+            let line = line.trim_start_matches('\u{feff}').trim();
+            if !line.is_empty() {
+                import.add(line, network).map_err(|reason| {
+                    RpcError::invalid_parameter(format!(
+                        "Invalid label on line {number}: {reason}. Nothing was imported"
+                    ))
+                })?;
+            }
+        }
+        Ok(import)
+    }
+
+    fn skip(&mut self, reason: &'static str) {
+        *self.skipped.entry(reason).or_default() += 1;
+    }
+
+    fn add(&mut self, line: &str, network: Network) -> std::result::Result<(), String> {
+        let record = Value::parse(line).ok().filter(|record| record.as_obj().is_some());
+        let record = record.ok_or("each line must be one JSON object (BIP329)")?;
+        if let Some(key) = json::duplicate_key(&record) {
+            return Err(format!("duplicate key {key}"));
+        }
+        let required = |name| record.member(name).as_str().ok_or_else(|| format!("\"{name}\" must be a string"));
+        let (kind, reference) = (required("type")?, required("ref")?.trim());
+        let label = if record.member("label").is_null() { None } else { Some(required("label")?) };
+        match (kind, label) {
+            ("addr", Some("*")) => return Err("\"*\" cannot be a label".to_owned()),
+            ("addr", Some(label)) => match params::script_of(reference, network) {
+                Some(script) => _ = self.labels.insert(script, label.to_owned()),
+                None => self.skip("not an address of this network"),
+            },
+            ("addr", None) => self.skip("an address without a label"),
+            ("output", _) => {
+                let coin = reference.parse().map_err(|_| format!("\"{reference}\" is not of the form txid:vout"))?;
+                // An early version of the BIP wrote the flag as a string.
+                match record.member("spendable").compact().trim_matches('"') {
+                    "null" => {}
+                    flag => {
+                        _ = self
+                            .spendable
+                            .insert(coin, flag.parse().map_err(|_| "\"spendable\" must be true or false")?)
+                    }
+                }
+                if label.is_some_and(|label| !label.is_empty()) {
+                    self.skip("labels of coins are not stored");
+                }
+            }
+            ("tx", _) => self.skip("labels of transactions are not imported"),
+            _ => self.skip("a type of record that this wallet does not store"),
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn importlabels(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let mut import = Import::read(args.str(0)?, ctx.wallets()?.network())?;
+    let (mut lock, mut unlock) = (Vec::new(), Vec::new());
+    for (coin, spendable) in std::mem::take(&mut import.spendable) {
+        let state = select::query(wallet.as_ref(), |ledger| ledger.own_output(&coin).map(|_| ledger.coin(&coin)))?;
+        match state {
+            Some(CoinState::Unspent { .. }) if !spendable => lock.push(coin),
+            Some(CoinState::Unspent { locked: true }) => unlock.push(coin),
+            Some(CoinState::Unspent { .. }) => {}
+            _ => import.skip("not an unspent coin of this wallet"),
+        }
+    }
+    for (script, label) in &import.labels {
+        if select::query(wallet.as_ref(), |ledger| ledger.label(script))?.as_ref() != Some(label) {
+            wallet.set_label(script, label).await?;
+        }
+    }
+    wallet.lock_coins(&lock, true).await?;
+    wallet.unlock_coins(Some(&unlock)).await?;
+    let skipped =
+        import.skipped.iter().map(|(reason, count)| Value::obj().with("reason", *reason).with("count", *count));
+    let out = Value::obj().with("labels", import.labels.len()).with("locked", lock.len());
+    Ok(out.with("unlocked", unlock.len()).with("skipped", Value::arr(skipped)))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const ADDRESS: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+    #[test]
+    fn every_record_is_imported_or_counted() {
+        let txid = "ab".repeat(32);
+        let lines = [
+            format!("\u{feff}{{\"type\":\"addr\",\"ref\":\"{ADDRESS}\",\"label\":\"Zoë\",\"heights\":[]}}"),
+            format!(r#"{{"type":"output","ref":"{txid}:1","spendable":"false"}}"#),
+            format!(r#"{{"type":"output","ref":"{txid}:2","label":"x","spendable":true}}"#),
+            format!(r#"{{"type":"tx","ref":"{txid}","label":"Rent"}}"#),
+            r#"{"type":"addr","ref":"bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4","label":"x"}"#.to_owned(),
+            r#"{"type":"future","ref":"x"}"#.to_owned(),
+        ];
+        let import = Import::read(&lines.join("\r\n\r\n"), Network::Regtest).unwrap();
+        assert_eq!(import.labels.into_values().collect::<Vec<_>>(), ["Zoë"]);
+        assert_eq!(import.spendable.into_values().collect::<Vec<_>>(), [false, true]);
+        assert_eq!(import.skipped.into_values().collect::<Vec<_>>(), [1; 4]);
+    }
+
+    #[test]
+    fn a_malformed_line_refuses_the_file() {
+        for line in ["[]", "{", r#"{"type":"addr"}"#, r#"{"type":"addr","ref":"x","label":7}"#] {
+            let error = Import::read(&format!("\n{line}"), Network::Regtest).unwrap_err();
+            assert!(error.message.contains("on line 2"), "{}", error.message);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! What one transaction means for the wallet's balance.
+
+use bitcoin::{Amount, ScriptBuf, SignedAmount, Txid};
+
+use crate::wallet::backend::{Ledger, WalletTx};
+use crate::wallet::entries::{self, minus, plus};
+
+pub(super) const CATEGORIES: &[&str] = &["receive", "send", "cancellation", "transfer", "mined", "joint"];
+pub(super) const STATUSES: &[&str] = &["confirmed", "unconfirmed", "replaced", "cancelled", "abandoned", "conflicted"];
+
+/// Money that enters or leaves the wallet.
+pub(super) struct Flow {
+    /// `None` for the wallet's net part in a joint transaction.
+    pub script: Option<ScriptBuf>,
+    pub amount: SignedAmount,
+}
+
+pub(super) struct Summary {
+    pub txid: Txid,
+    pub tx: WalletTx,
+    pub category: &'static str,
+    pub status: &'static str,
+    /// These and the fee add up to [`Self::net`].
+    pub flows: Vec<Flow>,
+    /// Known only if every input is the wallet's.
+    pub fee: Option<Amount>,
+    pub replaces: Option<Txid>,
+    pub replaced_by: Option<Txid>,
+}
+
+fn pays_others(ledger: &dyn Ledger, tx: &WalletTx) -> bool {
+    tx.tx.output.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
+}
+
+fn can_confirm(tx: &WalletTx) -> bool {
+    tx.confirmations > 0
+        || (tx.confirmations == 0 && !tx.abandoned && tx.mempool_conflicts.is_empty() && !tx.tx.is_coinbase())
+}
+
+impl Summary {
+    pub(super) fn of(ledger: &dyn Ledger, txid: Txid) -> Option<Self> {
+        let tx = ledger.transaction(&txid, false)?;
+        // Replacements are recognized by their coins, so they show also where no member has recorded the link.
+        let rivals: Vec<WalletTx> = tx.wallet_conflicts.iter().filter_map(|id| ledger.transaction(id, false)).collect();
+        let is_live = can_confirm(&tx);
+        let winner = rivals.iter().find(|rival| !is_live && can_confirm(rival));
+        let last_rival =
+            rivals.iter().filter(|rival| is_live && !can_confirm(rival)).max_by_key(|rival| rival.time_received);
+        let is_funded_here = tx.tx.input.iter().all(|input| ledger.own_output(&input.previous_output).is_some());
+        let category = match (tx.is_from_me(), is_funded_here) {
+            (false, _) if tx.tx.is_coinbase() => "mined",
+            (false, _) => "receive",
+            (true, false) => "joint",
+            _ if pays_others(ledger, &tx) => "send",
+            _ if rivals.iter().any(|rival| pays_others(ledger, rival)) => "cancellation",
+            _ => "transfer",
+        };
+        let status = match winner {
+            _ if tx.confirmations > 0 => "confirmed",
+            _ if is_live => "unconfirmed",
+            Some(winner) if category == "send" && !pays_others(ledger, winner) => "cancelled",
+            Some(_) => "replaced",
+            None if tx.abandoned => "abandoned",
+            None => "conflicted",
+        };
+        let outputs = tx.tx.output.iter().filter(|output| ledger.is_mine(&output.script_pubkey) != tx.is_from_me());
+        let signed = if tx.is_from_me() { minus } else { plus };
+        let flows = if category == "joint" {
+            vec![Flow { script: None, amount: plus(tx.credit) - plus(tx.debit) }]
+        } else {
+            outputs
+                .map(|output| Flow { script: Some(output.script_pubkey.clone()), amount: signed(output.value) })
+                .collect()
+        };
+        Some(Self {
+            txid,
+            category,
+            status,
+            flows,
+            fee: entries::fee(&tx).filter(|_| is_funded_here).map(SignedAmount::unsigned_abs),
+            replaces: tx.replaces.or(last_rival.map(WalletTx::txid)),
+            replaced_by: winner.map(WalletTx::txid),
+            tx,
+        })
+    }
+
+    /// The change in balance, if the transaction confirms.
+    pub(super) fn net(&self) -> SignedAmount {
+        plus(self.tx.credit) - plus(self.tx.debit)
+    }
+
+    /// The block's time, which all members share, or else when this member first saw the transaction.
+    pub(super) fn time(&self) -> u64 {
+        self.tx.block.map_or(self.tx.time, |block| block.time)
+    }
+}

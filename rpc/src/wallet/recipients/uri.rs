@@ -1,0 +1,62 @@
+//! `bitcoin:` links (BIP21).
+
+use bitcoin::{Amount, Denomination};
+
+const SCHEME: &str = "bitcoin:";
+
+#[derive(Default)]
+pub(super) struct Link {
+    pub address: String,
+    pub amount: Option<Amount>,
+    /// The link's label and message.
+    pub label: String,
+}
+
+fn without_scheme(text: &str) -> Option<&str> {
+    let (scheme, rest) = text.split_at_checked(SCHEME.len())?;
+    scheme.eq_ignore_ascii_case(SCHEME).then(|| rest.trim_start_matches('/'))
+}
+
+pub(super) fn is_link(text: &str) -> bool {
+    without_scheme(text).is_some()
+}
+
+/// Reads a link. Any other text is taken for a bare address.
+pub(super) fn parse(text: &str) -> Result<Link, String> {
+    let Some(rest) = without_scheme(text) else { return Ok(Link { address: text.to_owned(), ..Link::default() }) };
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if address.is_empty() {
+        return Err("the link has no on-chain address. Ask the recipient for one".to_owned());
+    }
+    let (mut amount, mut texts) = (None, Vec::new());
+    for pair in query.split('&') {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        match key.to_ascii_lowercase().as_str() {
+            "amount" if amount.is_some() => return Err("the link has two amounts".to_owned()),
+            "amount" => {
+                let parsed = Amount::from_str_in(value, Denomination::Bitcoin).ok();
+                let parsed = parsed.filter(|amount| *amount <= Amount::MAX_MONEY);
+                amount = Some(parsed.ok_or_else(|| format!("the link's amount \"{value}\" is not a number of BTC"))?);
+            }
+            "label" | "message" if !value.is_empty() => {
+                texts.push(percent_decoded(value).ok_or_else(|| format!("the link's {key} is not encoded as UTF-8"))?);
+            }
+            key if key.starts_with("req-") => {
+                return Err(format!("the link requires \"{key}\", which this wallet does not support"));
+            }
+            _ => {}
+        }
+    }
+    Ok(Link { address: address.to_owned(), amount, label: texts.join(": ") })
+}
+
+fn percent_decoded(text: &str) -> Option<String> {
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
+}

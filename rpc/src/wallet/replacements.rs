@@ -1,0 +1,120 @@
+//! The wallet transactions that a transaction would replace. They are found in this member's own ledger, so a
+//! coordinator cannot pass a second payment off as a fee bump.
+
+use std::collections::BTreeSet;
+
+use bitcoin::consensus::deserialize;
+use bitcoin::{Amount, Network, Psbt, Transaction, TxOut, Txid};
+
+use crate::backend::Ctx;
+use crate::json::Value;
+
+use super::backend::{ApprovalRequest, Ledger, Payment, WalletTx};
+use super::policy::payments_value;
+use super::{entries, select};
+
+/// The ID of a transaction before it was signed.
+fn unsigned_txid(tx: &Transaction) -> Txid {
+    let mut tx = tx.clone();
+    tx.input.iter_mut().for_each(|input| input.script_sig = bitcoin::ScriptBuf::new());
+    tx.compute_txid()
+}
+
+/// The wallet's transactions that spend a coin of an unsigned transaction, and have confirmed or still can.
+#[derive(Default)]
+pub(super) struct Spenders {
+    /// The transaction itself, signed.
+    pub itself: Option<WalletTx>,
+    pub others: Vec<WalletTx>,
+}
+
+pub(super) fn spenders(ledger: &dyn Ledger, tx: &Transaction) -> Spenders {
+    let txids: BTreeSet<Txid> = tx.input.iter().flat_map(|input| ledger.spenders(&input.previous_output)).collect();
+    let is_live = |found: &WalletTx| found.confirmations >= 0 && !found.abandoned && found.mempool_conflicts.is_empty();
+    let (mut spenders, own) = (Spenders::default(), unsigned_txid(tx));
+    for found in txids.iter().filter_map(|txid| ledger.transaction(txid, false)).filter(is_live) {
+        if unsigned_txid(&found.tx) == own { spenders.itself = Some(found) } else { spenders.others.push(found) }
+    }
+    spenders
+}
+
+/// Whether an output goes to an unlabelled address of the wallet's change branch.
+pub(super) fn is_change(ledger: &dyn Ledger, output: &TxOut) -> bool {
+    ledger.is_change(&output.script_pubkey) && ledger.key(&output.script_pubkey).is_some_and(|key| key.internal)
+}
+
+pub(super) fn payments_of(ledger: &dyn Ledger, tx: &Transaction) -> Vec<Payment> {
+    let paid = tx.output.iter().filter(|output| !is_change(ledger, output));
+    paid.map(|output| Payment { script: output.script_pubkey.clone(), amount: output.value }).collect()
+}
+
+fn effect(old: &[Payment], new: &[Payment]) -> &'static str {
+    let sorted = |payments: &[Payment]| {
+        let mut pairs: Vec<_> = payments.iter().map(|payment| (payment.script.clone(), payment.amount)).collect();
+        pairs.sort();
+        pairs
+    };
+    match (sorted(old), sorted(new)) {
+        (old, new) if old == new => "feebump",
+        (_, new) if new.is_empty() => "cancellation",
+        _ => "different",
+    }
+}
+
+/// The `replaces` field for a transaction with these payments and this fee. `None` if it replaces nothing.
+pub(super) fn describe(
+    ledger: &dyn Ledger,
+    originals: &[WalletTx],
+    payments: &[Payment],
+    fee: Option<Amount>,
+    network: Network,
+) -> Option<Value> {
+    if originals.is_empty() {
+        return None;
+    }
+    let old_payments: Vec<Payment> = originals.iter().flat_map(|old| payments_of(ledger, &old.tx)).collect();
+    // A transaction with other people's inputs has no known fee.
+    let fee_of = |old: &WalletTx| {
+        let is_own = old.tx.input.iter().all(|input| ledger.own_output(&input.previous_output).is_some());
+        entries::fee(old).filter(|_| is_own).map(|fee| fee.unsigned_abs())
+    };
+    let old_fee: Option<Amount> = originals.iter().map(fee_of).sum();
+    let out = Value::obj()
+        .with("txids", Value::arr(originals.iter().map(WalletTx::txid)))
+        .with("effect", effect(&old_payments, payments))
+        .with("confirmed", originals.iter().any(|old| old.confirmations > 0))
+        .with("payments", payments_value(&old_payments, network))
+        .with_opt("fee", old_fee);
+    Some(out.with_opt("extra_fee", fee.zip(old_fee).map(|(new, old)| entries::plus(new) - entries::plus(old))))
+}
+
+/// The `replaces` field of a request in `listpendingapprovals`.
+pub(super) fn of_request(ctx: &Ctx, request: &ApprovalRequest, network: Network) -> Option<Value> {
+    let approval = &request.approval;
+    let tx = match Psbt::deserialize(&approval.transaction) {
+        Ok(psbt) => psbt.unsigned_tx,
+        Err(_) => deserialize(&approval.transaction).ok()?,
+    };
+    let wallet = ctx.wallets().ok()?.get(request.wallet.as_deref()?)?;
+    let describe = |ledger: &dyn Ledger| {
+        describe(ledger, &spenders(ledger, &tx).others, &approval.payments, approval.fee, network)
+    };
+    select::query(wallet.as_ref(), describe).ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_payments_make_a_fee_bump() {
+        let pay = |script: u8, sat| Payment { script: vec![script].into(), amount: Amount::from_sat(sat) };
+        let old = [pay(1, 500), pay(2, 700)];
+        assert_eq!(effect(&old, &[pay(2, 700), pay(1, 500)]), "feebump");
+        assert_eq!(effect(&[], &[]), "feebump");
+        assert_eq!(effect(&old, &[]), "cancellation");
+        for new in [&[pay(1, 500)][..], &[pay(1, 500), pay(3, 700)], &[pay(1, 500), pay(2, 700), pay(2, 700)]] {
+            assert_eq!(effect(&old, new), "different");
+        }
+    }
+}
