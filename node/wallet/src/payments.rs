@@ -13,6 +13,7 @@ mod partially_signed;
 mod payer;
 pub(crate) mod replaceable;
 mod reservation;
+mod reviewed;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,6 +127,38 @@ impl Payments {
         request: SpendRequest,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
+        self.in_background(note, async move |this: &Self, note: &SendNote| {
+            this.send_request(&request, note).await.map(|sent| sent.txid).map_err(|error| error.to_string())
+        })
+    }
+
+    /// Signs and sends a reviewed transaction unchanged, as a new payment or in place of `replaces`.
+    pub(crate) async fn send_reviewed(
+        &self,
+        tx: &Transaction,
+        replaces: Option<Txid>,
+        note: &SendNote,
+    ) -> Result<Txid, WithStaleNote<BumpError>> {
+        reviewed::send(&self.payer, tx, replaces, note).await.map_err(|error| self.payer.quorum.note_if_stale(error))
+    }
+
+    /// [`Self::send_reviewed`] as a background payment. Returns its session id.
+    pub(crate) fn send_reviewed_in_background(
+        self: &Arc<Self>,
+        tx: Transaction,
+        replaces: Option<Txid>,
+        note: SendNote,
+    ) -> Result<String, BackgroundError> {
+        self.in_background(note, async move |this: &Self, note: &SendNote| {
+            this.send_reviewed(&tx, replaces, note).await.map_err(|error| error.to_string())
+        })
+    }
+
+    fn in_background(
+        self: &Arc<Self>,
+        note: SendNote,
+        pay: impl AsyncFnOnce(&Self, &SendNote) -> Result<Txid, String> + Send + 'static,
+    ) -> Result<String, BackgroundError> {
         let in_progress = self.payer.begin_payment()?;
         let id = SessionId(entropy::bytes());
         let note = SendNote { session: Some(id), ..note };
@@ -133,8 +166,7 @@ impl Payments {
         self.background().begin(&id)?;
         let (this, session) = (Arc::clone(self), id.clone());
         self.env.spawn(async move || {
-            let outcome =
-                this.send_request(&request, &note).await.map(|sent| sent.txid).map_err(|error| error.to_string());
+            let outcome = pay(&this, &note).await;
             let wallet = this.payer.ledger.name();
             match &outcome {
                 Ok(txid) => tracing::info!(wallet, session, %txid, "payment made"),

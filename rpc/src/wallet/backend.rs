@@ -281,6 +281,7 @@ pub trait Wallets: Send + Sync {
     }
 }
 
+const NO_REVIEWED_PAYMENTS: &str = "Error: this wallet does not support sendpsbt";
 const NO_SETUP_CODES: &str = "Error: this node does not support setup codes";
 
 // ---------------------------------------------------------------------------------------------------------------------
@@ -447,6 +448,14 @@ pub trait WalletHandle: Guarded {
     async fn send_later(&self, request: &SpendRequest, note: &SendNote) -> Result<String>;
     /// Signs a transaction of the wallet's own coins as it is, records and broadcasts it.
     async fn send_built(&self, tx: Transaction) -> Result<Txid>;
+    /// [`Self::send_built`] with a note, and in place of the payment `replaces` if that is set.
+    async fn send_reviewed(&self, _tx: Transaction, _replaces: Option<Txid>, _note: &SendNote) -> Result<Txid> {
+        Err(RpcError::wallet(NO_REVIEWED_PAYMENTS))
+    }
+    /// The same, without waiting: gives the session that `listsigningsessions` shows.
+    async fn send_reviewed_later(&self, _tx: Transaction, _replaces: Option<Txid>, _note: &SendNote) -> Result<String> {
+        Err(RpcError::wallet(NO_REVIEWED_PAYMENTS))
+    }
     /// Replaces a payment by one that pays more: signed and sent, or only drafted.
     async fn bump(&self, request: &BumpRequest, draft: bool) -> Result<Bumped>;
     /// Records and broadcasts a signed transaction of this wallet.

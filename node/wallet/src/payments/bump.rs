@@ -3,7 +3,7 @@
 //! The checks, their order and their error messages follow Core's `wallet/feebumper.cpp`. The replacement spends every
 //! input of the original, so that at most one of them confirms. Any additional inputs must be confirmed.
 
-use bitcoin::{Amount, OutPoint, Script, Transaction, TxIn, TxOut};
+use bitcoin::{Amount, OutPoint, Script, Transaction, TxIn, TxOut, Txid};
 use keyless_cosigner::protocol::signing::coordinator::Terms;
 use keyless_rpc::wallet::backend::{
     BumpRequest, Bumped, ChosenInput, FeeChoice, FeeRate as RequestedRate, Recipient, Replacement, SpendRequest,
@@ -88,6 +88,13 @@ struct Original {
     note: SendNote,
 }
 
+impl Original {
+    fn rate(&self) -> FeeRate {
+        let size = u64::try_from(self.tx.vsize()).unwrap_or(u64::MAX).max(1);
+        FeeRate(self.fee.to_sat().saturating_mul(1_000) / size)
+    }
+}
+
 /// Replaces one wallet's payments.
 pub(crate) struct FeeBumper<'a> {
     pub ledger: &'a SharedLedger,
@@ -102,7 +109,7 @@ impl FeeBumper<'_> {
         if !request.outputs.is_empty() && request.change_index.is_some() {
             return Err(BumpError::OutputsWithChangeIndex);
         }
-        let original = self.original(request, as_draft)?;
+        let original = self.original(request.txid, request.change_index, as_draft)?;
         let spend = self.replacement(request, &original)?;
         let (params, _) = self.payer.funder.spend_params(&spend, &[]).map_err(not_created)?;
         if as_draft {
@@ -111,12 +118,7 @@ impl FeeBumper<'_> {
             let replacement = Replacement::Unsigned(draft.tx);
             return Ok(Bumped { replacement, old_fee: original.fee, fee: draft.fee, errors: Vec::new() });
         }
-        // Reserve the original's outputs, so that no payment spends them while the replacement awaits operator
-        // approval.
-        let reservation = CoinReservation::new(self.ledger);
-        let outputs: Vec<OutPoint> = outputs_of(request.txid, &original.tx).collect();
-        let reserved = self.ledger.lock().claim(&outputs, reservation.id);
-        reserved.map_err(PaymentError::Reservation)?;
+        let _reservation = self.reserve_outputs(request.txid, &original)?;
         // The replacement deliberately spends the original's inputs.
         let paid = self.payer.pay(&params, &original.note, Terms::default(), Purpose::Replacement).await?;
         let replacement = paid.tx.compute_txid();
@@ -129,12 +131,59 @@ impl FeeBumper<'_> {
         Ok(Bumped { replacement: Replacement::Sent(replacement), old_fee: original.fee, fee: paid.fee, errors })
     }
 
-    /// Looks up the original payment and checks that it can be replaced.
-    fn original(&self, request: &BumpRequest, as_draft: bool) -> Result<Original, BumpError> {
+    /// Has the quorum sign a replacement that the caller has drafted.
+    pub(crate) async fn replace_with(
+        &self,
+        txid: Txid,
+        tx: &Transaction,
+        comment: Option<String>,
+        terms: Terms<'_>,
+    ) -> Result<Txid, BumpError> {
+        let original = self.original(txid, None, false)?;
+        self.check_increment(&original, tx)?;
+        let _reservation = self.reserve_outputs(txid, &original)?;
+        let note = SendNote { comment: comment.or(original.note.comment), ..original.note };
+        let replacement = self.payer.send_unchanged(tx, &note, terms).await?;
+        self.ledger.lock().mark_replaced(txid, replacement).map_err(DatabaseError::from)?;
+        Ok(replacement)
+    }
+
+    /// Checks that a drafted replacement pays the original's fee and its own relay, at a higher rate.
+    fn check_increment(&self, original: &Original, tx: &Transaction) -> Result<(), BumpError> {
         let wallet = self.ledger.lock();
-        let record = wallet.ledger().get(&request.txid).ok_or(BumpError::UnknownTransaction)?;
+        let (mut sizes, mut spent) = (Vec::new(), Amount::ZERO);
+        for input in &tx.input {
+            let coin = wallet.ledger().coin(input.previous_output, wallet.keys()).ok_or(BumpError::ForeignInputs)?;
+            let spending = wallet.keys().spending(&coin.script_pubkey).ok_or(BumpError::Unsolvable)?;
+            sizes.push((spending.weight, spending.segwit));
+            spent += coin.value;
+        }
+        let total = tx.output.iter().try_fold(spent, |left, output| left.checked_sub(output.value));
+        let total = total.ok_or(BumpError::AmountOverflow)?;
+        let size = vbytes(tss_wallet::wallet::spend::fees::signed_weight(tx, &sizes));
+        let at_old_rate = original.rate().fee(size).checked_sub(original.fee).unwrap_or_default();
+        let increment = self.chain.incremental_fee().fee(size).max(at_old_rate + Amount::ONE_SAT);
+        if total < original.fee + increment {
+            return Err(BumpError::BelowIncrement { total, old_fee: original.fee, increment });
+        }
+        Ok(())
+    }
+
+    /// Reserves the original's outputs, so that no payment spends them while the replacement awaits operator approval.
+    fn reserve_outputs(&self, txid: Txid, original: &Original) -> Result<CoinReservation<'_>, PaymentError> {
+        let reservation = CoinReservation::new(self.ledger);
+        let outputs: Vec<OutPoint> = outputs_of(txid, &original.tx).collect();
+        let reserved = self.ledger.lock().claim(&outputs, reservation.id);
+        reserved.map_err(PaymentError::Reservation)?;
+        Ok(reservation)
+    }
+
+    /// Looks up the original payment and checks that it can be replaced.
+    fn original(&self, txid: Txid, change_index: Option<u32>, as_draft: bool) -> Result<Original, BumpError> {
+        let wallet = self.ledger.lock();
+        let record = wallet.ledger().get(&txid).ok_or(BumpError::UnknownTransaction)?;
         let outputs = record.tx.output.len();
-        if request.change_index.is_some_and(|index| usize::try_from(index).map_or(true, |index| index >= outputs)) {
+        if change_index.is_some_and(|index| usize::try_from(index).map_or(true, |index| index >= outputs)) {
             return Err(BumpError::ChangeIndexOutOfRange);
         }
         let mut coins = Vec::with_capacity(record.tx.input.len());
@@ -152,11 +201,8 @@ impl FeeBumper<'_> {
         let paid = record.tx.output.iter().try_fold(Amount::ZERO, |sum, output| sum.checked_add(output.value));
         let spent = coins.iter().try_fold(Amount::ZERO, |sum, coin| sum.checked_add(coin.value));
         let fee = spent.zip(paid).and_then(|(spent, paid)| spent.checked_sub(paid)).ok_or(BumpError::AmountOverflow)?;
-        let note = SendNote {
-            comment: record.comment.clone(),
-            comment_to: record.comment_to.clone(),
-            replaces: Some(request.txid),
-        };
+        let note =
+            SendNote { comment: record.comment.clone(), comment_to: record.comment_to.clone(), replaces: Some(txid) };
         Ok(Original { tx: record.tx.as_ref().clone(), coins, fee, note })
     }
 
@@ -265,10 +311,8 @@ impl FeeBumper<'_> {
 
     /// Core's `EstimateFeeRate`: the original rate plus the replacement increment, or the estimate if that is higher.
     fn estimate_rate(&self, original: &Original, estimate: FeeChoice) -> Result<FeeRate, BumpError> {
-        let size = u64::try_from(original.tx.vsize()).unwrap_or(u64::MAX).max(1);
-        let old = original.fee.to_sat().saturating_mul(1_000) / size;
         let increment = self.chain.incremental_fee().max(WALLET_INCREMENT);
-        let bumped = FeeRate(old.saturating_add(1).saturating_add(increment.0));
+        let bumped = FeeRate(original.rate().0.saturating_add(1).saturating_add(increment.0));
         let estimated = fees::choose(self.options, self.chain, estimate).map_err(not_created)?;
         Ok(bumped.max(estimated.rate))
     }

@@ -277,12 +277,25 @@ impl Payer {
     /// Signs and sends, unchanged, a transaction that spends this wallet's coins. None of the coins may be in use by
     /// another payment.
     pub(crate) async fn send_built(&self, tx: &Transaction) -> Result<Txid, PaymentError> {
+        let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
+        self.send_unchanged(tx, &LedgerNote::default(), terms).await
+    }
+
+    /// [`Self::send_built`] with a note. The payment that the note replaces may spend the same coins.
+    pub(crate) async fn send_unchanged(
+        &self,
+        tx: &Transaction,
+        note: &LedgerNote,
+        terms: Terms<'_>,
+    ) -> Result<Txid, PaymentError> {
         let _in_progress = self.begin_payment()?;
         let reservation = CoinReservation::new(&self.ledger);
         let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
         let (coins, items) = {
             let mut wallet = self.ledger.lock();
-            if let Some(coin) = inputs.iter().find(|coin| wallet.ledger().is_spent(**coin)) {
+            let is_spent =
+                |coin| wallet.ledger().spenders(coin).any(|by| by.is_live() && Some(by.txid) != note.replaces);
+            if let Some(coin) = inputs.iter().find(|coin| is_spent(**coin)) {
                 return Err(PaymentError::CoinSpent(*coin));
             }
             let coins = inputs.iter().map(|coin| wallet.ledger().coin(*coin, wallet.keys()).cloned());
@@ -292,10 +305,9 @@ impl Payer {
             wallet.claim(&inputs, reservation.id)?;
             both
         };
-        let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
         let deadline = Instant::now() + self.options.signing_timeout;
         let signed = loop {
-            let result = self.sign_and_commit(tx, coins.clone(), items.as_deref(), &LedgerNote::default(), terms).await;
+            let result = self.sign_and_commit(tx, coins.clone(), items.as_deref(), note, terms).await;
             match result.as_ref().err().and_then(PaymentError::contested_coin) {
                 // The other payment that uses the coin will soon finish or have to release it.
                 Some(coin) if Instant::now() < deadline && self.ledger.spender(&coin).is_none() => {

@@ -182,6 +182,16 @@ impl WalletHandle for Handle {
         self.run(async move |loaded| loaded.payments.send_in_background(request, note)).await
     }
 
+    async fn send_reviewed(&self, tx: Transaction, replaces: Option<Txid>, note: &SendNote) -> Result<Txid> {
+        let note = note.clone();
+        self.run(async move |loaded| loaded.payments.send_reviewed(&tx, replaces, &note).await).await
+    }
+
+    async fn send_reviewed_later(&self, tx: Transaction, replaces: Option<Txid>, note: &SendNote) -> Result<String> {
+        let note = SendNote { detached: true, ..note.clone() };
+        self.run(async move |loaded| loaded.payments.send_reviewed_in_background(tx, replaces, note)).await
+    }
+
     async fn bump(&self, request: &BumpRequest, draft: bool) -> Result<Bumped> {
         let request = request.clone();
         self.run(async move |loaded| loaded.payments.bump(&request, draft).await).await
