@@ -17,6 +17,10 @@
 //! | `spending`, `options`, `sweep` | sendtoaddress, sendmany, send, fundrawtransaction, sendall |
 //! | `bumping` | bumpfee, psbtbumpfee |
 //! | `stuck` | cancelpayment, bumpdeposit |
+//! | `recipients`, `reviewed` | decoderecipients; reviewpsbt, sendpsbt |
+//! | `replacements` | what a transaction would replace, for payers and approvers |
+//! | `books` | listhistory, exporthistory, exportlabels, importlabels |
+//! | `loosening` | comparesigningpolicy |
 //! | `pruned` | importprunedfunds, removeprunedfunds |
 //! | `solving` | `solving_data` |
 //! | `signing`, `psbt` | raw transactions, PSBTs of both versions, messages |
@@ -34,6 +38,7 @@ pub mod backend;
 pub mod table;
 
 mod addresses;
+mod books;
 mod bumping;
 mod coins;
 mod describe;
@@ -45,6 +50,7 @@ mod importing;
 mod ledger;
 mod lifecycle;
 mod locking;
+mod loosening;
 mod manage;
 mod options;
 mod oversight;
@@ -56,7 +62,10 @@ mod pruned;
 mod psbt;
 mod quorum;
 mod received;
+mod recipients;
+mod replacements;
 mod rescan;
+mod reviewed;
 mod select;
 mod signing;
 mod solving;

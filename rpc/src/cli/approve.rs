@@ -2,6 +2,7 @@
 
 mod admit;
 mod describe;
+mod replaced;
 
 use super::format::now;
 use super::members::Members;

@@ -1,15 +1,18 @@
 //! The help pages, one file for each group of methods, and the fragments that several groups share.
 
 mod addresses;
+mod books;
 mod coins;
 mod history;
 mod keys;
 mod lifecycle;
+mod loosening;
 mod manage;
 mod oversight;
 mod policy;
 mod quorum;
 mod regtest;
+mod reviewed;
 mod signing;
 mod spending;
 mod stuck;
@@ -22,13 +25,16 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Addresses and labels", addresses::PAGES),
     ("Balances and coins", coins::PAGES),
     ("Transaction history", history::PAGES),
+    ("Books", books::PAGES),
     ("Payments", spending::PAGES),
+    ("Reviewed payments", reviewed::PAGES),
     ("Stuck transactions", stuck::PAGES),
     ("Signing", signing::PAGES),
     ("Descriptors, backups and passphrases", keys::PAGES),
     ("Co-signers and sessions", quorum::PAGES),
     ("Shares and membership", lifecycle::PAGES),
     ("Signing policy", policy::PAGES),
+    ("Changes of policy", loosening::PAGES),
     ("Approvals and audit", oversight::PAGES),
     ("Regtest", regtest::PAGES),
 ];

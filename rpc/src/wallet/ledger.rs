@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bitcoin::bip32::{ChildNumber, DerivationPath};
 use bitcoin::hashes::Hash;
-use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, Txid};
+use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, TxOut, Txid};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::coins::{Coin, CoinFilter, CoinState as State};
 use tss_wallet::wallet::descriptors::{DescriptorInfo, key_descriptor};
@@ -101,6 +101,14 @@ impl Ledger for Wallet {
             sent: sent.into_iter().map(movement).collect(),
             received: received.into_iter().map(movement).collect(),
         })
+    }
+
+    fn own_output(&self, outpoint: &OutPoint) -> Option<TxOut> {
+        self.ledger().coin(*outpoint, self.keys()).cloned()
+    }
+
+    fn spenders(&self, coin: &OutPoint) -> Vec<Txid> {
+        self.ledger().spenders(*coin).map(|record| record.txid).collect()
     }
 
     fn is_mine(&self, script: &Script) -> bool {

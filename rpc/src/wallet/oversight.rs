@@ -97,7 +97,10 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 
 async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
-    Ok(Value::arr(pending(&ctx)?.into_iter().map(|row| pending_value(row, network))))
+    Ok(Value::arr(pending(&ctx)?.into_iter().map(|row| {
+        let replaces = super::replacements::of_request(&ctx, &row, network);
+        pending_value(row, network).with_opt("replaces", replaces)
+    })))
 }
 
 /// Applies the operator's answer to a request to join a wallet, or to a request of a covered wallet.

@@ -47,6 +47,12 @@ async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
+    wallet.set_signing_policy(given_policy(&ctx, wallet.as_ref(), &args)?).await?;
+    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+}
+
+/// The valid policy in the first argument.
+pub(super) fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<Policy> {
     let network = ctx.wallets()?.network();
     let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
     let document = parsed.as_ref().unwrap_or(args.get(0));
@@ -55,8 +61,7 @@ async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     }
     let policy = read(document, network, &|peerid| wallet.member_of(peerid))?;
     policy.validate().map_err(|error| RpcError::invalid_parameter(format!("Invalid policy: {error}")))?;
-    wallet.set_signing_policy(policy).await?;
-    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+    Ok(policy)
 }
 
 async fn testsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {

@@ -14,7 +14,7 @@ use super::backend::{
     BumpRequest, ChosenInput, CoinState, FeeChoice, Ledger, PsbtOptions, Recipient, Replacement, Result, SpendRequest,
     WalletHandle, WalletTx,
 };
-use super::{params, select, updating};
+use super::{params, replacements, select, updating};
 
 const ARGS: &[Arg] = &[
     Arg::req("txid", Kind::Hex),
@@ -94,10 +94,8 @@ async fn cancelpayment(ctx: Ctx, args: Args) -> RpcResult {
         ));
     }
     let (pays_nobody, old_change) = select::query(wallet, |ledger| {
-        let is_change =
-            |script: &ScriptBuf| ledger.is_change(script) && ledger.key(script).is_some_and(|key| key.internal);
-        let mut scripts = stuck.tx.output.iter().map(|output| &output.script_pubkey);
-        (scripts.clone().all(is_change), scripts.find(|script| is_change(script)).cloned())
+        let change = stuck.tx.output.iter().find(|output| replacements::is_change(ledger, output));
+        (replacements::payments_of(ledger, &stuck.tx).is_empty(), change.map(|output| output.script_pubkey.clone()))
     })?;
     if pays_nobody {
         return Err(RpcError::invalid_parameter(

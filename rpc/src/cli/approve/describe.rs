@@ -61,6 +61,7 @@ fn payment(request: &Value) -> Vec<(&'static str, String)> {
     if facts.is_empty() {
         facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
     }
+    facts.extend(super::replaced::facts(request.member("replaces")));
     let fee = request.member("fee");
     facts.push(("Fee", if fee.is_null() { "UNKNOWN; it could be any amount".to_owned() } else { btc(fee) }));
     facts.push(("Change", format!("{} back to this wallet", btc(request.member("change")))));

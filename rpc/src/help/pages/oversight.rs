@@ -47,6 +47,7 @@ const PENDING: &[Field] = &[
     PAYMENTS,
     PROVEN_CHANGE,
     amount("fee", "The fee in BTC, if known.").or("null"),
+    reviewed::REPLACES,
     strings("agreed", "The members that have already agreed, as the coordinator claims."),
     string("rule", "The policy rule, or other reason, that requires approval."),
     number("asked", "When the request began to wait (Unix time)."),

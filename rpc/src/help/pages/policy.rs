@@ -17,7 +17,7 @@ const RULE: &[Field] = &[
     object("limit", "Match only while the outflow under all rules stays within this limit.", LIMIT).optional(),
 ];
 
-const POLICY: &[Field] = &[
+pub(super) const POLICY: &[Field] = &[
     amount("max_fee", "The highest fee in BTC; null for no cap.").or("null").default("0.1"),
     amount("max_feerate", "The highest fee rate in sat/vB; null for no cap.").or("null").default("1000"),
     list(

@@ -12,8 +12,7 @@ pub(super) const FEE_RATE: Param =
     param("fee_rate", "The fee rate in sat/vB. Cannot be combined with conf_target or estimate_mode.")
         .default("an estimate");
 const REPLACEABLE: Param = param("replaceable", "Signal BIP125 replaceability.").default("-walletrbf");
-pub(super) const COMMENT: Param =
-    param("comment", "A note that stays in this node's wallet. It is not part of the transaction.");
+const COMMENT: Param = param("comment", "A note that stays in this node's wallet. It is not part of the transaction.");
 const VERBOSE: Param = param("verbose", "Return an object that also says how the fee was chosen.").default("false");
 const IDEMPOTENCY_KEY: Param = param(
     "idempotency_key",

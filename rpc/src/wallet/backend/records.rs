@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bitcoin::bip32::Fingerprint;
-use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, SignedAmount, Transaction, Txid};
+use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, SignedAmount, Transaction, TxOut, Txid};
 
 use super::{DEFAULT_MAX_DEPTH, HdKeyView};
 use tss_wallet::wallet::keychain::imported::Spending;
@@ -247,6 +247,16 @@ pub trait Ledger {
         self.transaction(txid, false).map(|tx| tx.confirmations)
     }
     fn transaction(&self, txid: &Txid, include_change: bool) -> Option<WalletTx>;
+    /// An output that pays this wallet, spent or not.
+    fn own_output(&self, outpoint: &OutPoint) -> Option<TxOut> {
+        let found = self.transaction(&outpoint.txid, false)?;
+        found.tx.output.get(outpoint.vout as usize).filter(|output| self.is_mine(&output.script_pubkey)).cloned()
+    }
+    /// The wallet's transactions that spend a coin, whether or not they can still confirm.
+    fn spenders(&self, coin: &OutPoint) -> Vec<Txid> {
+        let spends = |found: WalletTx| found.tx.input.iter().any(|input| input.previous_output == *coin);
+        self.txids().into_iter().filter(|txid| self.transaction(txid, false).is_some_and(spends)).collect()
+    }
     fn is_mine(&self, script: &Script) -> bool;
     /// Ours, but in no one's address book: change, or at least not given out.
     fn is_change(&self, script: &Script) -> bool;
