@@ -1,5 +1,6 @@
-// Live updates, local times, copy buttons and the theme switch. Every page is rendered by the node: this script fetches
-// the current page again when a subscription reports a change, and patches the differences into the document.
+// Live updates, local times, copy buttons, file choosers and the theme switch. Every page is rendered by the node: this
+// script fetches the current page again when a subscription reports a change, and patches the differences into the
+// document.
 "use strict";
 
 (() => {
@@ -138,6 +139,38 @@
     label.textContent = "Copied";
     setTimeout(() => (label.textContent = original), 1_500);
   }
+
+  /**
+   * The text of a file as spreadsheets save it, or the base64 of a binary PSBT.
+   * @param {Uint8Array} bytes
+   */
+  function textOf(bytes) {
+    const startsWith = (/** @type {number[]} */ ...prefix) => prefix.every((byte, index) => bytes[index] === byte);
+    if (startsWith(0x70, 0x73, 0x62, 0x74, 0xff)) return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+    if (startsWith(0xff, 0xfe)) return new TextDecoder("utf-16le", { fatal: true }).decode(bytes);
+    if (startsWith(0xfe, 0xff)) return new TextDecoder("utf-16be", { fatal: true }).decode(bytes);
+    if (bytes.includes(0)) throw new Error("It is not a text file. Save a spreadsheet as CSV first.");
+    try {
+      return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+    } catch {
+      if (confirm("This file is not in UTF-8. Read it as Western European (Windows-1252)?")) {
+        return new TextDecoder("windows-1252").decode(bytes);
+      }
+      throw new Error("Save it as UTF-8, and choose it again.");
+    }
+  }
+
+  document.addEventListener("change", async ({ target: chooser }) => {
+    if (!(chooser instanceof HTMLInputElement)) return;
+    const [file, field] = [chooser.files?.[0], chooser.form?.elements.namedItem(chooser.dataset.into ?? "")];
+    if (!file || !(field instanceof HTMLTextAreaElement)) return;
+    try {
+      field.value = textOf(new Uint8Array(await file.arrayBuffer()));
+    } catch (error) {
+      chooser.value = "";
+      alert(`${file.name} was not read. ${error instanceof Error ? error.message : ""}`);
+    }
+  });
 
   function switchTheme() {
     const dark = getComputedStyle(root).colorScheme === "dark";

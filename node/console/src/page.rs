@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequest, Request};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use bitcoin::{Amount, Denomination, Network};
@@ -19,7 +20,7 @@ use crate::server::App;
 use crate::sessions::{Session, same_token};
 use crate::view::{Tone, layout};
 
-const MAX_FORM_BYTES: usize = 256 << 10;
+const MAX_FORM_BYTES: usize = 1 << 20;
 
 /// The fields of a form or a query string.
 #[derive(Clone, Default)]
@@ -28,6 +29,10 @@ pub struct Form(Vec<(String, String)>);
 impl Form {
     pub fn parse(encoded: &[u8]) -> Self {
         Self(form_urlencoded::parse(encoded).into_owned().collect())
+    }
+
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -110,7 +115,9 @@ impl FromRequest<Arc<App>> for Page {
         if head.method == Method::POST {
             let refuse = |status, text| (status, layout::refusal(app, text)).into_response();
             let body = axum::body::to_bytes(body, MAX_FORM_BYTES).await;
-            form = Form::parse(&body.map_err(|_| refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is too large."))?);
+            form = Form::parse(&body.map_err(|_| {
+                refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is larger than 1 MiB. Split the file into parts.")
+            })?);
             if !same_token(form.get("csrf"), &session.csrf) {
                 return Err(refuse(
                     StatusCode::FORBIDDEN,
@@ -186,10 +193,14 @@ impl Page {
 
     /// Answers a form by a redirect to `path`, which shows the outcome or the error.
     pub fn finish(&self, path: &str, outcome: CallResult<Outcome>) -> Response {
+        self.finish_with(path, &[], outcome)
+    }
+
+    pub fn finish_with(&self, path: &str, pairs: &[(&str, &str)], outcome: CallResult<Outcome>) -> Response {
         let outcome = outcome
             .unwrap_or_else(|error| Outcome { notices: vec![(Tone::Bad, error.message)], ..self.preview(Value::Null) });
         let id = self.session.keep(outcome).to_string();
-        Redirect::to(&self.url_with(path, &[("outcome", &id)])).into_response()
+        self.redirect(path, &[pairs, &[("outcome", id.as_str())]].concat())
     }
 
     pub fn redirect(&self, path: &str, pairs: &[(&str, &str)]) -> Response {
@@ -200,6 +211,13 @@ impl Page {
     pub async fn show(&self, title: &str, content: CallResult<Markup>) -> Response {
         layout::page(self, title, content).await
     }
+}
+
+/// A response that the browser saves as a file.
+pub fn download(name: &str, bytes: Vec<u8>) -> Response {
+    let name = name.replace(|character: char| !character.is_ascii_alphanumeric() && !".-".contains(character), "_");
+    let disposition = format!("attachment; filename=\"{name}\"");
+    ([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes).into_response()
 }
 
 pub fn url(path: &str, wallet: Option<&str>, pairs: &[(&str, &str)]) -> String {

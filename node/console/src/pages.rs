@@ -2,7 +2,9 @@
 
 mod approvals;
 mod audit;
+mod coins;
 mod explorer;
+mod exports;
 mod faucet;
 mod members;
 mod overview;
@@ -11,6 +13,7 @@ mod receive;
 mod send;
 mod setup;
 mod share;
+mod transaction;
 mod wallet;
 
 use std::sync::Arc;
@@ -39,11 +42,20 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/ws/wallet/{name}", get(socket::upgrade))
         .route("/", get(overview::show))
         .route("/wallet", get(wallet::show))
-        .route("/wallet/transaction", get(wallet::show_transaction))
+        .route("/wallet/transaction", get(transaction::show).post(transaction::draft))
+        .route("/coins", get(coins::show).post(coins::act))
+        .route("/export", get(exports::show))
+        .route("/export/history", post(exports::history))
+        .route("/export/labels", post(exports::labels))
+        .route("/export/descriptors", post(exports::descriptors))
+        .route("/export/import", post(exports::import))
         .route("/receive", get(receive::show).post(receive::create))
-        .route("/send", get(send::show).post(send::prepare))
-        .route("/send/review", get(send::show_review))
-        .route("/send/confirm", post(send::confirm))
+        .route("/send", get(send::form::show).post(send::form::submit))
+        .route("/send/list", get(send::form::show).post(send::form::submit))
+        .route("/send/psbt", get(send::form::show).post(send::form::submit))
+        .route("/send/review", get(send::review::show))
+        .route("/send/download", post(send::review::save))
+        .route("/send/confirm", post(send::review::confirm))
         .route("/send/status", get(send::show_status))
         .route("/sessions/abort", post(send::abort))
         .route("/approvals", get(approvals::show))
@@ -51,6 +63,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/approvals/reject", post(approvals::reject))
         .route("/policy", get(policy::show).post(policy::save))
         .route("/policy/template", post(policy::apply_template))
+        .route("/policy/confirm", post(policy::confirm))
         .route("/policy/test", post(policy::dry_run))
         .route("/audit", get(audit::show).post(audit::verify))
         .route("/members", get(members::show))

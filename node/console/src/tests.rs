@@ -25,7 +25,8 @@ const MARKUP: &str = "\"><script>alert(1)</script>\u{202e}";
 const ADMIN: (&str, &str) = ("Authorization", "Basic YWRtaW46c2VjcmV0");
 const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 
-/// `admin` may call everything, and `viewer` only `listwallets`. Every free text in a result is [`MARKUP`].
+/// `admin` may call everything, `reader` all but `listhistory`, and `viewer` only `listwallets`.
+/// Every free text in a result is [`MARKUP`].
 #[derive(Default)]
 struct ScriptedNode {
     calls: Mutex<Vec<(String, Option<String>)>>,
@@ -39,11 +40,11 @@ impl Node for ScriptedNode {
     }
 
     fn check_password(&self, user: &str, password: &str) -> bool {
-        matches!(user, "admin" | "viewer") && password == "secret"
+        matches!(user, "admin" | "viewer" | "reader") && password == "secret"
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
-        user == "admin" || method == "listwallets"
+        user == "admin" || method == "listwallets" || (user == "reader" && method != "listhistory")
     }
 
     fn methods(&self) -> Vec<&'static str> {
@@ -60,6 +61,8 @@ impl Node for ScriptedNode {
             "getwalletinfo" => json!({"quorum": {}}),
             "getquoruminfo" => json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warnings": [MARKUP]}),
             "listtransactions" => json!([{"category": "receive", "label": MARKUP}, {"comment": MARKUP}]),
+            "listhistory" => json!({"transactions": [{"details": [{"label": MARKUP}]}, {"comment": MARKUP}]}),
+            "listunspent" => json!([{"label": MARKUP}]),
             "gettransaction" => json!({"comment": MARKUP, "details": [{"label": MARKUP}]}),
             "getaddressinfo" => json!({"ismine": true, "labels": [MARKUP]}),
             "listpendingapprovals" => json!([{"id": "01", "message": MARKUP, "rule": MARKUP}]),
@@ -283,14 +286,42 @@ async fn labels_names_comments_and_reasons_stay_text() {
     let login = fixture.log_in("admin").await;
     let typed: String = form_urlencoded::byte_serialize(MARKUP.as_bytes()).collect();
     let mut replies = vec![fixture.submit(&login, "/setup/add", &format!("code={typed}")).await];
-    for path in ["/wallet", "/wallet/transaction", "/receive?address=a", "/approvals", "/audit", "/policy", "/members"]
-    {
+    for path in [
+        "/wallet",
+        "/wallet/transaction",
+        "/coins",
+        "/receive?address=a",
+        "/approvals",
+        "/audit",
+        "/policy",
+        "/members",
+    ] {
         replies.push(fixture.get(&login, path).await);
     }
+    let reader = fixture.log_in("reader").await;
+    replies.extend([fixture.get(&reader, "/wallet").await, fixture.get(&reader, "/wallet/transaction").await]);
     for reply in replies {
         let content = reply.text.split_once("<main").unwrap().1;
         assert!(content.contains("&quot;&gt;&lt;script&gt;alert(1)&lt;/script&gt;\\u202e"), "{content}");
         assert!(!reply.text.contains("<script>") && !reply.text.contains('\u{202e}'), "{}", reply.text);
+    }
+}
+
+#[tokio::test]
+async fn a_weak_passphrase_is_set_only_after_a_warning() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    for (passphrase, consent, is_set) in [
+        ("a", "", false),
+        ("abababababababab", "", false),
+        ("a", "&weak=on", true),
+        ("plum+river+socket+owl", "", true),
+    ] {
+        fixture.node.calls.lock().clear();
+        let fields = format!("passphrase={passphrase}&passphrase2={passphrase}{consent}");
+        let reply = fixture.submit(&login, "/share/encrypt", &fields).await;
+        assert_eq!(fixture.node.calls.lock().iter().any(|(method, _)| method == "encryptwallet"), is_set, "{fields}");
+        assert_eq!(reply.text.contains("Use a weak passphrase anyway"), !is_set, "{fields}");
     }
 }
 

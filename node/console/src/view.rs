@@ -1,13 +1,16 @@
 //! Components that several pages share. Maud escapes every interpolated value.
 
 pub mod chart;
+pub mod fee;
 pub mod format;
 pub mod graph;
+pub mod history;
 pub mod icon;
 pub mod layout;
 pub mod member;
 pub mod qr;
 pub mod quorum;
+pub mod replacement;
 
 use maud::{Markup, html};
 
@@ -83,6 +86,11 @@ pub fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
+/// A file chooser. The script puts the file's text into the form's field `name`.
+pub fn file_into(name: &str, label: &str) -> Markup {
+    html! { label { (label) input type="file" data-into=(name); } }
+}
+
 /// A table whose columns become stacked lines on a phone. A heading that starts with `>` is aligned right.
 pub fn table(headings: &[&str], rows: Markup) -> Markup {
     html! {
@@ -98,7 +106,11 @@ pub fn table(headings: &[&str], rows: Markup) -> Markup {
 /// Links to the newer and older pages of a list.
 pub fn pager(page: &Page, has_older: bool) -> Markup {
     let number = page.page_number();
-    let url = |number: usize| page.url_with(&page.path, &[("page", &number.to_string())]);
+    let url = |number: usize| {
+        let number = number.to_string();
+        let filters = page.query.pairs().filter(|(key, _)| !matches!(*key, "wallet" | "page" | "outcome"));
+        page.url_with(&page.path, &filters.chain([("page", number.as_str())]).collect::<Vec<_>>())
+    };
     html! {
         @if number > 0 || has_older {
             nav.actions.pager aria-label="Pages" {

@@ -1,4 +1,6 @@
 //! This member's signing policy: its rules in words, a template, a JSON editor and a dry run.
+//!
+//! A change that loosens the policy is set only after the operator has seen how.
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -11,7 +13,7 @@ use crate::view::format::{btc, duration};
 use crate::view::icon::Icon;
 use crate::view::member::{Name, chip, prose};
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, banner, card, card_with, empty, hidden, layout, table};
+use crate::view::{Tone, badge, banner, card, card_with, empty, fee, hidden, layout, table};
 
 const DAY_SECS: u32 = 86_400;
 
@@ -27,12 +29,13 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let version = html! { span.muted { "Version " (current["version"].int()) } };
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own." }
+        @if page.outcome.result["proposed"].is_string() { (question(page, &page.outcome.result)) }
         (card_with("Rules in force", version, summary(page, policy)))
         div.columns {
             (card("Set a simple policy", page.post("/policy/template", "stack", html! {
                 p.muted {
                     "Sign small payments automatically and ask about the rest. Leave both fields empty to be asked \
-                     about every payment."
+                     about every payment. This replaces the rules, and keeps the fee caps and total limits."
                 }
                 div.pair {
                     label { "BTC per payment" input name="small" inputmode="decimal" value=(page.typed("small")); }
@@ -169,7 +172,14 @@ pub async fn dry_run(page: Page) -> Response {
             json!(subject)
         } else {
             let outputs = json!({subject: page.form.btc("amount")?});
-            page.rpc.call("walletcreatefundedpsbt", json!([[], outputs])).await?["psbt"].take()
+            let funded = match page.rpc.call("walletcreatefundedpsbt", json!([[], outputs])).await {
+                // This form has no field for a fee, and nothing is sent.
+                Err(error) if fee::is_missing_estimate(&error) => {
+                    page.rpc.call("walletcreatefundedpsbt", json!([[], outputs, 0, {"fee_rate": 1}])).await
+                }
+                funded => funded,
+            };
+            funded?["psbt"].take()
         };
         let coordinator = Some(page.form.get("coordinator")).filter(|id| !id.is_empty());
         Ok(page.preview(page.rpc.call("testsigningpolicy", json!([psbt, coordinator])).await?))
@@ -177,6 +187,7 @@ pub async fn dry_run(page: Page) -> Response {
     page.finish("/policy", tested.await)
 }
 
+/// Replaces the rules, and keeps the fee caps, the total limits and every other setting.
 pub async fn apply_template(page: Page) -> Response {
     let applied = async {
         let rules = match (page.form.get("small"), page.form.get("daily")) {
@@ -189,24 +200,62 @@ pub async fn apply_template(page: Page) -> Response {
                 json!([small, {"name": "rest", "action": "ask"}])
             }
         };
-        Ok(Outcome::done(
-            "The policy is in force.",
-            &page.rpc.call("setsigningpolicy", json!([{"rules": rules}])).await?,
-        ))
+        let current = page.rpc.get("getsigningpolicy").await?;
+        let mut policy = without_exponents(&current["policy"]);
+        policy["rules"] = rules;
+        propose(&page, &policy.to_string(), current["version"].int()).await
     };
     page.finish("/policy", applied.await)
 }
 
 pub async fn save(page: Page) -> Response {
-    let saved = async {
-        if page.rpc.get("getsigningpolicy").await?["version"] != page.form.number("version")? {
-            return Err(CallError::invalid(
-                "The policy changed while you edited it. Check the rules in force, then save again.",
-            ));
-        }
-        // The node gets the text as typed, with every digit and every key.
-        page.rpc.call("setsigningpolicy", json!([page.form.verbatim("policy")])).await?;
-        Ok(Outcome::done("The policy is in force.", &Value::Null))
-    };
+    // The node gets the text as typed, with every digit and every key.
+    let saved = async { propose(&page, page.form.verbatim("policy"), page.form.number("version")?.into()).await };
     page.finish("/policy", saved.await)
+}
+
+/// Sets a policy that loosens nothing. For any other, the outcome is the question whether to set it.
+async fn propose(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
+    let loosens = match page.rpc.call("comparesigningpolicy", json!([policy])).await {
+        Ok(compared) if compared["loosens"].items().is_empty() => return set(page, policy, version).await,
+        Ok(compared) => compared["loosens"].clone(),
+        Err(error) if error.code == CallError::FORBIDDEN => json!([format!("What it loosens is not known: {error}")]),
+        Err(error) => return Err(error),
+    };
+    Ok(page.preview(json!({"wallet": page.rpc.wallet, "proposed": policy, "version": version, "loosens": loosens})))
+}
+
+fn question(page: &Page, proposal: &Value) -> Markup {
+    let answer = html! {
+        (hidden("proposal", page.query.get("outcome")))
+        button.danger { "Loosen the policy" }
+        a.button href=(page.url("/policy")) { "Keep the current policy" }
+    };
+    html! {
+        div #loosens { (card("This change loosens the policy", html! {
+            @for text in proposal["loosens"].items() { (banner(Tone::Warn, html! { (text.text()) })) }
+            p.muted { "Nothing has changed yet." }
+            (page.post("/policy/confirm", "actions", answer))
+        })) }
+    }
+}
+
+pub async fn confirm(page: Page) -> Response {
+    let confirmed = async {
+        let kept = page.session.outcome(page.form.number("proposal")?).unwrap_or_default();
+        let policy = kept.result["proposed"].as_str().filter(|_| kept.result["wallet"] == json!(page.rpc.wallet));
+        let policy = policy.ok_or_else(|| CallError::invalid("This change has expired. Enter it again."))?;
+        set(&page, policy, kept.result["version"].int()).await
+    };
+    page.finish("/policy", confirmed.await)
+}
+
+/// Sets a policy, unless the one in force is no longer `version`.
+async fn set(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
+    if page.rpc.get("getsigningpolicy").await?["version"] != version {
+        return Err(CallError::invalid(
+            "The policy changed while you edited it. Check the rules in force, then save again.",
+        ));
+    }
+    Ok(Outcome::done("The policy is in force.", &page.rpc.call("setsigningpolicy", json!([policy])).await?))
 }

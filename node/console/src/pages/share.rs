@@ -1,9 +1,9 @@
 //! This member's share: its passphrase and its backup.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -15,6 +15,9 @@ use crate::view::quorum::Quorum;
 use crate::view::{Tone, badge, banner, card, card_with, layout};
 
 const UNLOCK_SECS: [i64; 4] = [900, 3_600, 86_400, 30 * 86_400];
+/// A passphrase with fewer characters, or fewer different ones, is weak.
+const MIN_PASSPHRASE_LENGTH: usize = 12;
+const MIN_DIFFERENT_CHARACTERS: usize = 6;
 
 pub fn backup_state(quorum: &Quorum) -> (Tone, String) {
     match (quorum.info["last_backup_epoch"].as_i64(), quorum.info["backup_outdated"].is_true()) {
@@ -55,6 +58,9 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
             p.muted { "Without a passphrase, a stolen disk is a stolen share. A forgotten passphrase cannot be reset." }
             label { "New passphrase" input name="passphrase" type="password" autocomplete="new-password" required; }
             label { "Repeat it" input name="passphrase2" type="password" autocomplete="new-password" required; }
+            @if page.outcome.result["weak"].is_true() {
+                label.choice { input type="checkbox" name="weak"; "Use a weak passphrase anyway" }
+            }
             button { "Encrypt the share" }
         }))
     } else if quorum.is_locked() {
@@ -95,11 +101,23 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
     card_with("Passphrase", state, form)
 }
 
+fn is_weak(passphrase: &str) -> bool {
+    passphrase.chars().count() < MIN_PASSPHRASE_LENGTH
+        || passphrase.chars().collect::<BTreeSet<char>>().len() < MIN_DIFFERENT_CHARACTERS
+}
+
 pub async fn encrypt(page: Page) -> Response {
     let encrypted = async {
         let passphrase = page.form.verbatim("passphrase");
         if passphrase != page.form.verbatim("passphrase2") {
             return Err(CallError::invalid("The two passphrases differ. Nothing was changed."));
+        }
+        if is_weak(passphrase) && page.form.find("weak").is_none() {
+            let warning = format!(
+                "This passphrase is weak: anyone with the disk or a backup could guess it. Nothing was changed. Use at \
+                 least {MIN_PASSPHRASE_LENGTH} varied characters, such as five random words."
+            );
+            return Ok(Outcome { notices: vec![(Tone::Warn, warning)], ..page.preview(json!({"weak": true})) });
         }
         let result = page.rpc.call("encryptwallet", json!([passphrase])).await?;
         Ok(Outcome::done("The share is encrypted. Make a new backup, and destroy the unencrypted ones.", &result))
@@ -136,7 +154,5 @@ async fn backup(page: &Page) -> CallResult<Response> {
     let wallet = quorum["wallet"].text().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
     let member =
         quorum["members"].items().iter().find(|member| member["self"].is_true()).map_or(0, |own| own["index"].int());
-    let disposition = format!("attachment; filename=\"{wallet}-member{member}-epoch{}.bak\"", quorum["epoch"].int());
-    Ok(([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes)
-        .into_response())
+    Ok(crate::page::download(&format!("{wallet}-member{member}-epoch{}.bak", quorum["epoch"].int()), bytes))
 }

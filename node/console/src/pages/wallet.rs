@@ -1,22 +1,41 @@
-//! The balance, its chart, and the transaction history.
+//! The balance, its chart, and the history with its search and filters.
 
 use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
-use crate::node::CallResult;
+use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{abbreviated, address, btc, btc_change, count, grouped, time};
+use crate::view::format::{abbreviated, btc, btc_change, capitalized, time};
+use crate::view::history::{self, CATEGORIES, STATUSES};
 use crate::view::icon::Icon;
-use crate::view::{Tone, badge, card, card_with, chart, copyable, empty, pager, table};
+use crate::view::{Tone, banner, card_with, chart, empty, hidden, pager, table};
 
 const PAGE_SIZE: usize = 20;
-/// How many of the newest entries the chart covers.
-const CHART_ENTRIES: usize = 1000;
+/// How many of the newest transactions the chart covers.
+const CHART_ROWS: usize = 1000;
+/// The query parameters that are options of `listhistory`.
+const FILTERS: [&str; 5] = ["search", "category", "status", "from", "to"];
 
 pub async fn show(page: Page) -> Response {
     page.show("Balance", content(&page).await).await
+}
+
+/// The rows of this page, and whether older ones exist.
+async fn listed(page: &Page, is_filtered: bool) -> CallResult<(Vec<Value>, bool)> {
+    let skip = page.page_number() * PAGE_SIZE;
+    if !is_filtered && !page.rpc.may_call("listhistory") {
+        let entries = page.rpc.call("listtransactions", json!(["*", PAGE_SIZE + 1, skip])).await?;
+        let rows = entries.items().iter().rev().take(PAGE_SIZE).map(history::from_core_entry);
+        return Ok((rows.collect(), entries.items().len() > PAGE_SIZE));
+    }
+    let mut options = json!({"count": PAGE_SIZE, "skip": skip});
+    for name in FILTERS {
+        options[name] = json!(page.query.get(name));
+    }
+    let found = page.rpc.call("listhistory", json!([options])).await?;
+    Ok((found["transactions"].items().to_vec(), found["more"].is_true()))
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
@@ -24,13 +43,23 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let balances = page.rpc.get("getbalances").await?;
     let [trusted, pending, immature] =
         ["trusted", "untrusted_pending", "immature"].map(|key| balances["mine"][key].amount());
-    let recent = page.rpc.call("listtransactions", json!(["*", CHART_ENTRIES])).await?;
-    let listed = page.rpc.call("listtransactions", json!(["*", PAGE_SIZE + 1, page.page_number() * PAGE_SIZE])).await?;
-    let history = if listed.items().is_empty() {
-        empty(Icon::Wallet, "No transactions yet", html! { p { "Payments to and from this wallet will appear here." } })
-    } else {
-        let rows = html! { @for entry in listed.items().iter().rev().take(PAGE_SIZE) { (row(page, entry)) } };
-        table(&["Transaction", "Label or address", "Date", "Status", ">Amount"], rows)
+    let recent = page.rpc.call("listhistory", json!([{"count": CHART_ROWS}])).await.unwrap_or_default();
+    let is_filtered = FILTERS.iter().any(|name| !page.query.get(name).is_empty());
+    let history = match listed(page, is_filtered).await {
+        Err(error) if error.code == CallError::INVALID_INPUT => banner(Tone::Bad, html! { (error.message) }),
+        Err(error) => return Err(error),
+        Ok((rows, _)) if rows.is_empty() && is_filtered => empty(Icon::Info, "No transaction matches", html! {}),
+        Ok((rows, _)) if rows.is_empty() => empty(
+            Icon::Wallet,
+            "No transactions yet",
+            html! { p { "Payments to and from this wallet will appear here." } },
+        ),
+        Ok((rows, has_older)) => html! {
+            (table(&["Transaction", "Note, label or address", "Date", "Status", ">Amount"], html! {
+                @for entry in &rows { (row(page, entry)) }
+            }))
+            (pager(page, has_older))
+        },
     };
     Ok(html! {
         section.card {
@@ -48,79 +77,57 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     a.button.primary href=(page.url("/send")) { (Icon::Send) "Send" }
                 }
             }
-            @if let Some(chart) = chart::balance(recent.items(), trusted + pending + immature) { (chart) }
+            @if let Some(chart) = chart::balance(recent["transactions"].items(), trusted + pending + immature) { (chart) }
         }
-        (card("History", html! { (history) (pager(page, listed.items().len() > PAGE_SIZE)) }))
+        div #history {
+            (card_with("History", html! { a.button.small href=(page.url("/export")) { "Export" } }, html! {
+                @if page.rpc.may_call("listhistory") { (filters(page)) }
+                (history)
+            }))
+        }
     })
 }
 
-fn kind(entry: &Value) -> (Icon, &'static str) {
-    match entry["category"].text() {
-        "send" => (Icon::Send, "Sent"),
-        "receive" => (Icon::Receive, "Received"),
-        _ => (Icon::Block, "Mined"),
-    }
-}
-
-fn status(entry: &Value) -> Markup {
-    match entry["confirmations"].int() {
-        _ if entry["abandoned"].is_true() => badge(Tone::Plain, "Abandoned"),
-        _ if chart::is_void(entry) => badge(Tone::Plain, "Replaced"),
-        0 => badge(Tone::Warn, "Unconfirmed"),
-        _ if entry["category"] == "immature" => badge(Tone::Plain, "Maturing"),
-        confirmations @ ..6 => badge(Tone::Good, &count(confirmations, "confirmation")),
-        _ => badge(Tone::Good, "Confirmed"),
+fn filters(page: &Page) -> Markup {
+    let query = &page.query;
+    html! {
+        form.filters action="/wallet" role="search" {
+            (hidden("wallet", page.rpc.wallet.as_deref().unwrap_or_default()))
+            label { "Search" input type="search" name="search" value=(query.get("search")) placeholder="Note, label, address, amount or ID"; }
+            label { "Type" select name="category" {
+                option value="" { "All" }
+                @for (value, _, name) in CATEGORIES { option value=(value) selected[query.get("category") == value] { (name) } }
+            } }
+            label { "Status" select name="status" {
+                option value="" { "All" }
+                @for value in STATUSES { option value=(value) selected[query.get("status") == value] { (capitalized(value)) } }
+            } }
+            label { "From (UTC)" input type="date" name="from" value=(query.get("from")); }
+            label { "To (UTC)" input type="date" name="to" value=(query.get("to")); }
+            button { "Filter" }
+        }
     }
 }
 
 fn row(page: &Page, entry: &Value) -> Markup {
-    let (icon, kind) = kind(entry);
-    let note = [&entry["comment"], &entry["label"]].into_iter().map(|note| note.text()).find(|note| !note.is_empty());
+    let (icon, kind) = history::category(entry);
+    let (first, others) = (&entry["details"][0], entry["details"].items().len().saturating_sub(1));
     html! {
-        tr {
+        tr.void[!history::counts_toward_balance(entry)] {
             td {
                 a.with-icon href=(page.url_with("/wallet/transaction", &[("txid", entry["txid"].text())])) {
                     (icon) (kind)
                 }
             }
-            td { @match note { Some(note) => bdi { (note) }, None => (abbreviated(entry["address"].text())) } }
+            td {
+                @if let Some(comment) = entry["comment"].as_str() { bdi { (comment) } } @else {
+                    @match first["label"].text() { "" => (abbreviated(first["address"].text())), label => bdi { (label) } }
+                    @if others > 0 { span.muted { " and " (others) " more" } }
+                }
+            }
             td.muted { (time(entry["time"].int())) }
-            td { (status(entry)) }
+            td { (history::status(entry)) }
             td.right { (btc_change(entry["amount"].amount())) }
         }
     }
-}
-
-pub async fn show_transaction(page: Page) -> Response {
-    page.show("Transaction", transaction(&page).await).await
-}
-
-async fn transaction(page: &Page) -> CallResult<Markup> {
-    let tx = page.rpc.call("gettransaction", json!([page.query.get("txid")])).await?;
-    let txid = tx["txid"].text();
-    Ok(html! {
-        (card_with("Summary", status(&tx), html! {
-            p.value.large { (btc_change(tx["amount"].amount())) }
-            dl {
-                dt { "ID" } dd { (copyable(txid)) }
-                dt { "Date" } dd { (time(tx["time"].int())) }
-                @if !tx["fee"].is_null() { dt { "Fee" } dd { (btc(-tx["fee"].amount())) } }
-                @if let Some(height) = tx["blockheight"].as_i64() { dt { "Block" } dd { (grouped(height)) } }
-                @if let Some(comment) = tx["comment"].as_str() { dt { "Note" } dd { bdi { (comment) } } }
-            }
-            @if page.is_regtest() {
-                p { a href=(page.url_with("/blocks/transaction", &[("txid", txid)])) { "Show its inputs and outputs" } }
-            }
-        }))
-        (card("Payments", table(&["Type", "Address", "Label", ">Amount"], html! {
-            @for detail in tx["details"].items() {
-                tr {
-                    td { (kind(detail).1) }
-                    td { (address(detail["address"].text())) }
-                    td { bdi { (detail["label"].text()) } }
-                    td.right { (btc_change(detail["amount"].amount())) }
-                }
-            }
-        })))
-    })
 }

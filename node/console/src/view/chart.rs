@@ -1,6 +1,5 @@
 //! The wallet's balance over time, as a step chart.
 
-use std::collections::HashSet;
 use std::fmt::Write as _;
 
 use bitcoin::SignedAmount;
@@ -8,6 +7,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::format::{btc_text, time};
+use super::history::counts_toward_balance;
 use crate::json::Fields as _;
 
 const WIDTH: f64 = 1000.0;
@@ -15,24 +15,11 @@ const HEIGHT: f64 = 200.0;
 /// The flat stretches before the first change and after the last one.
 const LEAD: f64 = 30.0;
 
-/// Whether an entry of `listtransactions` has no effect on the balance.
-pub fn is_void(entry: &Value) -> bool {
-    let confirmations = entry["confirmations"].int();
-    let replaced = !entry["replaced_by_txid"].is_null() || !entry["mempoolconflicts"].items().is_empty();
-    confirmations < 0 || confirmations == 0 && replaced || entry["abandoned"].is_true() || entry["category"] == "orphan"
-}
-
 /// The balance before the first entry, and after each second in which it changed. It is worked out backwards from the
-/// current balance, so the entries may be only the newest ones.
+/// current balance, so the rows of `listhistory` may be only the newest ones.
 fn history(entries: &[Value], current: SignedAmount) -> (SignedAmount, Vec<(i64, SignedAmount)>) {
-    let mut charged = HashSet::new();
-    let mut changes = Vec::new();
-    for entry in entries.iter().filter(|entry| !is_void(entry)) {
-        // Every payment of a transaction repeats its fee.
-        let pays_fee = entry["category"] == "send" && charged.insert(entry["txid"].text());
-        let fee = if pays_fee { entry["fee"].amount() } else { SignedAmount::ZERO };
-        changes.push((entry["time"].int(), entry["amount"].amount() + fee));
-    }
+    let counted = entries.iter().filter(|row| counts_toward_balance(row));
+    let mut changes: Vec<_> = counted.map(|row| (row["time"].int(), row["amount"].amount())).collect();
     changes.sort_by_key(|(time, _)| *time);
     let (mut balance, mut steps) = (current, Vec::new());
     for (time, change) in changes.into_iter().rev() {
@@ -80,15 +67,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fee_counts_once_and_replaced_payments_not_at_all() {
-        let send = |txid, amount, confirmations| {
-            json!({
-                "category": "send", "txid": txid, "time": 20, "amount": amount, "fee": -1,
-                "confirmations": confirmations
-            })
-        };
-        let receive = json!({"category": "receive", "txid": "a", "time": 10, "amount": 10, "confirmations": 2});
-        let entries = [receive, send("b", -2, 1), send("b", -3, 1), send("c", -5, -1)];
+    fn replaced_payments_do_not_count() {
+        let row = |time, amount, status| json!({"time": time, "amount": amount, "status": status});
+        let entries = [row(20, -5, "replaced"), row(20, -6, "unconfirmed"), row(10, 10, "confirmed")];
         let btc = |whole: i64| SignedAmount::ONE_BTC * whole;
         assert_eq!(history(&entries, btc(11)), (btc(7), vec![(10, btc(17)), (20, btc(11))]));
     }

@@ -19,8 +19,13 @@ use crate::server::App;
 type Entry = (&'static str, Icon, &'static str);
 
 const OVERVIEW: &[Entry] = &[("/", Icon::Overview, "Overview")];
-const WALLET: &[Entry] =
-    &[("/wallet", Icon::Wallet, "Balance"), ("/receive", Icon::Receive, "Receive"), ("/send", Icon::Send, "Send")];
+const WALLET: &[Entry] = &[
+    ("/wallet", Icon::Wallet, "Balance"),
+    ("/receive", Icon::Receive, "Receive"),
+    ("/send", Icon::Send, "Send"),
+    ("/coins", Icon::Coins, "Coins"),
+    ("/export", Icon::Export, "Export and import"),
+];
 const QUORUM: &[Entry] = &[
     ("/approvals", Icon::Approvals, "Approvals"),
     ("/members", Icon::Members, "Members"),

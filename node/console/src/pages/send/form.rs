@@ -1,0 +1,214 @@
+//! The forms that start a payment: one recipient, a list, or a PSBT. Each leads to a review.
+
+use axum::response::Response;
+use bitcoin::{Denomination, OutPoint, SignedAmount};
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::review::{self, Draft};
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::{Outcome, Page};
+use crate::view::format::{btc, count};
+use crate::view::quorum::{self, Quorum};
+use crate::view::{Tone, banner, card_with, fee, file_into, hidden, layout};
+
+const ONE: &str = "/send";
+const LIST: &str = "/send/list";
+const PSBT: &str = "/send/psbt";
+
+pub async fn show(page: Page) -> Response {
+    page.show("Send", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
+    let balances = page.rpc.get("getbalances").await?;
+    let available = html! { span.muted { (btc(balances["mine"]["trusted"].amount())) " available" } };
+    let has_coins = page.outcome.fields.find("coin").is_some();
+    let kept: &[(&str, &str)] = if has_coins { &[("outcome", page.query.get("outcome"))] } else { &[] };
+    let fields = match page.path.as_str() {
+        PSBT => psbt_fields(page),
+        LIST => html! { (list_fields(page)) (funding_fields(page)) },
+        _ => html! { (recipient_fields(page)) (funding_fields(page)) },
+    };
+    Ok(html! {
+        @if quorum.is_locked() {
+            (banner(Tone::Warn, html! {
+                "This node's share is locked. " a href=(page.url("/share")) { "Unlock it" } " to send."
+            }))
+        } @else if quorum.ready() < quorum.threshold() {
+            (banner(Tone::Warn, html! { "Too few " a href=(page.url("/members")) { "members" } " are ready to sign." }))
+        }
+        nav.tabs aria-label="Kind of payment" {
+            @for (path, name) in [(ONE, "One recipient"), (LIST, "Several recipients"), (PSBT, "From a PSBT")] {
+                a href=(page.url_with(path, kept)) aria-current=[(page.path == path).then_some("page")] { (name) }
+            }
+        }
+        div #payment .narrow {
+            (card_with("New payment", available, page.post(&page.path, "stack", html! {
+                (fields)
+                label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional"; }
+                button.primary { "Review payment" }
+            })))
+        }
+        (quorum::sessions(page).await)
+    })
+}
+
+fn checkbox(page: &Page, name: &str, text: &str) -> Markup {
+    html! { label.choice { input type="checkbox" name=(name) checked[!page.typed(name).is_empty()]; (text) } }
+}
+
+fn recipient_fields(page: &Page) -> Markup {
+    html! {
+        label {
+            "Address or bitcoin: link"
+            input.mono name="address" value=(page.typed("address")) required spellcheck="false" autocapitalize="none";
+        }
+        div.pair {
+            label { "Amount" input name="amount" inputmode="decimal" value=(page.typed("amount")) placeholder="0.00"; }
+            label { "Unit" select name="unit" {
+                option value="btc" { "BTC" }
+                option value="sat" selected[page.typed("unit") == "sat"] { "sats" }
+            } }
+        }
+        (question(page))
+        (checkbox(page, "subtract", "Subtract the fee from the amount"))
+        (checkbox(page, "everything", "Send everything: the chosen coins, or else all that are not frozen"))
+    }
+}
+
+fn list_fields(page: &Page) -> Markup {
+    html! {
+        label {
+            "Recipients"
+            small { "One on each line: an address, an amount in BTC or sats and optionally a name, or a bitcoin: link." }
+            textarea.mono name="list" rows="8" required spellcheck="false" wrap="off"
+                placeholder="address; 0.015 BTC; Ann" { (page.typed("list")) }
+        }
+        (file_into("list", "Or choose a CSV file"))
+        (question(page))
+        // An answer stays in force while the next question is asked.
+        @let asked = page.outcome.result["question"]["option"].text();
+        @for option in ["unit", "decimal_mark"] {
+            @if !asked.is_empty() && asked != option && !page.typed(option).is_empty() {
+                (hidden(option, page.typed(option)))
+            }
+        }
+    }
+}
+
+fn psbt_fields(page: &Page) -> Markup {
+    html! {
+        label {
+            "PSBT in base64"
+            small { "It may spend only this wallet's coins. You will see what it pays before anything is signed." }
+            textarea.mono name="psbt" rows="6" required spellcheck="false" { (page.typed("psbt")) }
+        }
+        (file_into("psbt", "Or choose a PSBT file"))
+    }
+}
+
+/// The question that `decoderecipients` asked about the last submission.
+fn question(page: &Page) -> Markup {
+    let question = &page.outcome.result["question"];
+    html! {
+        @if question.is_object() {
+            (banner(Tone::Warn, html! {
+                fieldset #question {
+                    legend { (question["text"].text()) }
+                    @for answer in question["answers"].items() {
+                        label.choice {
+                            input type="radio" name=(question["option"].text()) value=(answer["value"].text()) required;
+                            (answer["text"].text())
+                        }
+                    }
+                }
+            }))
+        }
+    }
+}
+
+fn funding_fields(page: &Page) -> Markup {
+    let coins: Vec<&str> = page.outcome.fields.all("coin").collect();
+    html! {
+        (fee::fields(page, "6"))
+        @for coin in &coins { (hidden("coin", coin)) }
+        p #coins .muted {
+            @if coins.is_empty() { "The wallet chooses the coins. " } @else {
+                "Spends exactly the " (count(coins.len() as i64, "coin")) " that you chose. "
+            }
+            a href=(page.url("/coins")) { "Choose coins" }
+        }
+    }
+}
+
+pub async fn submit(page: Page) -> Response {
+    let outcome = match page.path.as_str() {
+        PSBT => {
+            let psbt: String = page.form.get("psbt").split_whitespace().collect();
+            review::outcome(&page, Draft { psbt: json!(psbt), back: page.url(PSBT), ..Draft::default() }).await
+        }
+        _ => fund(&page).await,
+    };
+    let is_drafted = outcome.as_ref().is_ok_and(|outcome| outcome.result["question"].is_null());
+    page.finish(if is_drafted { review::PATH } else { &page.path }, outcome.map_err(fee::with_advice))
+}
+
+/// The chosen coins as RPC inputs.
+pub fn chosen_coins(page: &Page) -> CallResult<Vec<Value>> {
+    let input = |coin: &str| match coin.parse::<OutPoint>() {
+        Ok(OutPoint { txid, vout }) => Ok(json!({"txid": txid.to_string(), "vout": vout})),
+        Err(_) => Err(CallError::invalid(format!("\"{coin}\" is not a coin."))),
+    };
+    page.form.all("coin").map(input).collect()
+}
+
+/// The coins that "send everything" spends, and their value.
+async fn everything(page: &Page, chosen: &[Value]) -> CallResult<(Vec<Value>, SignedAmount)> {
+    let unspent = page.rpc.call("listunspent", json!([0])).await?;
+    let input = |coin: &Value| json!({"txid": coin["txid"], "vout": coin["vout"]});
+    let is_spent =
+        |coin: &&Value| if chosen.is_empty() { coin["safe"].is_true() } else { chosen.contains(&input(coin)) };
+    let coins: Vec<&Value> = unspent.items().iter().filter(is_spent).collect();
+    if coins.is_empty() || coins.len() < chosen.len() {
+        return Err(CallError::invalid("The coins to send are spent, frozen or not yet confirmed. Look at Coins."));
+    }
+    Ok((coins.iter().map(|coin| input(coin)).collect(), coins.iter().map(|coin| coin["amount"].amount()).sum()))
+}
+
+/// Funds the payment without signing it. The outcome is a draft, or a question about an amount.
+async fn fund(page: &Page) -> CallResult<Outcome> {
+    let form = &page.form;
+    let (mut inputs, mut amount) = (chosen_coins(page)?, form.get("amount").to_owned());
+    let sends_everything = form.find("everything").is_some();
+    if sends_everything {
+        if !amount.is_empty() {
+            return Err(CallError::invalid("Either enter an amount or send everything."));
+        }
+        let total;
+        (inputs, total) = everything(page, &inputs).await?;
+        amount = format!("{} sats", total.to_sat());
+    }
+    let quoted = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
+    let typed = format!("{}\t{}", quoted(form.get("address")), quoted(&amount));
+    let answer = |option: &str| Some(form.get(option)).filter(|answer| !answer.is_empty());
+    let answers = json!({"unit": answer("unit"), "decimal_mark": answer("decimal_mark")});
+    let list = page.rpc.call("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers])).await?;
+    if list["question"].is_object() {
+        return Ok(page.preview(list));
+    }
+    let output = |recipient: &Value| json!({recipient["address"].text(): recipient["amount"].amount().to_string_in(Denomination::Bitcoin)});
+    let outputs: Vec<Value> = list["recipients"].items().iter().map(output).collect();
+    let mut options = fee::options(form)?;
+    if sends_everything || form.find("subtract").is_some() {
+        options["subtractFeeFromOutputs"] = json!([0]);
+    }
+    // A lock time at the tip discourages fee sniping, as in the wallet's other payments.
+    let height = page.rpc.get("getbalances").await?["lastprocessedblock"]["height"].int();
+    // Most other wallets read only version 0 of PSBT.
+    let params = json!([inputs, outputs, height, options, true, 2, 0]);
+    let psbt = page.rpc.call("walletcreatefundedpsbt", params).await?["psbt"].take();
+    review::outcome(page, Draft { psbt, back: page.url(&page.path), list, replaces: None }).await
+}

@@ -1,0 +1,58 @@
+//! The choice of a fee: its form fields, and the RPC options that they stand for.
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::node::{CallError, CallResult};
+use crate::page::{Form, Page};
+
+/// Confirmation targets in blocks.
+const TARGETS: [(&str, &str); 3] =
+    [("6", "Normal: about an hour"), ("2", "Fast: about 20 minutes"), ("144", "Economy: about a day")];
+
+pub fn fields(page: &Page, default_target: &str) -> Markup {
+    html! {
+        div.pair {
+            label {
+                "Speed"
+                select name="target" {
+                    @for (blocks, name) in TARGETS {
+                        option value=(blocks) selected[page.typed_or("target", default_target) == blocks] { (name) }
+                    }
+                }
+            }
+            label {
+                "Or a fee rate in sat/vB"
+                input name="rate" inputmode="decimal" value=(page.typed("rate")) placeholder="Optional";
+            }
+        }
+    }
+}
+
+pub fn options(form: &Form) -> CallResult<Value> {
+    let rate = form.get("rate");
+    match rate.split_once(',') {
+        None if rate.is_empty() => Ok(json!({"conf_target": form.number("target")?})),
+        Some((_, decimals)) if decimals.len() == 3 => Err(CallError::invalid(format!(
+            "The fee rate \"{rate}\" has two readings. Enter it with a decimal point, or without a separator."
+        ))),
+        _ if rate.replace(',', ".").parse::<f64>().is_ok_and(|rate| rate > 0.0) => {
+            Ok(json!({"fee_rate": rate.replace(',', ".")}))
+        }
+        _ => Err(CallError::invalid(format!("\"{rate}\" is not a fee rate. Enter sat/vB above zero, such as 2.5."))),
+    }
+}
+
+pub fn is_missing_estimate(error: &CallError) -> bool {
+    error.message.contains("Fee estimation failed")
+}
+
+/// Replaces Core's advice for a missing estimate, which needs a restart, with what the form offers.
+pub fn with_advice(error: CallError) -> CallError {
+    if !is_missing_estimate(&error) {
+        return error;
+    }
+    let message = "This node has not seen enough transactions confirm to estimate a fee. Enter a fee rate in sat/vB \
+                   instead of a speed. A block explorer shows the current rates, and you can speed the payment up later.";
+    CallError { message: message.to_owned(), ..error }
+}
