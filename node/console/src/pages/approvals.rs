@@ -9,7 +9,7 @@ use crate::page::{Outcome, Page, url};
 use crate::view::format::{address, btc, relative_time};
 use crate::view::icon::Icon;
 use crate::view::member::{Name, chip, prose};
-use crate::view::{Tone, badge, banner, empty, hidden};
+use crate::view::{Tone, badge, banner, empty, hidden, replacement};
 
 pub async fn show(page: Page) -> Response {
     let content = page.rpc.pending_approvals(&page.wallets, true).await.map(|requests| {
@@ -30,7 +30,7 @@ fn card(page: &Page, request: &Value) -> Markup {
     let (is_payment, is_message) = (request["txid"].is_string(), request["address"].is_string());
     let title = match wallet {
         None => "Invitation to a wallet",
-        Some(_) if is_payment => "Payment",
+        Some(_) if is_payment => replacement::title(&request["replaces"]),
         Some(_) if is_message => "Message to sign",
         Some(_) => "Change of shares",
     };
@@ -41,6 +41,7 @@ fn card(page: &Page, request: &Value) -> Markup {
                 h2 { (title) @if let Some(wallet) = wallet { span.muted { " · " bdi { (wallet) } } } }
                 span.muted { "Asked " (relative_time(request["asked"].int())) }
             }
+            (replacement::notice(wallet, &request["replaces"]))
             @for payment in request["payments"].items() {
                 div {
                     p.value { (btc(payment["amount"].amount())) }
