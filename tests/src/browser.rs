@@ -103,6 +103,10 @@ impl Browser {
         tab
     }
 
+    pub fn close(&mut self, tab: Tab) {
+        self.command(Some(&tab), "Page.close", json!({}));
+    }
+
     /// The value of a JavaScript expression. It is null if the expression throws or the page is being replaced.
     pub fn evaluate(&mut self, tab: &Tab, expression: &str) -> Value {
         let params = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
@@ -136,6 +140,25 @@ impl Browser {
     pub fn fill(&mut self, tab: &Tab, name: &str, text: &str) {
         let set = format!("(field => (field.value = {}, field.checked = true))", json!(text));
         self.until(tab, &format!("{set}(document.getElementsByName({})[0])", json!(name)));
+    }
+
+    /// Picks a file with these bytes in the chooser for the field of this name, and waits until the field is filled.
+    pub fn choose_file(&mut self, tab: &Tab, name: &str, bytes: &[u8]) {
+        let file = format!("new File([new Uint8Array({})], 'file')", json!(bytes));
+        let choose = format!(
+            "(chooser => {{ const picked = new DataTransfer(); picked.items.add({file}); chooser.files = picked.files; \
+             return chooser.dispatchEvent(new Event('change', {{bubbles: true}})); }})"
+        );
+        self.until(tab, &format!("{choose}(document.querySelector('[data-into={name}]'))"));
+        self.until(tab, &format!("document.getElementsByName('{name}')[0].value"));
+    }
+
+    /// Submits the form that posts to this path, and returns the text of the response.
+    pub fn download(&mut self, tab: &Tab, path: &str) -> String {
+        let post = "(form => fetch(form.action, {method: 'POST', body: new URLSearchParams(new FormData(form))}))";
+        let form = format!("document.querySelector('form[action^=\"{path}\"]')");
+        let text = self.until(tab, &format!("{post}({form}).then(response => response.text())"));
+        text.as_str().expect("text").to_owned()
     }
 
     /// Clicks the link or button with this text. Later steps wait for the page that it leads to.

@@ -19,8 +19,12 @@ mod peer_text;
 mod reach;
 #[path = "quorum/roster.rs"]
 mod roster;
+#[path = "quorum/stuck.rs"]
+mod stuck;
 #[path = "quorum/syncs.rs"]
 mod syncs;
+#[path = "quorum/treasury.rs"]
+mod treasury;
 
 use std::io::Write;
 use std::net::TcpStream;

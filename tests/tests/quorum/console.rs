@@ -23,7 +23,7 @@ const SUBSCRIBE: &str = "
     socket.onopen = () => ['subscribeblocks', 'subscribetransactions']
         .forEach(method => socket.send(JSON.stringify({jsonrpc: '2.0', id: method, method})));";
 
-fn login_link(node: &Daemon) -> String {
+pub fn login_link(node: &Daemon) -> String {
     let output = node.cli(&built("keyless-cli"), ["-ui"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -1,0 +1,140 @@
+//! Payments that one member makes and another speeds up or cancels, and the books that result.
+
+use keyless_tests::quorum::Discovery;
+use keyless_tests::wait::{until, until_true};
+use keyless_tests::{Quorum, RpcClient, sat};
+use serde_json::{Value, json};
+
+use super::{DEADLINE, INSTANT_RELAY, address, mine};
+
+const AWAY: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+/// An address that no wallet of the test owns.
+pub fn payee(number: u8) -> String {
+    let script = bitcoin::ScriptBuf::from_bytes([&[0, 20][..], &[number; 20]].concat());
+    bitcoin::Address::from_script(&script, bitcoin::Network::Regtest).unwrap().to_string()
+}
+
+fn seen_by_all(quorum: &Quorum, txid: &Value) {
+    until_true("every member has the transaction in its mempool", DEADLINE, || {
+        quorum.members.iter().all(|member| member.rpc().try_call("getmempoolentry", json!([txid])).is_ok())
+    });
+}
+
+fn row(wallet: &RpcClient, txid: &Value) -> Value {
+    wallet.call("listhistory", json!([{"txid": txid}]))["transactions"][0].clone()
+}
+
+/// The sum of a statement's amounts, in satoshi.
+pub fn sum_of(csv: &str) -> i64 {
+    csv.lines().skip(1).map(|line| line.rsplit(',').nth(1).unwrap().replace('.', "").parse::<i64>().unwrap()).sum()
+}
+
+#[test]
+fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
+    let quorum = Quorum::configured(2, 3, Discovery::Static).conf(INSTANT_RELAY).conf("keypool=20").started();
+    quorum.create_wallet("w");
+    let [a, b, c] = [0, 1, 2].map(|member| quorum.wallet(member, "w"));
+    mine(&quorum, 0, 3, &address(&a, "bech32"));
+    mine(&quorum, 0, 100, AWAY);
+
+    // With many outputs, the cancellation is far smaller than the payment whose fee it must exceed.
+    let amounts: serde_json::Map<String, Value> = (1..=20).map(|byte| (payee(byte), json!(0.1))).collect();
+    let paid = a.call("sendmany", json!({"amounts": amounts, "fee_rate": 20}));
+    seen_by_all(&quorum, &paid);
+    let bumped = b.call("bumpfee", json!([paid, {"fee_rate": 30}]))["txid"].clone();
+    seen_by_all(&quorum, &bumped);
+    assert!(c.fail("cancelpayment", json!([bumped, {"fee_rate": 31}])).message.contains("Insufficient total fee"));
+    let cancelled = c.call("cancelpayment", json!([bumped]));
+    let cancellation = &cancelled["txid"];
+    seen_by_all(&quorum, cancellation);
+    assert_eq!(c.call("gettransaction", json!([cancellation]))["replaces_txid"], bumped);
+    assert_eq!(&c.call("gettransaction", json!([bumped]))["replaced_by_txid"], cancellation);
+    for wallet in [&a, &b, &c] {
+        let shown = row(wallet, cancellation);
+        assert_eq!((&shown["category"], sat(&shown["amount"])), (&json!("cancellation"), -sat(&cancelled["fee"])));
+        for original in [&paid, &bumped] {
+            assert_eq!(row(wallet, original)["status"], "cancelled");
+            assert!(wallet.fail("bumpfee", json!([original, {"fee_rate": 900}])).message.contains("already bumped"));
+        }
+    }
+    assert!(a.fail("cancelpayment", json!([cancellation])).message.contains("already pays everything back"));
+    mine(&quorum, 0, 1, AWAY);
+    assert!(a.fail("cancelpayment", json!([bumped])).message.contains("conflicted with a mined"));
+
+    // Two drafts of one coin: the first is signed as reviewed, and the second does not replace it by accident.
+    let coin = a.call("listunspent", json!([]))[0].clone();
+    let inputs = json!([{"txid": coin["txid"], "vout": coin["vout"]}]);
+    let draft = |wallet: &RpcClient, btc: f64, rate: f64| {
+        wallet.call("walletcreatefundedpsbt", json!([inputs, {AWAY: btc}, 0, {"fee_rate": rate}]))["psbt"].clone()
+    };
+    let (first, second, cheap, free) =
+        (draft(&a, 1.0, 5.0), draft(&b, 2.0, 9.0), draft(&b, 2.0, 4.0), draft(&a, 1.0, 0.0));
+    assert!(a.fail("sendpsbt", json!([free])).message.contains("lower than the minimum"));
+    let reviewed = a.call("reviewpsbt", json!([first]));
+    let sent = a.call("sendpsbt", json!([first, {"comment": "=Rent"}]))["txid"].clone();
+    assert_eq!(sent, reviewed["txid"]);
+    seen_by_all(&quorum, &sent);
+    assert_eq!(c.call("sendpsbt", json!([first]))["txid"], sent);
+    assert!(b.fail("sendpsbt", json!([second])).message.contains("already spends a coin"));
+    assert!(b.fail("sendpsbt", json!([cheap, {"replaces": sent}])).message.contains("Insufficient total fee"));
+    assert_eq!(b.call("reviewpsbt", json!([second]))["replaces"]["effect"], "different");
+
+    // Approvers learn from their own wallets what a request replaces.
+    for wallet in [&b, &c] {
+        wallet.call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "ask"}]}]));
+    }
+    let bump = a.call("psbtbumpfee", json!([sent, {"fee_rate": 12}]));
+    a.call("sendpsbt", json!([bump["psbt"], {"replaces": sent, "wait": false}]));
+    let request = until("the request", DEADLINE, || b.call("listpendingapprovals", json!([])).get(0).cloned());
+    let replaces = &request["replaces"];
+    assert_eq!((&replaces["txids"], &replaces["effect"]), (&json!([sent]), &json!("feebump")));
+    assert_eq!(sat(&replaces["extra_fee"]), sat(&bump["fee"]) - sat(&bump["origfee"]));
+    b.call("approvesigning", json!([request["id"]]));
+    seen_by_all(&quorum, &request["txid"]);
+    b.call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "sign"}]}]));
+    mine(&quorum, 0, 1, AWAY);
+
+    // A child brings a deposit from another wallet to the requested rate.
+    quorum.create_wallet("customer");
+    let customer = quorum.wallet(0, "customer");
+    a.call("sendtoaddress", json!([address(&customer, "bech32"), 5]));
+    mine(&quorum, 0, 1, AWAY);
+    let own = a.call("getnewaddress", json!(["@Invoice 7"]));
+    let deposit = customer.call("sendtoaddress", json!({"address": own, "amount": 3, "fee_rate": 2}));
+    seen_by_all(&quorum, &deposit);
+    assert!(a.fail("cancelpayment", json!([deposit])).message.contains("only its sender"));
+    assert!(a.fail("bumpdeposit", json!([deposit, {"fee_rate": 1.5}])).message.contains("already pays"));
+    let child = a.call("bumpdeposit", json!([deposit, {"fee_rate": 25}]))["txid"].clone();
+    let entry = a.call("getmempoolentry", json!([child]));
+    assert_eq!(sat(&entry["fees"]["ancestor"]) / entry["ancestorsize"].as_i64().unwrap(), 25);
+    mine(&quorum, 0, 1, AWAY);
+
+    for wallet in [&a, &c] {
+        let statement = wallet.call("exporthistory", json!([]));
+        let (csv, balance) = (statement["csv"].as_str().unwrap(), sat(&wallet.call("getbalance", json!([]))));
+        assert_eq!((sum_of(csv), sat(&statement["closing_balance"])), (balance, balance), "{csv}");
+        let kinds: Vec<&str> = csv.lines().skip(4).map(|line| line.split(',').nth(2).unwrap()).collect();
+        assert_eq!(kinds, ["cancellation fee", "send", "fee", "send", "fee", "receive", "transfer fee"]);
+        let later = wallet.call("exporthistory", json!(["2200-01-01"]));
+        assert_eq!((sat(&later["opening_balance"]), sum_of(later["csv"].as_str().unwrap())), (balance, 0));
+    }
+    let csv = a.call("exporthistory", json!([]))["csv"].to_string();
+    assert!(csv.contains("'=Rent") && csv.contains("'@Invoice 7"), "{csv}");
+    let found = |options: Value| a.call("listhistory", json!([options]));
+    assert_eq!(found(json!({"search": "INVOICE 7"}))["transactions"], json!([row(&a, &deposit)]));
+    let page = |skip: u32| found(json!({"category": "mined", "count": 2, "skip": skip}));
+    let shape = |page: Value| (page["transactions"].as_array().unwrap().len(), page["more"] == true);
+    assert_eq!([shape(page(0)), shape(page(2))], [(2, true), (1, false)]);
+
+    // The exported descriptors and labels make a watch-only wallet with the same balance, labels and locks.
+    let coin = a.call("listunspent", json!([]))[0].clone();
+    a.call("lockunspent", json!([false, [{"txid": coin["txid"], "vout": coin["vout"]}], true]));
+    a.call("createwallet", json!(["watching", true, true]));
+    let watching = quorum.wallet(0, "watching");
+    watching.call("importdescriptors", json!([a.call("listdescriptors", json!([]))["descriptors"]]));
+    assert_eq!(watching.call("getbalance", json!([])), a.call("getbalance", json!([])));
+    watching.call("importlabels", json!([a.call("exportlabels", json!([]))]));
+    assert_eq!(watching.call("getaddressinfo", json!([own]))["labels"], json!(["@Invoice 7"]));
+    assert_eq!(watching.call("listlockunspent", json!([])), a.call("listlockunspent", json!([])));
+}
