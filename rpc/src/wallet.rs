@@ -17,6 +17,11 @@
 //! | [`audit`] | the audit log as it is exported, and the check of such a file |
 //! | `spending`, `options`, `sweep` | sendtoaddress, sendmany, send, fundrawtransaction, sendall |
 //! | `bumping` | bumpfee, psbtbumpfee |
+//! | `stuck` | cancelpayment, bumpdeposit |
+//! | `recipients`, `reviewed` | decoderecipients; reviewpsbt, sendpsbt |
+//! | `replacements` | what a transaction would replace, for payers and approvers |
+//! | `books` | listhistory, exporthistory, exportlabels, importlabels |
+//! | `loosening` | comparesigningpolicy |
 //! | `pruned` | importprunedfunds, removeprunedfunds |
 //! | `solving` | `solving_data` |
 //! | `signing`, `psbt` | raw transactions, PSBTs of both versions, messages |
@@ -34,6 +39,7 @@ pub mod backend;
 pub mod table;
 
 mod addresses;
+mod books;
 mod bumping;
 mod coins;
 mod describe;
@@ -46,6 +52,7 @@ mod ledger;
 mod lifecycle;
 mod locking;
 mod lookup;
+mod loosening;
 mod manage;
 mod options;
 mod oversight;
@@ -57,12 +64,16 @@ mod pruned;
 pub(crate) mod psbt;
 mod quorum;
 mod received;
+mod recipients;
+mod replacements;
 mod rescan;
+mod reviewed;
 mod select;
 mod shared;
 mod signing;
 mod solving;
 mod spending;
+mod stuck;
 mod sweep;
 mod unavailable;
 mod updating;

@@ -1,18 +1,22 @@
 //! The help pages, one file for each group of methods, and the fragments that several groups share.
 
 mod addresses;
+mod books;
 mod coins;
 mod history;
 mod keys;
 mod lifecycle;
+mod loosening;
 mod manage;
 mod oversight;
 mod policy;
 mod quorum;
 mod regtest;
+mod reviewed;
 mod shared;
 mod signing;
 mod spending;
+mod stuck;
 
 use super::*;
 
@@ -23,12 +27,16 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Receive requests and label origins", shared::PAGES),
     ("Balances and coins", coins::PAGES),
     ("Transaction history", history::PAGES),
+    ("Books", books::PAGES),
     ("Payments", spending::PAGES),
+    ("Reviewed payments", reviewed::PAGES),
+    ("Stuck transactions", stuck::PAGES),
     ("Signing", signing::PAGES),
     ("Descriptors, backups and passphrases", keys::PAGES),
     ("Co-signers and sessions", quorum::PAGES),
     ("Shares and membership", lifecycle::PAGES),
     ("Signing policy", policy::PAGES),
+    ("Changes of policy", loosening::PAGES),
     ("Approvals and audit", oversight::PAGES),
     ("Regtest", regtest::PAGES),
 ];

@@ -50,6 +50,12 @@ async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
+    wallet.set_signing_policy(given_policy(&ctx, wallet.as_ref(), &args).await?).await?;
+    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+}
+
+/// The valid policy in the first argument.
+pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<Policy> {
     let network = ctx.wallets()?.network();
     let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
     let document = parsed.as_ref().unwrap_or(args.get(0));
@@ -58,9 +64,7 @@ async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     }
     let draft = read(document, network, &|peerid| wallet.member_of(peerid))?;
     let derived = tokio::task::spawn_blocking(move || draft.derive()).await;
-    let policy = derived.map_err(|_| RpcError::internal("the call was interrupted"))??;
-    wallet.set_signing_policy(policy).await?;
-    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+    derived.map_err(|_| RpcError::internal("the call was interrupted"))?
 }
 
 async fn testsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {

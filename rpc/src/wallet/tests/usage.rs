@@ -88,6 +88,16 @@ fn what_is_ours_is_marked_so() {
     assert_eq!(
         ours,
         [
+            "cancelpayment",
+            "bumpdeposit",
+            "decoderecipients",
+            "reviewpsbt",
+            "sendpsbt",
+            "listhistory",
+            "exporthistory",
+            "exportlabels",
+            "importlabels",
+            "comparesigningpolicy",
             "getcosignerinfo",
             "setupcosigner",
             "decodesetupcode",
