@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{AWAY, DEADLINE, assert_signs};
 
 const FIRST_RELEASE: &str = "c0e13f9";
-const RELEASES: [&str; 1] = [FIRST_RELEASE];
+const RELEASES: [&str; 2] = [FIRST_RELEASE, "f185abe"];
 
 /// Later releases may add fields to an object. Everything else must be equal.
 fn assert_contains(now: &Value, recorded: &Value, path: &str) {
