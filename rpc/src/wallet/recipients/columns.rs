@@ -47,7 +47,7 @@ fn is_amount_heading(heading: &str) -> bool {
 fn split(text: &str) -> Result<(char, Vec<Row>), Problem> {
     let score = |rows: &Result<Vec<Row>, Problem>| {
         let is_split = |row: &&Row| {
-            // The commas in a link's query do not separate cells.
+            // A link's query can hide the real delimiter.
             row.cells.len() > 1 && row.cells.iter().any(|cell| is_address(cell) && !cell.contains(['\t', ';']))
         };
         rows.as_ref().map_or(0, |rows| rows.iter().filter(is_split).count())
@@ -122,8 +122,13 @@ fn headerless(row: &Row, delimiter: char, is_leading: bool) -> Result<Entry, Pro
         return Err(invalid(line, reason));
     }
     let is_numeric = |cell: &str| cell.starts_with(|character: char| character.is_ascii_digit());
-    if delimiter == ',' && is_numeric(cell(2)) && !cell(1).contains(char::is_alphabetic) {
-        let joined = format!("{},{}", cell(1), cell(2));
+    // The amount is in the second cell, or at the end of a link in the first.
+    let (whole, next) = match cell(0).to_ascii_lowercase().rsplit_once("amount=") {
+        Some((_, amount)) if !amount.contains(['&', '.']) => (amount.to_owned(), cell(1)),
+        _ => (cell(1).to_owned(), cell(2)),
+    };
+    if delimiter == ',' && is_numeric(next) && !whole.contains(char::is_alphabetic) {
+        let joined = format!("{whole},{next}");
         let reason = format!("\"{joined}\" may be one amount or two columns. Separate the columns with semicolons");
         return Err(invalid(line, reason));
     }

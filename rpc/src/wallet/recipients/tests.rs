@@ -76,7 +76,8 @@ fn what_could_be_misread_is_refused_with_its_line() {
         ("@1,0.5,\"Ann\n@2,0.5,Bob\"", 1, "not closed"),
         ("bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4;0.5", 1, "another network"),
         ("bitcoin:@1?amount=0.5&req-escrow=1", 1, "req-escrow"),
-        ("bitcoin:@1?amount=1,5", 1, "link's amount"),
+        ("bitcoin:@1?amount=1,1", 1, "one amount or two columns"),
+        ("bitcoin:@1?amount=half", 1, "link's amount"),
         ("bitcoin:@1?amount=0.5;0.6", 1, "the link asks for"),
         ("", 1, "enter an address"),
     ] {
