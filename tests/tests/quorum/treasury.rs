@@ -51,7 +51,8 @@ impl Office {
         self.click(member, "Sign and send", "Progress");
         let status = self.browser.evaluate(&self.tabs[member], "location.href");
         let status = self.browser.open(status.as_str().unwrap());
-        for approver in [1, 2] {
+        // A payer's own operator answers before the other members are asked.
+        for approver in if member == 2 { [2, 1] } else { [1, 2] } {
             self.click(approver, "Approvals", request);
             self.browser.click(&self.tabs[approver], "Approve");
         }
@@ -73,7 +74,7 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
 
     // The simple form keeps caps and limits, and asks before it loosens the rules.
     let rules = json!([{"name": "supplier", "action": "ask", "recipients": [payee(1)]}]);
-    let strict = json!({"max_fee": 0.005, "limits": [{"amount": 100, "seconds": 604_800}], "rules": rules});
+    let strict = json!({"max_fee": 0.005, "limits": [{"amount": 200, "seconds": 604_800}], "rules": rules});
     let mut before = wallets[1].call("setsigningpolicy", json!([strict]))["policy"].take();
     office.click(1, "Policy", "supplier");
     office.click(1, "Replace the policy", "lets you approve payments of any amount to anyone");
