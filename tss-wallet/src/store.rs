@@ -2,8 +2,10 @@
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
-//! `watermark` tracks what is synced.
+//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`.
 
+mod connection;
+mod failure;
 mod lock;
 mod options;
 mod range;
@@ -18,17 +20,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use rocksdb::{DB, ErrorKind, FlushOptions, IteratorMode, WriteBatch, WriteOptions};
+use rocksdb::{ErrorKind, IteratorMode};
 use thiserror::Error;
 
+pub use failure::{WriteFailure, reports_full_disk};
 pub use schema::check_row_format;
 pub use shares::{Ban, ShareStore, ShareStoreError};
 pub use watermark::WATERMARK_FILE;
 
-use self::lock::{ProcessLock, RecoveryLock};
+use self::connection::Connection;
 use self::recovery::Creation;
 use self::schema::Migration;
-use self::watermark::Watermark;
 use crate::wallet::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
 
 /// The column families of a wallet.
@@ -121,7 +123,7 @@ pub enum StoreError {
     /// What was deleted may still be in its files.
     #[error("the files of the wallet database {0} could not be rewritten; the disk may be full")]
     NotRewritten(PathBuf),
-    /// The directory could not be used, writes are missing from it, or a row is of a newer format.
+    /// The directory could not be used or written ([`WriteFailure`]), writes are missing from it, or a row is of a newer format.
     #[error("{path}: {error}")]
     Io {
         /// Which.
@@ -171,12 +173,11 @@ impl Batch {
 }
 
 /// A wallet's database. Share it in an `Arc`: it is safe to use from several threads.
+///
+/// After a write has failed, as on a full disk, it can still be read. The next write or [`Self::recover`] that finds the
+/// disk usable reopens it.
 pub struct WalletDb {
-    db: DB,
-    /// Declared after `db`, so that it is released only when RocksDB has closed.
-    _lock: ProcessLock,
-    watermark: Watermark,
-    path: PathBuf,
+    connection: Connection,
     /// Something was written that is not synced yet and should be.
     unsynced: AtomicBool,
     /// Held by whoever rewrites the files of shares, or makes that due.
@@ -185,14 +186,14 @@ pub struct WalletDb {
 
 impl std::fmt::Debug for WalletDb {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "WalletDb({})", self.path.display())
+        write!(f, "WalletDb({})", self.path().display())
     }
 }
 
 impl Drop for WalletDb {
     fn drop(&mut self) {
         // A deleted wallet must not write files into a directory that a new wallet may be using.
-        if self.path.join("CURRENT").exists() {
+        if self.path().join("CURRENT").exists() {
             // If this fails, the log still holds the writes, as after a crash.
             let _ = self.flush();
         }
@@ -202,6 +203,8 @@ impl Drop for WalletDb {
 /// How long the last user of a database in this process may take to let go of it.
 pub const LET_GO: Duration = Duration::from_secs(3);
 const LET_GO_POLL: Duration = Duration::from_millis(10);
+/// How many rows [`WalletDb::each`] reads at a time.
+const PAGE_ROWS: usize = 256;
 
 impl WalletDb {
     /// Opens the database in a directory, making it (mode 0700) when there is none.
@@ -232,12 +235,8 @@ impl WalletDb {
             .mode(0o700)
             .create(path)
             .map_err(|error| StoreError::Io { path: path.to_owned(), error })?;
-        let lock = ProcessLock::acquire(path)?;
-        let _recovering = RecoveryLock::acquire(path)?;
-        let watermark = Watermark::new(path);
-        let db = recovery::open(path, &watermark, migrations, creation)?;
-        let (path, unsynced, scrubbing) = (path.to_owned(), AtomicBool::new(false), Mutex::new(()));
-        let store = Self { db, _lock: lock, watermark, path, unsynced, scrubbing };
+        let connection = Connection::open(path, migrations, creation)?;
+        let store = Self { connection, unsynced: AtomicBool::new(false), scrubbing: Mutex::new(()) };
         schema::upgrade(&store, migrations)?;
         Ok(store)
     }
@@ -259,12 +258,21 @@ impl WalletDb {
     /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        self.connection.path()
     }
 
-    fn family(&self, family: Family) -> Result<&rocksdb::ColumnFamily, StoreError> {
-        // Every family of `ALL` was opened or made by `open`.
-        self.db.cf_handle(family.name()).ok_or_else(|| StoreError::Format(self.path.clone()))
+    /// Why the database takes no writes, from a failed write until it has recovered. Does not touch the disk.
+    #[must_use]
+    pub fn write_failure(&self) -> Option<WriteFailure> {
+        self.connection.failure()
+    }
+
+    /// Reopens the database if a write has failed and the disk takes writes again.
+    ///
+    /// # Errors
+    /// Fails while the database cannot be written.
+    pub fn recover(&self) -> Result<(), StoreError> {
+        self.connection.recover()
     }
 
     /// The value of a key.
@@ -272,7 +280,7 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does.
     pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.db.get_cf(self.family(family)?, key)?)
+        self.connection.with(|handle| handle.get(family, key))
     }
 
     /// All rows of a family, in the order of their keys.
@@ -280,16 +288,23 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does.
     pub fn rows(&self, family: Family) -> Result<Rows, StoreError> {
-        self.rows_from(family, &[])
+        self.rows_with_prefix(family, &[])
     }
 
-    /// The same one by one, for what may be larger than the memory.
+    /// The same one by one, for what may be larger than the memory. Rows that are written meanwhile may be among them.
     ///
     /// # Errors
     /// Fails when the database does; so does each row.
     pub fn each(&self, family: Family) -> Result<impl Iterator<Item = Result<Row, StoreError>> + '_, StoreError> {
-        let rows = self.db.iterator_cf(self.family(family)?, IteratorMode::Start);
-        Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(StoreError::from)))
+        let next_page = move |page: &Result<Rows, StoreError>| {
+            let (last, _) = page.as_ref().ok()?.get(PAGE_ROWS - 1)?;
+            Some(self.page(family, &[], &[last.as_slice(), &[0]].concat(), PAGE_ROWS))
+        };
+        let pages = std::iter::successors(Some(Ok(self.page(family, &[], &[], PAGE_ROWS)?)), next_page);
+        Ok(pages.flat_map(|page| match page {
+            Ok(rows) => rows.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        }))
     }
 
     /// The rows of a family whose keys start with a prefix.
@@ -297,7 +312,7 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does.
     pub fn rows_with_prefix(&self, family: Family, prefix: &[u8]) -> Result<Rows, StoreError> {
-        self.rows_from(family, prefix)
+        self.read_from(family, prefix, |key, value| (key.into_vec(), value.into_vec()))
     }
 
     /// The last `count` of them, the last one first.
@@ -307,8 +322,10 @@ impl WalletDb {
     pub fn last_rows_with_prefix(&self, family: Family, prefix: &[u8], count: usize) -> Result<Rows, StoreError> {
         let mut within = rocksdb::ReadOptions::default();
         within.set_iterate_range(rocksdb::PrefixRange(prefix));
-        let rows = self.db.iterator_cf_opt(self.family(family)?, within, IteratorMode::End).take(count);
-        Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+        self.connection.with(|handle| {
+            let rows = handle.db.iterator_cf_opt(handle.family(family)?, within, IteratorMode::End).take(count);
+            Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+        })
     }
 
     /// The keys of all rows with a prefix, in order.
@@ -316,23 +333,27 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does.
     pub fn keys_with_prefix(&self, family: Family, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
-        let mode = IteratorMode::From(prefix, rocksdb::Direction::Forward);
-        let keys = self.db.iterator_cf(self.family(family)?, mode).map(|row| row.map(|(key, _)| key.into_vec()));
-        let within = |key: &Result<Vec<u8>, _>| key.as_ref().is_ok_and(|key| key.starts_with(prefix)) || key.is_err();
-        Ok(keys.take_while(within).collect::<Result<_, _>>()?)
+        self.read_from(family, prefix, |key, _| key.into_vec())
     }
 
-    fn rows_from(&self, family: Family, prefix: &[u8]) -> Result<Rows, StoreError> {
-        let mode = IteratorMode::From(prefix, rocksdb::Direction::Forward);
-        let mut rows = Rows::new();
-        for row in self.db.iterator_cf(self.family(family)?, mode) {
-            let (key, value) = row?;
-            if !key.starts_with(prefix) {
-                break;
+    fn read_from<T>(
+        &self,
+        family: Family,
+        prefix: &[u8],
+        keep: impl Fn(Box<[u8]>, Box<[u8]>) -> T,
+    ) -> Result<Vec<T>, StoreError> {
+        self.connection.with(|handle| {
+            let mode = IteratorMode::From(prefix, rocksdb::Direction::Forward);
+            let mut kept = Vec::new();
+            for row in handle.db.iterator_cf(handle.family(family)?, mode) {
+                let (key, value) = row?;
+                if !key.starts_with(prefix) {
+                    break;
+                }
+                kept.push(keep(key, value));
             }
-            rows.push((key.into_vec(), value.into_vec()));
-        }
-        Ok(rows)
+            Ok(kept)
+        })
     }
 
     /// Rewrites a family's files, so that what was deleted is no longer in them, nor in the log.
@@ -345,15 +366,22 @@ impl WalletDb {
         let old = self.files(family)?;
         let mut options = rocksdb::CompactOptions::default();
         options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::Force);
-        self.db.compact_range_cf_opt(self.family(family)?, None::<&[u8]>, None::<&[u8]>, &options);
+        self.connection.with(|handle| {
+            handle.db.compact_range_cf_opt(handle.family(family)?, None::<&[u8]>, None::<&[u8]>, &options);
+            Ok(())
+        })?;
         // The call does not say whether it failed. `Force` writes every file anew, also one that was only moved before.
-        if self.files(family)?.is_disjoint(&old) { Ok(()) } else { Err(StoreError::NotRewritten(self.path.clone())) }
+        if self.files(family)?.is_disjoint(&old) {
+            Ok(())
+        } else {
+            Err(StoreError::NotRewritten(self.path().to_owned()))
+        }
     }
 
     /// The names of the files that a family is in. No name is given twice.
     fn files(&self, family: Family) -> Result<BTreeSet<String>, StoreError> {
-        let files = self.db.live_files()?.into_iter().filter(|file| file.column_family_name == family.name());
-        Ok(files.map(|file| file.name).collect())
+        let files = self.connection.with(|handle| Ok(handle.db.live_files()?))?;
+        Ok(files.into_iter().filter(|file| file.column_family_name == family.name()).map(|file| file.name).collect())
     }
 
     /// Returns when everything written so far is on the disk. Callers that wait at once share the work.
@@ -361,10 +389,7 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does.
     pub fn sync(&self) -> Result<(), StoreError> {
-        let sequence = self.db.latest_sequence_number();
-        self.db.flush_wal(true)?;
-        self.watermark.advance(sequence);
-        Ok(())
+        self.connection.sync()
     }
 
     /// Moves everything written so far from the write-ahead log into table files.
@@ -372,8 +397,7 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does; the log still holds the writes then.
     pub fn flush(&self) -> Result<(), StoreError> {
-        let all = Family::ALL.into_iter().map(|family| self.family(family)).collect::<Result<Vec<_>, _>>()?;
-        Ok(self.db.flush_cfs_opt(&all, &FlushOptions::default())?)
+        self.connection.flush()
     }
 
     /// Syncs if a write of [`Durability::Soon`] is waiting for it.
@@ -390,22 +414,7 @@ impl WalletDb {
     /// # Errors
     /// Fails when the database does; then nothing was written.
     pub fn write(&self, batch: &Batch, sync: Sync) -> Result<(), StoreError> {
-        let mut writes = WriteBatch::default();
-        for (family, key, value) in &batch.0 {
-            let family = self.family(*family)?;
-            match value {
-                Some(value) => writes.put_cf(family, key, value),
-                None => writes.delete_cf(family, key),
-            }
-        }
-        let mut options = WriteOptions::default();
-        options.set_sync(sync == Sync::Yes);
-        // A lower bound of the batch's last sequence number: another thread's write can only come before it.
-        let sequence = self.db.latest_sequence_number().saturating_add(writes.len() as u64);
-        self.db.write_opt(writes, &options)?;
-        if sync == Sync::Yes {
-            self.watermark.advance(sequence);
-        }
+        self.connection.write(batch, sync)?;
         if batch.0.iter().any(|(family, ..)| *family == Family::Share) {
             // The batch is in force whether or not the flush succeeds, and the watermark guards the log.
             let _ = self.flush();

@@ -26,6 +26,11 @@ impl ProcessLock {
         let is_free = OPEN.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
         if is_free { Ok(Self(id)) } else { Err(StoreError::InUse(dir.to_owned())) }
     }
+
+    /// Whether a path still leads to the locked directory.
+    pub(super) fn is_of(&self, dir: &Path) -> bool {
+        dir.metadata().is_ok_and(|metadata| (metadata.dev(), metadata.ino()) == self.0)
+    }
 }
 
 impl Drop for ProcessLock {

@@ -14,7 +14,9 @@ impl WalletDb {
         let mut within = ReadOptions::default();
         within.set_iterate_range(PrefixRange(prefix));
         let from = IteratorMode::From(first, Direction::Forward);
-        let rows = self.db.iterator_cf_opt(self.family(family)?, within, from).take(count);
-        Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+        self.connection.with(|handle| {
+            let rows = handle.db.iterator_cf_opt(handle.family(family)?, within, from).take(count);
+            Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+        })
     }
 }

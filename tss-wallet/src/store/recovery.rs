@@ -60,6 +60,24 @@ pub(super) fn open(
     Ok(db)
 }
 
+/// Opens a database again that this process has closed after a failed write, at the sequence number `accepted`.
+pub(super) fn reopen(path: &Path, watermark: &Watermark, accepted: u64) -> Result<DB, StoreError> {
+    drop(reopen_read_only(path, accepted)?);
+    let db = open_writable(path, LENIENT).map_err(|error| open_error(error, path))?;
+    watermark.reset(db.latest_sequence_number()).map_err(|error| StoreError::Io { path: path.to_owned(), error })?;
+    Ok(db)
+}
+
+/// The same without writing. The process relies on every accepted write, synced or not, so none may be missing.
+pub(super) fn reopen_read_only(path: &Path, accepted: u64) -> Result<DB, StoreError> {
+    let db = open_read_only(path, LENIENT)?;
+    if db.latest_sequence_number() < accepted {
+        let error = io::Error::other("the disk has lost its latest changes, so restart the node");
+        return Err(StoreError::Io { path: path.to_owned(), error });
+    }
+    Ok(db)
+}
+
 /// Checks the format and the log of an existing database, and returns the recovery mode that is safe for it.
 fn check(path: &Path, synced: Option<u64>, migrations: &[Migration]) -> Result<DBRecoveryMode, StoreError> {
     let db = open_read_only(path, LENIENT)?;

@@ -39,6 +39,18 @@ fn the_last_rows_of_a_prefix_come_last_first() {
 }
 
 #[test]
+fn each_row_comes_once_across_pages() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, mut batch) = (WalletDb::open(dir.path()).unwrap(), Batch::new());
+    for number in 0..2 * PAGE_ROWS {
+        batch.put(Family::Audit, vec![0; number], number.to_be_bytes());
+    }
+    db.write(&batch, Sync::No).unwrap();
+    let each: Rows = db.each(Family::Audit).unwrap().map(Result::unwrap).collect();
+    assert_eq!((each.len(), &each), (2 * PAGE_ROWS, &db.rows(Family::Audit).unwrap()));
+}
+
+#[test]
 fn what_was_scrubbed_is_in_no_file_of_an_open_database() {
     let dir = tempfile::tempdir().unwrap();
     let db = WalletDb::open(dir.path()).unwrap();

@@ -175,9 +175,11 @@ fn without_a_watermark_every_record_counts_as_synced() {
 #[test]
 fn a_newer_database_is_left_unchanged_and_both_versions_are_named() {
     let dir = tempfile::tempdir().unwrap();
-    let mut db = WalletDb::open(dir.path()).unwrap();
+    let db = WalletDb::open(dir.path()).unwrap();
     db.write(Batch::new().put(Family::Keys, FORMAT_KEY, "keyless-wallet-999"), Sync::Yes).unwrap();
-    db.db.create_cf("added-later", &rocksdb::Options::default()).unwrap();
+    drop(db);
+    let mut db = super::open_writable(dir.path(), super::STRICT).unwrap();
+    db.create_cf("added-later", &rocksdb::Options::default()).unwrap();
     drop(db);
     let error = refusal(dir.path());
     assert!(matches!(error, StoreError::Format(_)));

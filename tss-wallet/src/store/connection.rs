@@ -1,0 +1,243 @@
+//! The RocksDB handle of a wallet database, which is replaced after a failed write (ADR 19).
+//!
+//! After an I/O error, RocksDB may refuse all writes until it is reopened. Reopening happens in place, so the database's
+//! users keep their state. That state stays valid because the reopened database holds exactly the writes that were
+//! reported as successful.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+
+use rocksdb::{ColumnFamily, DB, ErrorKind, FlushOptions, WriteBatch, WriteOptions};
+
+use super::failure::{self, WriteFailure};
+use super::lock::{ProcessLock, RecoveryLock};
+use super::recovery::{self, Creation};
+use super::schema::Migration;
+use super::watermark::Watermark;
+use super::{Batch, Family, StoreError, Sync};
+
+/// An open RocksDB.
+pub(super) struct Handle {
+    pub db: DB,
+    path: PathBuf,
+}
+
+impl Handle {
+    pub(super) fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
+        // Every family of `ALL` was opened or created with the database.
+        self.db.cf_handle(family.name()).ok_or_else(|| StoreError::Format(self.path.clone()))
+    }
+
+    pub(super) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.db.get_cf(self.family(family)?, key)?)
+    }
+
+    fn write(&self, batch: &Batch, sync: Sync, watermark: &Watermark) -> Result<(), StoreError> {
+        let mut writes = WriteBatch::default();
+        for (family, key, value) in &batch.0 {
+            let family = self.family(*family)?;
+            match value {
+                Some(value) => writes.put_cf(family, key, value),
+                None => writes.delete_cf(family, key),
+            }
+        }
+        let mut options = WriteOptions::default();
+        options.set_sync(sync == Sync::Yes);
+        // A lower bound of the batch's last sequence number: another thread's write can only come before it.
+        let sequence = self.db.latest_sequence_number().saturating_add(writes.len() as u64);
+        self.db.write_opt(writes, &options)?;
+        if sync == Sync::Yes {
+            watermark.advance(sequence);
+        }
+        Ok(())
+    }
+}
+
+/// The time from a failed write until the database is reopened.
+struct Outage {
+    failure: WriteFailure,
+    /// The keys of the batches that failed. Such a batch may still have reached the log.
+    rejected: Vec<(Family, Vec<u8>)>,
+}
+
+/// What the database held when its failed handle was closed.
+struct Accepted {
+    sequence: u64,
+    /// Restores the rows of the rejected batches.
+    undo: Batch,
+}
+
+pub(super) struct Connection {
+    /// Read-only after reopening has failed, or `None` if the database cannot even be read.
+    handle: RwLock<Option<Handle>>,
+    /// Declared after `handle`, so that it is released only when RocksDB has closed.
+    lock: ProcessLock,
+    watermark: Watermark,
+    path: PathBuf,
+    outage: Mutex<Option<Outage>>,
+    /// Locked during a recovery.
+    accepted: Mutex<Option<Accepted>>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Connection {
+    pub(super) fn open(path: &Path, migrations: &[Migration], creation: Creation) -> Result<Self, StoreError> {
+        let lock = ProcessLock::acquire(path)?;
+        let watermark = Watermark::new(path);
+        let db = {
+            let _recovering = RecoveryLock::acquire(path)?;
+            recovery::open(path, &watermark, migrations, creation)?
+        };
+        let handle = RwLock::new(Some(Handle { db, path: path.to_owned() }));
+        let (outage, accepted) = (Mutex::default(), Mutex::default());
+        Ok(Self { handle, lock, watermark, path: path.to_owned(), outage, accepted })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// `work` must not use the connection: a recovery that waits for the handle would block it.
+    pub(super) fn with<T>(&self, work: impl FnOnce(&Handle) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        match &*self.handle.read().unwrap_or_else(PoisonError::into_inner) {
+            Some(handle) => work(handle),
+            None => self.check().and(Err(self.io_error(io::Error::other("the wallet database is closed")))),
+        }
+    }
+
+    pub(super) fn write(&self, batch: &Batch, sync: Sync) -> Result<(), StoreError> {
+        self.change(batch, |handle| handle.write(batch, sync, &self.watermark))
+    }
+
+    pub(super) fn sync(&self) -> Result<(), StoreError> {
+        self.change(&Batch::new(), |handle| {
+            let sequence = handle.db.latest_sequence_number();
+            handle.db.flush_wal(true)?;
+            self.watermark.advance(sequence);
+            Ok(())
+        })
+    }
+
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        self.change(&Batch::new(), |handle| {
+            let all = Family::ALL.into_iter().map(|family| handle.family(family)).collect::<Result<Vec<_>, _>>()?;
+            Ok(handle.db.flush_cfs_opt(&all, &FlushOptions::default())?)
+        })
+    }
+
+    /// Runs an operation that writes to the disk. It gets a second attempt, because RocksDB also fails for an earlier
+    /// error of its background work, whose cause may be gone.
+    fn change(&self, batch: &Batch, work: impl Fn(&Handle) -> Result<(), StoreError>) -> Result<(), StoreError> {
+        let attempt = || {
+            self.with(|handle| {
+                self.check()?;
+                work(handle).map_err(|error| self.note_failure(error, batch))
+            })
+        };
+        self.recover()?;
+        attempt().or_else(|error| {
+            if self.failure().is_none() {
+                return Err(error);
+            }
+            self.recover().and_then(|()| attempt())
+        })
+    }
+
+    /// Begins an outage if the error is the disk's.
+    fn note_failure(&self, error: StoreError, batch: &Batch) -> StoreError {
+        let StoreError::Database(cause) = &error else { return error };
+        if cause.kind() != ErrorKind::IOError {
+            return error;
+        }
+        let mut outage = locked(&self.outage);
+        let outage = outage.get_or_insert_with(|| {
+            tracing::error!(database = %self.path.display(), error = %cause, "a write to the wallet database failed");
+            Outage { failure: WriteFailure::new(cause), rejected: Vec::new() }
+        });
+        outage.rejected.extend(batch.0.iter().map(|(family, key, _)| (*family, key.clone())));
+        outage.failure.clone().into_error(&self.path)
+    }
+
+    pub(super) fn failure(&self) -> Option<WriteFailure> {
+        locked(&self.outage).as_ref().map(|outage| outage.failure.clone())
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        self.failure().map_or(Ok(()), |failure| Err(failure.into_error(&self.path)))
+    }
+
+    /// Ends an outage if the disk takes writes again.
+    pub(super) fn recover(&self) -> Result<(), StoreError> {
+        if self.failure().is_none() {
+            return Ok(());
+        }
+        let mut accepted = locked(&self.accepted);
+        // Another thread may have recovered meanwhile.
+        if self.failure().is_none() {
+            return Ok(());
+        }
+        let Err(error) = self.probe().and_then(|()| self.reopen(&mut accepted)) else {
+            (*accepted, *locked(&self.outage)) = (None, None);
+            tracing::info!(database = %self.path.display(), "the wallet database can be written again");
+            return Ok(());
+        };
+        let failure = WriteFailure::new(&error);
+        if let Some(outage) = locked(&self.outage).as_mut().filter(|outage| outage.failure != failure) {
+            tracing::error!(database = %self.path.display(), %error, "the wallet database cannot be reopened yet");
+            outage.failure = failure.clone();
+        }
+        Err(failure.into_error(&self.path))
+    }
+
+    fn probe(&self) -> Result<(), StoreError> {
+        // A deleted wallet must not touch a directory that a new wallet may be using.
+        if !self.lock.is_of(&self.path) || !self.path.join("CURRENT").exists() {
+            return Err(self.io_error(io::Error::other("its directory was moved or deleted")));
+        }
+        failure::probe(&self.path).map_err(|error| self.io_error(error))
+    }
+
+    fn reopen(&self, accepted: &mut Option<Accepted>) -> Result<(), StoreError> {
+        let _recovering = RecoveryLock::acquire(&self.path)?;
+        let mut slot = self.handle.write().unwrap_or_else(PoisonError::into_inner);
+        if let (None, Some(failed)) = (&accepted, &*slot) {
+            *accepted = Some(self.accepted_by(failed)?);
+        }
+        let Some(accepted) = accepted else { return self.check() };
+        *slot = None;
+        let handle = |db| Handle { db, path: self.path.clone() };
+        let reopened = recovery::reopen(&self.path, &self.watermark, accepted.sequence).map(handle).and_then(|new| {
+            if new.db.latest_sequence_number() > accepted.sequence {
+                new.write(&accepted.undo, Sync::Yes, &self.watermark)?;
+            }
+            Ok(new)
+        });
+        match reopened {
+            Ok(new) => *slot = Some(new),
+            Err(error) => {
+                *slot = recovery::reopen_read_only(&self.path, accepted.sequence).ok().map(handle);
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// A failed batch is in neither the handle's memory nor its sequence number.
+    fn accepted_by(&self, failed: &Handle) -> Result<Accepted, StoreError> {
+        let rejected = locked(&self.outage).as_ref().map(|outage| outage.rejected.clone()).unwrap_or_default();
+        let row = |(family, key): (Family, Vec<u8>)| failed.get(family, &key).map(|value| (family, key, value));
+        let undo = Batch(rejected.into_iter().map(row).collect::<Result<_, _>>()?);
+        Ok(Accepted { sequence: failed.db.latest_sequence_number(), undo })
+    }
+
+    fn io_error(&self, error: io::Error) -> StoreError {
+        StoreError::Io { path: self.path.clone(), error }
+    }
+}
+
+#[cfg(test)]
+mod tests;
