@@ -8,7 +8,8 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use keyless_cosigner::schema::accusation::KINDS;
-use keyless_wallet::WalletSnapshot;
+use keyless_rpc::wallet::backend::WarningKind;
+use keyless_wallet::{WalletSnapshot, WalletWarnings};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -28,6 +29,17 @@ impl EncodeLabelSet for Label {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> Result<(), std::fmt::Error> {
         use prometheus_client::encoding::EncodeLabel;
         (self.0, self.1.as_str()).encode(encoder.encode_label())
+    }
+}
+
+/// A wallet and a type of warning.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct WarningLabels(String, &'static str);
+
+impl EncodeLabelSet for WarningLabels {
+    fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> Result<(), std::fmt::Error> {
+        Label("wallet", self.0.clone()).encode(encoder)?;
+        Label("type", self.1.to_owned()).encode(encoder)
     }
 }
 
@@ -58,6 +70,7 @@ pub struct Metrics {
     epoch: Gauges,
     last_backup_epoch: Gauges,
     backup_outdated: Gauges,
+    warnings: Family<WarningLabels, Gauge>,
     chain_height: Whole,
     chain_lag_seconds: Whole,
     mempool_transactions: Whole,
@@ -75,6 +88,7 @@ pub struct Snapshot {
     pub mempool_bytes: u64,
     pub sessions: usize,
     pub wallets: Vec<WalletSnapshot>,
+    pub warnings: Vec<WalletWarnings>,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(Metrics::new);
@@ -107,6 +121,7 @@ impl Metrics {
             epoch: Gauges::default(),
             last_backup_epoch: Gauges::default(),
             backup_outdated: Gauges::default(),
+            warnings: Family::default(),
             chain_height: Whole::default(),
             chain_lag_seconds: Whole::default(),
             mempool_transactions: Whole::default(),
@@ -142,6 +157,7 @@ impl Metrics {
         registry.register("last_backup_epoch", help, self.last_backup_epoch.clone());
         let help = "1 if this member has no backup of the current epoch and passphrase";
         registry.register("backup_outdated", help, self.backup_outdated.clone());
+        registry.register("warnings", "The wallet's warnings, which getquoruminfo lists", self.warnings.clone());
         registry.register("chain_height", "Height of the tip", self.chain_height.clone());
         registry.register_with_unit("chain_lag", "Age of the tip's block", seconds(), self.chain_lag_seconds.clone());
         registry.register("mempool_transactions", "Transactions in the mempool", self.mempool_transactions.clone());
@@ -197,6 +213,13 @@ impl Metrics {
             set(&self.last_backup_epoch, wallet.last_backup_epoch.map_or(-1, whole));
             set(&self.backup_outdated, i64::from(wallet.backup_outdated));
         }
+        self.warnings.clear();
+        for WalletWarnings { name, kinds } in &now.warnings {
+            for kind in WarningKind::ALL {
+                let count = kinds.iter().filter(|other| *other == kind).count();
+                self.warnings.get_or_create(&WarningLabels(name.clone(), kind.as_str())).set(whole(count));
+            }
+        }
         self.sessions.set(whole(now.sessions));
         self.chain_height.set(i64::from(now.height));
         self.chain_lag_seconds.set(whole(now.lag_seconds));
@@ -227,6 +250,7 @@ mod tests {
             mempool_transactions: 2,
             mempool_bytes: 282,
             wallets: vec![wallet],
+            warnings: vec![WalletWarnings { name: "w".to_owned(), kinds: vec![WarningKind::MemberSuspended; 2] }],
             ..Snapshot::default()
         });
         for line in [
@@ -237,6 +261,8 @@ mod tests {
             "keyless_blames_total{kind=\"malformed\"} 1",
             "keyless_blames_total{kind=\"nonce reuse\"} 0",
             "keyless_members_online{wallet=\"w\"} 2",
+            "keyless_warnings{wallet=\"w\",type=\"member_suspended\"} 2",
+            "keyless_warnings{wallet=\"w\",type=\"disk_unwritable\"} 0",
             "keyless_chain_height 101",
             "keyless_nonces_ready{wallet=\"w\"} 256",
             "keyless_mempool_transactions 2",
@@ -307,7 +333,8 @@ mod tests {
         let metrics = Metrics::new();
         metrics.signing("signed", Duration::from_millis(30));
         metrics.decision("sign");
-        let text = metrics.render(&Snapshot { wallets: vec![WalletSnapshot::default()], ..Snapshot::default() });
+        let (wallets, warnings) = (vec![WalletSnapshot::default()], vec![WalletWarnings::default()]);
+        let text = metrics.render(&Snapshot { wallets, warnings, ..Snapshot::default() });
         let shown = |name: &str| text.lines().any(|line| line.split(['{', ' ']).next() == Some(name));
         for query in found {
             let names = queried(&query);

@@ -130,7 +130,8 @@ impl Control for Process {
 
     fn metrics(&self) -> Option<String> {
         let figures = self.wallets.as_ref().map(|wallets| wallets.snapshot()).unwrap_or_default();
-        let mut now = Snapshot { sessions: figures.sessions, wallets: figures.wallets, ..Snapshot::default() };
+        let keyless_wallet::Snapshot { sessions, wallets, warnings } = figures;
+        let mut now = Snapshot { sessions, wallets, warnings, ..Snapshot::default() };
         if let Ok(tip) = self.kernel.tip() {
             now.height = tip.height;
             let time = self.kernel.block_info(&tip.hash).ok().flatten().map(|info| i64::from(info.header.time));

@@ -5,7 +5,7 @@ use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::status::{self, Reports};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::peer_id_of;
-use keyless_rpc::wallet::backend::QuorumStatus;
+use keyless_rpc::wallet::backend::{QuorumStatus, WarningKind};
 use tss_wallet::policy::Denial;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::keychain::ChainId;
@@ -15,6 +15,7 @@ use crate::backup::last_backup;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, stale_share_error};
+use crate::warnings;
 
 /// Whether a member has a share of the current epoch. A member that was absent from that epoch's ceremony has none
 /// until it is repaired.
@@ -38,6 +39,11 @@ pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
         let suspending = share_state.suspended_by(&core.me()).into_iter();
         for member in suspending.filter(|member| *member != core.me() && core.is_member_online(member)) {
             reports.unready.entry(member).or_insert_with(|| "its operator has suspended this member".to_owned());
+        }
+        for (member, cause) in warnings::failed_disks(share_state) {
+            if core.is_member_online(&member) {
+                reports.unready.entry(member).or_insert_with(|| Refusal::Storage(cause).to_string());
+            }
         }
     }
     // A threshold of reports includes an honest one, and arrives before the maintenance tick has seen the certificate.
@@ -63,6 +69,9 @@ fn proven_later(share_state: &EpochState) -> Option<Epoch> {
 /// the probe must not query other members.
 pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
+    if let Some(failure) = share_state.db().write_failure() {
+        return Some(failure.to_string());
+    }
     match share_state.own_refusal(&core.me()) {
         None => {}
         Some(refusal @ Refusal::Restored) if !share_state.is_forced() => {
@@ -76,8 +85,15 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
     }
 }
 
-/// Why the wallet's quorum cannot sign now, if it cannot.
-pub(crate) fn not_ready(keys: &Keys) -> Option<String> {
+/// Why a wallet cannot be written or cannot sign now, if so.
+pub(crate) fn not_ready(ledger: &SharedLedger, keys: Option<&Keys>) -> Option<String> {
+    match warnings::write_failure(ledger, keys) {
+        Some(failure) => Some(format!("wallet \"{}\": {failure}", ledger.name())),
+        None => cannot_sign(keys?),
+    }
+}
+
+fn cannot_sign(keys: &Keys) -> Option<String> {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
     let is_ready = |member: &MemberId| has_share(share_state, member) && core.is_member_online(member);
     let ready = 1 + share_state.others().filter(is_ready).count();
@@ -92,8 +108,14 @@ pub(crate) fn not_ready(keys: &Keys) -> Option<String> {
     let left: Vec<MemberId> =
         share_state.others().filter(|member| is_ready(member) && !suspended.contains(member)).collect();
     let suspending = share_state.suspended_by(&core.me());
-    let willing = left.iter().filter(|member| !suspending.contains(member)).count();
-    for (count, what) in [(1 + left.len(), "not suspended"), (1 + willing, "have not suspended this one")] {
+    let willing: Vec<&MemberId> = left.iter().filter(|member| !suspending.contains(member)).collect();
+    let failed_disks = warnings::failed_disks(share_state);
+    let able = willing.iter().filter(|member| !failed_disks.contains_key(member)).count();
+    for (count, what) in [
+        (1 + left.len(), "not suspended"),
+        (1 + willing.len(), "have not suspended this one"),
+        (1 + able, "can write to their disks"),
+    ] {
         if count < needed {
             return Some(format!("wallet \"{name}\": {count} of {needed} needed members are there and {what}"));
         }
@@ -120,11 +142,27 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
     }
 }
 
+/// Collects the types of one wallet's warnings.
+pub(crate) fn warning_kinds(ledger: &SharedLedger, keys: Option<&Keys>) -> WalletWarnings {
+    let kinds = warnings::of_wallet(ledger, keys).iter().map(|warning| warning.kind).collect();
+    WalletWarnings { name: ledger.name().to_owned(), kinds }
+}
+
 /// The wallets' figures for metrics.
 #[derive(Debug, Clone, Default)]
 pub struct Snapshot {
     pub sessions: usize,
+    /// The wallets with a quorum.
     pub wallets: Vec<WalletSnapshot>,
+    /// All loaded wallets.
+    pub warnings: Vec<WalletWarnings>,
+}
+
+/// The type of each warning of one wallet.
+#[derive(Debug, Clone, Default)]
+pub struct WalletWarnings {
+    pub name: String,
+    pub kinds: Vec<WarningKind>,
 }
 
 /// The figures of one wallet.

@@ -10,7 +10,7 @@ use crate::table::RpcResult;
 
 use super::backend::{
     Cosigner, CosignerLink, MemberLabel, QuorumInfo, QuorumMember, QuorumStatus, Result, SetupRequest, ShareChange,
-    SigningSession,
+    SigningSession, Warning,
 };
 use super::manage::with_warnings;
 use super::{prefix, select};
@@ -140,12 +140,26 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
             let info = info.with_opt("refuses", wallet.refuses().await?);
             let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
             let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
-            let Some(backup) = wallet.backup_status().await? else { return Ok(info) };
-            let info = info.with("last_backup_epoch", or_null(backup.last_epoch));
-            Ok(with_warnings(info.with("backup_outdated", backup.warning.is_some()), backup.warning.as_slice()))
+            let backup = wallet.backup_status().await?;
+            let info = info
+                .with_opt("last_backup_epoch", backup.as_ref().map(|backup| or_null(backup.last_epoch)))
+                .with_opt("backup_outdated", backup.map(|backup| backup.warning.is_some()));
+            let warnings = wallet.warnings().await?;
+            let messages: Vec<String> = warnings.iter().map(|warning| warning.message.clone()).collect();
+            let details = Value::arr(warnings.into_iter().map(warning_value));
+            Ok(with_warnings(info.with("warning_details", details), &messages))
         }
         None => Err(RpcError::wallet("Error: this wallet has no quorum")),
     }
+}
+
+fn warning_value(warning: Warning) -> Value {
+    Value::obj()
+        .with("type", warning.kind.as_str())
+        .with("message", warning.message)
+        .with("members", Value::arr(warning.members))
+        .with_opt("reported_by", warning.reported_by)
+        .with_opt("reason", warning.reason)
 }
 
 fn quorum_value(name: &str, quorum: QuorumInfo, status: &QuorumStatus, label: impl Fn(&str) -> MemberLabel) -> Value {

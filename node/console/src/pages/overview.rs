@@ -20,7 +20,9 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     let chain = page.rpc.get("getblockchaininfo").await?;
     let (network, mempool) = (page.rpc.get("getnetworkinfo").await?, page.rpc.get("getmempoolinfo").await?);
-    let (quorum, balances) = match Quorum::load(page).await {
+    let quorum = Quorum::load(page).await;
+    let wallet_warnings = quorum.as_ref().ok().and_then(Option::as_ref).map(|quorum| quorum.warning_banners(page));
+    let (quorum, balances) = match quorum {
         Ok(Some(quorum)) => (quorum_section(page, &quorum).await, page.rpc.get("getbalances").await.ok()),
         Ok(None) => (layout::watch_only(), page.rpc.get("getbalances").await.ok()),
         Err(error) if error.code == CallError::NO_WALLET && page.rpc.wallet.is_none() => {
@@ -34,6 +36,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         chain["warnings"].items().iter().map(|warning| warning.text()).partition(|text| text.contains("pre-release"));
     let pending = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
     Ok(html! {
+        (wallet_warnings.unwrap_or_default())
         @if !pending.is_empty() {
             (banner(Tone::Warn, html! {
                 "Waiting for your answer: " a href=(page.url("/approvals")) { (count(pending.len() as i64, "request")) }

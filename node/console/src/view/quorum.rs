@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::format::{capitalized, relative_time, round_trip};
-use super::member::chip;
-use super::{Tone, badge, card, hidden, table};
+use super::member::{chip, prose};
+use super::{Tone, badge, banner, card, hidden, table};
 use crate::json::Fields as _;
 use crate::node::CallResult;
 use crate::page::Page;
@@ -143,6 +143,20 @@ impl Quorum {
             (Tone::Warn, "Only the others can sign")
         } else {
             (Tone::Good, "Can sign")
+        }
+    }
+
+    /// The wallet's warnings. An outdated backup is left out, because the health checks show it.
+    pub fn warning_banners(&self, page: &Page) -> Markup {
+        html! {
+            @for warning in self.info["warning_details"].items() {
+                @let message = prose(page, warning["message"].text());
+                @match warning["type"].text() {
+                    "backup_outdated" => {}
+                    "departed_members" | "disk_unwritable" => { (banner(Tone::Bad, message)) }
+                    _ => { (banner(Tone::Warn, message)) }
+                }
+            }
         }
     }
 

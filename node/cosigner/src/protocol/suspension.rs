@@ -1,5 +1,7 @@
 //! An operator's suspension of a member. It binds only the operator's own node; the other members are told so that
-//! their operators see it.
+//! their operators see it: by a replicated fact, or by a message if they are of an earlier release.
+
+use std::sync::Arc;
 
 use tss_wallet::MemberId;
 use tss_wallet::audit::{self, Entry};
@@ -7,15 +9,14 @@ use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::Context;
 use crate::error::state::StateError;
-use crate::protocol::{reshare, rollback};
+use crate::protocol::{replication, reshare, rollback, warnings};
 use crate::share::epoch::EpochState;
-use crate::wire::refusal::peer_name;
 use crate::wire::{Message, SessionHeader};
 
 /// Suspends a member for the given reason, or resumes it if the reason is `None`. The change is stored and in the audit
 /// log before the other members are notified and before this returns.
 pub fn suspend(
-    cx: &Context,
+    cx: &Arc<Context>,
     share_state: &EpochState,
     member: MemberId,
     reason: Option<&str>,
@@ -37,14 +38,18 @@ pub fn suspend(
     })?;
     share_state.enforcer().sync()?;
     rollback::announce(cx, share_state);
+    warnings::publish_suspensions(cx, share_state);
     for other in share_state.others().filter(|other| cx.peers.is_online(other)) {
         send_suspensions(cx, share_state, other);
     }
     Ok(())
 }
 
-/// Sends a member the list of the members that this operator has suspended.
+/// Sends a member the list of the members that this operator has suspended, unless it gets them as a fact.
 pub fn send_suspensions(cx: &Context, share_state: &EpochState, member: MemberId) {
+    if replication::replicates(cx, &member) {
+        return;
+    }
     let entries = share_state.enforcer().head().entries;
     let message = Message::Suspensions { entries, members: share_state.suspended().into_iter().collect() };
     cx.peers.send(&cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
@@ -57,10 +62,6 @@ pub fn on_suspensions(cx: &Context, from: MemberId, header: &SessionHeader, entr
         tracing::warn!(%from, "suspensions dropped");
         return;
     }
-    for (member, suspended) in
-        share_state.suspensions().told_suspended(&share_state.public().roster, from, entries, members)
-    {
-        let (wallet, by, member) = (share_state.name(), peer_name(&from), peer_name(&member));
-        tracing::warn!(wallet, by, member, suspended, "suspension by another operator; it binds nobody here");
-    }
+    share_state.suspensions().note_message(&share_state.public().roster, from, entries, members);
+    warnings::log_suspensions(&share_state);
 }

@@ -1,5 +1,7 @@
 //! The history of a wallet's rosters. A departed member keeps its shares of old epochs until it erases them, which no
 //! other member can enforce. Once a threshold of one epoch's members has left, those members can still sign together.
+//!
+//! Members publish the rosters that they know, so that a new or repaired member can tell that too.
 
 use std::fmt;
 
@@ -9,7 +11,10 @@ use tss_wallet::{Epoch, Family, MemberId, PublicKeys, Roster, WalletDb};
 use crate::error::state::{StateError, UnreadableRow};
 use crate::schema::keys::ROSTER_PREFIX;
 use crate::schema::rows;
+use crate::share::facts::FactStore;
+use crate::share::warnings::reports;
 use crate::wire::refusal::peer_name;
+use crate::wire::warnings::{FormerRosters, MAX_ROSTERS};
 
 /// Departed members that are numerous enough to sign with their shares of an old epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +59,7 @@ pub(crate) fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, StateError>
     rows::all(db, WHAT, ROSTER_PREFIX)?.into_iter().map(row).collect()
 }
 
-/// Records the roster of an epoch in which this member holds a share, if it differs from the last one recorded.
+/// Records the roster of an epoch in which this member holds a share, or from which it is dealt one, if it differs from the last one recorded.
 pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), StateError> {
     let damaged = |what| StateError::Damaged(db.path().to_owned(), what);
     let known = rosters(db)?;
@@ -70,6 +75,42 @@ pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), StateE
 /// The former members that could still sign without anyone in the roster `now`, as far as this member knows.
 pub fn departed(db: &WalletDb, now: &Roster) -> Result<Option<Departed>, StateError> {
     Ok(find_departed(rosters(db)?.into_iter(), now))
+}
+
+/// The same with the rosters that members have published, and the member whose roster shows it. This member's own come first.
+pub(crate) fn known_departed(
+    db: &WalletDb,
+    facts: &FactStore,
+    now: &PublicKeys,
+    me: &MemberId,
+) -> Result<Option<(Departed, MemberId)>, StateError> {
+    if let Some(departed) = departed(db, &now.roster)? {
+        return Ok(Some((departed, *me)));
+    }
+    let mut published: Vec<_> = reports::<FormerRosters>(facts).into_iter().collect();
+    published.sort_by_key(|(author, _)| author != me);
+    Ok(published.into_iter().find_map(|(author, FormerRosters(rosters))| {
+        let earlier = rosters.into_iter().filter(|(epoch, _)| *epoch < now.epoch);
+        Some((find_departed(earlier, &now.roster)?, author))
+    }))
+}
+
+/// Adds the former rosters in the database to those that this member has published, which outlast the loss of its disk.
+pub(crate) fn with_former(
+    db: &WalletDb,
+    now: &PublicKeys,
+    mut published: FormerRosters,
+) -> Result<FormerRosters, StateError> {
+    let stored = rosters(db)?;
+    // The disk may have been full when the epoch began.
+    if stored.last().is_none_or(|(epoch, roster)| *epoch < now.epoch && *roster != now.roster) {
+        note_roster(db, now)?;
+    }
+    published.0.extend(stored.into_iter().filter(|(epoch, roster)| *epoch < now.epoch && *roster != now.roster));
+    while published.0.len() > MAX_ROSTERS {
+        published.0.pop_first();
+    }
+    Ok(published)
 }
 
 #[cfg(test)]

@@ -12,8 +12,20 @@ use tss_wallet::{Family, MemberId, PartyIndex, Roster, WalletDb};
 use crate::error::state::StateError;
 use crate::schema::keys::SUSPENDED_PREFIX;
 use crate::share::enforcer::PolicyEnforcer;
+use crate::share::facts::FactStore;
+use crate::share::warnings::reports;
+use crate::wire::warnings::{SuspensionList, shortened};
 
-/// The suspensions reported by another member.
+/// One operator's suspension of one member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Suspension {
+    pub member: MemberId,
+    pub by: MemberId,
+    /// Members without replicated facts do not send it.
+    pub reason: Option<String>,
+}
+
+/// The suspensions that another member has sent in a message, as members without replicated facts do.
 #[derive(Default)]
 struct Reported {
     /// The length of the reporter's audit log at the time. Reports with a smaller length are stale and ignored.
@@ -26,10 +38,12 @@ struct Table {
     /// The members suspended by the local operator, each with the reason.
     own: BTreeMap<MemberId, String>,
     reported: BTreeMap<MemberId, Reported>,
+    /// The other members' suspensions that the log has named: by whom, and of whom.
+    logged: BTreeSet<(MemberId, MemberId)>,
 }
 
 impl Table {
-    /// Loads the local suspensions; `None` if a row is unreadable. Other members resend their reports when they
+    /// Loads the local suspensions; `None` if a row is unreadable. Other members resend their messages when they
     /// connect.
     pub(crate) fn open(db: &WalletDb) -> Result<Option<Self>, StoreError> {
         let row = |(key, reason): (Vec<u8>, Vec<u8>)| {
@@ -38,7 +52,7 @@ impl Table {
         };
         let rows = db.rows_with_prefix(Family::Claims, SUSPENDED_PREFIX)?;
         let own: Option<_> = rows.into_iter().map(row).collect();
-        Ok(own.map(|own| Self { own, reported: BTreeMap::new() }))
+        Ok(own.map(|own| Self { own, ..Self::default() }))
     }
 }
 
@@ -78,40 +92,46 @@ impl Suspensions {
         self.table.lock().own.keys().copied().collect()
     }
 
-    /// Records the suspensions reported by another member. Returns each member whose status changed, and whether it is
-    /// now suspended.
-    pub fn told_suspended(
-        &self,
-        roster: &Roster,
-        by: MemberId,
-        entries: u64,
-        members: &[MemberId],
-    ) -> Vec<(MemberId, bool)> {
-        let members: BTreeSet<MemberId> =
-            members.iter().copied().filter(|member| roster.index_of(member).is_some()).collect();
-        let mut suspensions = self.table.lock();
-        // Drop the reports of former members, so that the map is bounded by the current roster.
-        suspensions.reported.retain(|reporter, _| roster.index_of(reporter).is_some());
-        let reported = suspensions.reported.entry(by).or_default();
-        if entries < reported.entries {
-            return Vec::new();
-        }
-        let news = reported.members.symmetric_difference(&members).map(|member| (*member, members.contains(member)));
-        let news = news.collect();
-        *reported = Reported { entries, members };
-        news
+    /// The local operator's suspensions with their reasons, as the other members get them. Bounded by the roster.
+    pub(crate) fn shared(&self, roster: &Roster) -> BTreeMap<MemberId, String> {
+        let table = self.table.lock();
+        roster.members().iter().filter_map(|member| Some((*member, shortened(table.own.get(member)?)))).collect()
     }
 
-    /// Returns the members, including the local one, that report having suspended `member`.
-    pub fn suspended_by(&self, roster: &Roster, me: PartyIndex, member: &MemberId) -> Vec<MemberId> {
-        let suspensions = self.table.lock();
-        let says = |reporter: &&MemberId| {
-            if roster.index_of(reporter) == Some(me) {
-                suspensions.own.contains_key(member)
-            } else {
-                suspensions.reported.get(reporter).is_some_and(|reported| reported.members.contains(member))
-            }
+    /// Records the suspensions that another member has sent in a message.
+    pub(crate) fn note_message(&self, roster: &Roster, by: MemberId, entries: u64, members: &[MemberId]) {
+        let mut table = self.table.lock();
+        // Drop the reports of former members, so that the map is bounded by the current roster.
+        table.reported.retain(|reporter, _| roster.index_of(reporter).is_some());
+        let reported = table.reported.entry(by).or_default();
+        if entries >= reported.entries {
+            *reported = Reported { entries, members: members.iter().copied().collect() };
+        }
+    }
+
+    /// All suspensions among the members of a roster, by this operator and by the others.
+    pub(crate) fn known(&self, facts: &FactStore, roster: &Roster, me: PartyIndex) -> Vec<Suspension> {
+        let published = reports::<SuspensionList>(facts);
+        let table = self.table.lock();
+        let suspension = |by: &MemberId, member: &MemberId| {
+            let reason = match (published.get(by), table.reported.get(by)) {
+                _ if roster.index_of(by) == Some(me) => Some(table.own.get(member)?.clone()),
+                // A member that has changed its release may have sent both. The later one counts.
+                (Some(list), message) if message.is_none_or(|message| message.entries <= list.entries) => {
+                    Some(list.members.get(member)?.clone())
+                }
+                (_, message) => message?.members.contains(member).then_some(None)?,
+            };
+            Some(Suspension { member: *member, by: *by, reason })
         };
-        roster.members().iter().filter(says).copied().collect()
+        let pairs = roster.members().iter().flat_map(|member| roster.members().iter().map(move |by| (by, member)));
+        pairs.filter_map(|(by, member)| suspension(by, member)).collect()
+    }
+
+    /// The differences from the list of the last call: by whom, of whom, and whether the suspension is now in force.
+    pub(crate) fn changes(&self, now: &[Suspension]) -> Vec<(MemberId, MemberId, bool)> {
+        let now: BTreeSet<_> = now.iter().map(|suspension| (suspension.by, suspension.member)).collect();
+        let before = std::mem::replace(&mut self.table.lock().logged, now.clone());
+        before.symmetric_difference(&now).map(|pair| (pair.0, pair.1, now.contains(pair))).collect()
     }
 }

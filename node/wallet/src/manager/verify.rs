@@ -1,5 +1,6 @@
 //! `verifysharebackup`: checks that a backup holds a usable share of the current epoch, without restoring it.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,19 +10,26 @@ use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::BackupCheck;
+use tss_wallet::store::StoreError;
 
 use crate::backup::last_backup::BackupStamp;
 use crate::chain_view::ChainView;
-use crate::disk::unpacked::{UnpackedShare, with_unpacked};
+use crate::disk::archive::ArchiveError;
+use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::manager::checks::ensure_same_chain;
 use crate::manager::member::LocalMember;
 use crate::manager::registry::Registry;
 use crate::options::WalletOptions;
 
-/// The file to verify does not exist.
+/// Why there is no verdict on a backup.
 #[derive(Debug, thiserror::Error)]
-#[error("Backup file does not exist")]
-pub struct NoBackupFile;
+pub enum VerifyError {
+    #[error("Backup file does not exist")]
+    NoFile,
+    /// This node cannot read the file, or cannot unpack it in its data directory.
+    #[error("Error: The backup was not checked, because of this node's disk: {0}")]
+    Disk(ArchiveError),
+}
 
 /// Verifies backups.
 pub(crate) struct BackupVerifier<'a> {
@@ -33,25 +41,32 @@ pub(crate) struct BackupVerifier<'a> {
 
 impl BackupVerifier<'_> {
     /// `verifysharebackup`.
-    pub(crate) async fn verify(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck, NoBackupFile> {
+    pub(crate) async fn verify(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck, VerifyError> {
         if !file.is_file() {
-            return Err(NoBackupFile);
+            return Err(VerifyError::NoFile);
         }
         let check =
             with_unpacked(&self.options.files, file, async |dir| self.check_unpacked(dir, passphrase).await).await;
-        Ok(check.unwrap_or_else(|error| invalid(&error)))
+        match check.and_then(|check| Ok(check?)) {
+            Ok(check) => Ok(check),
+            Err(ArchiveError::Store(error)) if !is_of_disk(&error) => Ok(invalid(&error)),
+            Err(error @ (ArchiveError::Io { .. } | ArchiveError::Store(_))) => Err(VerifyError::Disk(error)),
+            Err(error) => Ok(invalid(&error)),
+        }
     }
 
-    async fn check_unpacked(&self, dir: &Path, passphrase: Option<&str>) -> BackupCheck {
+    async fn check_unpacked(&self, dir: &Path, passphrase: Option<&str>) -> Result<BackupCheck, StoreError> {
         let share = match UnpackedShare::open(dir) {
             Ok(share) => share,
-            Err(error) => return invalid(&error),
+            Err(UnpackedError::Store(error)) => return Err(error),
+            Err(error) => return Ok(invalid(&error)),
         };
         let epoch = share.keys.epoch;
         let name = match directory::stored_invitation(&share.db) {
             Ok(stored) => stored.map(|(_, facts)| facts.name),
-            Err(state::StateError::Row(row)) => return invalid(&row),
-            Err(error) => return invalid(&error),
+            Err(state::StateError::Row(row)) => return Ok(invalid(&row)),
+            Err(state::StateError::Store(error)) => return Err(error),
+            Err(error) => return Ok(invalid(&error)),
         };
         let staleness = async || {
             let cosigner = self.member.core()?;
@@ -74,7 +89,8 @@ impl BackupVerifier<'_> {
         {
             tracing::warn!(wallet = name, %error, "the backup is valid, but that could not be recorded");
         }
-        BackupCheck { wallet: name, peerid: Some(peer_name(&share.member)), epoch: Some(u64::from(epoch.0)), reason }
+        let peerid = Some(peer_name(&share.member));
+        Ok(BackupCheck { wallet: name, peerid, epoch: Some(u64::from(epoch.0)), reason })
     }
 
     /// Records a valid backup for `getquoruminfo`, if it is of this member's own current share.
@@ -86,6 +102,16 @@ impl BackupVerifier<'_> {
         };
         let Some(own) = own.filter(is_same) else { return Ok(()) };
         BackupStamp::of_store(&share.store, share.keys.epoch)?.record_verified(&own)
+    }
+}
+
+/// Whether the unpacked database failed because of where it is, and not because of the backup's rows. The backup has passed
+/// its checksum by then, so damaged database files are the disk's fault too.
+fn is_of_disk(error: &StoreError) -> bool {
+    match error {
+        StoreError::Format(_) => false,
+        StoreError::Io { error, .. } => error.kind() != ErrorKind::Unsupported,
+        _ => true,
     }
 }
 

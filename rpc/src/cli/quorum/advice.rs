@@ -4,6 +4,7 @@ use super::view::View;
 use crate::cli::format::{count, shell_word};
 use crate::cli::node::{is_set, items, text};
 use crate::json::Value;
+use crate::wallet::backend::WarningKind;
 
 /// Says whether this member or the others lag, in blocks and in epochs.
 pub fn who_is_behind(view: &View<'_>) -> Vec<String> {
@@ -44,6 +45,10 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
         return vec![step("Erase this share", &format!("deleteshare {wallet} {wallet}"))];
     }
     let mut steps = Vec::new();
+    let warnings = items(view.quorum.member("warning_details"));
+    if warnings.iter().any(|warning| text(warning, "type") == WarningKind::DepartedMembers.as_str()) {
+        steps.push(step("Create a new wallet, and move the coins to it", r#"sendall '["<address>"]'"#));
+    }
     if view.locked {
         steps.push(step("Unlock this share for a day", "-stdinwalletpassphrase walletpassphrase 86400"));
     }

@@ -138,3 +138,16 @@ fn this_member_being_behind_is_told_from_the_others_being_behind() {
     );
     assert!(!seen(false, 100, 3).contains("Next:"));
 }
+
+#[test]
+fn departed_members_are_a_warning_and_the_first_step() {
+    let quorum = Value::parse(
+        r#"{"wallet":"w","warnings":["two are gone"],"warning_details":[{"type":"departed_members"}],"members":[]}"#,
+    )
+    .unwrap();
+    let members = Members::default();
+    let text = shown(&View { locked: true, ..view(&quorum, &members) });
+    assert!(
+        text.contains("Warning: two are gone\nNext:\n  Create a new wallet, and move the coins to it: cli sendall")
+    );
+}

@@ -87,6 +87,19 @@ const MEMBER: &[Field] = &[
 
 const XPUB: &[Field] = &[string("xpub", "The extended public key.")];
 
+const WARNING: &[Field] = &[
+    string(
+        "type",
+        "\"departed_members\" (former members can sign with their old shares, and the wallet has coins), \
+         \"disk_unwritable\", \"member_suspended\" or \"backup_outdated\". Later releases may add types.",
+    ),
+    string("message", "What is wrong and what to do, as in warnings."),
+    strings("members", "The peer IDs of the members that it is about."),
+    string("reported_by", "The peer ID of the member that states it, if that is another one. It is not verified.")
+        .optional(),
+    string("reason", "The operator's reason for a suspension, or the system's for a failed write.").optional(),
+];
+
 const QUORUM: &[Field] = &[
     string("wallet", "The wallet's name."),
     number("epoch", "The epoch of the current shares. Every refresh, reshare or repair starts a new one."),
@@ -121,6 +134,7 @@ const QUORUM: &[Field] = &[
         "backup_outdated",
         "true if this member has no backup of the current epoch and passphrase. A new epoch outdates all backups.",
     ),
+    list("warning_details", "The wallet's warnings, the most urgent first.", &[record(WARNING)]),
     WARNINGS,
 ];
 

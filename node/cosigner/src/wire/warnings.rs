@@ -1,0 +1,59 @@
+//! What members tell each other's operators: the values of the facts under [`super::facts::Topic::WARNING`].
+//!
+//! Each author has one fact of each kind, so that a reader's work is bounded by the number of members.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tss_wallet::{Epoch, MemberId, Roster};
+
+/// The longest reason or cause that is shared or shown, in characters.
+pub const MAX_TEXT_CHARS: usize = 500;
+/// The most rosters in a [`FormerRosters`].
+pub const MAX_ROSTERS: usize = 256;
+/// A larger value is ignored.
+pub const MAX_REPORT_BYTES: usize = 128 << 10;
+
+/// A member's unverified statement about itself or the wallet's past.
+pub trait Report: Serialize + DeserializeOwned {
+    const SUBJECT: &'static [u8];
+}
+
+/// The members that the author's operator has suspended, each with the reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuspensionList {
+    /// The length of the author's audit log at the time, as in [`super::Message::Suspensions`].
+    pub entries: u64,
+    pub members: BTreeMap<MemberId, String>,
+}
+
+impl Report for SuspensionList {
+    const SUBJECT: &'static [u8] = b"suspensions";
+}
+
+/// The wallet's earlier rosters that the author knows first-hand, each with an epoch in which it was in force.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerRosters(pub BTreeMap<Epoch, Roster>);
+
+impl Report for FormerRosters {
+    const SUBJECT: &'static [u8] = b"rosters";
+}
+
+/// The author cannot write its database.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskFailure {
+    pub cause: String,
+}
+
+impl Report for DiskFailure {
+    const SUBJECT: &'static [u8] = b"disk";
+}
+
+/// Cuts a text to [`MAX_TEXT_CHARS`], and marks the cut.
+pub fn shortened(text: &str) -> String {
+    match text.chars().nth(MAX_TEXT_CHARS) {
+        Some(_) => text.chars().take(MAX_TEXT_CHARS - 1).chain(['…']).collect(),
+        None => text.to_owned(),
+    }
+}

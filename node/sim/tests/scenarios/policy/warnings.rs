@@ -1,0 +1,218 @@
+//! Every member shows the warnings of a wallet: suspensions, departed members that can still sign, and failed disks.
+
+use std::sync::Arc;
+
+use bitcoin::{Amount, ScriptBuf};
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::share::warnings::reports;
+use keyless_cosigner::wire::facts::Topic;
+use keyless_cosigner::wire::warnings::{DiskFailure, MAX_TEXT_CHARS, Report, SuspensionList};
+use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, Wallets, Warning, WarningKind};
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::links;
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{Family, WalletDb};
+
+use crate::policy::enforcement::funded;
+
+async fn shown(node: &Node, kind: WarningKind) -> Vec<Warning> {
+    let Some(wallet) = node.manager.get("w") else { return Vec::new() };
+    wallet.warnings().await.unwrap().into_iter().filter(|warning| warning.kind == kind).collect()
+}
+
+async fn appears(node: &Node, kind: WarningKind) -> Warning {
+    wait_for("the warning is shown", async || shown(node, kind).await.len() == 1).await;
+    shown(node, kind).await.remove(0)
+}
+
+async fn ends(nodes: &[Node], kind: WarningKind) {
+    for node in nodes {
+        wait_for("the warning is gone", async || shown(node, kind).await.is_empty()).await;
+    }
+}
+
+fn peer_id(node: &Node) -> String {
+    node.options.identity.peer_id().to_string()
+}
+
+#[keyless_sim::test]
+async fn every_member_shows_who_suspended_whom_and_why() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let (by, member) = (peer_id(&cluster.nodes[0]), peer_id(&cluster.nodes[1]));
+    let reason = format!("stolen\n{}", "x".repeat(MAX_TEXT_CHARS));
+    cluster.nodes[0].wallet("w").suspend(&member, Some(&reason)).await.unwrap();
+    for (index, node) in cluster.nodes.iter().enumerate() {
+        let warning = appears(node, WarningKind::MemberSuspended).await;
+        assert_eq!((warning.members, warning.reported_by), (vec![member.clone()], (index > 0).then(|| by.clone())));
+        let reason = warning.reason.unwrap();
+        assert!(reason.starts_with(r"stolen\x0axx") && reason.ends_with("x…") && warning.message.contains(&reason));
+    }
+    // The warning outlasts a restart while its author is away.
+    let author = cluster.nodes[0].options.identity.peer_id();
+    cluster.hub.detach(&author);
+    let restarted = cluster.nodes.remove(2).restart(&cluster.chain, Some(&cluster.hub)).await;
+    assert_eq!(shown(&restarted, WarningKind::MemberSuspended).await.len(), 1);
+    cluster.nodes.push(restarted);
+    cluster.hub.attach(&author);
+    cluster.nodes[0].wallet("w").suspend(&member, None).await.unwrap();
+    ends(&cluster.nodes, WarningKind::MemberSuspended).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn member_without_replicated_facts_gets_and_sends_suspensions() {
+    let cluster = Cluster::with_wallet(3).await;
+    let (old, member) = (cluster.nodes[2].options.identity.peer_id(), peer_id(&cluster.nodes[1]));
+    links::set_featureless(old, true);
+    for (by, to) in [(0, 2), (2, 0)] {
+        cluster.nodes[by].wallet("w").suspend(&member, Some("stolen")).await.unwrap();
+        let warning = appears(&cluster.nodes[to], WarningKind::MemberSuspended).await;
+        assert_eq!((warning.reported_by, warning.reason), (Some(peer_id(&cluster.nodes[by])), None));
+        cluster.nodes[by].wallet("w").suspend(&member, None).await.unwrap();
+        ends(&cluster.nodes, WarningKind::MemberSuspended).await;
+    }
+    // After an upgrade, the member's facts replace its last message.
+    cluster.nodes[2].wallet("w").suspend(&member, Some("stolen")).await.unwrap();
+    appears(&cluster.nodes[0], WarningKind::MemberSuspended).await;
+    links::set_featureless(old, false);
+    cluster.nodes[2].wallet("w").suspend(&member, None).await.unwrap();
+    ends(&cluster.nodes, WarningKind::MemberSuspended).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn member_withdraws_a_published_warning_that_is_not_its_state() {
+    let cluster = Cluster::with_wallet(3).await;
+    let core = cluster.nodes[0].manager.core().unwrap();
+    let share_state = core.state_by_name("w").unwrap();
+    let list = SuspensionList { entries: 0, members: [(core.me(), "before its disk was lost".to_owned())].into() };
+    let list = postcard::to_allocvec(&list).unwrap();
+    // The other report is malformed, and shows nothing.
+    for (subject, value) in [(DiskFailure::SUBJECT, vec![0xff]), (SuspensionList::SUBJECT, list)] {
+        replication::publish(core, &share_state, Topic::WARNING, subject, Some(value)).unwrap();
+    }
+    assert_eq!(reports::<SuspensionList>(share_state.facts())[&core.me()].members.len(), 1);
+    let other = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
+    let published = || reports::<SuspensionList>(other.facts()).remove(&core.me());
+    wait_for("an empty list replaces it", async || published().is_some_and(|list| list.members.is_empty())).await;
+    drop((share_state, other));
+    assert_eq!(shown(&cluster.nodes[1], WarningKind::DiskUnwritable).await, []);
+    ends(&cluster.nodes, WarningKind::MemberSuspended).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn departed_members_are_shown_on_new_and_repaired_members_until_the_coins_have_moved() {
+    const KIND: WarningKind = WarningKind::DepartedMembers;
+    let mut cluster = Cluster::with_wallet_and_spares(FakeChain::new(), 3, 2, |_| {}).await;
+    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let names: Vec<String> = cluster.nodes.iter().map(peer_id).collect();
+    let steps: [(Option<usize>, &[usize]); 3] = [(Some(2), &[0, 1, 3]), (Some(1), &[0, 3]), (None, &[0, 3, 4])];
+    for (leaver, members) in steps {
+        assert_eq!(shown(&cluster.nodes[0], KIND).await.len(), usize::from(leaver.is_none()));
+        leaver
+            .into_iter()
+            .for_each(|leaver: usize| cluster.hub.detach(&cluster.nodes[leaver].options.identity.peer_id()));
+        let roster: Vec<String> = members.iter().map(|index| names[*index].clone()).collect();
+        cluster.nodes[0].wallet("w").reshare(2, &roster).await.unwrap();
+        for index in members {
+            wait_for("the member has the wallet", async || cluster.nodes[*index].manager.list() == ["w"]).await;
+        }
+    }
+    for gone in cluster.nodes.drain(1..3).collect::<Vec<_>>() {
+        gone.stop(None).await;
+    }
+    let mut departed = names[1..3].to_vec();
+    departed.sort();
+    for (node, is_second_hand) in cluster.nodes.iter().zip([false, false, true]) {
+        let mut warning = appears(node, KIND).await;
+        warning.members.sort();
+        assert_eq!((&warning.members, warning.reported_by.is_some()), (&departed, is_second_hand));
+        assert!(warning.message.contains("move the coins"), "{warning:?}");
+    }
+    let repaired = cluster.nodes.remove(0).without("w", &cluster.chain, &cluster.hub).await;
+    repaired.manager.repair_share("w", None).await.unwrap();
+    appears(&repaired, KIND).await;
+    cluster.nodes.push(repaired);
+
+    let wallet = cluster.nodes[0].wallet("w");
+    let script = ScriptBuf::new_p2wsh(&ScriptBuf::new().wscript_hash());
+    let all = Recipient { script: script.clone(), amount: cluster.nodes[0].balance("w").await, subtract_fee: true };
+    wallet
+        .send(&SpendRequest { recipients: vec![all], ..SpendRequest::default() }, &SendNote::default())
+        .await
+        .unwrap();
+    assert_eq!(shown(&cluster.nodes[0], KIND).await.len(), 1, "an unconfirmed payment can be replaced");
+    cluster.chain.mine(&script);
+    ends(&cluster.nodes, KIND).await;
+    cluster.chain.mine(&wallet.new_address("", AddressType::Bech32).await.unwrap().script_pubkey());
+    appears(&cluster.nodes[0], KIND).await;
+    drop(wallet);
+    cluster.shutdown().await;
+}
+
+/// A database that cannot create files, because its directory is elsewhere.
+struct FailedDisk(Arc<WalletDb>);
+
+impl FailedDisk {
+    fn of(node: &Node) -> Self {
+        let db = Arc::clone(node.manager.core().unwrap().state_by_name("w").unwrap().db());
+        db.write(Batch::new().delete(Family::Claims, "nothing"), Sync::No).unwrap();
+        std::fs::rename(db.path(), db.path().with_extension("away")).unwrap();
+        db.flush().unwrap_err();
+        Self(db)
+    }
+
+    fn mend(self) {
+        std::fs::rename(self.0.path().with_extension("away"), self.0.path()).unwrap();
+    }
+}
+
+#[keyless_sim::test]
+async fn failed_disks_are_shown_everywhere_and_recover_by_themselves() {
+    const KIND: WarningKind = WarningKind::DiskUnwritable;
+    let (cluster, wallets) = funded().await;
+    let first = FailedDisk::of(&cluster.nodes[1]);
+    for node in &cluster.nodes {
+        assert_eq!(appears(node, KIND).await.members, [peer_id(&cluster.nodes[1])]);
+    }
+    assert!(cluster.nodes[1].manager.not_ready().unwrap().contains("cannot be written"));
+    assert!(wallets[0].unready().await.unwrap()[&peer_id(&cluster.nodes[1])].starts_with("its disk failed"));
+    assert_eq!(cluster.nodes[0].manager.not_ready(), None);
+    let error = send(&wallets[1], Amount::ONE_BTC).await.unwrap_err();
+    assert!(error.message.contains("cannot be written"), "{error}");
+    send(&wallets[0], Amount::ONE_BTC).await.unwrap();
+
+    let second = FailedDisk::of(&cluster.nodes[2]);
+    let too_few = "wallet \"w\": 1 of 2 needed members are there and can write to their disks";
+    wait_for("too few", async || cluster.nodes[0].manager.not_ready().as_deref() == Some(too_few)).await;
+    // The failed members see several blocks that pay them.
+    let script = wallets[0].new_address("", AddressType::Bech32).await.unwrap().script_pubkey();
+    (0..3).for_each(|_| drop(cluster.chain.mine(&script)));
+    let balance = cluster.nodes[0].balance("w").await;
+    first.mend();
+    second.mend();
+    ends(&cluster.nodes, KIND).await;
+    for node in &cluster.nodes {
+        assert_eq!((node.manager.not_ready(), node.balance("w").await), (None, balance));
+    }
+    send(&wallets[1], Amount::ONE_BTC).await.unwrap();
+    wallets[2].refresh_shares().await.unwrap();
+    drop(wallets);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn ban_that_the_disk_did_not_take_is_stored_after_the_recovery() {
+    let cluster = Cluster::with_wallet(3).await;
+    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let other = share_state.others().next().unwrap();
+    let disk = FailedDisk::of(&cluster.nodes[0]);
+    share_state.ban(share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 0).unwrap_err();
+    disk.mend();
+    wait_for("the ban is stored", async || share_state.store().bans().unwrap().contains_key(&other)).await;
+    drop(share_state);
+    cluster.shutdown().await;
+}

@@ -1,0 +1,82 @@
+//! One of three members runs out of space for its wallet, says so everywhere, and recovers without a restart.
+
+use keyless_tests::daemon::built;
+use keyless_tests::disk::{Disk, MIB};
+use keyless_tests::quorum::Discovery;
+use keyless_tests::wait::until_true;
+use keyless_tests::{Daemon, Quorum};
+use serde_json::{Value, json};
+
+use super::DEADLINE;
+
+const CAUSE: &str = "No space left on device. Free space on";
+/// A few small writes still fit into the last page of the log.
+const MOST_ATTEMPTS: usize = 20;
+
+fn disk_warnings(member: &Daemon) -> usize {
+    let metrics = member.rpc().get("/metrics").unwrap().1;
+    let series = "keyless_warnings{wallet=\"w\",type=\"disk_unwritable\"} ";
+    metrics.lines().find_map(|line| line.strip_prefix(series)).unwrap().parse().unwrap()
+}
+
+fn overview(member: &Daemon) -> String {
+    String::from_utf8(member.cli(&built("keyless-cli"), ["-quorum"]).stdout).unwrap()
+}
+
+/// Repeats a call on member 0 with its disk full until it fails, checks what the members report, and frees the space.
+fn fail_and_recover(quorum: &Quorum, disk: &Disk, method: &str, params: &Value) {
+    let (full, other) = (&quorum.members[0], &quorum.members[1]);
+    disk.fill_but(0);
+    let failure = (0..MOST_ATTEMPTS).find_map(|_| full.rpc().try_call(method, params.clone()).err()).expect(method);
+    assert!(failure.message.contains(CAUSE), "{method}: {failure}");
+    let (status, why) = full.rpc().anonymous().get("/ready").unwrap();
+    assert!(status == 503 && why.contains(CAUSE) && !why.contains('/'), "{method}: {why}");
+    let own = overview(full);
+    assert!(own.contains("the others can sign, this node cannot") && own.contains(CAUSE), "{method}: {own}");
+    until_true("every member warns", DEADLINE, || quorum.members.iter().all(|member| disk_warnings(member) == 1));
+    assert!(overview(other).contains("reports that it cannot write its wallet database"));
+    assert_eq!(other.rpc().get("/ready").unwrap().0, 200);
+    assert!(full.call("getbalance", json!([])).as_f64() > Some(0.0));
+    disk.make_room();
+    until_true("it is ready again", DEADLINE, || full.rpc().get("/ready").unwrap().0 == 200);
+}
+
+#[test]
+fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static);
+    // Core stops the node if the chain's disk is full, so only the wallet and the scratch files get small ones.
+    let folder = quorum.members[0].net_dir();
+    let Some(disk) = Disk::mount(&folder.join("wallets"), 16 * MIB) else { return };
+    let scratch = Disk::mount(&folder.join("indexes"), 16 * MIB).unwrap();
+    quorum = quorum.started();
+    quorum.create_wallet("w");
+    let member = &quorum.members[0];
+    let address = member.call("getnewaddress", json!(["", "bech32m"]));
+    member.call("generatetoaddress", json!([101 + MOST_ATTEMPTS, address]));
+    quorum.sync_blocks();
+
+    let backup = member.datadir().join("w.bak");
+    member.call("backupwallet", json!([backup]));
+    scratch.fill_but(0);
+    let failure = member.fail("verifysharebackup", json!([backup]));
+    assert!(failure.message.contains("not checked") && failure.message.contains("Free space on"), "{failure}");
+    scratch.make_room();
+    assert_eq!(member.call("verifysharebackup", json!([backup]))["valid"], true);
+
+    let calls =
+        [("sendtoaddress", json!([address, 1])), ("refreshshares", json!([])), ("encryptwallet", json!(["words"]))];
+    for (method, params) in &calls {
+        fail_and_recover(&quorum, &disk, method, params);
+        member.call(method, params.clone());
+    }
+    until_true("no member warns", DEADLINE, || quorum.members.iter().all(|member| disk_warnings(member) == 0));
+
+    quorum.members[0].kill9();
+    quorum.members[0].start();
+    quorum.wait_connected(0);
+    quorum.wait_wallet("w");
+    let member = &quorum.members[0];
+    member.call("walletpassphrase", json!(["words", 600]));
+    assert_eq!(member.call("verifyauditlog", json!([]))["valid"], true);
+    member.call("sendtoaddress", json!([address, 1]));
+}
