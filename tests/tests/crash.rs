@@ -6,6 +6,8 @@
 
 #[path = "crash/disk.rs"]
 mod disk;
+#[path = "crash/full_member.rs"]
+mod full_member;
 #[path = "crash/moments.rs"]
 mod moments;
 #[path = "crash/spends.rs"]

@@ -12,3 +12,4 @@ pub mod rollback;
 pub mod signing;
 pub mod status;
 pub mod suspension;
+pub mod warnings;

@@ -15,7 +15,7 @@ use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
-use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension};
+use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension, warnings};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot};
 use crate::timeouts::MAINTENANCE_INTERVAL;
@@ -44,6 +44,7 @@ impl Router {
     async fn maintain(&self) {
         let cx = &self.cx;
         let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.is_stopping()) else { return };
+        warnings::maintain(cx);
         reshare::change::resume_all(cx);
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
         replication::maintain(cx, compares);

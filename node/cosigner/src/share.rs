@@ -25,3 +25,4 @@ pub mod rosters;
 pub mod sealed;
 pub mod suspensions;
 pub mod wallet;
+pub mod warnings;

@@ -18,6 +18,7 @@ pub mod refusal;
 pub mod replication;
 pub mod script_input;
 pub mod version;
+pub mod warnings;
 
 use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};

@@ -101,9 +101,12 @@ impl SharedLedger {
         self.run_command(wallet, &touched);
     }
 
-    /// Syncs the database to disk if due. Labels of new addresses are written without a sync of their own.
+    /// Recovers the database after a failed write, and syncs it if due. Labels of new addresses are written without a sync of their own.
     pub(crate) fn sync_disk(&self) {
-        if let Err(error) = self.db.sync_if_due() {
+        // The database logs why it cannot recover yet.
+        if self.db.recover().is_ok()
+            && let Err(error) = self.db.sync_if_due()
+        {
             tracing::error!(wallet = self.name, %error, "what was written may not be on the disk");
         }
     }

@@ -33,6 +33,7 @@
 //! | `passphrase` | encryption of the share and the relock timer |
 //! | `policy` | the signing policy, approvals and the audit log |
 //! | `membership` | refresh, reshare and suspension |
+//! | `warnings` | the list of a wallet's warnings |
 //! | `status` | readiness to sign, and metrics |
 //! | `loaded_wallet` | one loaded wallet, composed of the components above |
 //! | `manager` | the set of wallets: start, create, load, restore, migrate, repair, delete |
@@ -67,6 +68,7 @@ mod replication;
 mod rpc;
 mod signer;
 mod status;
+mod warnings;
 
 pub use chain_view::ChainView;
 pub use feed::{ChainFeed, FeedEvent};
@@ -77,4 +79,4 @@ pub use options::{PortOptions, SetupOptions, WalletOptions};
 pub use passphrase_file::PassphraseFile;
 pub use quorum::{Keys, Quorum};
 pub use rpc::changes::approval_request;
-pub use status::{Snapshot, WalletSnapshot};
+pub use status::{Snapshot, WalletSnapshot, WalletWarnings};

@@ -270,7 +270,7 @@ impl WalletManager {
     /// Why one of this node's wallets cannot sign now, or `None` if all can.
     pub fn not_ready(&self) -> Option<String> {
         let loaded = self.registry.all();
-        loaded.iter().find_map(|wallet| status::not_ready(&wallet.keys()?))
+        loaded.iter().find_map(|wallet| status::not_ready(&wallet.ledger, wallet.keys().as_ref()))
     }
 
     /// Collects the metrics of all loaded wallets.
@@ -286,7 +286,9 @@ impl WalletManager {
             }
             wallets.push(status::snapshot(&wallet.ledger, self.node.chain.as_ref(), &keys));
         }
-        Snapshot { sessions: cosigners_in_use.iter().map(|cosigner| cosigner.sessions().len()).sum(), wallets }
+        let warnings = loaded.iter().map(|wallet| status::warning_kinds(&wallet.ledger, wallet.keys().as_ref()));
+        let sessions = cosigners_in_use.iter().map(|cosigner| cosigner.sessions().len()).sum();
+        Snapshot { sessions, wallets, warnings: warnings.collect() }
     }
 
     pub fn loaded(&self, name: &str) -> Option<Arc<LoadedWallet>> {

@@ -30,7 +30,7 @@ const UNTIMED_SECONDS: i64 = 100_000_000;
 pub enum PassphraseError {
     #[error("Error: The wallet passphrase entered was incorrect.")]
     Incorrect,
-    #[error("Error: Failed to encrypt the wallet.")]
+    #[error("Error: Failed to encrypt the wallet. {0}")]
     EncryptionFailed(#[source] StateError),
     #[error("Error: A change of the wallet's shares is under way. Try again after it")]
     ReshareInProgress,

@@ -12,6 +12,7 @@ mod records;
 mod scripts;
 mod shared;
 mod spend;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,7 @@ pub use spend::{
 };
 pub use tss_wallet::wallet::imports::{Import, Imports};
 pub use tss_wallet::wallet::keychain::AddressType;
+pub use warnings::{Warning, WarningKind};
 
 /// What every call answers with; the error carries Core's code and text.
 pub type Result<T> = std::result::Result<T, RpcError>;
@@ -503,6 +505,11 @@ pub trait WalletHandle: Guarded {
     /// The state of this member's backup. `None` if the wallet does not track it.
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         Ok(None)
+    }
+    /// What the operator must know about, the most urgent first.
+    async fn warnings(&self) -> Result<Vec<Warning>> {
+        let message = self.backup_status().await?.and_then(|backup| backup.warning);
+        Ok(message.map(|message| Warning::new(WarningKind::BackupOutdated, message)).into_iter().collect())
     }
     /// Why this node's share signs nothing, if so.
     async fn refuses(&self) -> Result<Option<String>>;

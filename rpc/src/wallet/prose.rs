@@ -11,7 +11,7 @@ use super::backend::Wallets;
 /// The fields of a method's result that hold sentences, at any depth. Any method may also have `warnings`.
 fn prose_fields(method: &str) -> &'static [&'static str] {
     match method {
-        "getquoruminfo" => &["refuses"],
+        "getquoruminfo" => &["refuses", "message"],
         "listsigningsessions" => &["error"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
         "listpendingapprovals" => &["message"],

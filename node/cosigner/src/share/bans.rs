@@ -43,13 +43,21 @@ pub struct PairBans {
     store: ShareStore,
     guard: Arc<PolicyEnforcer>,
     bans: Mutex<Bans>,
+    /// The bans that are in force but that the disk did not take.
+    unwritten: Mutex<BTreeMap<MemberId, Ban>>,
     pairs: PairLocks,
 }
 
 impl PairBans {
     pub(crate) fn open(store: &ShareStore, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let bans = Mutex::new(Bans::of(store.bans()?, store.ended_bans()?));
-        Ok(Self { store: store.clone(), guard: Arc::clone(guard), bans, pairs: PairLocks::default() })
+        Ok(Self {
+            store: store.clone(),
+            guard: Arc::clone(guard),
+            bans,
+            unwritten: Mutex::default(),
+            pairs: PairLocks::default(),
+        })
     }
 
     /// Whether the pair with this member must not be used in this epoch.
@@ -65,8 +73,19 @@ impl PairBans {
     /// Applies and stores a ban for a failure in a given epoch, such as one reported by the other member of the pair.
     pub(crate) fn keep_ban(&self, ban: Ban) -> Result<(), StateError> {
         self.bans.lock().add(ban.member, ban.epoch);
-        self.store.ban(&ban)?;
-        self.guard.write_counted(Batch::new())
+        self.unwritten.lock().entry(ban.member).or_insert(ban);
+        self.store_unwritten()
+    }
+
+    /// Stores the bans that are only in memory.
+    pub(crate) fn store_unwritten(&self) -> Result<(), StateError> {
+        let mut unwritten = self.unwritten.lock();
+        while let Some(ban) = unwritten.first_entry() {
+            self.store.ban(ban.get())?;
+            self.guard.write_counted(Batch::new())?;
+            ban.remove();
+        }
+        Ok(())
     }
 
     /// Whether a check with `member` is known to have failed in `epoch` or later, even if the ban was lifted.
@@ -76,6 +95,7 @@ impl PairBans {
 
     /// Durably lifts a ban.
     pub(crate) fn end_ban(&self, member: &MemberId) -> Result<(), StateError> {
+        self.store_unwritten()?;
         self.store.lift_ban(member)?;
         self.bans.lock().members.remove(member);
         Ok(())

@@ -16,8 +16,9 @@ use crate::share::directory::stored_invitation;
 use crate::share::failures::Failures;
 use crate::share::later_epochs::LaterEpochs;
 use crate::share::nonces::Nonces;
-use crate::share::rosters;
+use crate::share::rosters::{self, Departed};
 use crate::share::sealed::SealedShare;
+use crate::share::suspensions::Suspension;
 use crate::share::wallet::WalletState;
 use crate::wire::refusal::Refusal;
 
@@ -74,14 +75,15 @@ impl EpochState {
         Self { lasting, public, imported, me, secret, failures: Failures::default(), later, unconfirmed }
     }
 
-    /// The state of the next epoch, whose share is already stored.
-    pub(crate) fn renewed(&self, share: KeyShare) -> Result<Self, StateError> {
-        // A share that the others have just dealt needs no confirmation.
-        self.confirm()?;
+    /// The state of the next epoch, whose share is already stored. It must take effect even if the disk has failed since.
+    pub(crate) fn renewed(&self, share: KeyShare) -> Self {
         let (public, imported, me) = (Arc::clone(share.public()), Arc::clone(share.imported()), share.me());
-        rosters::note_roster(self.db(), &public)?;
+        // A share that the others have just dealt needs no confirmation.
+        if let Err(error) = self.confirm().and_then(|()| rosters::note_roster(self.db(), &public)) {
+            tracing::warn!(wallet = self.name(), %error, "the new epoch is in force, but its records are incomplete");
+        }
         self.warn_of_departed(&public.roster);
-        Ok(Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false))
+        Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false)
     }
 
     /// Logs the former members that a change of membership leaves able to sign.
@@ -131,7 +133,18 @@ impl EpochState {
 
     /// The members, this one included, whose operators are known to have suspended `member`.
     pub fn suspended_by(&self, member: &MemberId) -> Vec<MemberId> {
-        self.suspensions().suspended_by(&self.public.roster, self.me, member)
+        let suspensions = self.known_suspensions().into_iter();
+        suspensions.filter(|suspension| suspension.member == *member).map(|suspension| suspension.by).collect()
+    }
+
+    /// The suspensions by this operator, and those that the other members report.
+    pub fn known_suspensions(&self) -> Vec<Suspension> {
+        self.suspensions().known(self.facts(), &self.public.roster, self.me)
+    }
+
+    /// Former members that can still sign, and the member whose record of an old roster shows it.
+    pub fn known_departed(&self, me: &MemberId) -> Result<Option<(Departed, MemberId)>, StateError> {
+        rosters::known_departed(self.db(), self.facts(), &self.public, me)
     }
 
     /// Members of this epoch that this one does not sign ECDSA with.

@@ -59,6 +59,7 @@ mod policy {
     pub mod refusal_coverage;
     pub mod request_validation;
     pub mod script_validation;
+    pub mod warnings;
 }
 
 mod replication {

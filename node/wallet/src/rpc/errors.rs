@@ -2,13 +2,14 @@
 
 use keyless_cosigner::QuorumError;
 use keyless_rpc::error::{RpcError, code};
+use tss_wallet::store::reports_full_disk;
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
 
 use crate::address_pool::PoolError;
 use crate::backup::{BackupError, ExportError};
 use crate::chain_sync::rescan::RescanError;
-use crate::database::DatabaseError;
+use crate::database::{DatabaseError, with_next_step};
 use crate::disk::without_keys::CreateDirError;
 use crate::fees::FeeError;
 use crate::imports::ImportError;
@@ -21,7 +22,7 @@ use crate::manager::migrate::MigrateError;
 use crate::manager::repair::RepairError;
 use crate::manager::restore::RestoreError;
 use crate::manager::setup::SetupError;
-use crate::manager::verify::NoBackupFile;
+use crate::manager::verify::VerifyError;
 use crate::membership::MembershipError;
 use crate::passphrase::PassphraseError;
 use crate::payments::background::BackgroundError;
@@ -43,7 +44,7 @@ macro_rules! into_rpc_error {
     ($($error:ty),* $(,)?) => {$(
         impl From<$error> for RpcError {
             fn from(error: $error) -> Self {
-                Self::new(error.code(), error.to_string())
+                Self::new(error.code(), with_next_step(error.to_string()))
             }
         }
     )*};
@@ -62,7 +63,6 @@ into_rpc_error!(
     LoadError,
     MembershipError,
     MigrateError,
-    NoBackupFile,
     SetupError,
     NoKeysError,
     PassphraseError,
@@ -75,6 +75,7 @@ into_rpc_error!(
     SignError,
     SigningError,
     UnloadError,
+    VerifyError,
     WithStaleNote<BumpError>,
     WithStaleNote<PaymentError>,
     WithStaleNote<SendError>
@@ -85,7 +86,10 @@ impl From<BackupError> for RpcError {
         // Core gives only this generic message for the failures that can also occur there.
         let failed = "Error: Wallet backup failed!";
         match error {
-            BackupError::NodeFile(_) | BackupError::WrongSealKey(_) => Self::wallet(format!("{failed} {error}")),
+            BackupError::NodeFile(_) | BackupError::WrongSealKey(_) | BackupError::Share(_) => {
+                Self::wallet(format!("{failed} {error}"))
+            }
+            _ if reports_full_disk(&error.to_string()) => Self::wallet(with_next_step(format!("{failed} {error}"))),
             _ => Self::wallet(failed),
         }
     }
@@ -123,9 +127,12 @@ impl Code for FeeError {
     }
 }
 
-impl Code for NoBackupFile {
+impl Code for VerifyError {
     fn code(&self) -> i32 {
-        code::RPC_INVALID_PARAMETER
+        match self {
+            Self::NoFile => code::RPC_INVALID_PARAMETER,
+            Self::Disk(_) => code::RPC_WALLET_ERROR,
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
     Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
     ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
-    WalletHandle, WalletSettings,
+    WalletHandle, WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -21,7 +21,7 @@ use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::quorum::{Keys, Quorum};
 use crate::rpc::errors::abandon_error;
 use crate::rpc::{BoxFuture, blocking, views};
-use crate::{fees, imports, status};
+use crate::{fees, imports, status, warnings};
 
 /// The RPC layer's handle to a loaded wallet.
 pub(crate) struct Handle {
@@ -297,6 +297,10 @@ impl WalletHandle for Handle {
 
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         self.query(async |loaded| loaded.backup.status()).await
+    }
+
+    async fn warnings(&self) -> Result<Vec<Warning>> {
+        self.query(async |loaded| warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref())).await
     }
 
     async fn refuses(&self) -> Result<Option<String>> {

@@ -109,11 +109,11 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&["[]", r#"["treasury"]"#]),
     page("suspendcosigner")
         .details(&["The suspension applies to this wallet and lasts until resumecosigner. The other members are \
-                    told, and getquoruminfo shows it as \"suspended_by\", but each decides for itself. To shut a \
-                    member out, suspend it on all the others."])
+                    told, and getquoruminfo shows it as a warning and as \"suspended_by\", but each decides for itself. To \
+                    shut a member out, suspend it on all the others."])
         .params(&[
             param("peerid", "The peer ID or name of the member to suspend. This node's own suspends its own share."),
-            param("reason", "A note to record with the suspension.").default("\"\""),
+            param("reason", "A note that all members see, the suspended one included.").default("\"\""),
         ])
         .returns(&[record(&[MEMBER, boolean("suspended", "Always true.")])])
         .examples(&[r#"["<peerid>","laptop stolen"]"#]),

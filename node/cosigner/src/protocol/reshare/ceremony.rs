@@ -22,7 +22,7 @@ use crate::session::early_messages::EarlyMessages;
 use crate::share::epoch::EpochState;
 use crate::share::joins::Join;
 use crate::share::sealed::nonce;
-use crate::share::{blame, directory};
+use crate::share::{blame, directory, rosters};
 use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, EPOCH_SWITCH_ACKNOWLEDGEMENT};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Blob, Message, Proposal, ReshareKind};
@@ -356,6 +356,7 @@ impl Ceremony<'_> {
         directory::store_invitation(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts)
             .map_err(storage)?;
         join.note_dealers(keys, &self.params).map_err(storage)?;
+        rosters::note_roster(&join.db, &self.params.old).map_err(storage)?;
         let key = SealKey::load_or_create(&self.cx.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
         Ok(Place { store: join.store(self.cx.me()), key, join: Some(join) })
     }
@@ -373,7 +374,7 @@ impl Ceremony<'_> {
         }
         let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
         match (self.share_state, &place.join) {
-            (Some(share_state), _) => self.cx.install_epoch(Arc::new(share_state.renewed(share).map_err(storage)?)),
+            (Some(share_state), _) => self.cx.install_epoch(Arc::new(share_state.renewed(share))),
             (None, Some(join)) => {
                 join::activate(join, self.cx).map_err(storage)?;
             }

@@ -400,7 +400,7 @@ fn take_up(cx: &Context, share_state: &EpochState, keys: &PublicKeys) -> Result<
     share_state.store().take_up(keys)?;
     note(cx, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
     let share = share_state.store().switch(keys.certificate.clone(), &key, &nonce())?;
-    let renewed = Arc::new(share_state.renewed(share)?);
+    let renewed = Arc::new(share_state.renewed(share));
     cx.install_epoch(Arc::clone(&renewed));
     bans::review(cx, &renewed);
     tracing::info!(wallet = share_state.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
