@@ -66,10 +66,14 @@ impl Disk {
     /// Takes all space but this much.
     pub fn fill_but(&self, left: u64) {
         let file = fs::File::create(self.at.join(FILLER)).expect("a file can be made");
-        let size = i64::try_from(self.free().saturating_sub(left)).expect("a small disk");
-        // SAFETY: the descriptor is open.
-        let status = unsafe { libc::posix_fallocate(file.as_raw_fd(), 0, size) };
-        assert_eq!(status, 0, "{}", io::Error::from_raw_os_error(status));
+        // A node may write meanwhile, so that less is free than was measured.
+        while let Some(size) = self.free().checked_sub(left).filter(|size| *size > 0) {
+            let end = i64::try_from(file.metadata().expect("an open file").len()).expect("a small disk");
+            // SAFETY: the descriptor is open.
+            let status =
+                unsafe { libc::posix_fallocate(file.as_raw_fd(), end, size.try_into().expect("a small disk")) };
+            assert!([0, libc::ENOSPC].contains(&status), "{}", io::Error::from_raw_os_error(status));
+        }
     }
 
     /// Gives back what was taken.

@@ -63,12 +63,15 @@ fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
     scratch.make_room();
     assert_eq!(member.call("verifysharebackup", json!([backup]))["valid"], true);
 
-    let calls =
-        [("sendtoaddress", json!([address, 1])), ("refreshshares", json!([])), ("encryptwallet", json!(["words"]))];
-    for (method, params) in &calls {
-        fail_and_recover(&quorum, &disk, method, params);
-        member.call(method, params.clone());
-    }
+    let fail_then_succeed = |method: &str, params: Value| {
+        fail_and_recover(&quorum, &disk, method, &params);
+        member.call(method, params);
+    };
+    fail_then_succeed("sendtoaddress", json!([address, 1]));
+    fail_then_succeed("encryptwallet", json!(["words"]));
+    member.call("walletpassphrase", json!(["words", 600]));
+    // Last, because the old share's files are deleted in the background, which frees space.
+    fail_then_succeed("refreshshares", json!([]));
     until_true("no member warns", DEADLINE, || quorum.members.iter().all(|member| disk_warnings(member) == 0));
 
     quorum.members[0].kill9();
