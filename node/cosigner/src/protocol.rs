@@ -13,3 +13,4 @@ pub mod rollback;
 pub mod signing;
 pub mod status;
 pub mod suspension;
+pub mod warnings;
