@@ -11,6 +11,7 @@ pub(crate) mod core_files;
 pub(crate) mod create;
 pub(crate) mod delete;
 mod host;
+mod journal;
 mod last_version;
 pub(crate) mod load;
 pub(crate) mod member;
@@ -25,10 +26,11 @@ pub(crate) mod verify;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use keyless_cosigner::Cosigner;
 use keyless_cosigner::env::{Environment, Task};
 use keyless_cosigner::protocol::{gossip, keygen};
+use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_p2p::cosigners::{self, Carrier};
 use keyless_rpc::wallet::backend::SetupRequest;
 use parking_lot::Mutex;
@@ -43,7 +45,7 @@ use crate::manager::allowlist::Allowlist;
 use crate::manager::create::Creator;
 use crate::manager::delete::ShareDeletion;
 use crate::manager::load::{LoadError, Loader};
-use crate::manager::member::LocalMember;
+use crate::manager::member::{LocalMember, Transport};
 use crate::manager::migrate::Migrator;
 use crate::manager::registry::Registry;
 use crate::manager::repair::ShareRepair;
@@ -143,6 +145,11 @@ impl WalletManager {
         self.start_over(carrier).await
     }
 
+    /// For a manager that is started over another transport: how a restored identity connects to it.
+    pub fn set_transport(&self, transport: Transport) {
+        self.member.set_transport(transport);
+    }
+
     /// Starts the manager over any co-signer transport.
     pub async fn start_over(
         self: &Arc<Self>,
@@ -203,9 +210,27 @@ impl WalletManager {
             self.member.set_network(network.clone());
             self.join_network(Arc::new(network), events, directories(self.node.options.wallets_dir())).await;
             self.schedule_first_loads();
+            for name in self.member.take_restored() {
+                if let Err(error) = self.loader().load(&name).await {
+                    tracing::error!(wallet = name, error = error.to_string(), "a restored wallet could not be loaded");
+                }
+            }
             self.setup().wait_for_onion_address().await;
         }
         Ok(())
+    }
+
+    /// Makes another attempt at a change that waits for approval and that the co-signer cannot make alone.
+    async fn attempt_change(&self, name: &str, goal: &Goal) -> Result<Vec<String>, QuorumError> {
+        match goal {
+            Goal::Create(creation) => self.creator().continue_creation(name, creation).await,
+            Goal::Leave(_) => self.share_deletion().continue_leaving(name).await,
+            Goal::Import { sealed, .. } => {
+                let importer = Arc::clone(&self.registry.get(name).ok_or(QuorumError::Stopped)?.importer);
+                importer.continue_import(sealed).await
+            }
+            Goal::Refresh | Goal::Reshare(_) | Goal::Repair { .. } => Err(QuorumError::Stopped),
+        }
     }
 
     /// Schedules the first load of wallets that had just been created or joined when the previous process exited.
@@ -353,6 +378,7 @@ impl WalletManager {
             member: &self.member,
             startup: &self.startup,
             loader: self.loader(),
+            host: Weak::clone(&self.this) as _,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The payments of one loaded wallet: sends, idempotent and background payments, fee bumps and unsigned drafts.
 //!
 //! [`Payments`] is the entry point. It owns the [`Payer`], which carries out each attempt, and through it the coin
-//! reservations, the partially signed payments and the table of background payments.
+//! reservations, the partially signed payments, the payments that wait for approval and the table of background payments.
 
 pub(crate) mod background;
 pub(crate) mod bump;
@@ -13,13 +13,15 @@ mod partially_signed;
 mod payer;
 pub(crate) mod replaceable;
 mod reservation;
+mod resume;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::{Environment, entropy};
-use keyless_rpc::wallet::backend::{BumpRequest, Bumped, Funded, SendNote, Sent, SpendRequest};
+use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, SendNote, Sent, SpendRequest};
 use tss_wallet::SessionId;
 
 use crate::address_pool::AddressPool;
@@ -36,6 +38,8 @@ use crate::payments::idempotent::{IdempotentPayment, SendError};
 use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::payer::Payer;
 use crate::payments::reservation::release_stale;
+use crate::payments::waiting::WaitingPayments;
+use crate::payments::waiting::row::WaitingPayment;
 use crate::quorum::{QuorumAccess, WithStaleNote};
 use crate::signer::Signer;
 
@@ -63,9 +67,11 @@ pub(crate) struct Payments {
 impl Payments {
     pub(crate) fn new(dependencies: PaymentDependencies) -> Self {
         let PaymentDependencies { ledger, quorum, sync, pool, signer, broadcaster, chain, options, env } = dependencies;
+        let background = Arc::new(BackgroundPayments::new(ledger.clone(), quorum.clone(), chain.clone()));
         let payer = Payer {
             funder: Funder::new(ledger.clone(), pool.clone(), chain.clone(), options.clone()),
-            background: BackgroundPayments::new(ledger.clone(), quorum.clone(), chain.clone()),
+            waiting: WaitingPayments::new(ledger.clone(), quorum.clone(), chain.clone(), background.clone()),
+            background,
             partially_signed: PartiallySignedPayments::new(ledger.clone(), chain.clone()),
             in_progress: Arc::default(),
             ledger,
@@ -82,7 +88,19 @@ impl Payments {
     pub(crate) fn load(&self) -> Result<(), BackgroundError> {
         self.payer.partially_signed.load()?;
         release_stale(&self.payer.ledger)?;
-        self.payer.background.load()
+        resume::load(&self.payer)
+    }
+
+    /// Goes on with the payments that waited for approval when the wallet was closed.
+    pub(crate) fn resume_in_background(self: &Arc<Self>) {
+        for payment in self.payer.waiting.calls.unpaid() {
+            let Ok(in_progress) = self.payer.begin_payment() else { return };
+            let this = Arc::clone(self);
+            self.env.spawn(async move || {
+                resume::run(&this.payer, &this.sync, &payment).await;
+                drop((this, in_progress));
+            });
+        }
     }
 
     /// Waits, up to a timeout, for the payments of a closed wallet to end.
@@ -110,6 +128,11 @@ impl Payments {
 
     async fn send_request(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent, WithStaleNote<SendError>> {
         let Self { payer, sync, .. } = self;
+        if let Some(txid) =
+            resume::join(payer, request, note).await.map_err(|error| payer.quorum.note_if_stale(error))?
+        {
+            return Ok(Sent { txid, fee_reason: FeeReason::None });
+        }
         let sent = match note.idempotency_key.as_deref().zip(payer.quorum.keys()) {
             Some((key, keys)) => {
                 let (ledger, max_fee) = (&payer.ledger, payer.options.max_tx_fee);
@@ -136,6 +159,10 @@ impl Payments {
             let outcome =
                 this.send_request(&request, &note).await.map(|sent| sent.txid).map_err(|error| error.to_string());
             let wallet = this.payer.ledger.name();
+            // A payment that is still stored was interrupted, and goes on when the wallet is loaded again.
+            if outcome.is_err() && note.session.is_some_and(|id| WaitingPayment::exists(this.payer.ledger.db(), &id)) {
+                return;
+            }
             match &outcome {
                 Ok(txid) => tracing::info!(wallet, session, %txid, "payment made"),
                 Err(error) => tracing::warn!(wallet, session, error, "payment failed"),

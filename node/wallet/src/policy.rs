@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bitcoin::hex::{DisplayHex, FromHex};
 use bitcoin::{Amount, Psbt, ScriptBuf};
-use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::authorize;
+use keyless_cosigner::protocol::{requests, rollback};
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::validate::{facts, request};
+use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState};
@@ -34,6 +35,8 @@ use crate::signer::{Signer, SigningError};
 const TOO_LATE: &str =
     "This member has given its part of the signature before. The others may complete it all the same.";
 
+const REJECTION_WITHDRAWN: &str = ". Your rejection is withdrawn, so you will be asked if it is requested again";
+
 /// Why an operation on the signing policy or the audit log failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
@@ -52,6 +55,8 @@ pub enum ApprovalError {
     UnknownRequest,
     #[error("Error: the request has expired")]
     Expired,
+    #[error("Error: the request has ended: {ending}{}", if *.is_withdrawn { REJECTION_WITHDRAWN } else { "" })]
+    Ended { ending: Ending, is_withdrawn: bool },
     #[error(transparent)]
     NoKeys(#[from] NoKeysError),
     #[error(transparent)]
@@ -142,6 +147,19 @@ impl PolicyControl {
         let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
         let keys = self.quorum.signing_keys()?;
         let now = self.chain.now();
+        let ending =
+            local_cosigners(&keys).iter().find_map(|(cosigner, state)| requests::ending(cosigner, state, &request));
+        // A rejection is still taken: it cancels an approval that the same request could use again.
+        if let Some(ending) = ending.clone().filter(|_| *answer == Answer::Approved) {
+            let mut is_withdrawn = false;
+            for (cosigner, share_state) in local_cosigners(&keys) {
+                if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? {
+                    requests::withdraw_answer(&cosigner, &share_state, &request);
+                    is_withdrawn = true;
+                }
+            }
+            return Err(ApprovalError::Ended { ending, is_withdrawn });
+        }
         let (mut applied, mut others) = (Vec::new(), Vec::new());
         for (cosigner, share_state) in local_cosigners(&keys) {
             match share_state.enforcer().answer(&request, answer.clone(), now) {
@@ -152,6 +170,9 @@ impl PolicyControl {
                         ?answer,
                         "a request answered by the operator"
                     );
+                    if approval.txid.is_some() {
+                        requests::publish_answer(&cosigner, &share_state, &request, answer);
+                    }
                     prompt_coordinator(&cosigner, &share_state, request, approval.coordinator);
                     applied.push((share_state, approval));
                 }
@@ -162,7 +183,9 @@ impl PolicyControl {
         }
         // Embedded co-signers share one operator and may receive the request at different times, so pass the answer on
         // to those that have not seen it.
-        let (_, answered) = applied.first().ok_or(ApprovalError::UnknownRequest)?;
+        let (_, answered) = applied.first().ok_or_else(|| {
+            ending.map_or(ApprovalError::UnknownRequest, |ending| ApprovalError::Ended { ending, is_withdrawn: false })
+        })?;
         others
             .iter()
             .try_for_each(|share_state| share_state.enforcer().adopt(&request, answered, now))

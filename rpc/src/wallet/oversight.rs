@@ -1,5 +1,6 @@
 //! What an operator oversees: requests that wait for an answer, the audit log, accusations. Methods of ours.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::consensus::encode::serialize_hex;
@@ -13,12 +14,15 @@ use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{ApprovalRequest, Blame, MemberChange, PendingApproval, WalletHandle};
+use super::backend::{
+    ApprovalRequest, Blame, MemberChange, PendingApproval, RequestAnswer, RequestCourse, WalletHandle,
+};
 use super::manage::with_warnings;
 use super::params::address_of;
 use super::policy::payments_value;
 use super::{audit, prefix, select};
 
+const NO_SUCH_REQUEST: &str = "no such request is waiting for an approval";
 const DEFAULT_ENTRIES: u64 = 100;
 /// Most entries of one answer. The help names both.
 const MAX_ENTRIES: u64 = 10_000;
@@ -43,6 +47,18 @@ pub(super) const METHODS: &[Method] = &[
         &[Arg::req("id", Kind::Str).text(), Arg::opt("reason", Kind::Str).text()],
         "Rejects a request that waits for this member's operator.",
         local!(rejectsigning),
+    ),
+    Method::ours(
+        "listpaymentrequests",
+        PAGE,
+        "Lists all members' payments that waited for an operator or were refused, and how they ended.",
+        local!(listpaymentrequests),
+    ),
+    Method::ours(
+        "listchangerequests",
+        PAGE,
+        "Lists all members' changes of shares and imports that waited for an operator, and how they ended.",
+        local!(listchangerequests),
     ),
     Method::ours("getauditlog", PAGE, "Returns entries of this member's audit log.", local!(getauditlog)),
     Method::ours(
@@ -101,21 +117,40 @@ async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
     super::shared::with_labels(&ctx, rows).await
 }
 
+/// The IDs of the recent payment requests that have ended, with their wallets.
+async fn ended(ctx: &Ctx) -> BTreeSet<(String, Option<String>)> {
+    let mut ids = BTreeSet::new();
+    for wallet in covered(ctx).unwrap_or_default() {
+        let courses = wallet.request_courses(false, DEFAULT_ENTRIES, 0).await.unwrap_or_default();
+        let ended = courses.into_iter().filter(|course| course.ended.is_some());
+        ids.extend(ended.map(|course| (course.id, Some(wallet.name().to_owned()))));
+    }
+    ids
+}
+
 /// Applies the operator's answer to a request to join a wallet, or to a request of a covered wallet.
 async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> RpcResult {
     let listed = pending(ctx).unwrap_or_default().into_iter().map(|row| (row.approval.id, row.wallet));
-    // A request that was answered before is not listed, and needs its full ID.
-    let (id, name) = prefix::resolve(given, listed)?.unwrap_or_else(|| (given.to_owned(), None));
+    let (id, name) = match prefix::resolve(given, listed)? {
+        Some(found) => found,
+        // An open request that was answered before is in neither list, and needs its full ID.
+        None => prefix::resolve(given, ended(ctx).await)?.unwrap_or_else(|| (given.to_owned(), None)),
+    };
     let answered = |warnings: &[String]| {
         Ok(with_warnings(Value::obj().with("id", id.as_str()).with("approved", rejection.is_none()), warnings))
     };
     if ctx.wallets()?.answer_join(&id, rejection)? {
         return answered(&[]);
     }
-    let mut unknown = RpcError::invalid_address_or_key("no such request is waiting for an approval");
+    let mut unknown = RpcError::invalid_address_or_key(NO_SUCH_REQUEST);
     for wallet in covered(ctx)?.iter().filter(|wallet| name.as_ref().is_none_or(|name| name == wallet.name())) {
         match wallet.answer_approval(&id, rejection).await {
-            Err(error) if error.code == unknown.code => unknown = error,
+            // A wallet that knows how the request has ended has the better message.
+            Err(error) if error.code == unknown.code => {
+                if error.message != NO_SUCH_REQUEST {
+                    unknown = error;
+                }
+            }
             result => return answered(&result?),
         }
     }
@@ -192,6 +227,57 @@ fn page(args: &Args) -> Result<(u64, u64), RpcError> {
         return Err(RpcError::invalid_parameter(format!("Invalid count, must be at most {MAX_ENTRIES}")));
     }
     Ok((count, count_of(args, 1, "skip", 0)?))
+}
+
+async fn listpaymentrequests(ctx: Ctx, args: Args) -> RpcResult {
+    courses(&ctx, &args, false).await
+}
+
+async fn listchangerequests(ctx: Ctx, args: Args) -> RpcResult {
+    courses(&ctx, &args, true).await
+}
+
+async fn courses(ctx: &Ctx, args: &Args, of_changes: bool) -> RpcResult {
+    let ((count, skip), network) = (page(args)?, ctx.wallets()?.network());
+    let mut wallets = covered(ctx)?;
+    // The order of loading differs between members.
+    wallets.sort_by(|one, other| one.name().cmp(other.name()));
+    let mut rows = Vec::new();
+    for wallet in &wallets {
+        let courses = wallet.request_courses(of_changes, count.saturating_add(skip), 0).await?;
+        rows.extend(courses.into_iter().map(|course| (wallet.name(), course)));
+    }
+    rows.sort_by_key(|(_, course)| course.asked);
+    let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let shown = rows.into_iter().rev().skip(number(skip)).take(number(count)).rev();
+    Ok(Value::arr(shown.map(|(wallet, course)| course_value(wallet, course, network))))
+}
+
+fn course_value(wallet: &str, course: RequestCourse, network: Network) -> Value {
+    let answer = |answer: RequestAnswer| {
+        let out = Value::obj().with("member", answer.member).with("approved", answer.rejection.is_none());
+        out.with_opt("reason", answer.rejection).with("time", answer.time)
+    };
+    let out = Value::obj().with("wallet", wallet).with("id", course.id).with("coordinator", course.coordinator);
+    let out = match course.txid {
+        Some(txid) => out
+            .with("txid", txid)
+            .with("payments", payments_value(&course.payments, network))
+            .with("fee", or_null(course.fee))
+            .with("answers", Value::arr(course.answers.into_iter().map(answer))),
+        None => {
+            let (threshold, members) = course.quorum.unzip();
+            out.with("kind", course.kind.as_str())
+                .with_opt("threshold", threshold)
+                .with_opt("members", members.map(Value::arr))
+        }
+    };
+    out.with("state", course.state.as_str())
+        .with_opt("reason", course.reason)
+        .with("waiting_for", Value::arr(course.waiting_for))
+        .with("asked", course.asked)
+        .with("expires", course.expires)
+        .with_opt("ended", course.ended)
 }
 
 async fn getauditlog(ctx: Ctx, args: Args) -> RpcResult {

@@ -207,9 +207,6 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     paste_codes(&mut setup, &[code(&nodes[0]), code(&nodes[2])]);
     setup.answer("Backup file", backup.to_str().unwrap());
     setup.answer("Its passphrase", "secret of bob");
-    setup.expect("Restart keylessd");
-    nodes[1].restart();
-    let mut setup = terminal(&nodes[1], &["-setup"]);
     setup.answer("Passphrase (Enter leaves it locked)", "secret of bob");
     back_up(&mut setup, backups.path());
     completes(setup);

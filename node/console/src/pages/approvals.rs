@@ -1,4 +1,6 @@
-//! The requests of all wallets that wait for this member's operator.
+//! The requests of all wallets that wait for this member's operator, and what became of the recent requests of all members.
+
+mod history;
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -12,6 +14,7 @@ use crate::view::member::{Name, chip, prose};
 use crate::view::{Tone, badge, banner, empty, hidden};
 
 pub async fn show(page: Page) -> Response {
+    let history = history::load(&page).await;
     let content = page.rpc.pending_approvals(&page.wallets, true).await.map(|requests| {
         html! {
             @if requests.is_empty() {
@@ -19,13 +22,14 @@ pub async fn show(page: Page) -> Response {
                     p { "Payments that your policy asks about, and changes of members, appear here as they arrive." }
                 })) }
             }
-            @for request in &requests { (card(&page, request)) }
+            @for request in &requests { (card(&page, request, &history)) }
+            (history::table(&page, &history))
         }
     });
     page.show("Approvals", content).await
 }
 
-fn card(page: &Page, request: &Value) -> Markup {
+fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
     let (id, wallet) = (request["id"].text(), request["wallet"].as_str());
     let (is_payment, is_message) = (request["txid"].is_string(), request["address"].is_string());
     let title = match wallet {
@@ -62,6 +66,7 @@ fn card(page: &Page, request: &Value) -> Markup {
                     ". Whoever has that signature can change the transaction afterwards."
                 }))
             }
+            @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, course)) }
             dl {
                 dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) }
                 @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }

@@ -24,12 +24,16 @@ pub async fn import(
     keys: Vec<PrivateKeyToDeal>,
     records: Vec<ImportRecord>,
 ) -> Result<(), QuorumError> {
-    let public =
-        KeyImport { importer: cx.me(), keys: keys.iter().map(PrivateKeyToDeal::public_key).collect(), records };
+    let public = public_part(cx, &keys, records);
     let result = deal(cx, share_state, Import { public, secrets: keys }).await;
     // The messages that this thread has signed and sent held the other members' shares.
     stack::wipe();
     result
+}
+
+/// What the other members are shown. Its id is that of their approval requests.
+pub fn public_part(cx: &Context, keys: &[PrivateKeyToDeal], records: Vec<ImportRecord>) -> KeyImport {
+    KeyImport { importer: cx.me(), keys: keys.iter().map(PrivateKeyToDeal::public_key).collect(), records }
 }
 
 async fn deal(cx: &Arc<Context>, share_state: &Arc<EpochState>, import: Import) -> Result<(), QuorumError> {

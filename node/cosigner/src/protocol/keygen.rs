@@ -17,6 +17,7 @@ mod pending;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
 use tss_wallet::identity::SIGNATURE_BYTES;
@@ -27,7 +28,7 @@ use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::entropy;
 use crate::error::state::StateError;
-use crate::error::{CeremonyFailure, Missing, MissingList, QuorumError};
+use crate::error::{Absence, CeremonyFailure, Missing, MissingList, QuorumError};
 use crate::protocol::keygen::invitation::{roster_of, validate};
 pub use crate::protocol::keygen::pending::{
     give_up, on_ask_outcome, open_all, open_one, outcomes, remove_unfinished, resolve_pending,
@@ -41,8 +42,8 @@ use crate::share::epoch::EpochState;
 use crate::share::pending::Pending;
 use crate::share::sealed::nonce;
 use crate::timeouts::{
-    CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, KEYGEN_ACKNOWLEDGEMENT, KEYGEN_ACTIVATION, KEYGEN_BEGIN,
-    KEYGEN_PREFLIGHT,
+    CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, COLLISION_STEP, KEYGEN_ACKNOWLEDGEMENT, KEYGEN_ACTIVATION,
+    KEYGEN_BEGIN, KEYGEN_PREFLIGHT,
 };
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
@@ -108,6 +109,32 @@ pub async fn create(cx: &Arc<Context>, mut invitation: Invitation) -> Result<Arc
         channel.abort(Refusal::Aborted(error.to_string()));
     }
     result
+}
+
+/// Whether this member takes part in another member's creation of this very wallet.
+pub fn is_invited(cx: &Context, name: &str, roster: &Roster) -> bool {
+    cx.sessions.list().iter().any(|row| {
+        let wallet = || DkgParams::wallet_id(name, cx.network(), roster, &row.id);
+        row.kind == SessionKind::KeyGeneration && row.coordinator != cx.me() && row.wallet == Some(wallet())
+    })
+}
+
+/// If a creation failed because its name was taken, as it is when another member creates the wallet at the same time: how
+/// long to stand back. The member with the lowest id goes first.
+pub fn collision_delay(cx: &Context, roster: &Roster, error: &QuorumError) -> Option<Duration> {
+    let is_taken = |missing: &Missing| matches!(missing.why, Absence::Refused(Refusal::NameTaken(_)));
+    let ahead = match error {
+        QuorumError::Ceremony(CeremonyFailure::Invalid(Refusal::NameTaken(_))) => 0,
+        QuorumError::Absent { missing, .. }
+            if missing.0.iter().any(is_taken) && missing.0.iter().all(|row| is_taken(row) || row.awaits_operator()) =>
+        {
+            missing.0.iter().filter(|missing| is_taken(missing) && missing.member < cx.me()).count()
+        }
+        _ => return None,
+    };
+    let step = COLLISION_STEP + 3 * cx.peers.round_trip(roster.members());
+    // The random part separates members that count the same number ahead of them.
+    Some(step.mul_f64(0.5 + ahead as f64 + (entropy::number() % 100) as f64 / 200.0))
 }
 
 /// Probes the other members, invites them if all are ready, and waits for their answers. The error names each member

@@ -216,6 +216,13 @@ impl Approvals {
         open.map(|(request, row)| (*request, row.clone())).collect()
     }
 
+    /// The open requests that their askers have stopped repeating, without withdrawing them.
+    pub(crate) fn unpolled(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+        let open = self.all.iter().filter(|(_, row)| row.answer.is_none() && row.expires > now);
+        let silent = open.filter(|(request, row)| !self.is_wanted(request, row, now) && !self.is_withdrawn(request));
+        silent.map(|(request, row)| (*request, row.clone())).collect()
+    }
+
     /// Looks up the request that an answer applies to. Until the request expires, an approval can be changed to a
     /// rejection and vice versa.
     pub(crate) fn waiting(&self, request: &[u8; 32], answer: &Answer, now: u64) -> Result<&Approval, AnswerError> {

@@ -1,24 +1,54 @@
-//! The changes of shares that this member has requested and that had to wait for approval, with their outcomes.
+//! The changes that this member has requested and that had to wait for approval, with their outcomes.
 //!
-//! In memory only. Approvals are stored by the members that gave them, so after a restart one repeated call continues the
-//! change.
+//! Owns their file, so a change goes on after a restart. Approvals are stored by the members that gave them.
 
+pub(crate) mod stored;
 pub(crate) mod wait;
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
+use zeroize::Zeroizing;
 
+use crate::share::changes::stored::StoredChange;
 use crate::share::changes::wait::Wait;
+use crate::share::journal::{Journal, JournalFile};
+use crate::wire::course::Ask;
 
-/// The most finished changes that stay listed.
+/// The most finished changes that stay listed, and the most of them that are still listed after a restart.
 const MAX_FINISHED: usize = 256;
+const MAX_STORED_FINISHED: usize = 16;
+
+/// The passphrase for a wallet that is not created yet.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Passphrase(pub Zeroizing<String>);
+
+impl fmt::Debug for Passphrase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
+
+/// What `createwallet` has asked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Creation {
+    pub roster: Roster,
+    pub blank: bool,
+    pub avoid_reuse: bool,
+    pub load_on_startup: Option<bool>,
+    pub wants_passphrase: bool,
+    /// Never stored, so a restart loses it.
+    #[serde(skip)]
+    pub passphrase: Option<Passphrase>,
+}
 
 /// What the operator has asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Goal {
     Refresh,
     Reshare(Roster),
@@ -28,6 +58,15 @@ pub enum Goal {
         /// The wallet's fingerprint, by which the operator has approved taking the share in advance.
         fingerprint: Option<String>,
     },
+    /// A reshare to this roster, after which this member erases its share.
+    Leave(Roster),
+    Create(Creation),
+    Import {
+        /// The id of the approval request.
+        request: [u8; 32],
+        /// The caller's request with its private keys, sealed like the share. Empty once the import has ended.
+        sealed: Vec<u8>,
+    },
 }
 
 impl Goal {
@@ -35,7 +74,39 @@ impl Goal {
     pub fn repeats(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Repair { lost, .. }, Self::Repair { lost: other, .. }) => lost == other,
+            (Self::Import { request, .. }, Self::Import { request: other, .. }) => request == other,
+            (Self::Create(creation), Self::Create(other)) => {
+                Creation { passphrase: None, ..creation.clone() } == Creation { passphrase: None, ..other.clone() }
+            }
+            (Self::Leave(_), Self::Leave(_)) => true,
             _ => self == other,
+        }
+    }
+
+    /// An import's approval holds in every epoch, so imports wait beside each other and beside another change.
+    pub const fn is_import(&self) -> bool {
+        matches!(self, Self::Import { .. })
+    }
+
+    /// Whether the owner of the wallets makes the attempts.
+    pub const fn needs_host(&self) -> bool {
+        matches!(self, Self::Leave(_) | Self::Create(_) | Self::Import { .. })
+    }
+
+    pub(crate) const fn noun(&self) -> &'static str {
+        match self {
+            Self::Refresh | Self::Reshare(_) | Self::Repair { .. } => "the change of shares",
+            Self::Leave(_) => "this member's departure",
+            Self::Create(_) => "the new wallet",
+            Self::Import { .. } => "the import",
+        }
+    }
+
+    fn forget_secrets(&mut self) {
+        match self {
+            Self::Create(creation) => creation.passphrase = None,
+            Self::Import { sealed, .. } => sealed.clear(),
+            _ => {}
         }
     }
 }
@@ -76,6 +147,8 @@ pub struct Change {
     pub started: u64,
     pub expires: u64,
     pub progress: Progress,
+    /// What the other members were last told about it.
+    pub published: Option<Ask>,
 }
 
 impl Change {
@@ -94,8 +167,9 @@ pub(crate) struct Expected {
 
 #[derive(Default)]
 pub struct Changes {
-    /// Oldest first. At most one change of a wallet is waiting, and it is that wallet's latest.
+    /// Oldest first. Apart from imports, at most one change of a wallet is waiting, and it is that wallet's latest.
     rows: Mutex<VecDeque<Change>>,
+    journal: Journal,
     /// Each with the fingerprint of a proposal that it has refused, if any.
     expected: Mutex<Vec<(Expected, Option<String>)>>,
 }
@@ -109,32 +183,63 @@ impl Changes {
         self.rows.lock().iter().find(|row| row.id == *id).cloned()
     }
 
-    /// The most recent change of a wallet.
-    pub(crate) fn latest(&self, name: &str) -> Option<Change> {
-        self.rows.lock().iter().rev().find(|row| row.name == name).cloned()
+    /// Loads the stored changes, and stores them in this file from now on.
+    pub(crate) fn open(&self, file: Box<dyn JournalFile>) {
+        self.rows.lock().extend(self.journal.open::<StoredChange>(file).into_iter().map(Change::from));
     }
 
-    /// Adds a waiting change, in place of any other of its wallet. Returns the id of the change that now waits, which is
-    /// an earlier one if a concurrent call has added the same.
-    pub(crate) fn add(&self, change: Change) -> SessionId {
+    /// Edits the rows, and stores them if that has changed what a restart needs.
+    fn edit<T>(&self, edit: impl FnOnce(&mut VecDeque<Change>) -> T) -> T {
         let mut rows = self.rows.lock();
-        if let Some(other) = rows.iter_mut().find(|row| row.name == change.name && row.is_waiting()) {
-            if change.goal.repeats(&other.goal) && change.base == other.base {
-                return other.id;
+        let result = edit(&mut rows);
+        let mut finished = 0;
+        for row in rows.iter_mut().filter(|row| !row.is_waiting()) {
+            row.goal.forget_secrets();
+            finished += 1;
+        }
+        let is_stored = |row: &&Change| {
+            finished -= usize::from(!row.is_waiting());
+            row.is_waiting() || finished < MAX_STORED_FINISHED
+        };
+        self.journal.save(&Vec::from_iter(rows.iter().filter(is_stored).map(StoredChange::from)));
+        result
+    }
+
+    /// The most recent change of a wallet, other than an import.
+    pub(crate) fn latest(&self, name: &str) -> Option<Change> {
+        self.rows.lock().iter().rev().find(|row| row.name == name && !row.goal.is_import()).cloned()
+    }
+
+    /// Adds a waiting change, in place of any that it competes with. Returns the id of the change that now waits, which is
+    /// an earlier one if another call has added the same.
+    pub(crate) fn add(&self, change: Change) -> SessionId {
+        self.edit(|rows| {
+            let competes =
+                |other: &Goal| other.repeats(&change.goal) || !(other.is_import() || change.goal.is_import());
+            if let Some(other) =
+                rows.iter_mut().find(|row| row.name == change.name && row.is_waiting() && competes(&row.goal))
+            {
+                if change.goal.repeats(&other.goal) && (change.base == other.base || change.goal.is_import()) {
+                    // The secrets of the latest call apply.
+                    if change.goal.needs_host() {
+                        other.goal = change.goal;
+                    }
+                    return other.id;
+                }
+                other.progress = Progress::Failed(SUPERSEDED.to_owned());
             }
-            other.progress = Progress::Failed(SUPERSEDED.to_owned());
-        }
-        let finished = rows.iter().filter(|row| !row.is_waiting()).count();
-        if let Some(oldest) = rows.iter().position(|row| !row.is_waiting()).filter(|_| finished >= MAX_FINISHED) {
-            rows.remove(oldest);
-        }
-        let id = change.id;
-        rows.push_back(change);
-        id
+            let finished = rows.iter().filter(|row| !row.is_waiting()).count();
+            if let Some(oldest) = rows.iter().position(|row| !row.is_waiting()).filter(|_| finished >= MAX_FINISHED) {
+                rows.remove(oldest);
+            }
+            let id = change.id;
+            rows.push_back(change);
+            id
+        })
     }
 
     pub(crate) fn update<T>(&self, id: &SessionId, update: impl FnOnce(&mut Change) -> T) -> Option<T> {
-        self.rows.lock().iter_mut().find(|row| row.id == *id).map(update)
+        self.edit(|rows| rows.iter_mut().find(|row| row.id == *id).map(update))
     }
 
     /// Updates the wait of a change. Returns `None` if the change has ended.
@@ -147,17 +252,25 @@ impl Changes {
 
     /// Ends a change that is waiting. Returns false if it is not.
     pub fn fail(&self, id: &SessionId, why: &str) -> bool {
-        let mut rows = self.rows.lock();
-        let Some(change) = rows.iter_mut().find(|row| row.id == *id && row.is_waiting()) else { return false };
-        tracing::warn!(wallet = change.name, change = %id, why, "a change of shares no longer waits for approval");
-        change.progress = Progress::Failed(why.to_owned());
-        true
+        self.edit(|rows| {
+            let Some(change) = rows.iter_mut().find(|row| row.id == *id && row.is_waiting()) else { return false };
+            tracing::warn!(wallet = change.name, change = %id, why, "a change of shares no longer waits for approval");
+            change.progress = Progress::Failed(why.to_owned());
+            true
+        })
     }
 
-    /// Ends the waiting change of a wallet, if there is one.
+    /// Ends all waiting changes of a wallet.
     pub fn fail_wallet(&self, name: &str, why: &str) {
-        if let Some(change) = self.latest(name) {
+        for change in self.list().iter().filter(|change| change.name == name && change.is_waiting()) {
             self.fail(&change.id, why);
+        }
+    }
+
+    /// Ends the waiting change of a wallet, unless this goal repeats it. Imports go on.
+    pub fn supersede(&self, name: &str, goal: &Goal) {
+        if let Some(change) = self.latest(name).filter(|change| !goal.repeats(&change.goal)) {
+            self.fail(&change.id, SUPERSEDED);
         }
     }
 
@@ -176,7 +289,7 @@ impl Changes {
     }
 }
 
-pub(crate) const SUPERSEDED: &str = "a different change of this wallet was requested on this node";
+const SUPERSEDED: &str = "a different change of this wallet was requested on this node";
 
 pub(crate) struct Expectation<'a> {
     changes: &'a Changes,

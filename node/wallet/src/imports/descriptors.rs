@@ -4,10 +4,13 @@
 
 use std::sync::Arc;
 
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Environment, entropy, sleep};
 use keyless_cosigner::protocol::key_import;
+use keyless_cosigner::protocol::reshare::change;
+use keyless_cosigner::share::changes::Goal;
 use keyless_rpc::wallet::backend::DescriptorRequest;
-use tss_wallet::keys::PrivateKeyToDeal;
+use tss_wallet::keys::{ImportRecord, PrivateKeyToDeal};
 use tss_wallet::wallet::descriptors::with_checksum;
 use tss_wallet::wallet::engine::{DescriptorFacts, ScriptEngine};
 use tss_wallet::wallet::imports::{Import, Imports};
@@ -19,7 +22,7 @@ use crate::chain_sync::rescan::{RescanError, Rescanner};
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::imports::record::DescriptorRecord;
-use crate::imports::{ImportError, ledger_import};
+use crate::imports::{ImportError, ledger_import, sealed};
 use crate::ledger::SharedLedger;
 use crate::quorum::QuorumAccess;
 
@@ -73,13 +76,39 @@ impl Importer {
         }
     }
 
-    /// Imports one descriptor, with all its multipath branches. Does not rescan.
+    /// Imports one descriptor, with all its multipath branches. Does not rescan. If other operators must approve its keys,
+    /// the import fails here and continues by itself.
     pub(crate) async fn import(&self, request: DescriptorRequest) -> Result<Imports, ImportError> {
+        self.import_one(&request, Some(&request)).await
+    }
+
+    async fn import_one(
+        &self,
+        request: &DescriptorRequest,
+        call: Option<&DescriptorRequest>,
+    ) -> Result<Imports, ImportError> {
         let _importing = self.importing.lock().await;
         let mut batch = Batch::default();
-        self.prepare(&request, false, &mut batch)?;
+        self.prepare(request, false, &mut batch)?;
+        self.commit(batch, call).await
+    }
+
+    /// Makes another attempt at an import that waits for approval, and scans the chain for it. Returns warnings.
+    pub(crate) async fn continue_import(&self, sealed: &[u8]) -> Result<Vec<String>, QuorumError> {
+        let request = sealed::open(&self.quorum.keys().ok_or(QuorumError::Stopped)?, sealed)?;
+        self.import_one(&request, None).await.map_err(|error| match error {
+            ImportError::Dealing(error) => error,
+            other => QuorumError::InvalidImport(other.to_string()),
+        })?;
+        let since = request.timestamp;
         drop(request);
-        self.commit(batch).await
+        match self.rescan(since).await {
+            Ok(true) => Ok(Vec::new()),
+            Ok(false) => Err(QuorumError::Stopped),
+            Err(error) => {
+                Ok(vec![format!("The wallet may miss coins of the imported keys ({error}). Run rescanblockchain")])
+            }
+        }
     }
 
     /// Imports several descriptors in one ceremony. A repeated call succeeds. Does not rescan.
@@ -95,7 +124,7 @@ impl Importer {
                 import.next_index = import.next_index.max(known.next_index);
             }
         }
-        self.commit(batch).await.map(|_| ())
+        self.commit(batch, None).await.map(|_| ())
     }
 
     fn prepare(&self, request: &DescriptorRequest, dormant: bool, batch: &mut Batch) -> Result<(), ImportError> {
@@ -159,7 +188,8 @@ impl Importer {
         Ok(())
     }
 
-    async fn commit(&self, batch: Batch) -> Result<Imports, ImportError> {
+    /// `call` is the request to store if the keys have to wait for approval.
+    async fn commit(&self, batch: Batch, call: Option<&DescriptorRequest>) -> Result<Imports, ImportError> {
         let Batch { descriptors, secrets } = batch;
         let mut records = Vec::new();
         for Prepared { import, keys, dormant } in &descriptors {
@@ -173,8 +203,7 @@ impl Importer {
             }
         }
         if !records.is_empty() {
-            let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
-            key_import::import(keys.quorum.core(), &keys.share_state, secrets, records).await?;
+            self.deal(secrets, records, call).await?;
         }
         let mut wallet = self.ledger.lock();
         let mut outcome = Imports::Done;
@@ -185,6 +214,30 @@ impl Importer {
         }
         wallet.look_again();
         Ok(outcome)
+    }
+
+    async fn deal(
+        &self,
+        secrets: Vec<PrivateKeyToDeal>,
+        records: Vec<ImportRecord>,
+        call: Option<&DescriptorRequest>,
+    ) -> Result<(), ImportError> {
+        let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
+        let (cosigner, share_state, started) = (keys.quorum.core(), &keys.share_state, self.chain.now());
+        let request = key_import::public_part(cosigner, &secrets, records.clone()).id();
+        match (key_import::import(cosigner, share_state, secrets, records).await, call) {
+            (Ok(()), Some(_)) => {
+                let goal = Goal::Import { request, sealed: Vec::new() };
+                change::note_done(cosigner, share_state.name(), &goal, share_state.public());
+                Ok(())
+            }
+            (Err(error @ QuorumError::CannotImport { .. }), Some(call)) => {
+                let goal = Goal::Import { request, sealed: sealed::seal(&keys, call)? };
+                Err(change::wait_if_unapproved(cosigner, share_state.name(), Some(share_state), goal, started, error)
+                    .into())
+            }
+            (result, _) => Ok(result?),
+        }
     }
 
     fn records(&self) -> Vec<DescriptorRecord> {
@@ -294,7 +347,7 @@ impl Importer {
             }
         }
         let created = batch.descriptors.iter().map(|prepared| prepared.import.desc.clone()).collect();
-        self.commit(batch).await.map(|_| created)
+        self.commit(batch, None).await.map(|_| created)
     }
 
     /// Watches the descriptors that other members have imported, and scans the chain for them.
@@ -321,15 +374,23 @@ impl Importer {
             }
         }
         let Some(since) = self.ledger.lock().rescan_owed().map_err(DatabaseError::from)? else { return Ok(()) };
+        if self.rescan(since).await? {
+            self.ledger.lock().rescan_paid().map_err(DatabaseError::from)?;
+        }
+        Ok(())
+    }
+
+    /// Scans the chain from a time on, after any other rescan. Returns false if the wallet was closed first.
+    async fn rescan(&self, since: u64) -> Result<bool, ImportError> {
         while !self.ledger.is_closed() {
             match self.rescanner.rescan_time(since) {
                 Err(RescanError::AlreadyRunning) => sleep(RESCAN_RETRY).await,
                 Ok(reached) if reached > since => return Err(ImportError::MissingBlocks),
-                Ok(_) => return Ok(self.ledger.lock().rescan_paid().map_err(DatabaseError::from)?),
+                Ok(_) => return Ok(true),
                 Err(error) => return Err(ImportError::Rescan(error)),
             }
         }
-        Ok(())
+        Ok(false)
     }
 }
 

@@ -1,12 +1,19 @@
 //! Wallet creation: validates the request, then creates a quorum wallet or a wallet without keys.
+//!
+//! A wallet of several nodes that needs approval is created in the background. If another member creates the same wallet at
+//! the same time, the two take turns, and the call that comes second returns the wallet of the first.
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bitcoin::Network;
 use keyless_cosigner::embedded::{Devquorum, Embedded, EmbeddedError};
-use keyless_cosigner::env::Environment;
+use keyless_cosigner::env::{Environment, sleep};
 use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::reshare::change::{self, Repeated};
+use keyless_cosigner::share::changes::{Creation, Goal, Passphrase};
+use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{Invitation, PROTOCOL_VERSION};
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome, QuorumSpec};
@@ -15,15 +22,22 @@ use tss_wallet::{MemberId, Roster, Split};
 use crate::chain_view::ChainView;
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::disk::{UNVERIFIED, archive};
+use crate::loaded_wallet::LoadedWallet;
 use crate::manager::checks::{VerificationError, check_name, check_shared_name, ensure_vacant};
 use crate::manager::load::{LoadError, Loader};
-use crate::manager::member::{DirectoryReserved, LocalMember, RestartPending};
+use crate::manager::member::{DirectoryReserved, LocalMember};
 use crate::manager::registry::{NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
 use crate::membership::{InvalidQuorum, requested_roster};
 use crate::options::WalletOptions;
 use crate::passphrase::PassphraseError;
 use crate::quorum::{Keys, Quorum, parse_member};
+
+/// How often a creation is tried while other members report that its name is taken.
+const MAX_TRIES: u32 = 4;
+
+/// How often a call checks whether another member's key generation for the same wallet has ended.
+const INVITED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a wallet was not created.
 #[derive(Debug, thiserror::Error)]
@@ -36,8 +50,6 @@ pub enum CreateError {
     NameReserved(#[from] NameReserved),
     #[error(transparent)]
     DirectoryReserved(#[from] DirectoryReserved),
-    #[error(transparent)]
-    RestartPending(#[from] RestartPending),
     #[error(
         "Passphrase provided but private keys are disabled. A passphrase is only used to encrypt private keys, so \
          cannot be used for wallets with private keys disabled."
@@ -60,6 +72,8 @@ pub enum CreateError {
     /// Key generation is unfinished. If the wallet appears later, it will not have the requested passphrase.
     #[error("Error: {0}. It has no passphrase then: encryptwallet sets one")]
     UnfinishedWithoutPassphrase(QuorumError),
+    #[error("Error: {0}. The passphrase is not stored: if this node restarts first, set it with encryptwallet")]
+    ContinuesWithPassphrase(QuorumError),
     #[error(transparent)]
     CreateDir(#[from] CreateDirError),
     #[error(transparent)]
@@ -86,6 +100,109 @@ impl Creator<'_> {
             return Err(CreateError::EmptyName);
         }
         self.check_request(request)?;
+        let networked = self.networked(request);
+        // An invalid quorum is reported by the attempt, in its place among the other checks.
+        let roster = networked.and_then(|cosigner| self.roster(cosigner, request.quorum.as_ref()).ok());
+        let Some((cosigner, roster)) = networked.zip(roster) else { return self.attempt(request).await };
+        let goal = Goal::Create(Creation {
+            roster: roster.clone(),
+            blank: request.blank,
+            avoid_reuse: request.avoid_reuse,
+            load_on_startup: request.load_on_startup,
+            wants_passphrase: request.passphrase.is_some(),
+            passphrase: request.passphrase.clone().map(|passphrase| Passphrase(passphrase.into())),
+        });
+        let (name, started) = (request.name.as_str(), self.chain.now());
+        let repeated = change::repeated(cosigner, name, |earlier| goal.repeats(earlier)).await;
+        let _alone = match repeated.map_err(CreateError::KeyGeneration)? {
+            Repeated::Done(warnings) => return Ok(LoadOutcome { name: name.to_owned(), warnings }),
+            Repeated::Open(lock) => lock,
+        };
+        match self.create_in_turn(cosigner, &roster, request).await {
+            Ok(created) => {
+                cosigner
+                    .state_by_name(name)
+                    .iter()
+                    .for_each(|own| change::note_done(cosigner, name, &goal, own.public()));
+                Ok(created)
+            }
+            Err(CreateError::KeyGeneration(error)) => {
+                Err(match change::wait_if_unapproved(cosigner, name, None, goal, started, error) {
+                    error @ QuorumError::Continues { .. } if request.passphrase.is_some() => {
+                        CreateError::ContinuesWithPassphrase(error)
+                    }
+                    error => CreateError::KeyGeneration(error),
+                })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes another attempt at a creation that waits for approval. Returns warnings.
+    pub(crate) async fn continue_creation(&self, name: &str, creation: &Creation) -> Result<Vec<String>, QuorumError> {
+        let Creation { ref roster, blank, avoid_reuse, load_on_startup, ref passphrase, .. } = *creation;
+        let members = Some(roster.members().iter().map(peer_name).collect());
+        let split = 2 * usize::from(roster.threshold()) <= roster.members().len();
+        let request = CreateWallet {
+            name: name.to_owned(),
+            disable_private_keys: false,
+            blank,
+            passphrase: passphrase.as_ref().map(|passphrase| passphrase.0.to_string()),
+            avoid_reuse,
+            load_on_startup,
+            quorum: Some(QuorumSpec { threshold: Some(roster.threshold().into()), members, split }),
+        };
+        let created = async {
+            self.check_request(&request)?;
+            self.create_in_turn(self.networked(&request).ok_or(CreateError::NoCosigners)?, roster, &request).await
+        };
+        created.await.map(|created| created.warnings).map_err(|error| match error {
+            CreateError::KeyGeneration(error) => error,
+            other => QuorumError::Internal(other.to_string()),
+        })
+    }
+
+    /// This node's co-signer, if the wallet is to belong to a quorum of nodes.
+    fn networked(&self, request: &CreateWallet) -> Option<&Arc<Cosigner>> {
+        self.member.core().filter(|_| !self.has_no_quorum(request) && self.member.is_networked())
+    }
+
+    /// Creates a wallet of several nodes, or takes the same one that another member creates meanwhile.
+    async fn create_in_turn(
+        &self,
+        cosigner: &Cosigner,
+        roster: &Roster,
+        request: &CreateWallet,
+    ) -> Result<LoadOutcome, CreateError> {
+        let name = request.name.as_str();
+        let (mut tries, mut is_contested) = (0, false);
+        loop {
+            while keygen::is_invited(cosigner, name, roster) {
+                is_contested = true;
+                sleep(INVITED_POLL_INTERVAL).await;
+            }
+            let is_same = |loaded: &Arc<LoadedWallet>| {
+                let has_roster = loaded.keys().is_some_and(|keys| keys.share_state.public().roster == *roster);
+                has_roster && !request.blank && loaded.wallet().avoid_reuse() == request.avoid_reuse
+            };
+            if let Some(loaded) = self.registry.get(name).filter(|loaded| is_contested && is_same(loaded)) {
+                return self.set_up(&loaded, request, Some(request.load_on_startup.unwrap_or(true))).await;
+            }
+            let result = self.attempt(request).await;
+            tries += 1;
+            let delay = match &result {
+                Err(CreateError::KeyGeneration(error)) if tries < MAX_TRIES => {
+                    keygen::collision_delay(cosigner, roster, error)
+                }
+                _ => None,
+            };
+            let Some(delay) = delay else { return result };
+            is_contested = true;
+            sleep(delay * tries).await;
+        }
+    }
+
+    async fn attempt(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
         let _reservation = self.registry.reserve(&request.name)?;
         let location = self.options.location(&request.name);
         if location.core_file().is_some() {
@@ -103,7 +220,7 @@ impl Creator<'_> {
     async fn create_reserved(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
         let name = request.name.as_str();
         let has_no_keys = self.has_no_quorum(request);
-        let networked = self.member.core().filter(|_| !has_no_keys && self.member.is_networked());
+        let networked = self.networked(request);
         // A networked key generation reserves the directory itself.
         let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(None) };
         let location = self.options.location(name);
@@ -132,8 +249,9 @@ impl Creator<'_> {
         };
         let (quorum, share_state, on_startup) = match networked {
             Some(cosigner) => {
-                self.member.ensure_no_restart_pending()?;
-                let invitation = self.network_invitation(cosigner, invitation, request.quorum.as_ref())?;
+                let roster = self.roster(cosigner, request.quorum.as_ref())?;
+                let invitation =
+                    Invitation { threshold: roster.threshold(), members: roster.members().to_vec(), ..invitation };
                 let created = keygen::create(cosigner, invitation).await;
                 let share_state = created.map_err(|error| match error {
                     QuorumError::Unfinished(_) if request.passphrase.is_some() => {
@@ -159,6 +277,17 @@ impl Creator<'_> {
         };
         let db = Arc::clone(share_state.db());
         let loaded = self.loader.open_ledger(name, db, Some(Keys { share_state, quorum }), Some(request))?;
+        self.set_up(&loaded, request, on_startup).await
+    }
+
+    /// Applies the parts of a request that concern only this node.
+    async fn set_up(
+        &self,
+        loaded: &LoadedWallet,
+        request: &CreateWallet,
+        on_startup: Option<bool>,
+    ) -> Result<LoadOutcome, CreateError> {
+        let name = request.name.as_str();
         let mut warnings = self.options.warnings.clone();
         if let Err(error) = loaded.pool.fill_initial().await {
             warnings.push(error.to_string());
@@ -234,12 +363,8 @@ impl Creator<'_> {
         Ok(devquorum)
     }
 
-    fn network_invitation(
-        &self,
-        cosigner: &Cosigner,
-        mut invitation: Invitation,
-        spec: Option<&QuorumSpec>,
-    ) -> Result<Invitation, CreateError> {
+    /// The members and threshold of a wallet of several nodes.
+    fn roster(&self, cosigner: &Cosigner, spec: Option<&QuorumSpec>) -> Result<Roster, CreateError> {
         let default = QuorumSpec::default();
         let spec = spec.unwrap_or(&default);
         let (me, allowed) = (cosigner.me(), self.member.allowed());
@@ -257,10 +382,7 @@ impl Creator<'_> {
             members.push(me);
         }
         let configured = self.options.threshold.unwrap_or_else(|| Roster::default_threshold(members.len()));
-        let roster = requested_roster(spec.threshold.unwrap_or(configured.into()), members, split(spec))?;
-        invitation.threshold = roster.threshold();
-        invitation.members = roster.members().to_vec();
-        Ok(invitation)
+        Ok(requested_roster(spec.threshold.unwrap_or(configured.into()), members, split(spec))?)
     }
 }
 

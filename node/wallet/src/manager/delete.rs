@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::reshare::change::{self, Repeated};
 use keyless_cosigner::protocol::reshare::{self, Request};
+use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::wire::ReshareKind;
 use keyless_cosigner::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
@@ -13,7 +15,7 @@ use tss_wallet::{MemberId, Roster, RosterError, Split};
 use crate::database::DatabaseError;
 use crate::disk::archive;
 use crate::manager::load::{Loader, UnloadError};
-use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::member::LocalMember;
 use crate::manager::registry::Registry;
 use crate::manager::startup_list::StartupList;
 use crate::options::WalletOptions;
@@ -39,16 +41,14 @@ fn as_sentences(warnings: &[String]) -> String {
 /// Why a share was not erased.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteError {
-    #[error(transparent)]
-    RestartPending(#[from] RestartPending),
     #[error("All shares of a development quorum lie here. Only force erases them")]
     Embedded,
     #[error("The others cannot go on without this member: {error}. {}", advice(*.others_can_sign))]
     TooFewRemain { error: RosterError, others_can_sign: bool },
     #[error("Error: {error}. {}", advice(*.others_can_sign))]
     MembersMissing { error: QuorumError, others_can_sign: bool },
-    #[error("Error: {0}. Repeat the command once the operators have approved it (listpendingapprovals there)")]
-    NeedsApproval(QuorumError),
+    #[error("Error: {error}")]
+    NeedsApproval { error: QuorumError, roster: Roster },
     /// The others have reshared without this member, but too few are online to prove that they can sign.
     #[error(
         "The others go on without this member in epoch {epoch}, but too few of them are there to show that they can \
@@ -82,10 +82,53 @@ pub(crate) struct ShareDeletion<'a> {
 }
 
 impl ShareDeletion<'_> {
-    /// `deleteshare`. Returns the path of the saved audit log, and warnings that concern the remaining members.
+    /// `deleteshare`. Returns the path of the saved audit log, and warnings that concern the remaining members. If
+    /// other operators must approve, the call fails and the departure continues by itself.
     pub(crate) async fn delete(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
+        let Some(cosigner) = self.member.core().filter(|_| !force) else { return self.attempt(name, force).await };
+        let repeated = change::repeated(cosigner, name, |goal| matches!(goal, Goal::Leave(_))).await;
+        let _alone = match repeated.map_err(DeleteError::Quorum)? {
+            Repeated::Done(warnings) => return Ok((None, warnings)),
+            Repeated::Open(lock) => lock,
+        };
+        let (own, started) = (cosigner.state_by_name(name).map(|own| Arc::clone(own.public())), cosigner.chain().now());
+        match self.attempt(name, false).await {
+            Err(DeleteError::NeedsApproval { error, roster }) => {
+                let own = cosigner.state_by_name(name);
+                let error =
+                    change::wait_if_unapproved(cosigner, name, own.as_deref(), Goal::Leave(roster), started, error);
+                Err(DeleteError::Quorum(error))
+            }
+            result => {
+                if let Some(keys) = own.filter(|_| result.is_ok()) {
+                    change::note_done(cosigner, name, &Goal::Leave(keys.roster.clone()), &keys);
+                }
+                result
+            }
+        }
+    }
+
+    /// Makes another attempt at a departure that waits for approval. Returns warnings.
+    pub(crate) async fn continue_leaving(&self, name: &str) -> Result<Vec<String>, QuorumError> {
+        match self.attempt(name, false).await {
+            Ok((log, mut warnings)) => {
+                warnings.extend(log.map(|log| format!("The share is erased. Its audit log is in {}", log.display())));
+                Ok(warnings)
+            }
+            Err(deferred @ DeleteError::Deferred { .. }) => {
+                Ok(vec![deferred.to_string().trim_start_matches("Error: ").to_owned()])
+            }
+            Err(
+                DeleteError::NeedsApproval { error, .. }
+                | DeleteError::MembersMissing { error, .. }
+                | DeleteError::Quorum(error),
+            ) => Err(error),
+            Err(other) => Err(QuorumError::Internal(other.to_string())),
+        }
+    }
+
+    async fn attempt(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
         let Some(loaded) = self.registry.get(name) else {
-            self.member.ensure_no_restart_pending()?;
             if force && self.member.core().is_some_and(|cosigner| keygen::give_up(cosigner, name)) {
                 tracing::warn!(wallet = name, "a share is erased whose wallet was never finished");
                 return Ok((None, Vec::new()));
@@ -114,6 +157,9 @@ impl ShareDeletion<'_> {
         save_audit_log(&keys.share_state, &log)?;
         keys.share_state.secret().erase().map_err(DatabaseError::from)?;
         drop((loaded, keys));
+        if force {
+            cosigner.changes().fail_wallet(name, "the share was erased");
+        }
         cosigner.release(wallet).await;
         // Leaving the quorum may have unloaded the wallet already.
         if self.registry.get(name).is_some() {
@@ -148,7 +194,7 @@ impl ShareDeletion<'_> {
             Ok(roster) => roster,
             Err(error) => return Err(DeleteError::TooFewRemain { error, others_can_sign: others_can_sign().await }),
         };
-        cosigner.changes().fail_wallet(share_state.name(), "deleteshare was called on this node");
+        cosigner.changes().supersede(share_state.name(), &Goal::Leave(roster.clone()));
         let request = Request { kind: ReshareKind::Reshare, roster, unasked: false };
         let error = match reshare::run(cosigner, &share_state, &request).await {
             Ok(done) => {
@@ -166,7 +212,7 @@ impl ShareDeletion<'_> {
             Err(error) => error,
         };
         if reports_refusal(&error, &Refusal::NeedsApproval) {
-            return Err(DeleteError::NeedsApproval(error));
+            return Err(DeleteError::NeedsApproval { error, roster: request.roster });
         }
         match &error {
             QuorumError::CannotReshare { missing, .. } if !missing.0.is_empty() => {

@@ -1,6 +1,6 @@
 //! This node as a member of quorums of nodes.
 //!
-//! Owns the node's co-signer, its network, and the identity that a restore has scheduled for the next start.
+//! Owns the node's identity, and the co-signer and network that run under it. A restore may replace all three.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,20 +9,34 @@ use std::sync::{Arc, OnceLock, Weak};
 use keyless_cosigner::embedded::Devquorum;
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::share::journal::JournalFile;
 use keyless_cosigner::{Cosigner, CosignerConfig, Host, Layout, Lock, MembershipConfig};
-use keyless_p2p::cosigners::{self, Carrier, Identity, Multiaddr, PeerId};
+use keyless_p2p::cosigners::{self, Carrier, Identity, Member, Multiaddr, PeerStatus};
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, ShareStore, SigningIdentity, WalletDb};
 
 use crate::chain_view::ChainView;
 use crate::durable;
+use crate::manager::journal;
 use crate::node_files::resolved;
-use crate::options::WalletOptions;
+use crate::options::{PortOptions, WalletOptions};
 
-/// A restore has replaced this node's identity, and the node has not restarted since.
-#[derive(Debug, thiserror::Error)]
-#[error("Error: this node is member {0} from its next start on: restart it first")]
-pub struct RestartPending(PeerId);
+/// Connects an identity to the other members over another transport than the co-signer port.
+pub type Transport = Box<dyn Fn(&Identity) -> (Arc<dyn Carrier>, cosigners::Events) + Send + Sync>;
+
+/// The node under one identity. The list only grows, so a reference to a replaced co-signer stays valid.
+struct Incarnation {
+    identity: Identity,
+    cosigner: OnceLock<Arc<Cosigner>>,
+    network: OnceLock<cosigners::Network>,
+    next: OnceLock<Box<Self>>,
+}
+
+impl Incarnation {
+    fn new(identity: Identity) -> Self {
+        Self { identity, cosigner: OnceLock::new(), network: OnceLock::new(), next: OnceLock::new() }
+    }
+}
 
 /// A ceremony has reserved the wallet's directory.
 #[derive(Debug, thiserror::Error)]
@@ -34,10 +48,10 @@ pub(crate) struct LocalMember {
     options: Arc<WalletOptions>,
     chain: Arc<dyn ChainView>,
     env: Environment,
-    cosigner: OnceLock<Arc<Cosigner>>,
-    network: OnceLock<cosigners::Network>,
-    /// The identity from a restored backup that this node assumes at its next start.
-    next_identity: Mutex<Option<Identity>>,
+    first: Incarnation,
+    transport: OnceLock<Transport>,
+    /// The wallets that were restored while the port was closed.
+    restored: Mutex<Vec<String>>,
     /// Where the others reach this node, if that is not where it listens.
     public_address: Mutex<Option<Multiaddr>>,
     changes: tokio::sync::Mutex<()>,
@@ -48,27 +62,67 @@ impl LocalMember {
         Self {
             public_address: Mutex::new(options.setup.address.clone()),
             changes: tokio::sync::Mutex::default(),
+            first: Incarnation::new(options.identity.clone()),
+            transport: OnceLock::new(),
+            restored: Mutex::default(),
             options,
             chain,
             env,
-            cosigner: OnceLock::default(),
-            network: OnceLock::default(),
-            next_identity: Mutex::default(),
         }
+    }
+
+    fn incarnations(&self) -> impl Iterator<Item = &Incarnation> {
+        std::iter::successors(Some(&self.first), |earlier| earlier.next.get().map(Box::as_ref))
+    }
+
+    fn current(&self) -> &Incarnation {
+        self.incarnations().last().unwrap_or(&self.first)
+    }
+
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.current().identity
+    }
+
+    /// Whether a restore has replaced the identity since the node started.
+    pub(crate) fn has_new_identity(&self) -> bool {
+        self.first.next.get().is_some()
+    }
+
+    pub(crate) fn load_once_joined(&self, name: &str) {
+        self.restored.lock().push(name.to_owned());
+    }
+
+    pub(crate) fn take_restored(&self) -> Vec<String> {
+        std::mem::take(&mut self.restored.lock())
+    }
+
+    pub(crate) fn set_transport(&self, transport: Transport) {
+        let _ = self.transport.set(transport);
+    }
+
+    /// How the co-signer port opens: under the current identity, and for the co-signers that were last allowed.
+    pub(crate) fn port(&self) -> Option<PortOptions> {
+        let mut port = self.options.setup.port.clone()?;
+        port.config.identity = self.identity().clone();
+        if let Some(network) = self.incarnations().filter_map(|known| known.network.get()).last() {
+            let member = |peer: PeerStatus| Member { peer: peer.peer, address: peer.addresses.into_iter().next() };
+            port.config.members = network.peers().into_iter().map(member).collect();
+        }
+        Some(port)
     }
 
     /// This node's co-signer, if it has one.
     pub(crate) fn core(&self) -> Option<&Arc<Cosigner>> {
-        self.cosigner.get()
+        self.current().cosigner.get()
     }
 
     pub(crate) fn network(&self) -> Option<&cosigners::Network> {
-        self.network.get()
+        self.current().network.get()
     }
 
     pub(crate) fn set_network(&self, network: cosigners::Network) {
-        // Set once: an open port is never opened again.
-        let _ = self.network.set(network);
+        // Set once: an open port is never opened again under the same identity.
+        let _ = self.current().network.set(network);
     }
 
     /// Held while the names, the port or the allow-list change.
@@ -97,14 +151,16 @@ impl LocalMember {
         events: cosigners::Events,
         directories: &[String],
     ) {
+        let replaced = self.incarnations().filter_map(|known| known.cosigner.get()).last();
         let config = CosignerConfig {
-            identity: SigningIdentity::from_seed(self.options.identity.seed()),
+            identity: SigningIdentity::from_seed(self.identity().seed()),
             layout: Layout::Node {
                 wallets: self.options.wallets_dir().to_owned(),
                 seal_key: self.options.files.seal_key(),
             },
             policy: MembershipConfig {
-                cosigners: self.options.cosigners.iter().copied().collect(),
+                cosigners: replaced
+                    .map_or_else(|| self.options.cosigners.iter().copied().collect(), |old| old.membership().cosigners),
                 threshold: self.options.threshold,
                 accepts_any: false,
                 repairs_itself: self.options.repair_shares,
@@ -116,11 +172,13 @@ impl LocalMember {
         };
         let cosigner = Cosigner::new(config, Arc::clone(&carrier), self.chain.clone());
         cosigner.set_host(host);
+        let [changes, joins] = self.options.files.waiting().map(|path| Box::new(journal::File(path)));
+        cosigner.open_journals(changes, joins);
         keygen::open_all(&cosigner, directories).await;
         carrier.set_height(self.chain.tip().height);
         // Set once, like the network. Set before listening, because a message from another member may load a
         // wallet immediately.
-        let _ = self.cosigner.set(Arc::clone(&cosigner));
+        let _ = self.current().cosigner.set(Arc::clone(&cosigner));
         cosigner.listen(events);
     }
 
@@ -131,7 +189,7 @@ impl LocalMember {
 
     /// The current co-signer allow-list, excluding this node.
     pub(crate) fn allowed(&self) -> BTreeSet<MemberId> {
-        self.cosigner.get().map(|cosigner| cosigner.membership().cosigners).unwrap_or_default()
+        self.core().map(|cosigner| cosigner.membership().cosigners).unwrap_or_default()
     }
 
     /// Reserves a directory against ceremonies, whichever path names it. A ceremony creates its directory late, so
@@ -141,38 +199,61 @@ impl LocalMember {
         let below = dir.strip_prefix(resolved(self.options.wallets_dir())).ok().and_then(Path::to_str);
         let name = below.unwrap_or(name);
         let taken = || DirectoryReserved(name.to_owned());
-        self.cosigner.get().map(|cosigner| cosigner.reserve(name).ok_or_else(taken)).transpose()
+        self.core().map(|cosigner| cosigner.reserve(name).ok_or_else(taken)).transpose()
     }
 
     /// Whether a directory holds an active or pending share of this node. Returns true if the directory cannot be read.
     pub(crate) fn may_hold_share(&self, dir: &Path) -> bool {
         let Ok(db) = WalletDb::open(&dir.join("db")) else { return true };
-        let store = ShareStore::new(Arc::new(db), MemberId(self.options.identity.public_key()));
+        let store = ShareStore::new(Arc::new(db), MemberId(self.identity().public_key()));
         store.has_share().unwrap_or(true) || !store.promised().is_ok_and(|promised| promised.is_empty())
     }
 
-    /// The identity that this node assumes at its next start, if a restore has replaced the current one.
-    pub(crate) fn next_identity(&self) -> Option<Identity> {
-        self.next_identity.lock().clone()
-    }
-
-    /// Durably replaces the node's identity and stops the running co-signer, which holds no share.
-    pub(crate) async fn replace_identity(&self, before: &Identity, identity: Identity) -> std::io::Result<()> {
-        let file = self.options.files.identity();
-        let previous = self.options.files.replaced_identity(&before.peer_id());
-        durable::replace(&previous, &[before.seed().as_slice()])?;
-        durable::replace(&file, &[identity.seed().as_slice()])?;
-        let peer = identity.peer_id();
-        tracing::warn!(%peer, previous = %previous.display(), "a restored copy has replaced this node's identity; restart it");
-        *self.next_identity.lock() = Some(identity);
-        if let Some(cosigner) = self.cosigner.get() {
+    /// Durably replaces the node's identity. Stops the running co-signer, which holds no share, and closes its port. The
+    /// caller holds [`Self::lock_changes`].
+    pub(crate) async fn replace_identity(&self, identity: Identity) -> std::io::Result<()> {
+        let (before, files, peer) = (self.current(), &self.options.files, identity.peer_id());
+        let previous = files.replaced_identity(&before.identity.peer_id());
+        durable::replace(&previous, &[before.identity.seed().as_slice()])?;
+        // What waited was requested and answered under the old identity.
+        files.waiting().into_iter().try_for_each(|path| journal::File(path).write(&[]))?;
+        durable::replace(&files.identity(), &[identity.seed().as_slice()])?;
+        tracing::warn!(%peer, previous = %previous.display(), "a restored copy has replaced this node's identity");
+        if let Some(cosigner) = before.cosigner.get() {
             cosigner.stop().await;
         }
+        if let Some(network) = before.network.get() {
+            network.shutdown().await;
+        }
+        let names = &self.options.setup.names;
+        names.own().into_iter().for_each(|name| names.set_own(peer, name));
+        let _ = before.next.set(Box::new(Incarnation::new(identity)));
         Ok(())
     }
 
-    /// Refuses operations that need this node's co-signer between an identity change and the next start.
-    pub(crate) fn ensure_no_restart_pending(&self) -> Result<(), RestartPending> {
-        self.next_identity.lock().as_ref().map_or(Ok(()), |identity| Err(RestartPending(identity.peer_id())))
+    /// After [`Self::replace_identity`], opens the port where it was and starts a co-signer with the shares in `directories`.
+    /// Does nothing if the port was closed.
+    pub(crate) async fn rejoin(
+        &self,
+        host: Weak<dyn Host>,
+        directories: &[String],
+    ) -> Result<(), cosigners::StartError> {
+        let before = self.incarnations().filter_map(|known| known.network.get()).last();
+        let (carrier, events): (Arc<dyn Carrier>, _) = match (before.zip(self.port()), self.transport.get()) {
+            (Some((before, port)), _) => {
+                let (network, events) = port.open(before.bound().to_vec(), self.chain.tip().height).await?;
+                for PeerStatus { peer, addresses, .. } in before.peers() {
+                    if let Err(error) = network.allow_at(peer, addresses).await {
+                        tracing::warn!(%peer, %error, "only the first address of a co-signer is used");
+                    }
+                }
+                self.set_network(network.clone());
+                (Arc::new(network), events)
+            }
+            (None, Some(transport)) => transport(self.identity()),
+            (None, None) => return Ok(()),
+        };
+        self.join_network(host, carrier, events, directories).await;
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 
-use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::member::LocalMember;
 use crate::manager::registry::Registry;
 use crate::membership::ceremony_report;
 use crate::quorum::parse_member;
@@ -22,8 +22,6 @@ const LOAD_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Why a share was not repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    #[error(transparent)]
-    RestartPending(#[from] RestartPending),
     #[error("Invalid lost: {0} is not a PeerId")]
     InvalidPeerId(String),
     #[error("Invalid fingerprint: it must be 16 hexadecimal digits, as getquoruminfo shows them on another member")]
@@ -57,7 +55,6 @@ impl ShareRepair<'_> {
         lost: Option<&str>,
         fingerprint: Option<&str>,
     ) -> Result<Redealt, RepairError> {
-        self.member.ensure_no_restart_pending()?;
         let lost = lost
             .filter(|lost| !lost.is_empty())
             .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));

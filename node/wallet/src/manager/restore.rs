@@ -6,8 +6,8 @@
 //!
 //! A share is bound to its member's node identity:
 //! - The node with that identity activates the share at once.
-//! - A node that belongs to no quorum wallet yet becomes that member. The identity from the backup takes effect at the
-//!   next start, because the running co-signer network cannot change its PeerId.
+//! - A node that belongs to no quorum wallet yet becomes that member: it starts its co-signer and network anew under
+//!   the identity from the backup.
 //! - A node with shares of its own refuses, because those shares would no longer open.
 //!
 //! If the other members never confirm a restored share, restoring the same backup again with force activates the share
@@ -15,17 +15,18 @@
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use keyless_cosigner::EpochState;
-use keyless_cosigner::env::{Environment, open_when_free};
+use keyless_cosigner::env::{Environment, Instant, open_when_free, sleep};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
 use keyless_cosigner::share::enforcer::PolicyEnforcer;
 use keyless_cosigner::wire::refusal::peer_name;
-use keyless_p2p::cosigners::{Identity, PeerId};
+use keyless_cosigner::{EpochState, Host};
+use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
 use tss_wallet::store::LET_GO;
 use tss_wallet::{MemberId, WalletId};
@@ -42,10 +43,14 @@ use crate::manager::checks::{
 };
 use crate::manager::core_files;
 use crate::manager::load::{LoadError, Loader, UnloadError};
-use crate::manager::member::{DirectoryReserved, LocalMember, RestartPending};
+use crate::manager::member::{DirectoryReserved, LocalMember};
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
 use crate::options::WalletOptions;
+
+/// How long a restore under a new identity waits for the other members to connect and confirm the share.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const OUTDATED_SETTINGS_WARNING: &str = "\
     The signing policy and the suspensions of this member are those of the backup: set again what was changed since \
@@ -69,8 +74,6 @@ pub enum RestoreError {
     NameReserved(#[from] NameReserved),
     #[error(transparent)]
     DirectoryReserved(#[from] DirectoryReserved),
-    #[error(transparent)]
-    RestartPending(#[from] RestartPending),
     #[error("Failed to restore wallet. Database file exists '{0}'.")]
     PathIsFile(PathBuf),
     #[error("Failed to restore wallet. Database file exists in '{0}'.")]
@@ -115,6 +118,7 @@ pub(crate) struct Restorer<'a> {
     pub member: &'a LocalMember,
     pub startup: &'a StartupList,
     pub loader: Loader<'a>,
+    pub host: Weak<dyn Host>,
 }
 
 impl Restorer<'_> {
@@ -140,7 +144,6 @@ impl Restorer<'_> {
             archive::remove_failed(dir).await;
         }
         if location.is_taken() {
-            self.member.ensure_no_restart_pending()?;
             let here = self.member.core().and_then(|cosigner| cosigner.state_by_name(name));
             if let Some(waiting) = here.filter(|share| request.force && share.is_unconfirmed()) {
                 drop((directory, reservation));
@@ -187,22 +190,16 @@ impl Restorer<'_> {
             return Err(unusable(dir, UnusableCause::OtherName(facts.name)).into());
         }
         check_passphrase(dir, &share, request)?;
-        let me = MemberId(self.options.identity.public_key());
-        let mut loaded = if share.member == me && self.member.next_identity().is_none() {
-            let wallet = self.activate(dir, share, request).await?;
-            let mut loaded = self.load_restored(reservation, Some(wallet)).await?;
-            if self
-                .member
-                .core()
-                .and_then(|cosigner| cosigner.state(&wallet))
-                .is_some_and(|share| share.is_unconfirmed())
-            {
-                loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
-            }
-            loaded
+        let (wallet, is_own) = (share.keys.wallet, share.member.0 == self.member.identity().public_key());
+        let mut loaded = if is_own && (self.member.core().is_some() || !self.member.has_new_identity()) {
+            self.activate(dir, share, request).await?;
+            self.load_restored(reservation, Some(wallet)).await?
         } else {
-            LoadOutcome { name: request.name.clone(), warnings: vec![self.become_member(dir, share, request).await?] }
+            self.become_member(dir, share, reservation, request).await?
         };
+        if self.is_unconfirmed(&wallet) {
+            loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
+        }
         loaded.warnings.push(OUTDATED_SETTINGS_WARNING.to_owned());
         // Load on startup by default, so that a member resumes work after a restart without operator action.
         self.startup.set(&request.name, Some(request.load_on_startup.unwrap_or(true)), &mut loaded.warnings);
@@ -252,12 +249,7 @@ impl Restorer<'_> {
     }
 
     /// Has this node's co-signer open its own restored share. A co-signer holds at most one share of a wallet.
-    async fn activate(
-        &self,
-        dir: &Path,
-        share: UnpackedShare,
-        request: &RestoreWallet,
-    ) -> Result<WalletId, RestoreError> {
+    async fn activate(&self, dir: &Path, share: UnpackedShare, request: &RestoreWallet) -> Result<(), RestoreError> {
         let cosigner = self.member.core().ok_or(LoadError::NoNetwork)?;
         let wallet = share.keys.wallet;
         if cosigner.state(&wallet).is_some() {
@@ -277,7 +269,7 @@ impl Restorer<'_> {
         if let Some(share_state) = cosigner.state(&wallet) {
             restore::lift(cosigner, &share_state).await;
         }
-        Ok(wallet)
+        Ok(())
     }
 
     /// Force-activates a share that was restored earlier and still awaits confirmation by other members. The share
@@ -333,54 +325,70 @@ impl Restorer<'_> {
         }
     }
 
-    /// Makes this node the member that owns the share, effective at the next start. Returns instructions for the
-    /// operator.
+    fn is_unconfirmed(&self, wallet: &WalletId) -> bool {
+        self.member.core().and_then(|cosigner| cosigner.state(wallet)).is_some_and(|share| share.is_unconfirmed())
+    }
+
+    /// Makes this node the member that owns the share, and loads the wallet unless the co-signer port is closed.
     async fn become_member(
         &self,
         dir: &Path,
         share: UnpackedShare,
+        reservation: &NameReservation<'_>,
         request: &RestoreWallet,
-    ) -> Result<String, RestoreError> {
-        let before = self.member.next_identity().unwrap_or_else(|| self.options.identity.clone());
-        let identity = if before.public_key() == share.member.0 {
+    ) -> Result<LoadOutcome, RestoreError> {
+        let changing = self.member.lock_changes().await;
+        let identity = if self.member.identity().public_key() == share.member.0 {
             // An earlier restore of a backup of the same member has already set the identity.
             None
         } else {
-            self.ensure_unbound(dir, &share.member, &before)?;
+            self.ensure_unbound(dir, &share.member)?;
             Some(share.prove(request.passphrase.as_deref()).map_err(|error| unseal_error(dir, &share.member, error))?)
         };
-        // The other members cannot be asked to confirm the share before the next start.
+        // The other members know this node only under the new identity, so they can confirm the share only afterwards.
         let marked = if request.force {
             PolicyEnforcer::note_force(&share.db, share.keys.epoch).and_then(|()| directory::set_forced(&share.db))
         } else {
             directory::set_unconfirmed(&share.db, true)
         };
         marked.and_then(|()| self.reseal(&share)).map_err(|error| unusable(dir, error))?;
-        let (member, others) = (share.member, share.keys.roster.members().to_vec());
+        let (member, wallet, mut others) = (share.member, share.keys.wallet, share.keys.roster.members().to_vec());
         drop(share);
+        let allowed = self.member.allowed();
+        others.retain(|other| *other != member && !allowed.contains(other));
         if let Some(identity) = identity {
-            self.member.replace_identity(&before, identity).await.map_err(|error| unusable(dir, error))?;
+            self.member.replace_identity(identity).await.map_err(|error| unusable(dir, error))?;
         }
         archive::end_restore(dir).map_err(|error| unusable(dir, error))?;
-        let allowed = self.member.allowed();
-        let unconfigured = others.iter().filter(|other| **other != member && !allowed.contains(*other));
-        let unconfigured: Vec<String> = unconfigured.map(peer_name).collect();
-        let configure = if unconfigured.is_empty() {
-            String::new()
+        let rejoined = self.member.rejoin(Weak::clone(&self.host), std::slice::from_ref(&request.name)).await;
+        let mut warnings =
+            vec![format!("This node is now member {}. Never run its old machine again", peer_name(&member))];
+        warnings.extend(rejoined.err().map(|error| format!("The co-signer port could not be opened again: {error}")));
+        let mut loaded = if self.member.core().is_some() {
+            drop(changing);
+            let loaded = self.load_restored(reservation, Some(wallet)).await?;
+            let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+            while !allowed.is_empty() && self.is_unconfirmed(&wallet) && Instant::now() < deadline {
+                sleep(CONFIRMATION_POLL_INTERVAL).await;
+            }
+            loaded
         } else {
-            format!(" Before that set -cosigner=<PeerId>@<multiaddr> for {}.", unconfigured.join(" and "))
+            self.member.load_once_joined(&request.name);
+            warnings.push("Run setupcosigner to open the co-signer port. The wallet is loaded then".to_owned());
+            LoadOutcome { name: request.name.clone(), warnings: Vec::new() }
         };
-        let waits = if request.force { String::new() } else { format!(" {UNCONFIRMED_WARNING}") };
-        Ok(format!(
-            "Restart this node: from its next start on it is member {}, and has the wallet.{configure}{waits}",
-            peer_name(&member)
-        ))
+        if !others.is_empty() {
+            let others = Vec::from_iter(others.iter().map(peer_name)).join(" and ");
+            warnings.push(format!("Run addcosigner with the setup code of {others}"));
+        }
+        loaded.warnings.splice(..0, warnings);
+        Ok(loaded)
     }
 
     /// Refuses to assume another member's identity if that member is a configured co-signer, or if this node has shares
     /// that only its current identity can use.
-    fn ensure_unbound(&self, restored: &Path, member: &MemberId, now: &Identity) -> Result<(), RestoreError> {
-        let (theirs, mine) = (peer_name(member), now.peer_id());
+    fn ensure_unbound(&self, restored: &Path, member: &MemberId) -> Result<(), RestoreError> {
+        let (theirs, mine) = (peer_name(member), self.member.identity().peer_id());
         if self.member.allowed().contains(member) {
             return Err(RestoreError::MemberIsOtherNode { theirs });
         }

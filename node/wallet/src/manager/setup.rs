@@ -55,7 +55,7 @@ impl Setup<'_> {
         let listening = self.member.network().map(Carrier::listen_addresses).unwrap_or_default();
         let hides = setup.port.as_ref().is_some_and(|port| port.options.privacy.hides_addresses());
         let addresses = self.member.public_address().into_iter().chain(worth_sharing(listening, hides));
-        SetupCode::new(setup.chain, self.options.identity.public_key(), setup.names.own(), addresses)
+        SetupCode::new(setup.chain, self.member.identity().public_key(), setup.names.own(), addresses)
     }
 
     /// Checks, saves and applies the request. Returns the network if this call started it; the caller then joins it.
@@ -63,8 +63,8 @@ impl Setup<'_> {
         &self,
         request: &SetupRequest,
     ) -> Result<Option<(cosigners::Network, cosigners::Events)>, SetupError> {
-        let port = self.options.setup.port.as_ref().ok_or(SetupError::Devquorum)?;
-        let (me, usual_port) = (self.options.identity.peer_id(), default_port(self.chain.network()));
+        let port = self.member.port().ok_or(SetupError::Devquorum)?;
+        let (me, usual_port) = (self.member.identity().peer_id(), default_port(self.chain.network()));
         let name = request.name.as_deref().map(|name| self.check_name(name)).transpose()?;
         let bind = request.bind.as_deref().unwrap_or("0.0.0.0");
         let bind = parse_listen(bind, &me, usual_port).map_err(SetupError::Bind)?;
@@ -86,8 +86,7 @@ impl Setup<'_> {
         }
         let (network, events) = port.open(vec![bind], self.chain.tip().height).await?;
         let saved = address(bound_port(&network)).and_then(|address| self.save(network.bound().first(), name, address));
-        // After a restore has replaced the identity, the port opens with the new one at the next start.
-        if saved.is_err() || self.member.next_identity().is_some() {
+        if saved.is_err() {
             network.shutdown().await;
             return saved.map(|()| None);
         }
@@ -99,7 +98,7 @@ impl Setup<'_> {
         if let Some(fixed) = setup.names.own().filter(|own| setup.name_is_fixed && *own != name) {
             return Err(SetupError::NameFixed(fixed));
         }
-        match setup.names.holder(&name).filter(|holder| *holder != self.options.identity.peer_id()) {
+        match setup.names.holder(&name).filter(|holder| *holder != self.member.identity().peer_id()) {
             Some(holder) => Err(SetupError::NameTaken { name, holder }),
             None => Ok(name),
         }
@@ -114,7 +113,7 @@ impl Setup<'_> {
         }
         if let Some(name) = name.filter(|_| !self.options.setup.name_is_fixed) {
             save("cosignername", name.to_string())?;
-            self.options.setup.names.set_own(self.options.identity.peer_id(), name);
+            self.options.setup.names.set_own(self.member.identity().peer_id(), name);
         }
         if let Some(address) = address {
             save("cosigneraddress", address.to_string())?;

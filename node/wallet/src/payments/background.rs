@@ -1,7 +1,8 @@
 //! Background payments (`wait=false`), which `listsigningsessions` tracks.
 //!
-//! Each has a row in the wallet's database. After a restart, an unfinished payment is shown as failed: if it was not
-//! signed it was never made, and if it was signed it is in the wallet.
+//! Each has a row in the wallet's database. After a restart, one that waited for approval goes on, and so does a blocking
+//! payment that waited, which is listed from then on. Any other unfinished payment is shown as failed: if it was not signed it
+//! was never made, and if it was signed it is in the wallet.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,6 +27,9 @@ const MAX_RUNNING: usize = CONCURRENT_SIGNATURES;
 const MAX_FINISHED: usize = 256;
 
 const PREFIX: &[u8] = b"later/";
+
+/// The stored outcome from an abort until the payment has ended, so that a crash in between does not revive it.
+const ABORTED: &str = "Error: the payment was aborted. Look for it in listtransactions before paying again";
 
 /// Why a background payment could not be started, or its status not stored.
 #[derive(Debug, thiserror::Error)]
@@ -78,8 +82,8 @@ impl BackgroundPayments {
         Ok(keys.share_state.db().write(&batch, Sync::Yes).map_err(DatabaseError::from)?)
     }
 
-    /// Loads the stored background payments and marks unfinished ones as failed.
-    pub(crate) fn load(&self) -> Result<(), BackgroundError> {
+    /// Loads the stored background payments and marks unfinished ones as failed, except those that go on.
+    pub(crate) fn load(&self, waiting: &[SessionId]) -> Result<(), BackgroundError> {
         let Some(keys) = self.quorum.keys() else { return Ok(()) };
         let mut rows: Vec<BackgroundPayment> =
             rows::readable(keys.share_state.db(), "the status of a background payment", PREFIX)
@@ -89,12 +93,35 @@ impl BackgroundPayments {
             Err("the node stopped before this had ended. Look for it in listtransactions before paying again"
                 .to_owned())
         };
-        for row in rows.iter_mut().filter(|row| row.outcome.is_none()) {
-            row.outcome = Some(stopped());
-            self.store(&row.id, Some(row))?;
+        for row in &mut rows {
+            if waiting.iter().any(|session| session.to_string() == row.id) {
+                row.aborted = row.outcome.take().is_some_and(|outcome| outcome.is_err());
+            } else if row.outcome.is_none() {
+                row.outcome = Some(stopped());
+                self.store(&row.id, Some(row))?;
+            }
         }
         self.rows.lock().extend(rows);
+        waiting.iter().for_each(|session| self.show(*session));
         Ok(())
+    }
+
+    /// Lists a payment that began as a blocking call, unless it is listed. Its row is stored when it ends.
+    pub(crate) fn show(&self, session: SessionId) {
+        let (mut rows, id) = (self.rows.lock(), session.to_string());
+        if rows.iter().all(|row| row.id != id) {
+            rows.push_back(BackgroundPayment { id, started: self.chain.now(), outcome: None, aborted: false });
+        }
+    }
+
+    pub(crate) fn outcome(&self, session: SessionId) -> Option<Result<Txid, String>> {
+        let id = session.to_string();
+        self.rows.lock().iter().find(|row| row.id == id)?.outcome.clone()
+    }
+
+    pub(crate) fn is_aborted(&self, session: SessionId) -> bool {
+        let id = session.to_string();
+        self.rows.lock().iter().any(|row| row.id == id && row.aborted)
     }
 
     /// Adds a running payment, durably. Evicts the oldest finished one if too many are listed.
@@ -137,11 +164,7 @@ impl BackgroundPayments {
 
     /// Whether a payment must stop because its wallet is closed or the operator has aborted it.
     pub(crate) fn must_stop(&self, payment: Option<SessionId>) -> bool {
-        let aborted = |id: SessionId| {
-            let id = id.to_string();
-            self.rows.lock().iter().any(|row| row.id == id && row.aborted)
-        };
-        self.ledger.is_closed() || payment.is_some_and(aborted)
+        self.ledger.is_closed() || payment.is_some_and(|session| self.is_aborted(session))
     }
 
     /// Aborts this wallet's session with the given id, or all sessions of the payment with that id. Returns false if
@@ -155,12 +178,16 @@ impl BackgroundPayments {
                 && ids.iter().flatten().any(|other| other.to_string() == id)
         };
         let matching: Vec<SessionInfo> = cosigner.sessions().into_iter().filter(is_match).collect();
+        // A background payment checks this flag between signing sessions.
+        let was_aborted = self.rows.lock().iter_mut().find(|row| row.id == id && row.outcome.is_none()).map(|row| {
+            let stored = BackgroundPayment { outcome: Some(Err(ABORTED.to_owned())), ..row.clone() };
+            if let Err(error) = self.store(id, Some(&stored)) {
+                tracing::warn!(wallet = self.ledger.name(), session = id, %error, "the abort of a payment is not stored");
+            }
+            std::mem::replace(&mut row.aborted, true)
+        });
         // Abort every match, not only the first.
         let aborted = matching.iter().filter(|session| cosigner.abort_session(&session.id)).count();
-        // A background payment checks this flag between signing sessions.
-        let mut rows = self.rows.lock();
-        let row = rows.iter_mut().find(|row| row.id == id && row.outcome.is_none());
-        let was_aborted = row.map(|row| std::mem::replace(&mut row.aborted, true));
         if aborted > 0 || was_aborted == Some(false) {
             tracing::warn!(wallet = self.ledger.name(), session = id, "ended by the operator");
         }

@@ -91,6 +91,22 @@ impl PartiallySignedPayments {
         result
     }
 
+    /// Runs a payment that goes on after a restart. While it waits, another payment to the same recipients is a separate
+    /// one, as it was before the restart. If it fails, it counts as partially signed again.
+    pub(crate) async fn take_over<T>(
+        &self,
+        coins: Vec<OutPoint>,
+        pay: impl Future<Output = Result<T, PaymentError>>,
+    ) -> Result<T, PaymentError> {
+        let taken: Vec<_> = self.payments.lock().extract_if(.., |payment| payment.coins == coins).collect();
+        let result = pay.await;
+        match result {
+            Ok(_) => taken.iter().for_each(|payment| self.forget(payment)),
+            Err(_) => self.payments.lock().extend(taken),
+        }
+        result
+    }
+
     fn forget(&self, payment: &PartiallySigned) {
         let mut batch = Batch::new();
         batch.delete(Family::Claims, payment.key.as_slice());

@@ -3,12 +3,14 @@
 use async_trait::async_trait;
 use bitcoin::Psbt;
 use bitcoin::hex::DisplayHex;
+use keyless_cosigner::protocol::requests;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, Result,
+    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, RequestCourse,
+    Result,
 };
 use tss_wallet::MemberId;
 use tss_wallet::policy::Policy;
@@ -16,8 +18,15 @@ use tss_wallet::policy::Policy;
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
 use crate::quorum::parse_member;
-use crate::rpc::changes::approval_request;
+use crate::rpc::changes::{approval_request, request_course};
 use crate::rpc::handle::Handle;
+
+/// The last `count` rows before the last `skip`.
+fn page<T>(mut rows: Vec<T>, count: u64, skip: u64) -> Vec<T> {
+    let before = |end: usize, number: u64| end.saturating_sub(usize::try_from(number).unwrap_or(usize::MAX));
+    let end = before(rows.len(), skip);
+    rows.drain(before(end, count)..end).collect()
+}
 
 #[async_trait]
 impl Guarded for Handle {
@@ -42,10 +51,9 @@ impl Guarded for Handle {
 
     fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
         let keys = self.wallet.quorum.signing_keys()?;
-        let now = self.node.chain.now();
         let mut rows = Vec::new();
         for (cosigner, share_state) in local_cosigners(&keys) {
-            let open = share_state.enforcer().pending_approvals(now);
+            let open = requests::open_approvals(&cosigner, &share_state, self.node.chain.now());
             rows.extend(
                 open.iter()
                     .map(|(id, approval)| approval_request(Some(self.wallet.name()), &cosigner.me(), id, approval)),
@@ -53,6 +61,16 @@ impl Guarded for Handle {
         }
         rows.sort_by_cached_key(|row| (row.approval.asked, row.approval.id.clone()));
         Ok(rows)
+    }
+
+    async fn request_courses(&self, of_changes: bool, count: u64, skip: u64) -> Result<Vec<RequestCourse>> {
+        let now = self.node.chain.now();
+        self.run(async move |loaded| {
+            let share_state = loaded.quorum.signing_keys()?.share_state;
+            let all = page(requests::list(&share_state, of_changes, now), count, skip);
+            Ok::<_, RpcError>(all.into_iter().map(|ask| request_course(&share_state, ask)).collect())
+        })
+        .await
     }
 
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>> {
@@ -74,10 +92,8 @@ impl Guarded for Handle {
         let share_state = &keys.share_state;
         let bans = share_state.bans();
         let banned = |member: &MemberId| share_state.index_of(member).is_some_and(|party| bans.contains(&party));
-        let mut all = blame::accusations(share_state).map_err(DatabaseError::from)?;
-        let before = |end: usize, number: u64| end.saturating_sub(usize::try_from(number).unwrap_or(usize::MAX));
-        let end = before(all.len(), skip);
-        let shown = all.drain(before(end, count)..end).map(|row| Blame {
+        let all = blame::accusations(share_state).map_err(DatabaseError::from)?;
+        let shown = page(all, count, skip).into_iter().map(|row| Blame {
             peerid: peer_name(&row.member),
             kind: row.kind,
             session: row.session.to_string(),

@@ -168,7 +168,7 @@ impl Wallets for WalletManager {
     }
 
     fn cosigner_info(&self) -> Result<CosignerInfo> {
-        let identity = &self.node.options.identity;
+        let identity = self.member.identity();
         let peer = identity.peer_id();
         let addresses = self.member.network().map(|network| network.listen_addresses()).unwrap_or_default();
         Ok(CosignerInfo {
@@ -198,7 +198,7 @@ impl Wallets for WalletManager {
 
     fn decode_setup_code(&self, code: &str) -> Result<DecodedSetupCode> {
         let options = &self.node.options;
-        let code = SetupCode::parse_for(code, &options.identity.peer_id(), options.setup.chain);
+        let code = SetupCode::parse_for(code, &self.member.identity().peer_id(), options.setup.chain);
         let code = code.map_err(|error| AllowlistError::Syntax(error.into()))?;
         Ok(DecodedSetupCode {
             peerid: code.peer().to_string(),

@@ -1,6 +1,6 @@
 //! Creating a wallet, and waiting for one that another member creates.
 
-use super::{codes, member_wallets};
+use super::{codes, member_wallets, recover};
 use crate::cli::members::Members;
 use crate::cli::node::{Node, POLL, text};
 use crate::cli::terminal::{StatusLine, ask, ask_or, heading, say};
@@ -26,14 +26,14 @@ pub fn create(node: &Node<'_>) -> Result<String, CliError> {
         let peer_ids = Value::arr(members.others.iter().map(|peer| text(peer, "peerid")));
         let quorum = Value::obj().with("threshold", threshold).with("members", peer_ids);
         let params = Value::obj().with("wallet_name", &name).with("load_on_startup", true).with("quorum", quorum);
-        if progress::beside(node, "createwallet", || node.attempt("createwallet", params))?
-            .inspect_err(|refusal| say(&format!("Error: {}", refusal.message())))
-            .is_ok()
-        {
+        let created = match progress::beside(node, "createwallet", || node.attempt("createwallet", params))? {
+            Ok(_) => true,
+            Err(refusal) => recover::follow_refusal(node, &name, refusal.message())?,
+        };
+        if created {
             say("The wallet is created on all members.");
             return Ok(name);
         }
-        say("If another operator chose to create it too, let only one of you try again first.");
         ask("Press Enter to try again")?;
         if let Some(existing) = member_wallets(node)?.pop() {
             return Ok(existing);

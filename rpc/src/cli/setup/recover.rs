@@ -38,14 +38,14 @@ pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
     }
 }
 
-/// Follows a repair that an earlier run requested, if there is one.
+/// Follows a repair or a creation that an earlier run requested, if there is one.
 pub fn resume(node: &Node<'_>) -> Result<Option<String>, CliError> {
     let Some(change) = node.sessions()?.into_iter().find(is_waiting_change) else { return Ok(None) };
     let name = text(&change, "wallet");
     if node.options.wallet().is_some_and(|wanted| wanted != name) {
         return Ok(None);
     }
-    heading("Recover the share");
+    heading("Wait for the share");
     if follow(node, &change)? { wait_for_wallet(node, name).map(Some) } else { Ok(None) }
 }
 
@@ -105,18 +105,23 @@ fn choose_place(node: &Node<'_>, places: Vec<Recovery>) -> Result<Option<Recover
 
 /// Calls `repairshare` and waits for the approvals that it needs. Returns whether the share has arrived.
 fn request_share(node: &Node<'_>, name: &str, params: Value) -> Result<bool, CliError> {
-    let refusal = match progress::beside(node, "repairshare", || node.attempt("repairshare", params))? {
+    match progress::beside(node, "repairshare", || node.attempt("repairshare", params))? {
         Ok(result) => {
             say_warnings(&result);
-            return Ok(true);
+            Ok(true)
         }
-        Err(refusal) => refusal,
-    };
+        Err(refusal) => follow_refusal(node, name, refusal.message()),
+    }
+}
+
+/// Follows the change that a failed call has left waiting for approval, or else prints the error. Returns whether the change
+/// succeeded.
+pub fn follow_refusal(node: &Node<'_>, name: &str, error: &str) -> Result<bool, CliError> {
     let sessions = node.sessions()?;
     match sessions.iter().find(|session| is_waiting_change(session) && text(session, "wallet") == name) {
         Some(change) => follow(node, change),
         None => {
-            say(&format!("Error: {}", refusal.message()));
+            say(&format!("Error: {error}"));
             Ok(false)
         }
     }
@@ -124,18 +129,19 @@ fn request_share(node: &Node<'_>, name: &str, params: Value) -> Result<bool, Cli
 
 /// Waits for the end of a change that needs approvals. Returns whether it succeeded.
 fn follow(node: &Node<'_>, change: &Value) -> Result<bool, CliError> {
-    say("The other operators must approve, with -approve. The repair then goes on, even if you stop this command.");
+    say("The other operators must approve, with -approve. It then goes on by itself, even if you stop this command.");
     let mut status = StatusLine::default();
     let mut asked: Vec<String> = Vec::new();
     loop {
         let sessions = node.sessions()?;
         let session = sessions.iter().find(|session| text(session, "id") == text(change, "id"));
-        let session = session.ok_or_else(|| CliError::other("The node restarted. Run this command again."))?;
+        let session =
+            session.ok_or_else(|| CliError::other("The node no longer lists the request. Run this command again."))?;
         if !is_waiting_change(session) {
             status.clear();
             say_warnings(session);
             let error = session.member("error").as_str();
-            error.into_iter().for_each(|error| say(&format!("The repair failed: {error}")));
+            error.into_iter().for_each(|error| say(&format!("The request failed: {error}")));
             return Ok(error.is_none());
         }
         // A member that was rolled back must approve its own repair.
@@ -146,7 +152,7 @@ fn follow(node: &Node<'_>, change: &Value) -> Result<bool, CliError> {
 }
 
 fn wait_for_wallet(node: &Node<'_>, name: &str) -> Result<String, CliError> {
-    say("This member has a new share. The other members' backups are now outdated.");
+    say("This member has a new share. Any backups that the other members have are now outdated.");
     let mut status = StatusLine::default();
     while !member_wallets(node)?.iter().any(|loaded| loaded == name) {
         status.show("Scanning the chain for the wallet's transactions. debug.log has the details.");

@@ -53,6 +53,61 @@ const PENDING: &[Field] = &[
     number("expires", "Until when it can be answered (Unix time)."),
 ];
 
+const COURSE_WALLET: Field = string("wallet", "The wallet's name.");
+const ASKER: Field = string("coordinator", "The peer ID of the member that asked.");
+const REASON: Field = string("reason", "If it was rejected, was refused or failed: why.").optional();
+const AWAITED: Field = strings("waiting_for", "While it waits: the members whose operators have yet to answer.");
+const ASKED: Field = number("asked", "When it was requested (Unix time).");
+const EXPIRES: Field = number("expires", "When it expires if it still waits (Unix time).");
+const ENDED: Field = number("ended", "When it ended (Unix time).").optional();
+const COURSE_DETAILS: &str = "Every member gives the same list. If the request path names no wallet, it covers all loaded \
+    wallets. Each entry is the claim of the member that asked, with times by that member's clock. Members that have not been \
+    upgraded report nothing.";
+
+const PAYMENT_REQUEST: &[Field] = &[
+    COURSE_WALLET,
+    hex("id", "The request's ID, as in listpendingapprovals."),
+    ASKER,
+    hex("txid", "The transaction's ID."),
+    PAYMENTS,
+    amount("fee", "The fee in BTC, if known.").or("null"),
+    list(
+        "answers",
+        "The operators' answers, each as its own member reports it.",
+        &[record(&[
+            string("member", "The member's peer ID."),
+            boolean("approved", "False for a rejection."),
+            string("reason", "For a rejection: the operator's reason.").optional(),
+            number("time", "When the operator answered (Unix time)."),
+        ])],
+    ),
+    string(
+        "state",
+        "\"waiting\", \"paid\", \"signed\" (the signatures went to the caller), \"rejected\" (by an operator), \
+         \"refused\" (by a policy), \"expired\", \"aborted\" or \"failed\".",
+    ),
+    REASON,
+    AWAITED,
+    ASKED,
+    EXPIRES,
+    ENDED,
+];
+
+const CHANGE_REQUEST: &[Field] = &[
+    COURSE_WALLET,
+    hex("id", "The ID of the change in listsigningsessions on the member that asked."),
+    ASKER,
+    string("kind", "\"refresh\", \"reshare\" (also for deleteshare), \"repair\" or \"import\"."),
+    number("threshold", "For a reshare: the threshold afterwards.").optional(),
+    strings("members", "For a reshare: the peer IDs of all members afterwards.").optional(),
+    string("state", "\"waiting\", \"done\", \"rejected\", \"expired\", \"aborted\" or \"failed\"."),
+    REASON,
+    AWAITED,
+    ASKED,
+    EXPIRES,
+    ENDED,
+];
+
 const AUDIT_ENTRY: &[Field] = &[
     number("number", "The entry's position in the log, from 0."),
     number("time", "When it was written (Unix time)."),
@@ -97,7 +152,8 @@ pub(super) const PAGES: &[Page] = &[
                     to join."])
         .returns(&[array(&[record(PENDING)])]),
     page("approvesigning")
-        .details(&["This also overrides an earlier rejection, as long as the coordinator is still asking."])
+        .details(&["This also overrides an earlier rejection, as long as the request waits. A request that has ended cannot be \
+                    approved, and the error says how it ended."])
         .params(&[REQUEST_ID])
         .returns(&[record(&[ANSWERED_ID, boolean("approved", "Always true."), WARNINGS])])
         .examples(&[r#"["<id>"]"#]),
@@ -112,6 +168,16 @@ pub(super) const PAGES: &[Page] = &[
             strings("warnings", "Present if the rejection came too late.").optional(),
         ])])
         .examples(&[r#"["<id>","unknown recipient"]"#]),
+    page("listpaymentrequests")
+        .details(&[COURSE_DETAILS, "Payments that every policy signs by itself are not listed. \"payments\" has at most 100 entries."])
+        .params(PAGING)
+        .returns(&[list("", "The newest requests, oldest first.", &[record(PAYMENT_REQUEST)])])
+        .examples(&["[]", "[10,0]"]),
+    page("listchangerequests")
+        .details(&[COURSE_DETAILS, "A new wallet, and the repair of a node without a share, are listed only by listsigningsessions on the node that asked."])
+        .params(PAGING)
+        .returns(&[list("", "The newest requests, oldest first.", &[record(CHANGE_REQUEST)])])
+        .examples(&["[]", "[10,0]"]),
     page("getauditlog")
         .details(&[
             "The log records what this member was asked to sign, what it decided and what it signed. The entries form \

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{PendingApproval, SigningSession};
+use bitcoin::{Amount, Txid};
+
+use super::{Payment, PendingApproval, SigningSession};
 
 /// What an approval request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,68 @@ impl From<PendingApproval> for ApprovalRequest {
     }
 }
 
-/// A refresh, reshare or repair that waits or has waited for approval, for `listsigningsessions`.
+/// Where a request stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RequestState {
+    Waiting,
+    Paid,
+    /// The signatures went to the caller, who may broadcast the transaction.
+    Signed,
+    Done,
+    Rejected,
+    Refused,
+    Expired,
+    Aborted,
+    Failed,
+}
+
+impl RequestState {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Paid => "paid",
+            Self::Signed => "signed",
+            Self::Done => "done",
+            Self::Rejected => "rejected",
+            Self::Refused => "refused",
+            Self::Expired => "expired",
+            Self::Aborted => "aborted",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// An operator's answer, as its member reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestAnswer {
+    pub member: String,
+    pub time: u64,
+    /// The reason, or `None` for an approval.
+    pub rejection: Option<String>,
+}
+
+/// One entry of `listpaymentrequests` or `listchangerequests`. All but the answers are the coordinator's claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestCourse {
+    pub id: String,
+    pub kind: ApprovalKind,
+    pub coordinator: String,
+    pub state: RequestState,
+    pub reason: Option<String>,
+    pub txid: Option<Txid>,
+    pub payments: Vec<Payment>,
+    pub fee: Option<Amount>,
+    /// The threshold and members that a reshare asks for.
+    pub quorum: Option<(u16, Vec<String>)>,
+    pub waiting_for: Vec<String>,
+    pub answers: Vec<RequestAnswer>,
+    pub asked: u64,
+    pub expires: u64,
+    pub ended: Option<u64>,
+}
+
+/// A change of shares, new wallet or import that waits or has waited for approval, for `listsigningsessions`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareChange {
     pub session: SigningSession,

@@ -5,7 +5,7 @@ use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Policy;
 
-use super::{ApprovalRequest, Result};
+use super::{ApprovalRequest, RequestCourse, Result};
 
 /// `getsigningpolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -117,6 +117,10 @@ pub trait Guarded: Send + Sync {
     /// [`Self::pending_approvals`] with their subjects.
     fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
         Ok(self.pending_approvals()?.into_iter().map(ApprovalRequest::from).collect())
+    }
+    /// The latest `count` requests but `skip` of all members, oldest first: for payments, or for changes of shares.
+    async fn request_courses(&self, _of_changes: bool, _count: u64, _skip: u64) -> Result<Vec<RequestCourse>> {
+        Ok(Vec::new())
     }
     /// The operator's answer: `Some` is a rejection with its reason. Gives warnings. −5 where nothing of this id waits.
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>>;

@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::protocol::keygen::{is_safe_name, pending};
 use crate::protocol::reshare;
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use crate::share::approvals::latest::LatestRequest;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, protocol13};
 
@@ -50,6 +51,8 @@ pub(crate) fn validate(
     }
     if let Some(why) = approval_reason(cx, from, &roster) {
         let (request, question) = question(cx, from, &invitation.name, &roster, why);
+        let (wallet, name) = (header.wallet, invitation.name.clone());
+        cx.latest_requests.record(LatestRequest { requester: *from, wallet, name, held: None, id: request });
         cx.ask_about_join(&invitation.name, request, question)?;
     }
     Ok(roster)

@@ -1,4 +1,5 @@
-//! A refresh, reshare or repair from request to outcome. One that needs approval continues in the background.
+//! A change from request to outcome: a refresh, reshare or repair, or a new wallet, import or departure whose attempts the
+//! host makes. One that needs approval continues in the background, also after a restart.
 //!
 //! The call makes the first attempt and fails at once. The maintenance tick then polls the members, and attempts the change
 //! again when their operators have answered. A caller may also repeat its call. It shares one lock with the background work
@@ -8,24 +9,31 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tss_wallet::{MemberId, SessionId};
+use tss_wallet::{MemberId, PublicKeys, SessionId};
 
 use crate::context::Context;
-use crate::context::locks::LockKey;
+use crate::context::locks::{Lock, LockKey};
 use crate::env::{Instant, sleep};
 use crate::error::QuorumError;
+use crate::protocol::requests;
 use crate::protocol::reshare::{Done, Request, has_suspended_holder, poll, remote, repair, run};
 use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::session::table::SessionKind;
 use crate::share::changes::wait::{Blockers, Step, Wait};
-use crate::share::changes::{Change, Completed, Expected, Goal, Progress, SUPERSEDED};
+use crate::share::changes::{Change, Completed, Expected, Goal, Progress};
 use crate::share::epoch::EpochState;
 use crate::timeouts::{CEREMONY_LOCK_POLL, CHANGE_RESULT_FRESH};
 use crate::wire::ReshareKind;
+use crate::wire::course::{Ask, Ending, Matter};
 
 const OVERTAKEN: &str = "another change of shares came first, and approvals do not carry over. Check getquoruminfo, and \
                          repeat the command if it is still needed";
 const EXPIRED: &str = "it was not approved within a day. Repeat the command to ask again";
+const ABORTED: &str = "it was aborted by the operator";
+const REJECTED: &str = "it was rejected by ";
+const NO_SHARE: &str = "this node no longer holds a share of the wallet";
+const NO_PASSPHRASE: &str =
+    "The share has no passphrase, because passphrases are not stored. Set one with encryptwallet";
 
 /// Runs a change for a caller. `own` is this node's share of the wallet; only a repair can do without one.
 pub async fn request(
@@ -35,16 +43,10 @@ pub async fn request(
     goal: Goal,
 ) -> Result<Completed, QuorumError> {
     let Some(earlier) = cx.changes.latest(name).filter(|earlier| goal.repeats(&earlier.goal)) else {
-        cx.changes.fail_wallet(name, SUPERSEDED);
+        cx.changes.supersede(name, &goal);
         return begin(cx, name, own, goal).await;
     };
-    let alone = loop {
-        match cx.locks.try_lock(LockKey::Change(earlier.id)) {
-            Some(lock) => break lock,
-            None if cx.is_stopping() => return Err(QuorumError::Stopped),
-            None => sleep(CEREMONY_LOCK_POLL).await,
-        }
-    };
+    let alone = lock(cx, earlier.id).await?;
     let Some(change) = still_waiting(cx, &earlier.id) else {
         drop(alone);
         return match take_result(cx, &earlier.id) {
@@ -62,19 +64,56 @@ pub async fn request(
     };
     let blockers = Blockers::of(cx.me(), &error);
     // A mistyped fingerprint leaves the earlier request as it was.
-    if blockers.is_final && !matches!(error, QuorumError::OtherFingerprint { .. }) {
+    if blockers.is_final && !cx.is_stopping() && !matches!(error, QuorumError::OtherFingerprint { .. }) {
         cx.changes.fail(&change.id, &error.to_string());
     }
     if blockers.awaited.is_empty() {
         return Err(error);
     }
     // The caller has asked anew, so the wait starts over with the members that take part now.
-    let missing = blockers.missing();
+    let (what, missing) = (goal.noun(), blockers.missing());
     let restarted = Wait::new(blockers, leaving(own.as_deref(), &goal), Instant::now());
     cx.changes.update(&change.id, |change| change.goal = goal);
     match cx.changes.update_wait(&change.id, |wait| *wait = restarted) {
-        Some(()) => Err(QuorumError::Continues { change: change.id, missing }),
+        Some(()) => Err(QuorumError::Continues { what, change: change.id, missing }),
         None => Err(error),
+    }
+}
+
+/// Waits until neither the background nor another caller works on a change.
+async fn lock(cx: &Context, id: SessionId) -> Result<Lock, QuorumError> {
+    loop {
+        match cx.locks.try_lock(LockKey::Change(id)) {
+            Some(lock) => return Ok(lock),
+            None if cx.is_stopping() => return Err(QuorumError::Stopped),
+            None => sleep(CEREMONY_LOCK_POLL).await,
+        }
+    }
+}
+
+/// What a call finds of an earlier one that it repeats.
+pub enum Repeated {
+    /// The change has finished in the background, with these warnings.
+    Done(Vec<String>),
+    /// The caller makes an attempt, and keeps the background from making one while it holds the lock.
+    Open(Option<Lock>),
+}
+
+/// For a caller that makes its own attempts: looks for the earlier call that it repeats.
+pub async fn repeated(cx: &Context, name: &str, repeats: impl Fn(&Goal) -> bool) -> Result<Repeated, QuorumError> {
+    let Some(earlier) = cx.changes.latest(name).filter(|earlier| repeats(&earlier.goal)) else {
+        return Ok(Repeated::Open(None));
+    };
+    let alone = lock(cx, earlier.id).await?;
+    still_waiting(cx, &earlier.id);
+    Ok(take_result(cx, &earlier.id).map_or(Repeated::Open(Some(alone)), |result| Repeated::Done(result.warnings)))
+}
+
+/// Records that a caller's own attempt has achieved a goal, in case that is waiting.
+pub fn note_done(cx: &Context, name: &str, goal: &Goal, keys: &Arc<PublicKeys>) {
+    for change in cx.changes.list().iter().filter(|row| row.name == name && row.is_waiting() && row.goal.repeats(goal))
+    {
+        finish(cx, &change.id, completed_by_host(Arc::clone(keys), Vec::new()), true);
     }
 }
 
@@ -91,8 +130,8 @@ async fn begin(
 }
 
 /// Hands a change over to the background if its first attempt lacked approvals. Returns the error for the caller.
-pub(crate) fn wait_if_unapproved(
-    cx: &Context,
+pub fn wait_if_unapproved(
+    cx: &Arc<Context>,
     name: &str,
     own: Option<&EpochState>,
     goal: Goal,
@@ -103,15 +142,29 @@ pub(crate) fn wait_if_unapproved(
     if blockers.awaited.is_empty() {
         return error;
     }
-    let missing = blockers.missing();
-    let progress = Progress::Waiting(Wait::new(blockers, leaving(own, &goal), Instant::now()));
+    let (what, missing) = (goal.noun(), blockers.missing());
+    let wait = Wait::new(blockers, leaving(own, &goal), Instant::now());
+    let progress =
+        Progress::Waiting(wait.requiring(required(own, &goal).into_iter().filter(|member| *member != cx.me())));
     // The attempt may have found a later epoch in force than the caller had.
     let base = own.map(|own| (own.wallet(), cx.shares.get(&own.wallet()).map_or(own.epoch(), |now| now.epoch())));
     // No request of the first attempt expires earlier, so none is opened a second time.
     let expires = started.saturating_add(OPEN_SECONDS_UNATTENDED);
     let (id, name) = (cx.peers.fresh_session(), name.to_owned());
-    let change = cx.changes.add(Change { id, name, goal, base, started, expires, progress });
-    QuorumError::Continues { change, missing }
+    let change = cx.changes.add(Change { id, name, goal, base, started, expires, progress, published: None });
+    publish_all(cx);
+    QuorumError::Continues { what, change, missing }
+}
+
+/// The members without which an attempt is sure to fail, whether or not their operators are asked.
+fn required(own: Option<&EpochState>, goal: &Goal) -> Vec<MemberId> {
+    match (own.map(EpochState::public), goal) {
+        (_, Goal::Create(creation)) => creation.roster.members().to_vec(),
+        (Some(keys), Goal::Import { .. }) => {
+            keys.holders().filter_map(|party| keys.roster.member(party).copied()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The members that a change removes.
@@ -149,6 +202,11 @@ async fn attempt(
             run(cx, own, &Request { kind: ReshareKind::Reshare, roster: roster.clone(), unasked: false }).await?
         }
         (Goal::Refresh | Goal::Reshare(_), None) => return Err(QuorumError::Stopped),
+        (Goal::Leave(_) | Goal::Create(_) | Goal::Import { .. }, _) => {
+            let warnings = cx.host().ok_or(QuorumError::Stopped)?.continue_change(name, goal).await?;
+            let share_state = cx.shares.by_name(name).or_else(|| own.cloned()).ok_or(QuorumError::Stopped)?;
+            return Ok(completed_by_host(Arc::clone(share_state.public()), warnings));
+        }
     };
     Ok(Completed { took: started.elapsed(), ..completed(done, goal, own.map(Arc::as_ref)) })
 }
@@ -159,9 +217,18 @@ fn completed(done: Done, goal: &Goal, before: Option<&EpochState>) -> Completed 
     Completed { keys: done.keys, dealers: done.dealers, warnings, joined: before.is_none(), took: Duration::ZERO }
 }
 
+fn completed_by_host(keys: Arc<PublicKeys>, warnings: Vec<String>) -> Completed {
+    Completed { keys, dealers: Vec::new(), warnings, joined: false, took: Duration::ZERO }
+}
+
 /// A change that has succeeded is done even if its wait was ended meanwhile.
-fn finish(cx: &Context, id: &SessionId, result: Completed, reported: bool) {
+fn finish(cx: &Context, id: &SessionId, mut result: Completed, reported: bool) {
+    let is_unencrypted = cx.shares.get(&result.keys.wallet).is_some_and(|own| !own.secret().is_encrypted());
     cx.changes.update(id, |change| {
+        if is_unencrypted && matches!(&change.goal, Goal::Create(creation) if creation.wants_passphrase) {
+            tracing::warn!(wallet = change.name, "{NO_PASSPHRASE}");
+            result.warnings.push(NO_PASSPHRASE.to_owned());
+        }
         tracing::info!(wallet = change.name, change = %id, epoch = %result.keys.epoch, "an approved change of shares is done");
         change.progress = Progress::Done { result, at: cx.chain().now(), reported };
     });
@@ -174,9 +241,11 @@ fn share_of(cx: &Context, change: &Change) -> Option<Arc<EpochState>> {
 
 /// Returns a change if it is still waiting. Ends it if it has expired, or if this member is in another epoch by now.
 fn still_waiting(cx: &Context, id: &SessionId) -> Option<Change> {
-    let change = cx.changes.get(id).filter(Change::is_waiting)?;
+    // A co-signer that is stopping closes its shares, which says nothing about the change.
+    let change = cx.changes.get(id).filter(|change| change.is_waiting() && !cx.is_stopping())?;
     let own = share_of(cx, &change);
-    if own.as_ref().map(|own| (own.wallet(), own.epoch())) == change.base {
+    if own.as_ref().map(|own| (own.wallet(), own.epoch())) == change.base || (own.is_some() && change.goal.is_import())
+    {
         if cx.chain().now() < change.expires {
             return Some(change);
         }
@@ -188,13 +257,16 @@ fn still_waiting(cx: &Context, id: &SessionId) -> Option<Change> {
         Goal::Refresh => !has_suspended_holder(own),
         Goal::Reshare(roster) => own.public().roster == *roster,
         Goal::Repair { lost, .. } => lost.is_none_or(|lost| own.index_of(&lost).is_none()),
+        Goal::Create(creation) => own.public().roster == creation.roster,
+        Goal::Leave(_) | Goal::Import { .. } => false,
     };
+    let why = if own.is_some() { OVERTAKEN } else { NO_SHARE };
     match own.filter(achieves) {
         Some(own) => {
             let done = Done::held_by_others(Arc::clone(own.public()), &cx.me());
             finish(cx, id, completed(done, &change.goal, change.base.map(|_| own.as_ref())), false);
         }
-        None => drop(cx.changes.fail(id, OVERTAKEN)),
+        None => drop(cx.changes.fail(id, why)),
     }
     None
 }
@@ -205,6 +277,7 @@ fn take_result(cx: &Context, id: &SessionId) -> Option<Completed> {
     let change = cx.changes.get(id)?;
     let Progress::Done { mut result, at, reported: false } = change.progress.clone() else { return None };
     let in_force = match share_of(cx, &change) {
+        own if change.goal.needs_host() => own.is_none() == matches!(change.goal, Goal::Leave(_)),
         own if result.keys.roster.index_of(&cx.me()).is_none() => own.is_none_or(|own| own.epoch() < result.keys.epoch),
         Some(own) => {
             let is_current = own.epoch() == result.keys.epoch && own.later().proven_later().is_none();
@@ -220,7 +293,7 @@ fn take_result(cx: &Context, id: &SessionId) -> Option<Completed> {
     if !in_force || age >= OPEN_SECONDS_UNATTENDED || !cx.changes.update(id, is_first)? {
         return None;
     }
-    if age >= CHANGE_RESULT_FRESH.as_secs() {
+    if age >= CHANGE_RESULT_FRESH.as_secs() && !change.goal.needs_host() {
         result.warnings.push(format!(
             "This change finished by itself {} minutes ago, once it was approved. Repeat the command to change the \
              shares again",
@@ -238,18 +311,18 @@ pub async fn result_after_leaving(cx: &Context, name: Option<&str>, goal: &Goal)
         return None;
     }
     // The wallet is unloaded just before the attempt ends.
-    while cx.locks.try_lock(LockKey::Change(change.id)).is_none() && !cx.is_stopping() {
-        sleep(CEREMONY_LOCK_POLL).await;
-    }
+    let _alone = lock(cx, change.id).await;
     take_result(cx, &change.id)
 }
 
 /// Continues every waiting change that no caller is working on. Runs at each maintenance tick.
 pub(crate) fn resume_all(cx: &Arc<Context>) {
+    publish_all(cx);
     for id in cx.changes.list().iter().filter(|change| change.is_waiting()).map(|change| change.id) {
         if let Some(alone) = cx.locks.try_lock(LockKey::Change(id)) {
             cx.spawn(async move |cx| {
                 resume(cx, &id).await;
+                publish_all(cx);
                 drop(alone);
             });
         }
@@ -258,16 +331,22 @@ pub(crate) fn resume_all(cx: &Arc<Context>) {
 
 async fn resume(cx: &Arc<Context>, id: &SessionId) {
     let Some(change) = still_waiting(cx, id) else { return };
+    // After a start, the wallet is loaded later than its share.
+    let is_loaded = |(wallet, _)| cx.host().is_some_and(|host| host.is_loaded(wallet));
+    if change.goal.needs_host() && !change.base.is_none_or(is_loaded) {
+        return;
+    }
     let replies = poll::poll(cx, &change).await;
     if still_waiting(cx, id).is_none() {
         return;
     }
     let why = match cx.changes.update_wait(id, |wait| wait.on_poll(cx.me(), &replies, Instant::now())) {
         None | Some(Step::Wait) => return,
-        Some(Step::Rejected(member)) => format!("it was rejected by {member}"),
+        Some(Step::Rejected(member)) => format!("{REJECTED}{member}"),
         Some(Step::Outdated) => OVERTAKEN.to_owned(),
         Some(Step::Attempt) => match attempt(cx, &change.name, share_of(cx, &change).as_ref(), &change.goal).await {
             Ok(result) => return finish(cx, id, result, false),
+            Err(_) if cx.is_stopping() => return,
             Err(error) => {
                 let blockers = Blockers::of(cx.me(), &error);
                 if cx.changes.update_wait(id, |wait| wait.on_failure(blockers, Instant::now())) == Some(true) {
@@ -280,10 +359,52 @@ async fn resume(cx: &Arc<Context>, id: &SessionId) {
     cx.changes.fail(id, &why);
 }
 
+/// Tells the other members of each change that is new to them or has got further.
+fn publish_all(cx: &Arc<Context>) {
+    for change in cx.changes.list() {
+        let Some((share_state, ask)) = share_of(cx, &change).zip(course(&change)) else { continue };
+        if change.published.as_ref() != Some(&ask) {
+            // Under the lock of the rows, so that an older state cannot be published after a newer one.
+            cx.changes.update(&change.id, |change| {
+                change.published = course(change);
+                change.published.iter().for_each(|ask| requests::publish_change(cx, &share_state, &change.id.0, ask));
+            });
+        }
+    }
+}
+
+/// `None` if this node held no share to publish with when it asked.
+fn course(change: &Change) -> Option<Ask> {
+    let (_, epoch) = change.base?;
+    let matter = match &change.goal {
+        Goal::Refresh => Matter::Refresh(epoch),
+        Goal::Reshare(roster) | Goal::Leave(roster) => Matter::Reshare(epoch, roster.clone()),
+        Goal::Repair { .. } => Matter::Repair,
+        Goal::Import { request, .. } => Matter::Import(*request),
+        Goal::Create(_) => return None,
+    };
+    let mut operators = Vec::new();
+    let ending = match &change.progress {
+        Progress::Waiting(wait) => {
+            operators.extend(wait.waiting_for());
+            None
+        }
+        Progress::Done { .. } => Some(Ending::Done),
+        Progress::Failed(why) => Some(match (why.as_str(), why.strip_prefix(REJECTED)) {
+            (EXPIRED, _) => Ending::Expired,
+            (ABORTED, _) => Ending::Aborted,
+            (_, Some(by)) => Ending::Rejected(by.to_owned()),
+            _ => Ending::Failed(why.clone()),
+        }),
+    };
+    Some(Ask { matter, asked: change.started, expires: change.expires, is_stored: true, operators, ending })
+}
+
 /// Ends a waiting change at the operator's request, and the ceremony that this member may be running for it. Returns false
 /// if no such change is waiting.
-pub fn abort(cx: &Context, id: &SessionId) -> bool {
-    let is_aborted = cx.changes.fail(id, "it was aborted by the operator");
+pub fn abort(cx: &Arc<Context>, id: &SessionId) -> bool {
+    let is_aborted = cx.changes.fail(id, ABORTED);
+    publish_all(cx);
     let wallet = cx.changes.get(id).and_then(|change| change.base).map(|(wallet, _)| wallet);
     if is_aborted && cx.locks.try_lock(LockKey::Change(*id)).is_none() {
         for session in cx.sessions.list() {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
+use bitcoin::hex::{DisplayHex, FromHex};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::Context;
@@ -16,6 +17,10 @@ use crate::timeouts::SURVEY_REPLY;
 use crate::wire::consent::Consent;
 use crate::wire::{Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
 
+/// In place of the wallet's name, a poll about an import has this prefix and the id of its request, because several imports
+/// may wait at once. No wallet's name has a slash. Earlier releases answer `NotAsked`, which leads to spaced attempts.
+const BY_ID: &str = "request/";
+
 /// Answers a poll. The asker learns the state of its own request, and that the share is locked if a repair request with
 /// the same arguments would tell it so.
 pub fn on_ask_consent(cx: &Context, from: MemberId, header: &SessionHeader, asked: (&str, Option<MemberId>)) {
@@ -24,13 +29,15 @@ pub fn on_ask_consent(cx: &Context, from: MemberId, header: &SessionHeader, aske
 
 fn consent_for(cx: &Context, from: &MemberId, wallet: WalletId, (name, lost): (&str, Option<MemberId>)) -> Consent {
     let now = cx.chain().now();
-    let consent = cx.latest_requests.find(from, wallet, name).map_or(Consent::NotAsked, |request| {
-        match cx.shares.get(&request.wallet) {
+    let consent = match name.strip_prefix(BY_ID).and_then(|id| <[u8; 32]>::from_hex(id).ok()) {
+        Some(id) => cx.shares.of_member(&wallet, from).map(|share_state| share_state.enforcer().consent(&id, now)),
+        None => cx.latest_requests.find(from, wallet, name).map(|request| match cx.shares.get(&request.wallet) {
             held if held.as_ref().map(|share_state| share_state.epoch()) != request.held => Consent::Outdated,
             Some(share_state) => share_state.enforcer().consent(&request.id, now),
             None => cx.join_approvals.consent(&request.id, now),
-        }
-    });
+        }),
+    };
+    let consent = consent.unwrap_or(Consent::NotAsked);
     let held = if wallet == NO_WALLET { cx.shares.by_name(name) } else { cx.shares.get(&wallet) };
     let is_locked = held.is_some_and(|held| held.share().is_none() && held.index_of(&lost.unwrap_or(*from)).is_some());
     if is_locked && !matches!(consent, Consent::Rejected(_)) { Consent::Locked } else { consent }
@@ -55,9 +62,11 @@ pub(crate) async fn poll(cx: &Context, change: &Change) -> BTreeMap<MemberId, Co
 async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
     let (wallet, epoch) = change.base.unwrap_or((NO_WALLET, Epoch(0)));
     let mut members: BTreeSet<MemberId> = cx.shares.get(&wallet).iter().flat_map(|held| held.others()).collect();
-    let mut lost = None;
+    let (mut name, mut lost) = (change.name.clone(), None);
     match &change.goal {
-        Goal::Refresh => {}
+        Goal::Refresh | Goal::Leave(_) => {}
+        Goal::Import { request, .. } => name = format!("{BY_ID}{}", request.as_hex()),
+        Goal::Create(creation) => members.extend(creation.roster.members()),
         Goal::Reshare(roster) => members.extend(roster.members()),
         Goal::Repair { lost: replaced, .. } => {
             lost = *replaced;
@@ -66,17 +75,20 @@ async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
     }
     members.retain(|member| u32::from(cx.peers.negotiated(member).protocol) >= PROTOCOL_VERSION);
 
-    let mut replies = BTreeMap::from([(cx.me(), consent_for(cx, &cx.me(), wallet, (&change.name, lost)))]);
+    let mut replies = BTreeMap::from([(cx.me(), consent_for(cx, &cx.me(), wallet, (&name, lost)))]);
     let header = cx.peers.fresh_header(wallet, epoch);
     let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return replies };
     let channel = Session::new(&cx.peers, header, inbox, members);
     let deadline = channel.deadline(SURVEY_REPLY);
-    let mut gather = channel.gather(&Message::AskConsent { name: change.name.clone(), lost });
+    let mut gather = channel.gather(&Message::AskConsent { name, lost });
     while let Ok(Some(reply)) = gather.next(deadline, |message| matches!(message, Message::Consent(_))).await {
         if let Reply::Answer(from, message) = reply
             && let Message::Consent(consent) = *message
         {
-            replies.insert(from, consent);
+            // An earlier release may answer about another change of the wallet. These approvals never become outdated.
+            let is_unrelated =
+                consent == Consent::Outdated && matches!(change.goal, Goal::Import { .. } | Goal::Create(_));
+            replies.insert(from, if is_unrelated { Consent::NotAsked } else { consent });
         }
     }
     replies

@@ -1,7 +1,7 @@
 //! Approval requests to join a wallet that this node does not have yet, and therefore has no database for.
 //!
-//! The requests and their answers are in memory only. After a restart the other members repeat the request and the
-//! operator is asked again.
+//! The operator's answers are kept in a file of the node. Open requests are in memory only: after a restart, the member that
+//! asked notices and repeats them.
 
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
@@ -11,14 +11,20 @@ use tss_wallet::store::Batch;
 use crate::env::Observer;
 use crate::schema::approval::{Answer, Approval};
 use crate::share::approvals::{AnswerError, Approvals, Asked};
+use crate::share::journal::{Journal, JournalFile};
 use crate::wire::consent::Consent;
 use crate::wire::refusal::Refusal;
 
 /// The approval requests of wallets that this node is asked to join.
 #[derive(Default)]
-pub struct JoinApprovals(Mutex<Approvals>);
+pub struct JoinApprovals(Mutex<Approvals>, Journal);
 
 impl JoinApprovals {
+    /// Loads the stored answers, and stores them in this file from now on.
+    pub(crate) fn open(&self, file: Box<dyn JournalFile>) {
+        self.0.lock().all.extend(self.1.open::<([u8; 32], Approval)>(file));
+    }
+
     /// Returns the operator's answer on joining a wallet, opening an approval request if there is none.
     pub(crate) fn ask_about_join(
         &self,
@@ -67,6 +73,7 @@ impl JoinApprovals {
         let answered = Approval { answer: Some(answer), ..row };
         tracing::warn!(question = answered.text, answer = ?answered.answer, "a join answered by the operator");
         joins.all.insert(*request, answered);
+        self.1.save(&Vec::from_iter(joins.all.iter().filter(|(_, row)| row.answer.is_some() && row.expires > now)));
         Ok(())
     }
 }

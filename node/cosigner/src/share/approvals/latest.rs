@@ -34,6 +34,11 @@ impl LatestRequests {
         all.push_back(request);
     }
 
+    /// Whether this request is known to have been raised in this epoch.
+    pub fn is_of_epoch(&self, id: &[u8; 32], epoch: Epoch) -> bool {
+        self.0.lock().iter().any(|known| known.id == *id && known.held == Some(epoch))
+    }
+
     /// A requester that has lost its share knows only the wallet's name.
     pub fn find(&self, requester: &MemberId, wallet: WalletId, name: &str) -> Option<LatestRequest> {
         let is_it =

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
 
@@ -37,6 +38,9 @@ impl Blockers {
         let mut blockers = Self::default();
         match error {
             QuorumError::CannotReshare { why, missing } => blockers.read(why, missing),
+            QuorumError::CannotImport { missing, .. } | QuorumError::Absent { missing, .. } => {
+                blockers.read_all(missing)
+            }
             QuorumError::OwnRefusal(Refusal::NeedsApproval) => blockers.awaited = [me].into(),
             QuorumError::Locked => blockers.locked = [me].into(),
             QuorumError::OwnRefusal(Refusal::Policy(Denial::Rejected(_)))
@@ -75,6 +79,19 @@ impl Blockers {
         self.is_final = is_rejected && self.awaited.is_empty();
     }
 
+    /// For a ceremony that needs every member, so that one rejection ends it.
+    fn read_all(&mut self, missing: &MissingList) {
+        self.read(&Obstacle::Declined, missing);
+        let refuses = |missing: &Missing| match &missing.why {
+            Absence::Refused(refusal) => !matches!(refusal, Refusal::Locked | Refusal::Busy | Refusal::UnderWay),
+            _ => false,
+        };
+        if self.others.iter().any(refuses) {
+            self.awaited.clear();
+        }
+        self.is_final = self.others.iter().any(|missing| matches!(missing.why, Absence::Refused(Refusal::Policy(_))));
+    }
+
     /// The awaited members, then the others.
     pub fn missing(&self) -> MissingList {
         let awaited = self.awaited.iter().map(|member| Missing::refused(*member, &Refusal::NeedsApproval));
@@ -105,10 +122,34 @@ pub struct Wait {
     not_before: Instant,
 }
 
+/// What a restart must not lose of a wait.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct StoredWait {
+    pub awaited: BTreeSet<MemberId>,
+    pub asked: BTreeSet<MemberId>,
+    pub leaving: BTreeSet<MemberId>,
+}
+
 impl Wait {
     pub(crate) fn new(blockers: Blockers, leaving: BTreeSet<MemberId>, now: Instant) -> Self {
         let (asked, waiting_for) = (&blockers.awaited - &leaving, blockers.awaited.clone());
         Self { blockers, asked, leaving, waiting_for, attempts: 0, failures: 0, not_before: now }
+    }
+
+    /// Makes no attempt without these members either, although their operators may not have been asked.
+    pub(crate) fn requiring(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
+        self.asked.extend(members);
+        self
+    }
+
+    pub(crate) fn stored(&self) -> StoredWait {
+        StoredWait { awaited: self.blockers.awaited.clone(), asked: self.asked.clone(), leaving: self.leaving.clone() }
+    }
+
+    /// The wait after a restart. The members get time to connect, so that none is left out.
+    pub(crate) fn resumed(stored: StoredWait, now: Instant) -> Self {
+        let blockers = Blockers { awaited: stored.awaited, ..Blockers::default() };
+        Self::new(blockers, stored.leaving, now + CHANGE_RECONNECT_DELAY).requiring(stored.asked)
     }
 
     /// The members whose operators must approve, unlock a share or bring a node back.

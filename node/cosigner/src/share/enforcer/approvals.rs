@@ -1,5 +1,7 @@
 //! The enforcer's approval requests. An operator's answer and its audit entry are one write.
 
+use std::collections::BTreeSet;
+
 use bitcoin::Txid;
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::store::{Batch, Sync};
@@ -53,6 +55,33 @@ impl PolicyEnforcer {
     /// The approval requests that are open at `now`.
     pub fn pending_approvals(&self, now: u64) -> Vec<([u8; 32], Approval)> {
         self.state().approvals.unanswered(now)
+    }
+
+    /// The open requests whose askers have fallen silent.
+    pub(crate) fn unpolled_approvals(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+        self.state().approvals.unpolled(now)
+    }
+
+    /// A request, answered or not, with the members that have submitted it since this node started.
+    pub(crate) fn approval(&self, request: &[u8; 32]) -> Option<(Approval, BTreeSet<MemberId>)> {
+        let approvals = &self.state().approvals;
+        let askers = approvals.last_asked.get(request).map(|last_asked| last_asked.askers.clone());
+        Some((approvals.all.get(request)?.clone(), askers.unwrap_or_default()))
+    }
+
+    /// Durably forgets the operator's rejection, so that the same request would be put to the operator again. Returns false
+    /// if there is none.
+    pub fn withdraw_rejection(&self, request: &[u8; 32], now: u64) -> Result<bool, StateError> {
+        let mut state = self.state();
+        let is_rejected = |row: &&Approval| matches!(row.answer, Some(Answer::Rejected(_))) && row.expires > now;
+        let Some(row) = state.approvals.all.get(request).filter(is_rejected) else { return Ok(false) };
+        let entry = answer_entry(request, row, now, ("withdraw", "the rejection no longer applies".to_owned()));
+        let mut batch = Batch::new();
+        batch.delete(Family::Claims, row_key(request));
+        self.write_answer(&mut state, batch, &entry)?;
+        state.approvals.all.remove(request);
+        state.approvals.last_asked.remove(request);
+        Ok(true)
     }
 
     /// Removes the request for a transaction that was signed without this operator's approval. `transaction` is
@@ -128,25 +157,29 @@ impl PolicyEnforcer {
         answered: &Approval,
         now: u64,
     ) -> Result<(), AnswerError> {
-        let (outcome, detail) = match answered.answer.as_ref().ok_or(AnswerError::Unknown)? {
+        let outcome = match answered.answer.as_ref().ok_or(AnswerError::Unknown)? {
             Answer::Approved => ("approve", String::new()),
             Answer::Rejected(reason) => ("reject", reason.clone()),
         };
-        let entry = Entry {
-            time: now,
-            kind: audit::Kind::Approval,
-            request: Some(*request),
-            session: None,
-            member: Some(answered.coordinator),
-            txid: answered.txid,
-            outcome: outcome.to_owned(),
-            detail,
-        };
+        let entry = answer_entry(request, answered, now, outcome);
         let mut batch = Batch::new();
         let stored = answered.to_row().map_err(|_| AnswerError::Unknown)?;
         batch.put(Family::Claims, row_key(request), stored);
         self.write_answer(state, batch, &entry)?;
         state.approvals.all.insert(*request, answered.clone());
         Ok(())
+    }
+}
+
+fn answer_entry(request: &[u8; 32], row: &Approval, time: u64, (outcome, detail): (&str, String)) -> Entry {
+    Entry {
+        time,
+        kind: audit::Kind::Approval,
+        request: Some(*request),
+        session: None,
+        member: Some(row.coordinator),
+        txid: row.txid,
+        outcome: outcome.to_owned(),
+        detail,
     }
 }

@@ -28,14 +28,14 @@ use crate::signing::request_refusals::Requester;
 use crate::signing::taproot_one_round::{sign, with_coins};
 use crate::support::scripted_member::{ScriptedMember, spend, spend_all};
 
-const SMALL: Amount = Amount::from_sat(50_000_000);
+pub const SMALL: Amount = Amount::from_sat(50_000_000);
 
-fn nobody() -> ScriptBuf {
+pub fn nobody() -> ScriptBuf {
     ScriptBuf::new_p2wsh(&ScriptBuf::new().wscript_hash())
 }
 
 /// A wallet with four 50 BTC coins, in which two members require operator approval for all but small payments.
-async fn cluster_requiring_approval() -> (Cluster, Vec<Arc<dyn WalletHandle>>) {
+pub async fn cluster_requiring_approval() -> (Cluster, Vec<Arc<dyn WalletHandle>>) {
     let (cluster, wallets) = funded().await;
     let rules = || vec![rule("small", Some(SMALL), Action::Sign), rule("all", None, Action::Ask)];
     for wallet in &wallets[1..] {
@@ -46,7 +46,7 @@ async fn cluster_requiring_approval() -> (Cluster, Vec<Arc<dyn WalletHandle>>) {
     (cluster, wallets)
 }
 
-async fn approve(wallet: &Arc<dyn WalletHandle>) {
+pub async fn approve(wallet: &Arc<dyn WalletHandle>) {
     let pending = wait_for_approval_request(wallet).await;
     wallet.answer_approval(&pending.id, None).await.unwrap();
 }
@@ -128,21 +128,23 @@ async fn fee_bump_awaiting_approval_does_not_evict_payment_that_spends_change() 
     cluster.shutdown().await;
 }
 
-/// If the payment continued after its wallet was unloaded, a caller that could not find it would pay again.
+/// A payment that was made while its wallet is not loaded would be missing from that wallet.
 #[keyless_sim::test]
-async fn unloading_wallet_cancels_payment_awaiting_approval() {
+async fn unloading_wallet_pauses_payment_awaiting_approval() {
     let (cluster, mut wallets) = cluster_requiring_approval().await;
     let sender = wallets.remove(0);
     let task = tokio::spawn(async move { send(&sender, Amount::from_int_btc(2)).await });
     let pending = wait_for_approval_request(&wallets[0]).await;
     let manager = &cluster.nodes[0].manager;
     manager.unload("w", None).await.unwrap();
-    manager.load("w", None).await.unwrap();
-    task.await.unwrap().unwrap_err();
+    let error = task.await.unwrap().unwrap_err();
     wallets[0].answer_approval(&pending.id, None).await.unwrap();
-    let mut open = 0;
-    cluster.nodes[0].wallet("w").read(&mut |ledger| open = ledger.unspent(&UnspentFilter::default()).len());
-    assert_eq!((open, cluster.chain.mempool_len()), (4, 0));
+    tokio::time::sleep(SOON).await;
+    assert_eq!(cluster.chain.mempool_len(), 0);
+    manager.load("w", None).await.unwrap();
+    until("it is made", || cluster.chain.mempool_len() == 1).await;
+    let row = cluster.nodes[0].wallet("w").signing_sessions().pop().unwrap();
+    assert!(row.state == "done" && error.message.ends_with(&row.id[..8]), "{row:?}: {error}");
     cluster.shutdown().await;
 }
 

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
-use keyless_rpc::wallet::backend::{ApprovalKind, ApprovalRequest, ShareChange, Wallets};
+use keyless_rpc::wallet::backend::{ApprovalKind, ApprovalRequest, RequestState, ShareChange, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};
 use tokio::time::{Instant, sleep};
 
+use crate::approvals::resumed_changes::listed;
 use crate::reshare::epoch_switch::epochs;
 use crate::reshare::missed_membership_change::name;
 use crate::support::log_capture::Log;
@@ -150,7 +151,9 @@ async fn wait_ends_on_rejection_abort_replacement_competition_expiry_and_unload(
     let members = ask_to_raise_threshold(&cluster).await;
     answer(&cluster.nodes[2], Some("not now")).await;
     fails_with("not now").await;
-    assert_eq!(requests(&cluster.nodes[1]).len(), 1, "nobody is asked to leave it out");
+    let reason = listed(&cluster.nodes[1], &latest(node).session.id, RequestState::Rejected).await.reason.unwrap();
+    assert!(reason.contains("not now"), "{reason}");
+    assert_eq!(requests(&cluster.nodes[1]), [], "nobody is asked to leave it out");
 
     // A new epoch voids the rejection.
     cluster.nodes[1].wallet("w").refresh_shares().await.unwrap();
@@ -162,12 +165,14 @@ async fn wait_ends_on_rejection_abort_replacement_competition_expiry_and_unload(
     let replaced = latest(node).session.id;
     node.wallet("w").reshare(2, &members).await.unwrap_err();
     assert!(!node.manager.abort_share_change(&replaced), "the different change has ended it");
+    listed(&cluster.nodes[1], &replaced, RequestState::Failed).await;
+    let [request] = <[ApprovalRequest; 1]>::try_from(requests(&cluster.nodes[1])).unwrap();
     assert!(node.manager.abort_share_change(&latest(node).session.id));
     fails_with("aborted").await;
     for other in &cluster.nodes[1..] {
-        for request in requests(other) {
-            other.wallet("w").answer_approval(&request.approval.id, None).await.unwrap();
-        }
+        listed(other, &latest(node).session.id, RequestState::Aborted).await;
+        let error = other.wallet("w").answer_approval(&request.approval.id, None).await.unwrap_err();
+        assert!(error.message.contains("aborted") && requests(other).is_empty(), "{error}");
     }
     sleep(A_WHILE).await;
     assert_eq!(epochs(&cluster).await, [2, 2, 2]);

@@ -71,6 +71,8 @@ impl Request<'_> {
     ) -> Result<(), QuorumError> {
         // Approval can take long, and a share that is locked in the meantime must not stay in memory.
         self.opened.take();
+        let asked = Vec::from_iter(asked);
+        self.course.waits_for(&asked)?;
         let began = Instant::now();
         let result = self.wait_once(poll, asked, missing).await;
         // Rate-limit the polling, so that a member cannot speed it up by repeatedly reporting an answer.

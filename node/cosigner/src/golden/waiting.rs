@@ -1,0 +1,78 @@
+//! The files of what waits for approval, and the facts about the course of a request.
+
+use bitcoin::Amount;
+use keyless_golden::check;
+use tss_wallet::{Epoch, Roster, SessionId, Split};
+
+use crate::golden::{member, public_keys, txid};
+use crate::schema::approval::{Answer, Approval};
+use crate::share::changes::stored::{StoredChange, StoredProgress};
+use crate::share::changes::wait::StoredWait;
+use crate::share::changes::{Creation, Goal};
+use crate::share::journal;
+use crate::wire::course::{ANSWER, Ask, BlockingCall, CALL, CHANGE, Ending, Matter, OperatorAnswer, PAYMENT};
+
+const NOW: u64 = 1_700_000_000;
+
+fn roster() -> Roster {
+    Roster::new(2, vec![member(1), member(2), member(3)], Split::Refused).unwrap()
+}
+
+#[test]
+fn the_journals_match_the_golden_bytes() {
+    check("waiting-journals", |golden| {
+        let (load_on_startup, passphrase) = (Some(false), None);
+        let creation = Creation {
+            roster: roster(),
+            blank: false,
+            avoid_reuse: true,
+            load_on_startup,
+            wants_passphrase: true,
+            passphrase,
+        };
+        golden.value("refresh", &Goal::Refresh);
+        golden.value("reshare", &Goal::Reshare(roster()));
+        golden.value("repair", &Goal::Repair { lost: Some(member(4)), fingerprint: Some("print".to_owned()) });
+        golden.value("leave", &Goal::Leave(roster()));
+        golden.value("create", &Goal::Create(creation));
+        golden.value("import", &Goal::Import { request: [5; 32], sealed: vec![6; 3] });
+        let wait = StoredWait { awaited: [member(1)].into(), asked: [member(2)].into(), leaving: [member(3)].into() };
+        let (keys, dealers, warnings) = (Box::new(public_keys()), vec![member(2)], vec!["warning".to_owned()]);
+        for (name, progress) in [
+            ("waiting", StoredProgress::Waiting(wait)),
+            ("done", StoredProgress::Done { keys, dealers, warnings, joined: true, at: NOW + 2, reported: false }),
+            ("failed", StoredProgress::Failed("reason".to_owned())),
+        ] {
+            let change = StoredChange {
+                id: SessionId([7; 32]),
+                name: "savings".to_owned(),
+                goal: Goal::Refresh,
+                base: Some((public_keys().wallet, Epoch(8))),
+                started: NOW,
+                expires: NOW + 1,
+                progress,
+            };
+            golden.bytes(name, &journal::encode(&[change]).unwrap());
+        }
+        let answered = Approval { answer: Some(Answer::Approved), ..Approval::new(member(2), "join", NOW, 60) };
+        golden.bytes("joins", &journal::encode(&[([9_u8; 32], answered)]).unwrap());
+    });
+}
+
+#[test]
+fn the_facts_of_a_request_match_the_golden_bytes() {
+    check("request-facts", |golden| {
+        golden.bytes("prefixes", &[PAYMENT, CHANGE, ANSWER, CALL].concat());
+        let recipients = vec![(vec![2; 3].into(), Amount::from_sat(3))];
+        let matter = Matter::Payment { txid: txid(1), recipients, fee: Some(Amount::from_sat(4)) };
+        let (operators, ending) = (vec![member(2)], Some(Ending::Paid(txid(5))));
+        golden.value("ask", &Ask { matter, asked: NOW, expires: NOW + 1, is_stored: true, operators, ending });
+        let (refresh, reshare) = (Matter::Refresh(Epoch(6)), Matter::Reshare(Epoch(7), roster()));
+        golden.value("changes", &[refresh, reshare, Matter::Repair, Matter::Import([8; 32])]);
+        let [rejected, refused, failed] =
+            [Ending::Rejected, Ending::Refused, Ending::Failed].map(|end| end("why".to_owned()));
+        golden.value("endings", &[Ending::Done, rejected, refused, Ending::Expired, Ending::Aborted, failed]);
+        golden.value("answer", &OperatorAnswer { rejection: Some("why".to_owned()) });
+        golden.value("call", &BlockingCall { request: [9; 32], is_cut_off: true, until: NOW });
+    });
+}

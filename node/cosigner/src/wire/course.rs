@@ -1,0 +1,89 @@
+//! The replicated facts that tell the course of a request: what was asked, what the operators answered, and how it ended.
+//!
+//! All have the topic `REQUEST`. A subject is a prefix and an id.
+
+use bitcoin::{Amount, ScriptBuf, Txid};
+use serde::{Deserialize, Serialize};
+use tss_wallet::{Epoch, MemberId, Roster};
+
+/// An [`Ask`] for a transaction, by request id.
+pub const PAYMENT: &[u8] = b"p/";
+/// An [`Ask`] for a change of shares, by the id of the change.
+pub const CHANGE: &[u8] = b"c/";
+/// An [`OperatorAnswer`], by request id.
+pub const ANSWER: &[u8] = b"a/";
+/// A [`BlockingCall`], by the hash of its recipients.
+pub const CALL: &[u8] = b"k/";
+
+/// The most recipients that an [`Ask`] lists.
+pub const MAX_RECIPIENTS: usize = 100;
+/// The most characters of a reason that are published or shown.
+pub const MAX_REASON: usize = 2_000;
+
+/// What a member has asked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Matter {
+    Payment {
+        txid: Txid,
+        recipients: Vec<(ScriptBuf, Amount)>,
+        fee: Option<Amount>,
+    },
+    /// Both name the epoch that the approvals are bound to.
+    Refresh(Epoch),
+    Reshare(Epoch, Roster),
+    Repair,
+    /// With the id of its approval request.
+    Import([u8; 32]),
+}
+
+/// How a request ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Ending {
+    #[error("it was paid as {0}")]
+    Paid(Txid),
+    /// The signatures went to the caller, or the change is in force.
+    #[error("it was carried out")]
+    Done,
+    #[error("it was rejected ({0})")]
+    Rejected(String),
+    /// By a policy.
+    #[error("it was refused ({0})")]
+    Refused(String),
+    #[error("it was not approved in time")]
+    Expired,
+    #[error("the member that asked has aborted it")]
+    Aborted,
+    #[error("it failed ({0})")]
+    Failed(String),
+}
+
+/// The asking member's account of its own request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ask {
+    pub matter: Matter,
+    /// Unix times, by the author's clock.
+    pub asked: u64,
+    pub expires: u64,
+    /// The author has stored the request, and goes on with it after a restart.
+    pub is_stored: bool,
+    /// The members whose operators it has waited for.
+    pub operators: Vec<MemberId>,
+    pub ending: Option<Ending>,
+}
+
+/// What the author's operator has answered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperatorAnswer {
+    /// The reason, or `None` for an approval.
+    pub rejection: Option<String>,
+}
+
+/// A payment without an idempotency key whose caller has not received the result, and may retry on another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockingCall {
+    pub request: [u8; 32],
+    /// A restart or an unload has ended the call.
+    pub is_cut_off: bool,
+    /// Unix time after which the same payment counts as a new one.
+    pub until: u64,
+}

@@ -1,0 +1,337 @@
+//! A payment that waits for approval outlasts crashes, is made once, and every member sees its course.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bitcoin::{Amount, Txid};
+use keyless_cosigner::env::Chain;
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::wire::course::{Ask, Ending, Matter, PAYMENT};
+use keyless_cosigner::wire::facts::Topic;
+use keyless_p2p::cosigners::memory::Fate;
+use keyless_rpc::error::RpcError;
+use keyless_rpc::wallet::backend::{
+    BumpRequest, FeeChoice, FeeRate, RequestCourse, RequestState, SendNote, UnspentFilter, Wallets,
+};
+use keyless_sim::cluster::{Cluster, Node, options, payment, until, wait_for};
+use keyless_sim::disk::CrashImage;
+use keyless_wallet::WalletOptions;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::approvals::pending_payments::{SMALL, approve, cluster_requiring_approval, nobody};
+use crate::policy::enforcement::{strict, wait_for_approval_request};
+use crate::reshare::missed_membership_change::name;
+use crate::rollback::detection::share_state;
+
+const LARGE: Amount = Amount::from_sat(200_000_000);
+
+/// Longer than a request stays listed when nobody repeats it.
+const LONG: Duration = Duration::from_secs(90);
+
+/// A node that has lost power, with what its disk holds.
+pub struct Crashed {
+    index: usize,
+    image: CrashImage,
+    options: WalletOptions,
+}
+
+pub async fn crash(cluster: &mut Cluster, index: usize) -> Crashed {
+    let node = cluster.nodes.remove(index);
+    let (image, load) = (CrashImage::capture(node.dir.path()), node.manager.list());
+    let (_, old) = node.stop(Some(&cluster.hub)).await;
+    let moved = options(image.dir.path(), old.identity.clone());
+    let options = WalletOptions { wallets_dir: moved.wallets_dir, files: moved.files, load, ..old };
+    Crashed { index, image, options }
+}
+
+impl Crashed {
+    pub async fn start(self, cluster: &mut Cluster) {
+        let node = Node::start(&cluster.chain, self.image.dir, self.options, Some(&cluster.hub)).await;
+        cluster.nodes.insert(self.index, node);
+    }
+}
+
+pub async fn crash_and_start(cluster: &mut Cluster, index: usize) {
+    crash(cluster, index).await.start(cluster).await;
+}
+
+fn call(node: &Node, key: Option<&str>) -> JoinHandle<Result<Txid, RpcError>> {
+    let (wallet, note) =
+        (node.wallet("w"), SendNote { idempotency_key: key.map(str::to_owned), ..SendNote::default() });
+    tokio::spawn(async move { Ok(wallet.send(&payment(nobody(), LARGE), &note).await?.txid) })
+}
+
+async fn send_later(node: &Node) -> String {
+    let note = SendNote { comment: Some("rent".to_owned()), ..SendNote::default() };
+    node.wallet("w").send_later(&payment(nobody(), LARGE), &note).await.unwrap()
+}
+
+/// Waits until both other operators are asked about the first member's payment, and know that it is stored.
+async fn asked(cluster: &Cluster) -> RequestCourse {
+    let mut course = None;
+    wait_for("two operators are asked", async || {
+        course = courses(&cluster.nodes[0]).await.pop().filter(|course| course.waiting_for.len() == 2);
+        course.is_some()
+    })
+    .await;
+    agreed(cluster, RequestState::Waiting).await
+}
+
+async fn courses(node: &Node) -> Vec<RequestCourse> {
+    node.wallet("w").request_courses(false, 100, 0).await.unwrap()
+}
+
+/// Waits until all members give the same list and its newest request is in this state.
+async fn agreed(cluster: &Cluster, state: RequestState) -> RequestCourse {
+    let mut newest = None;
+    wait_for(&format!("all list it as {state:?}"), async || {
+        let first = courses(&cluster.nodes[0]).await;
+        for node in &cluster.nodes[1..] {
+            if courses(node).await != first {
+                return false;
+            }
+        }
+        newest = first.last().filter(|course| course.state == state).cloned();
+        newest.is_some()
+    })
+    .await;
+    newest.unwrap()
+}
+
+fn free_coins(node: &Node) -> usize {
+    let (filter, mut count) = (UnspentFilter { skip_claimed: true, ..UnspentFilter::default() }, 0);
+    node.wallet("w").read(&mut |ledger| count = ledger.unspent(&filter).len());
+    count
+}
+
+async fn answer(node: &Node, id: &str, rejection: Option<&str>) -> Result<Vec<String>, RpcError> {
+    node.wallet("w").answer_approval(id, rejection).await
+}
+
+async fn cluster() -> Cluster {
+    cluster_requiring_approval().await.0
+}
+
+#[keyless_sim::test]
+async fn background_payment_outlasts_a_crash_of_each_member_unchanged() {
+    let mut cluster = cluster().await;
+    let session = send_later(&cluster.nodes[0]).await;
+    let (course, free) = (asked(&cluster).await, free_coins(&cluster.nodes[0]));
+    let shown = wait_for_approval_request(&cluster.nodes[1].wallet("w")).await;
+    assert!(free < 4);
+    for index in [1, 2, 0] {
+        crash_and_start(&mut cluster, index).await;
+        assert_eq!(free_coins(&cluster.nodes[0]), free, "its coins stay reserved");
+        sleep(Duration::from_secs(10)).await;
+    }
+    // The operator approves long after the caller's node has gone down, and that node is down when it comes back.
+    let caller = crash(&mut cluster, 0).await;
+    sleep(LONG).await;
+    assert_eq!(cluster.nodes[0].wallet("w").pending_approvals().unwrap()[0].id, course.id);
+    answer(&cluster.nodes[0], &course.id, None).await.unwrap();
+    let approver = crash(&mut cluster, 0).await;
+    caller.start(&mut cluster).await;
+    sleep(LONG).await;
+    Crashed { index: 1, ..approver }.start(&mut cluster).await;
+
+    let paid = agreed(&cluster, RequestState::Paid).await;
+    assert_eq!((&paid.id, &paid.coordinator, paid.asked), (&course.id, &name(&cluster, 0), course.asked));
+    assert_eq!(
+        Vec::from_iter(paid.answers.iter().map(|row| (&row.member, &row.rejection))),
+        [(&name(&cluster, 1), &None)]
+    );
+    let tx = cluster.chain.mempool_transaction(&paid.txid.unwrap()).unwrap();
+    let unsigned: bitcoin::Transaction = bitcoin::consensus::deserialize(&shown.transaction).unwrap();
+    assert_eq!((tx.compute_ntxid(), cluster.chain.mempool_len()), (unsigned.compute_ntxid(), 1));
+    let row = cluster.nodes[0].wallet("w").signing_sessions().into_iter().find(|row| row.id == session).unwrap();
+    assert_eq!((row.state.as_str(), row.txid), ("done", paid.txid));
+    let mut comment = None;
+    cluster.nodes[0]
+        .wallet("w")
+        .read(&mut |ledger| comment = ledger.transaction(&tx.compute_txid(), false).unwrap().comment);
+    assert_eq!(comment.as_deref(), Some("rent"));
+    let late = answer(&cluster.nodes[2], &course.id, None).await.unwrap_err();
+    assert!(late.message.ends_with(&format!("it was paid as {}", tx.compute_txid())), "{late}");
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn retry_of_a_cut_off_call_gets_that_payment_once() {
+    for (key, retries_first) in [(None, true), (None, false), (Some("key"), true), (Some("key"), false)] {
+        let mut cluster = cluster().await;
+        let first = call(&cluster.nodes[0], key);
+        let course = asked(&cluster).await;
+        crash_and_start(&mut cluster, 0).await;
+        first.await.unwrap().unwrap_err();
+        let early = retries_first.then(|| call(&cluster.nodes[0], key));
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(cluster.nodes[1].wallet("w").pending_approvals().unwrap().len(), 1, "nothing else is asked");
+        answer(&cluster.nodes[1], &course.id, None).await.unwrap();
+        let paid = agreed(&cluster, RequestState::Paid).await;
+        if !retries_first {
+            crash_and_start(&mut cluster, 0).await;
+        }
+        let retry = early.unwrap_or_else(|| call(&cluster.nodes[0], key));
+        assert_eq!((retry.await.unwrap().ok(), cluster.chain.mempool_len()), (paid.txid, 1));
+
+        // Once a caller has the result, only a key makes the same call the same payment.
+        let again = call(&cluster.nodes[0], key);
+        if key.is_none() {
+            approve(&cluster.nodes[1].wallet("w")).await;
+        }
+        assert_eq!(again.await.unwrap().unwrap() == paid.txid.unwrap(), key.is_some());
+        cluster.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn retry_on_another_member_is_refused_without_a_key_and_pays_once_with_one() {
+    let mut cluster = cluster().await;
+    let _cut_off = call(&cluster.nodes[0], None);
+    let course = asked(&cluster).await;
+    let caller = crash(&mut cluster, 0).await;
+    let refused = call(&cluster.nodes[0], None).await.unwrap().unwrap_err();
+    assert!(refused.message.contains("was cut off") && refused.message.contains(&course.id[..8]), "{refused}");
+    caller.start(&mut cluster).await;
+    for node in &cluster.nodes[1..] {
+        answer(node, &course.id, Some("no")).await.unwrap();
+    }
+    agreed(&cluster, RequestState::Rejected).await;
+    // The next request is listed after this one.
+    sleep(Duration::from_secs(2)).await;
+
+    let _cut_off = call(&cluster.nodes[0], Some("key"));
+    let course = asked(&cluster).await;
+    let caller = crash(&mut cluster, 0).await;
+    let mut retry = call(&cluster.nodes[0], Some("key"));
+    // The operators approve whatever they are shown, the first transaction too.
+    let txid = loop {
+        for node in &cluster.nodes {
+            for request in node.wallet("w").pending_approvals().unwrap() {
+                answer(node, &request.id, None).await.unwrap();
+            }
+        }
+        if let Ok(result) = tokio::time::timeout(Duration::from_secs(1), &mut retry).await {
+            break result.unwrap().unwrap();
+        }
+    };
+    caller.start(&mut cluster).await;
+    let first = async || courses(&cluster.nodes[0]).await.into_iter().find(|row| row.id == course.id).unwrap();
+    wait_for("the first request ends", async || first().await.state != RequestState::Waiting).await;
+    assert_eq!((first().await.txid, cluster.chain.mempool_len()), (Some(txid), 1));
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn every_member_sees_how_a_request_ended_and_cannot_approve_it() {
+    let mut cluster = cluster().await;
+    cluster.nodes[0].wallet("w").send(&payment(nobody(), SMALL), &SendNote::default()).await.unwrap();
+    assert_eq!(share_state(&cluster, 0).facts().with_prefix(Topic::REQUEST, &[]).unwrap(), []);
+    let free = free_coins(&cluster.nodes[0]);
+    let is_over = async |cluster: &Cluster, state, words: &str| {
+        let course = agreed(cluster, state).await;
+        assert!(course.ended.is_some() && course.waiting_for.is_empty(), "{course:?}");
+        for node in &cluster.nodes[1..] {
+            assert_eq!(node.wallet("w").pending_approvals().unwrap(), []);
+            let error = answer(node, &course.id, None).await.unwrap_err();
+            assert!(error.message.contains(words), "{error}");
+        }
+        until("its coins are free", || free_coins(&cluster.nodes[0]) == free).await;
+        // The next request is listed after this one.
+        sleep(Duration::from_secs(2)).await;
+        course
+    };
+
+    send_later(&cluster.nodes[0]).await;
+    let id = asked(&cluster).await.id;
+    answer(&cluster.nodes[1], &id, Some("not our invoice")).await.unwrap();
+    wait_for("the payer sees it", async || !courses(&cluster.nodes[0]).await[0].answers.is_empty()).await;
+    let course = agreed(&cluster, RequestState::Waiting).await;
+    assert_eq!(course.answers[0].rejection.as_deref(), Some("not our invoice"));
+    assert_eq!(course.waiting_for, [name(&cluster, 2)]);
+    answer(&cluster.nodes[2], &id, Some("too much")).await.unwrap();
+    is_over(&cluster, RequestState::Rejected, "not our invoice").await;
+
+    // The node crashes as soon as the abort has returned.
+    let session = send_later(&cluster.nodes[0]).await;
+    asked(&cluster).await;
+    assert!(cluster.nodes[0].wallet("w").abort_session(&session).await.unwrap());
+    crash_and_start(&mut cluster, 0).await;
+    is_over(&cluster, RequestState::Aborted, "aborted").await;
+
+    let _cut_off = call(&cluster.nodes[0], None);
+    asked(&cluster).await;
+    let caller = crash(&mut cluster, 0).await;
+    sleep(Duration::from_secs(860)).await;
+    agreed(&cluster, RequestState::Expired).await;
+    caller.start(&mut cluster).await;
+    until("its node knows", || cluster.nodes[0].wallet("w").signing_sessions().iter().all(|row| row.state == "failed"))
+        .await;
+    is_over(&cluster, RequestState::Expired, "not approved in time").await;
+
+    cluster.nodes[0].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
+    call(&cluster.nodes[0], None).await.unwrap().unwrap_err();
+    let reason = is_over(&cluster, RequestState::Refused, "it was refused").await.reason.unwrap();
+    assert!(reason.contains("no rule of its policy allows this"), "{reason}");
+    assert_eq!(cluster.chain.mempool_len(), 1);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn payment_that_crashes_before_its_first_wait_fails() {
+    let mut cluster = cluster().await;
+    cluster.hub.set_rule(|_, _, _| Fate::Delay(Duration::from_millis(50)));
+    let session = send_later(&cluster.nodes[0]).await;
+    crash_and_start(&mut cluster, 0).await;
+    let row = cluster.nodes[0].wallet("w").signing_sessions().into_iter().find(|row| row.id == session).unwrap();
+    assert!(row.error.unwrap().contains("the node stopped"));
+    assert_eq!(free_coins(&cluster.nodes[0]), 4);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn only_the_asker_can_end_its_request() {
+    let cluster = cluster().await;
+    let paying = call(&cluster.nodes[0], None);
+    let course = asked(&cluster).await;
+    let matter = Matter::Payment { txid: course.txid.unwrap(), recipients: Vec::new(), fee: None };
+    let ending = Some(Ending::Aborted);
+    let forged = Ask { matter, asked: 0, expires: u64::MAX, is_stored: false, operators: Vec::new(), ending };
+    let subject = [PAYMENT, &<Vec<u8> as bitcoin::hex::FromHex>::from_hex(&course.id).unwrap()].concat();
+    let (liar, value) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), postcard::to_allocvec(&forged).unwrap());
+    replication::publish(&liar, &share_state(&cluster, 2), Topic::REQUEST, &subject, Some(value)).unwrap();
+    wait_for("the claim has arrived", async || courses(&cluster.nodes[1]).await.len() == 2).await;
+    assert_eq!(courses(&cluster.nodes[1]).await[1], course);
+    approve(&cluster.nodes[1].wallet("w")).await;
+    paying.await.unwrap().unwrap();
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn fee_bump_goes_on_after_a_crash_and_an_unlock() {
+    let mut cluster = cluster().await;
+    let paying = call(&cluster.nodes[0], None);
+    approve(&cluster.nodes[1].wallet("w")).await;
+    let txid = paying.await.unwrap().unwrap();
+    let wallet = cluster.nodes[0].wallet("w");
+    wallet.encrypt("words").await.unwrap();
+    wallet.unlock("words", 600).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let fee = FeeChoice::Rate { rate: FeeRate { sat_per_kvb: 50_000 }, override_min: false };
+    let bump = BumpRequest { txid, fee, rbf: true, outputs: Vec::new(), change_index: None };
+    let _cut_off = tokio::spawn(async move { wallet.bump(&bump, false).await });
+    let course = asked(&cluster).await;
+    crash_and_start(&mut cluster, 0).await;
+    answer(&cluster.nodes[2], &course.id, None).await.unwrap();
+    sleep(LONG).await;
+    assert!(cluster.chain.mempool_transaction(&txid).is_some(), "a locked share signs nothing");
+    cluster.nodes[0].wallet("w").unlock("words", 600).await.unwrap();
+    let replacement = agreed(&cluster, RequestState::Paid).await.txid;
+    let mut replaced_by = None;
+    cluster.nodes[0]
+        .wallet("w")
+        .read(&mut |ledger| replaced_by = ledger.transaction(&txid, false).unwrap().replaced_by);
+    assert_eq!(replaced_by, replacement);
+    cluster.shutdown().await;
+}

@@ -1,0 +1,76 @@
+//! An import that waits for approval, sealed with the same passphrase or key file as this member's share.
+
+use std::ops::Range;
+
+use keyless_cosigner::QuorumError;
+use keyless_rpc::wallet::backend::DescriptorRequest;
+use serde::{Deserialize, Serialize};
+use tss_wallet::seal::SealContext;
+use zeroize::Zeroizing;
+
+use crate::quorum::Keys;
+
+const KIND: &str = "waiting import v1";
+
+/// Room for everything but the descriptor and the label.
+const FIXED_BYTES: usize = 64;
+
+#[derive(Serialize, Deserialize)]
+struct Plain<'a> {
+    desc: &'a str,
+    timestamp: u64,
+    active: bool,
+    internal: bool,
+    label: Option<&'a str>,
+    range: Option<Range<u32>>,
+    next_index: Option<u32>,
+}
+
+fn with_context<T>(keys: &Keys, work: impl FnOnce(&SealContext<'_>) -> T) -> T {
+    work(&SealContext { wallet: &keys.share_state.wallet(), member: &keys.quorum.core().me(), kind: KIND })
+}
+
+pub(super) fn seal(keys: &Keys, request: &DescriptorRequest) -> Result<Vec<u8>, QuorumError> {
+    let DescriptorRequest { ref desc, timestamp, active, internal, ref label, ref range, next_index } = *request;
+    let plain = Plain { desc, timestamp, active, internal, label: label.as_deref(), range: range.clone(), next_index };
+    // A buffer that grew would leave copies of the keys in freed memory.
+    let mut buffer = Zeroizing::new(vec![0; desc.len() + plain.label.map_or(0, str::len) + FIXED_BYTES]);
+    let encoded = postcard::to_slice(&plain, &mut buffer).map_err(|error| QuorumError::Internal(error.to_string()))?;
+    with_context(keys, |context| keys.share_state.secret().seal(context, encoded))?.ok_or(QuorumError::Locked)
+}
+
+pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<DescriptorRequest, QuorumError> {
+    let unreadable = |error: &dyn std::fmt::Display| {
+        QuorumError::InvalidImport(format!(
+            "the waiting keys cannot be unsealed ({error}), as after a change of the passphrase. Run the import again; \
+             the approvals still count"
+        ))
+    };
+    let opened = with_context(keys, |context| keys.share_state.secret().unseal(context, sealed));
+    let opened = opened.map_err(|error| unreadable(&error))?.ok_or(QuorumError::Locked)?;
+    let Plain { desc, timestamp, active, internal, label, range, next_index } =
+        postcard::from_bytes(&opened).map_err(|error| unreadable(&error))?;
+    let (desc, label) = (Zeroizing::new(desc.to_owned()), label.map(str::to_owned));
+    Ok(DescriptorRequest { desc, timestamp, active, internal, label, range, next_index })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plaintext_matches_the_golden_bytes() {
+        keyless_golden::check("waiting-import", |golden| {
+            let plain = Plain {
+                desc: "desc",
+                timestamp: 1_700_000_000,
+                active: true,
+                internal: false,
+                label: Some("label"),
+                range: Some(2..300),
+                next_index: Some(4),
+            };
+            golden.bytes("plaintext", &postcard::to_allocvec(&plain).unwrap());
+        });
+    }
+}
