@@ -165,6 +165,8 @@ fn rpc_answers(member: &RpcClient) -> String {
         ("getsigningpolicy", json!([])),
         ("testsigningpolicy", json!([psbt])),
         ("listpendingapprovals", json!([])),
+        ("listpaymentrequests", json!([])),
+        ("listchangerequests", json!([])),
         ("getauditlog", json!([])),
         ("verifyauditlog", json!([])),
         ("listblame", json!([])),

@@ -17,6 +17,7 @@ use crate::login;
 use crate::node::{CallError, CallResult, Client};
 use crate::server::App;
 use crate::sessions::{Session, same_token};
+use crate::view::format::capitalized;
 use crate::view::{Tone, layout};
 
 const MAX_FORM_BYTES: usize = 256 << 10;
@@ -186,8 +187,8 @@ impl Page {
 
     /// Answers a form by a redirect to `path`, which shows the outcome or the error.
     pub fn finish(&self, path: &str, outcome: CallResult<Outcome>) -> Response {
-        let outcome = outcome
-            .unwrap_or_else(|error| Outcome { notices: vec![(Tone::Bad, error.message)], ..self.preview(Value::Null) });
+        let outcome =
+            outcome.unwrap_or_else(|error| Outcome { notices: vec![notice(error)], ..self.preview(Value::Null) });
         let id = self.session.keep(outcome).to_string();
         Redirect::to(&self.url_with(path, &[("outcome", &id)])).into_response()
     }
@@ -199,6 +200,17 @@ impl Page {
     /// Renders the content, or the error in its place, inside the layout.
     pub async fn show(&self, title: &str, content: CallResult<Markup>) -> Response {
         layout::page(self, title, content).await
+    }
+}
+
+/// A change that waits for approval ends its call with an error, although nothing has gone wrong.
+fn notice(error: CallError) -> (Tone, String) {
+    match error.message.split_once(". It continues by itself") {
+        Some((waits, _)) => {
+            let waits = capitalized(waits.trim_start_matches("Error: "));
+            (Tone::Plain, format!("{waits}. It continues by itself once the operators have approved it."))
+        }
+        None => (Tone::Bad, error.message),
     }
 }
 

@@ -17,6 +17,7 @@ use crate::schema::approval::{Answer, Approval};
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::approvals::AnswerError;
 use crate::share::epoch::EpochState;
+use crate::share::journal::JournalFile;
 use crate::timeouts::STOP_TIMEOUT;
 use crate::wire::{Message, SessionHeader};
 
@@ -42,6 +43,12 @@ impl Cosigner {
     pub fn new(config: CosignerConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Arc<Self> {
         let cx = Arc::new(Context::new(config, carrier, chain));
         Arc::new(Self { router: Arc::new(Router::new(Arc::clone(&cx))), cx, event_loop: Mutex::default() })
+    }
+
+    /// Continues the changes that waited for approval and restores the answers on joining a wallet. Call before listening.
+    pub fn open_journals(&self, changes: Box<dyn JournalFile>, joins: Box<dyn JournalFile>) {
+        self.changes.open(changes);
+        self.join_approvals.open(joins);
     }
 
     /// Starts the event loop.

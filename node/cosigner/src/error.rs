@@ -55,12 +55,12 @@ pub enum QuorumError {
     CannotReshare { why: Obstacle, missing: MissingList },
     /// `change` is the row of `listsigningsessions` that tracks it.
     #[error(
-        "the change of shares needs approval{}. It continues by itself once the operators have approved it (keyless-cli \
-         -approve), unless this node restarts first. listsigningsessions shows it as {:.8}",
+        "{what} needs approval{}. It continues by itself once the operators have approved it (keyless-cli -approve), \
+         even after a restart. listsigningsessions shows it as {:.8}",
         missing_text(.missing),
         .change.to_string()
     )]
-    Continues { change: SessionId, missing: MissingList },
+    Continues { what: &'static str, change: SessionId, missing: MissingList },
     #[error(
         "the members report the fingerprint {reported} for this wallet, not {given}. It changes with every epoch: compare \
          it again with getquoruminfo on a member that you trust"

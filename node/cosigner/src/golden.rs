@@ -5,6 +5,7 @@
 mod facts;
 mod messages;
 mod rows;
+mod waiting;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{BlockHash, OutPoint, Txid};

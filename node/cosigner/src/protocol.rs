@@ -7,6 +7,7 @@ pub mod idempotency;
 pub mod key_import;
 pub mod keygen;
 pub mod replication;
+pub mod requests;
 pub mod reshare;
 pub mod rollback;
 pub mod signing;

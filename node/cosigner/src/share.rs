@@ -13,6 +13,7 @@ pub mod facts;
 pub mod failures;
 pub mod gossiped;
 pub mod joins;
+pub mod journal;
 pub mod later_epochs;
 pub mod leases;
 pub mod nonces;

@@ -189,6 +189,8 @@ pub const KEYGEN_BEGIN: Timeout = Timeout::new(2_900, 6);
 /// Timeouts for the other members' commit acknowledgements, and then for their activation of the wallet.
 pub const KEYGEN_ACKNOWLEDGEMENT: Timeout = Timeout::new(10_000, 4);
 pub const KEYGEN_ACTIVATION: Timeout = Timeout::new(3_000, 2);
+/// Members that create the same wallet at once try again in turn, this far apart.
+pub const COLLISION_STEP: Duration = Duration::from_millis(200);
 pub const OUTCOME_REPLY: Timeout = Timeout::new(1_500, 2);
 
 // Refresh, reshare and repair

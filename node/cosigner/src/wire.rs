@@ -9,6 +9,7 @@ mod blob;
 pub mod consent;
 pub mod contributions;
 pub mod counter;
+pub mod course;
 pub mod extension;
 pub mod facts;
 pub mod idempotency;

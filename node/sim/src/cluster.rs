@@ -92,7 +92,16 @@ impl Node {
             let (carrier, events) = hub.member(options.identity.peer_id());
             (Arc::new(Shaped::new(carrier, env.spawner.as_ref())) as _, events)
         });
-        Self::start_in(env, chain, dir, options, carrier).await
+        let node = Self::start_in(env.clone(), chain, dir, options, carrier).await;
+        if let Some(hub) = hub.cloned() {
+            let before = node.options.identity.peer_id();
+            node.manager.set_transport(Box::new(move |identity| {
+                hub.detach(&before);
+                let (carrier, events) = hub.member(identity.peer_id());
+                (Arc::new(Shaped::new(carrier, env.spawner.as_ref())), events)
+            }));
+        }
+        node
     }
 
     /// Starts a node on the given seams.

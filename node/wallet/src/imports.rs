@@ -2,6 +2,7 @@
 
 pub(crate) mod descriptors;
 pub(crate) mod record;
+mod sealed;
 
 use std::ops::Range;
 

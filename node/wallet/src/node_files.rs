@@ -17,6 +17,7 @@ const FORMAT: Format = Format::new("data directory", "keyless-datadir-", 1, 2);
 const FORMAT_FILE: &str = "cosigner_format";
 const IDENTITY: &str = "cosigner_identity";
 const SEAL_KEY: &str = "cosigner_seal_key";
+const WAITING_PREFIX: &str = "cosigner_waiting_";
 const AUDIT_PREFIX: &str = "cosigner_audit_";
 /// Leaves room for the prefix and the time within the 255 bytes of a file name.
 const MAX_WALLET_NAME_BYTES: usize = 190;
@@ -68,6 +69,11 @@ impl NodeFiles {
         self.dir.join(SEAL_KEY)
     }
 
+    /// The changes of this node that wait for approval, and its operator's answers on joining a wallet.
+    pub fn waiting(&self) -> [PathBuf; 2] {
+        ["changes", "joins"].map(|name| self.dir.join(format!("{WAITING_PREFIX}{name}")))
+    }
+
     /// Where the audit log of a wallet is kept after its share was deleted.
     pub fn audit_log(&self, wallet: &str, unix_time: u64) -> PathBuf {
         let fits = |(at, letter): &(usize, char)| at + letter.len_utf8() <= MAX_WALLET_NAME_BYTES;
@@ -92,8 +98,9 @@ impl NodeFiles {
     /// Whether a path, which need not exist, is one of these files or lies in the scratch directory.
     pub fn owns(&self, path: &Path) -> bool {
         let path = resolved(path);
-        let is_own_name =
-            |name: &str| [FORMAT_FILE, IDENTITY, SEAL_KEY, AUDIT_PREFIX].iter().any(|own| name.starts_with(own));
+        let is_own_name = |name: &str| {
+            [FORMAT_FILE, IDENTITY, SEAL_KEY, WAITING_PREFIX, AUDIT_PREFIX].iter().any(|own| name.starts_with(own))
+        };
         path.starts_with(resolved(&self.scratch_root()))
             || [self.identity(), self.seal_key()].iter().any(|key| resolved(key) == path)
             || path.strip_prefix(resolved(&self.dir)).ok().and_then(Path::to_str).is_some_and(is_own_name)

@@ -1,6 +1,7 @@
 //! Whether a wallet's quorum is ready to sign, and the wallet's metrics.
 
 use keyless_cosigner::EpochState;
+use keyless_cosigner::protocol::requests;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::status::{self, Reports};
 use keyless_cosigner::wire::refusal::Refusal;
@@ -113,7 +114,7 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
         members: share_state.members().len(),
         online: 1 + share_state.others().filter(|member| core.is_member_online(member)).count(),
         epoch: share_state.epoch().0,
-        approvals_pending: share_state.enforcer().pending_approvals(chain.now()).len(),
+        approvals_pending: requests::open_approvals(keys.quorum.core(), share_state, chain.now()).len(),
         addresses_ready: pool(&ledger.lock()),
         nonces_ready: share_state.others().map(|member| u64::from(share_state.nonces().stock(&member))).sum(),
         audit_entries: share_state.enforcer().head().entries,

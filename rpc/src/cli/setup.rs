@@ -67,7 +67,7 @@ fn existing_wallet(node: &Node<'_>) -> Result<Option<String>, CliError> {
     Ok(Some((*choose("Which wallet?", &entries)?).clone()))
 }
 
-/// Makes this node a member of a wallet, and returns the wallet's name. Returns `None` if the node must restart first.
+/// Makes this node a member of a wallet, and returns the wallet's name. Returns `None` if it is not loaded yet.
 fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
     if let Some(name) = recover::resume(node)? {
         return Ok(Some(name));

@@ -23,7 +23,8 @@ use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Trans
 use crate::error::RpcError;
 
 pub use changes::{
-    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange,
+    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet, RequestAnswer,
+    RequestCourse, RequestState, ShareChange,
 };
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};

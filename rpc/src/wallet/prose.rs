@@ -13,6 +13,7 @@ fn prose_fields(method: &str) -> &'static [&'static str] {
     match method {
         "getquoruminfo" => &["refuses"],
         "listsigningsessions" => &["error"],
+        "listpaymentrequests" | "listchangerequests" => &["reason"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
         "listpendingapprovals" => &["message"],
         _ => &[],

@@ -121,10 +121,17 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
     browser.wait_for(first, "#status header", "Waiting for approval");
     assert!(browser.wait_for(second, ".request", "1.25 BTC").contains(RECIPIENT));
     assert_eq!(nodes[0].call("getrawmempool", json!([])), json!([]));
+    browser.wait_for(&tabs[2], ".request", "1.25 BTC");
+    browser.fill(&tabs[2], "reason", "not our invoice");
+    browser.click(&tabs[2], "Reject");
+    browser.wait_for(second, ".request", "rejected: not our invoice");
     browser.click(second, "Approve");
     browser.wait_for(first, "#status header", "Sent");
     let txid = browser.wait_for(first, "#status code", "");
     assert_eq!(nodes[0].call("getrawmempool", json!([])), json!([txid]));
+
+    browser.click(first, "Approvals");
+    assert!(browser.wait_for(first, "#history", "Paid").contains("not our invoice"));
 
     // Confirming the same review again pays nothing more.
     let again = browser.open(review.as_str().unwrap());

@@ -146,7 +146,9 @@ fn a_payment_that_nobody_waits_for_is_followed_to_its_end() {
 
     let ended = send(3);
     until_true("somebody is waited for", DEADLINE, || {
-        !row(&wallet, &ended)["waiting_for"].as_array().unwrap().is_empty()
+        let requests = wallet.call("listpaymentrequests", json!([]));
+        requests.as_array().unwrap().iter().any(|row| row["state"] == "waiting")
+            && !row(&wallet, &ended)["waiting_for"].as_array().unwrap().is_empty()
     });
     let answer = wallet.call("abortsigningsession", json!([ended]));
     assert_eq!(answer, json!({"id": ended, "aborted": true}));
@@ -156,11 +158,24 @@ fn a_payment_that_nobody_waits_for_is_followed_to_its_end() {
     assert!(twice.message.contains("No signing session") && twice.message.contains("is under way"), "{twice:?}");
 
     let cut_off = send(4);
+    let approver = quorum.wallet(1, "w");
+    let asked = until("it is stored", DEADLINE, || {
+        let newest = approver.call("listpaymentrequests", json!([])).as_array().unwrap().clone();
+        newest.into_iter().find(|row| row["state"] == "waiting" && row["payments"][0]["amount"] == 4.0)
+    });
+    until_true("its operator is asked", DEADLINE, || question(&approver)["id"] == asked["id"]);
     quorum.members[0].kill9();
+    approver.call("approvesigning", json!([asked["id"]]));
     quorum.members[0].start();
     let wallet = quorum.wallet(0, "w");
-    let told = row(&wallet, &cut_off);
-    assert!(told["state"] == "failed" && told["error"].as_str().unwrap().contains("the node stopped"), "{told}");
+    until_true("it goes on by itself", DEADLINE, || row(&wallet, &cut_off)["state"] == "done");
+    assert_eq!(row(&wallet, &cut_off)["txid"], asked["txid"]);
+    let courses = |member: usize| quorum.members[member].call("listpaymentrequests", json!([]));
+    until_true("all members tell the same", DEADLINE, || courses(0) == courses(1) && courses(1) == courses(2));
+    let listed = courses(2);
+    let mut states = Vec::from_iter(listed.as_array().unwrap().iter().map(|row| row["state"].as_str().unwrap()));
+    states.sort_unstable();
+    assert_eq!(states, ["aborted", "paid", "paid", "rejected"]);
     assert_eq!(row(&wallet, &session)["txid"], done["txid"]);
 }
 

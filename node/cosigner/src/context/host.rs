@@ -8,6 +8,8 @@ use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use tss_wallet::keys::ImportRecord;
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
+use crate::error::QuorumError;
+use crate::share::changes::Goal;
 use crate::share::epoch::EpochState;
 use crate::wire::idempotency::PaymentClaim;
 use crate::wire::{AddressLabel, LeaseRange};
@@ -22,6 +24,9 @@ pub trait Host: Send + Sync + 'static {
     fn has_blocks(&self, left: Option<&Arc<WalletDb>>, birth_height: u32) -> bool;
     /// Called when a key generation that this node was invited to has created a wallet.
     async fn wallet_created(&self, share_state: &Arc<EpochState>);
+    fn is_loaded(&self, wallet: WalletId) -> bool;
+    /// Makes another attempt at a wallet's creation, an import or this member's departure. Returns warnings.
+    async fn continue_change(&self, name: &str, goal: &Goal) -> Result<Vec<String>, QuorumError>;
     /// Called when this node has left a wallet's quorum.
     async fn wallet_left(&self, wallet: WalletId);
     /// Called when a wallet has a share of a new epoch. The host must drop the previous share.

@@ -61,9 +61,7 @@ pub enum Obstacle {
     WouldExclude,
     #[error("every member that holds a share must take part. To go on without one, run refreshshares first")]
     HolderAbsent,
-    #[error(
-        "the other members' operators must approve it (listpendingapprovals, approvesigning); then repeat the import"
-    )]
+    #[error("the other members' operators must approve it (listpendingapprovals, approvesigning)")]
     ImportNotApproved,
     #[error("{0}")]
     Imports(ImportRefusal),

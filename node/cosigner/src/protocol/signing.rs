@@ -2,5 +2,6 @@
 
 pub mod authorize;
 pub mod coordinator;
+pub mod course;
 pub mod pairs;
 pub mod signer;

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use tss_wallet::seal::{KdfParams, Protection, SealError, SealKey};
+use tss_wallet::seal::{self, KdfParams, Protection, SealContext, SealError, SealKey};
 use tss_wallet::store::ShareStoreError;
 use tss_wallet::{KeyShare, ShareStore, WalletDb};
+use zeroize::Zeroizing;
 
 use crate::env::entropy;
 use crate::error::state::StateError;
@@ -146,6 +147,20 @@ impl SealedShare {
     pub(crate) fn seal_key(&self) -> Result<Option<SealKey>, StateError> {
         let held = self.held();
         if held.encrypted { Ok(held.key.clone()) } else { Ok(Some(SealKey::load(&self.seal_key)?)) }
+    }
+
+    /// Seals another secret with the share's passphrase or key file. Returns `None` while the share is locked.
+    pub fn seal(&self, context: &SealContext<'_>, secret: &[u8]) -> Result<Option<Vec<u8>>, StateError> {
+        Ok(self.seal_key()?.map(|key| seal::seal(&key, context, secret, &nonce())).transpose()?)
+    }
+
+    /// Opens what [`Self::seal`] has made. Returns `None` if that needs the passphrase and the share is locked.
+    pub fn unseal(&self, context: &SealContext<'_>, sealed: &[u8]) -> Result<Option<Zeroizing<Vec<u8>>>, StateError> {
+        let key = match seal::protection_of(sealed)? {
+            Protection::KeyFile => Some(SealKey::load(&self.seal_key)?),
+            Protection::Passphrase(_) => self.seal_key()?,
+        };
+        Ok(key.map(|key| seal::open(&key, context, sealed)).transpose()?)
     }
 
     /// Checks that the current key file opens the share on disk. Always succeeds for a share sealed with a passphrase.

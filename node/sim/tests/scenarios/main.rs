@@ -17,6 +17,8 @@ mod admission {
 mod approvals {
     pub mod lost_disk;
     pub mod pending_payments;
+    pub mod resumed_changes;
+    pub mod resumed_payments;
     pub mod waiting_changes;
 }
 
@@ -40,6 +42,7 @@ mod idempotency {
 mod keygen {
     pub mod inconsistent_outcome;
     pub mod invitations;
+    pub mod simultaneous;
 }
 
 mod links {

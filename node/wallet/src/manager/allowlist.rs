@@ -88,7 +88,7 @@ impl Allowlist<'_> {
     pub(crate) async fn add(&self, cosigner: &str, replace: bool) -> Result<(String, Vec<String>), AllowlistError> {
         let _changing = self.member.lock_changes().await;
         let (local, network) = self.networked()?;
-        let (me, names) = (self.options.identity.peer_id(), &self.options.setup.names);
+        let (me, names) = (self.member.identity().peer_id(), &self.options.setup.names);
         let mut entry = SetupCode::parse_entry(cosigner, &me, self.options.setup.chain)?;
         let peer = entry.peer();
         if !SetupCode::is_meant(cosigner) {

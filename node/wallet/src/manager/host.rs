@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
+use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::share::{directory, joins};
 use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
-use keyless_cosigner::{EpochState, Host};
+use keyless_cosigner::{EpochState, Host, QuorumError};
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
@@ -36,6 +37,14 @@ impl Host for WalletManager {
                 tracing::warn!(wallet = name, error = error.to_string(), "a wallet that was left stays loaded")
             }
         }
+    }
+
+    fn is_loaded(&self, wallet: WalletId) -> bool {
+        self.registry.by_id(wallet).is_some()
+    }
+
+    async fn continue_change(&self, name: &str, goal: &Goal) -> Result<Vec<String>, QuorumError> {
+        self.attempt_change(name, goal).await
     }
 
     fn share_renewed(&self, wallet: WalletId) {

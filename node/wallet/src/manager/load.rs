@@ -34,7 +34,7 @@ use crate::manager::checks::{
 use crate::manager::core_copy::CopyError;
 use crate::manager::core_files;
 use crate::manager::last_version;
-use crate::manager::member::{LocalMember, RestartPending};
+use crate::manager::member::LocalMember;
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
 use crate::payments::background::BackgroundError;
@@ -65,8 +65,6 @@ pub enum LoadError {
          or run setupcosigner and addcosigner"
     )]
     NoNetwork,
-    #[error(transparent)]
-    RestartPending(#[from] RestartPending),
     #[error("Error: a wallet of embedded co-signers is not available on the main chain")]
     EmbeddedOnMainnet,
     #[error("Error: {0}")]
@@ -261,7 +259,6 @@ impl Loader<'_> {
     /// Opens the wallet's share and quorum. Returns `None` for a networked wallet of which this node holds no share.
     async fn open_quorum(&self, name: &str, dir: &Path, store: Arc<dyn Store>) -> Result<Option<Keys>, LoadError> {
         if !dir.join("identity").is_file() {
-            self.member.ensure_no_restart_pending()?;
             let Some(cosigner) = self.member.core() else {
                 return if self.member.may_hold_share(dir) { Err(LoadError::NoNetwork) } else { Ok(None) };
             };
@@ -343,7 +340,7 @@ impl Loader<'_> {
         request: Option<&CreateWallet>,
     ) -> Result<Arc<LoadedWallet>, LoadError> {
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
-            share_state.secret().keep_identity(self.node.options.identity.seed()).map_err(DatabaseError::from)?;
+            share_state.secret().keep_identity(self.member.identity().seed()).map_err(DatabaseError::from)?;
             joins::finish(&db).map_err(DatabaseError::from)?;
         }
         let storage = Box::new(Arc::clone(&db));
@@ -400,6 +397,7 @@ impl Loader<'_> {
         }
         loaded.gossip.request_missed();
         loaded.importer.adopt_in_background();
+        loaded.payments.resume_in_background();
         if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.share_state);
         }

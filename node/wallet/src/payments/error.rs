@@ -2,9 +2,12 @@
 
 use bitcoin::OutPoint;
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::error::MissingList;
+use keyless_cosigner::wire::course::Ending;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::signing::SignatureError;
+use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
 use crate::payments::funding::FundingError;
@@ -26,6 +29,45 @@ impl Purpose {
     fn message_prefix(self) -> &'static str {
         if self == Self::Replacement { "Unable to create transaction. " } else { "" }
     }
+}
+
+fn missing_text(missing: &MissingList) -> String {
+    if missing.0.is_empty() { String::new() } else { format!("; missing: {missing}") }
+}
+
+/// Why a call has no txid for a payment that has waited for approval.
+#[derive(Debug, thiserror::Error)]
+pub enum WaitError {
+    #[error(
+        "Error: the wallet was closed while the payment waited for approval. The payment continues by itself once the wallet \
+         is loaded; listsigningsessions then shows it as {:.8}",
+        .session.to_string()
+    )]
+    Interrupted { session: SessionId },
+    #[error(
+        "Error: this call repeats a payment that still waits for approval, and that continues by itself. \
+         listsigningsessions shows it as {:.8}",
+        .session.to_string()
+    )]
+    StillWaiting { session: SessionId },
+    #[error(
+        "Error: a call for the same payment was cut off on {}, where the payment continues by itself \
+         (listpaymentrequests shows it as {:.8}). Nothing was paid now. To pay a second time, give an idempotency_key",
+        peer_name(.member),
+        .request.to_string()
+    )]
+    Elsewhere { member: MemberId, request: SessionId },
+    #[error(
+        "Error: the payment expired before it could be signed{}", missing_text(.0)
+    )]
+    Expired(MissingList),
+    #[error("Error: the payment had ended before: {0}")]
+    Ended(Ending),
+    #[error("{0}. Others may still complete the transaction: look in listtransactions before paying again")]
+    HalfSigned(Box<PaymentError>),
+    /// The error that the payment ended with.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// Why a payment was not made.
@@ -52,6 +94,8 @@ pub enum PaymentError {
     Signatures(#[from] SignatureError),
     #[error(transparent)]
     NotReplaceable(#[from] NotReplaceable),
+    #[error(transparent)]
+    Waiting(#[from] WaitError),
     /// The transaction is signed, but writing it to the ledger failed.
     #[error("{0}. It was not sent, and may still be: look in listtransactions before paying again")]
     NotRecorded(DatabaseError),
@@ -75,6 +119,7 @@ impl PaymentError {
     /// Whether other members may still complete the transaction, so that any retry must conflict with it.
     pub(crate) fn may_still_complete(&self) -> bool {
         matches!(self, Self::NotRecorded(_) | Self::Signing(SigningError::Quorum(QuorumError::HalfSigned(_))))
+            || matches!(self, Self::Waiting(WaitError::Interrupted { .. } | WaitError::HalfSigned(_)))
     }
 
     /// The coin that another co-signer is spending, if that is the cause.

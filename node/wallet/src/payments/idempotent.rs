@@ -184,7 +184,7 @@ impl IdempotentPayment<'_> {
     }
 
     /// Finds the payment made under an idempotency key, by this member or another.
-    async fn find_payment(&self, lease: &KeyLease<'_>) -> Result<Option<Txid>, SendError> {
+    pub(crate) async fn find_payment(&self, lease: &KeyLease<'_>) -> Result<Option<Txid>, SendError> {
         if !lease.claims().is_empty() {
             self.sync.wait_until_synced().await;
         }

@@ -35,6 +35,7 @@ use crate::payments::funding::{Funder, FundingError, draft};
 use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::reservation::CoinReservation;
+use crate::payments::waiting::{Unsigned, WaitingPayments};
 use crate::quorum::QuorumAccess;
 use crate::signer::Signer;
 
@@ -62,7 +63,8 @@ pub(crate) struct Payer {
     pub signer: Arc<Signer>,
     pub broadcaster: Arc<Broadcaster>,
     pub funder: Funder,
-    pub background: BackgroundPayments,
+    pub background: Arc<BackgroundPayments>,
+    pub waiting: WaitingPayments,
     pub partially_signed: PartiallySignedPayments,
     /// Each payment in progress holds a clone, so the reference count tracks them.
     pub in_progress: Arc<()>,
@@ -78,7 +80,7 @@ impl Payer {
         Ok(in_progress)
     }
 
-    /// Aborts the payments that await operator approval and waits for the rest. A payment that continued after its
+    /// Interrupts the payments that await operator approval and waits for the rest. A payment that continued after its
     /// wallet was closed could be paid twice.
     pub(crate) async fn drain(&self, timeout: Duration) {
         let started = Instant::now();
@@ -178,7 +180,7 @@ impl Payer {
             loop {
                 let last_draw = selections >= MAX_SELECTIONS;
                 let (coins, payment) = (CoinChoice::Wallet, note.session);
-                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment };
+                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment, keeper: None };
                 let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
                 match result.as_ref().err().and_then(PaymentError::contested_coin) {
                     // The coin is a required input and has been spent meanwhile.
@@ -224,7 +226,8 @@ impl Payer {
             self.funder.with_change(params, || self.draft_and_reserve(params, reservation.id, terms.coins)).await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
-        let sign = async || self.sign_and_commit(&draft.tx, coins, items.as_deref(), note, terms).await;
+        let unsigned = Unsigned { tx: &draft.tx, coins: &coins, recipients: &params.recipients, note };
+        let sign = async || self.sign_or_wait(unsigned, items.as_deref(), terms).await;
         // A payment with an idempotency key or with caller-chosen coins already conflicts with its earlier attempts.
         let result = if terms.coins == CoinChoice::Caller || terms.idempotency_key.is_some() {
             sign().await
@@ -295,7 +298,8 @@ impl Payer {
         let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
         let deadline = Instant::now() + self.options.signing_timeout;
         let signed = loop {
-            let result = self.sign_and_commit(tx, coins.clone(), items.as_deref(), &LedgerNote::default(), terms).await;
+            let unsigned = Unsigned { tx, coins: &coins, recipients: &[], note: &LedgerNote::default() };
+            let result = self.sign_or_wait(unsigned, items.as_deref(), terms).await;
             match result.as_ref().err().and_then(PaymentError::contested_coin) {
                 // The other payment that uses the coin will soon finish or have to release it.
                 Some(coin) if Instant::now() < deadline && self.ledger.spender(&coin).is_none() => {
@@ -308,8 +312,20 @@ impl Payer {
         Ok(signed.compute_txid())
     }
 
+    /// Signs and records a payment, and stores it if it has to wait for an operator.
+    async fn sign_or_wait(
+        &self,
+        unsigned: Unsigned<'_>,
+        items: Option<&[SigningItem]>,
+        terms: Terms<'_>,
+    ) -> Result<Transaction, PaymentError> {
+        let Unsigned { tx, coins, note, .. } = unsigned;
+        let attempt = async |terms: Terms<'_>| self.sign_and_commit(tx, coins.to_vec(), items, note, terms).await;
+        self.waiting.sign(unsigned, terms, attempt).await
+    }
+
     /// `items` is set if all inputs belong to generated keys.
-    async fn sign_and_commit(
+    pub(crate) async fn sign_and_commit(
         &self,
         tx: &Transaction,
         coins: Vec<TxOut>,

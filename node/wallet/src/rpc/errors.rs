@@ -1,6 +1,7 @@
 //! The conversion of typed errors to RPC errors. The message is the error's `Display` text; the codes are Core's.
 
 use keyless_cosigner::QuorumError;
+use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::error::{RpcError, code};
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
@@ -241,6 +242,7 @@ impl Code for PaymentError {
             Self::Funding { .. }
             | Self::Unloaded
             | Self::Aborted
+            | Self::Waiting(_)
             | Self::CoinSpent(_)
             | Self::Reservation(_)
             | Self::Unsignable => code::RPC_WALLET_ERROR,
@@ -336,7 +338,8 @@ impl Code for ApprovalError {
     fn code(&self) -> i32 {
         match self {
             Self::UnknownRequest => code::RPC_INVALID_ADDRESS_OR_KEY,
-            Self::Expired | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Expired | Self::NoKeys(_) | Self::Ended { ending: Ending::Expired, .. } => code::RPC_WALLET_ERROR,
+            Self::Ended { .. } => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }
     }
@@ -364,7 +367,6 @@ impl Code for LoadError {
             | Self::NoShare
             | Self::OtherIdentity
             | Self::NoNetwork
-            | Self::RestartPending(_)
             | Self::EmbeddedOnMainnet
             | Self::Embedded(_)
             | Self::Share(_)
@@ -414,10 +416,10 @@ impl Code for CreateError {
             Self::Unverified(_)
             | Self::NameReserved(_)
             | Self::DirectoryReserved(_)
-            | Self::RestartPending(_)
             | Self::PassphraseForWatchOnly
             | Self::Experimental
             | Self::NoCosigners
+            | Self::ContinuesWithPassphrase(_)
             | Self::UnfinishedWithoutPassphrase(_) => code::RPC_WALLET_ERROR,
             Self::KeyGeneration(error) => error.code(),
             Self::CreateDir(error) => error.code(),
@@ -440,7 +442,6 @@ impl Code for RestoreError {
             Self::Unverified(_)
             | Self::NameReserved(_)
             | Self::DirectoryReserved(_)
-            | Self::RestartPending(_)
             | Self::MemberIsOtherNode { .. }
             | Self::NodeHasShares { .. } => code::RPC_WALLET_ERROR,
             Self::Load(error) => error.code(),
@@ -453,7 +454,7 @@ impl Code for RepairError {
     fn code(&self) -> i32 {
         match self {
             Self::InvalidPeerId(_) | Self::InvalidFingerprint => code::RPC_INVALID_PARAMETER,
-            Self::RestartPending(_) | Self::NoCosigners => code::RPC_WALLET_ERROR,
+            Self::NoCosigners => code::RPC_WALLET_ERROR,
             Self::Quorum(error) => error.code(),
         }
     }
@@ -465,9 +466,9 @@ impl Code for DeleteError {
             Self::Embedded
             | Self::TooFewRemain { .. }
             | Self::MembersMissing { .. }
-            | Self::NeedsApproval(_)
+            | Self::NeedsApproval { .. }
             | Self::SuccessorsOffline { .. } => code::RPC_INVALID_PARAMETER,
-            Self::RestartPending(_) | Self::Deferred { .. } | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::Deferred { .. } | Self::NoKeys(_) => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::Quorum(error) => error.code(),
             Self::Unload(error) => error.code(),

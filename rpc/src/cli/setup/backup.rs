@@ -92,7 +92,7 @@ fn verify(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Resu
     Ok(Some(result))
 }
 
-/// Restores a backup and returns its wallet's name, or `None` if the node must restart before it can load the wallet.
+/// Restores a backup and returns its wallet's name, or `None` if the node could not open its port again to load it.
 pub fn restore(node: &Node<'_>) -> Result<Option<String>, CliError> {
     heading("Restore the backup");
     say("Never run the old machine again once this one has taken its place.");
@@ -119,7 +119,7 @@ pub fn restore(node: &Node<'_>) -> Result<Option<String>, CliError> {
         if member_wallets(node)?.iter().any(|loaded| loaded == name) {
             return Ok(Some(name.to_owned()));
         }
-        say(&format!("The backup is restored. Restart keylessd, then continue with: {}", node.command("-setup")));
+        say(&format!("The backup is restored. Once its wallet is loaded, continue with: {}", node.command("-setup")));
         return Ok(None);
     }
 }

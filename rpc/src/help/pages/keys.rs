@@ -70,8 +70,8 @@ pub(super) const PAGES: &[Page] = &[
     page("importdescriptors")
         .details(&["The call rescans the chain and returns when the scan ends. A request that fails does not stop the others.",
             "Private keys are dealt to the quorum as shares and wiped. Every other copy of such a key can still spend alone. \
-             Except on regtest, this needs -allowkeyimport on every member and the approval of each operator; repeat the call \
-             once they have approved."])
+             Except on regtest, this needs -allowkeyimport on every member and the approval of each operator. The request \
+             then fails with a note that the import continues by itself, rescan included."])
         .params(&[param("requests", "The descriptors to import.").contents(Shape::List(&[record(IMPORT)]))])
         .returns(&[list(
             "",
@@ -119,7 +119,7 @@ pub(super) const PAGES: &[Page] = &[
     page("restorewallet")
         .details(&[
             "A node that is not yet a member of any quorum wallet takes over the identity in the backup. It is that \
-             member from its next start; \"warnings\" then asks for a restart.",
+             member at once. If its co-signer port is closed, the wallet is loaded by setupcosigner.",
             "A share from an older epoch is refused while the quorum is in a later one; use repairshare instead. A \
              restored share signs nothing until threshold - 1 other members have confirmed its epoch.",
         ])

@@ -5,7 +5,7 @@ use super::*;
 const NEW_BACKUPS: &str = "The new epoch outdates all backups. Run backupwallet on every member afterwards.";
 
 const CONTINUES: &str = "While approvals are missing, the call fails at once and the change continues by itself when they \
-    are given. listsigningsessions shows it, and abortsigningsession ends it. It waits for a day at most, and not across \
+    are given. listsigningsessions shows it, and abortsigningsession ends it. It waits for a day at most, also across \
     a restart of this node. Repeating the call is safe: the first repeat after the change has finished returns its result.";
 
 const EPOCH: Field = number("epoch", "The new epoch.");
@@ -123,7 +123,7 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["<peerid>"]"#]),
     page("deleteshare")
         .details(&["The other members first reshare without this one, with the approvals and warnings of \
-                    resharequorum. Repeat the call once they have approved. This cannot be undone."])
+                    resharequorum. If they must approve, the call fails and the departure continues by itself. This cannot be undone."])
         .params(&[
             param("wallet", "The wallet's name."),
             param("confirmation", "The wallet's name again."),

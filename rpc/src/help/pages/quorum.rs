@@ -129,8 +129,8 @@ const SESSION: &[Field] = &[
     string(
         "kind",
         "\"transaction\" or \"message\" (signing), \"lease\" (confirming addresses), \"keygeneration\", \"redeal\" \
-         (refresh, reshare or repair), \"payment\" (a call with wait=false), or \"change\" (a refresh, reshare or \
-         repair that had to wait for approval).",
+         (refresh, reshare or repair), \"payment\" (a call with wait=false, or a payment that outlasts its call), or \
+         \"change\" (a change of shares, new wallet or import that had to wait for approval).",
     ),
     string("state", "The current step. For a \"payment\" or a \"change\": \"under way\", \"done\" or \"failed\"."),
     string("coordinator", "The peer ID of the member that runs the session."),
@@ -220,7 +220,7 @@ pub(super) const PAGES: &[Page] = &[
     page("listsigningsessions")
         .details(&[
             "Recent payments made with wait=false stay in the list after they end, with their txid or error. \
-             Recent changes stay until the node stops.",
+             So do recent changes.",
             "If the request path names no wallet, the list also has the sessions that create a wallet or deal a share \
              to this node, and the changes of all wallets. If several wallets are loaded, it then has only those.",
         ])

@@ -111,6 +111,8 @@ fn what_is_ours_is_marked_so() {
             "listpendingapprovals",
             "approvesigning",
             "rejectsigning",
+            "listpaymentrequests",
+            "listchangerequests",
             "getauditlog",
             "verifyauditlog",
             "listblame"

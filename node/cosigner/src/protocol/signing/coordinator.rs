@@ -33,6 +33,7 @@ use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
+use crate::protocol::signing::course::{Course, Keeper};
 use crate::protocol::signing::signer::{members_of, needs_ecdsa, session_kind};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
@@ -67,24 +68,35 @@ pub struct Terms<'a> {
     pub approval_seconds: u64,
     /// The id by which a background payment is tracked.
     pub payment: Option<SessionId>,
+    /// Stores the payment if it has to wait for an operator.
+    pub keeper: Option<&'a dyn Keeper>,
 }
 
 impl Default for Terms<'_> {
     fn default() -> Self {
         let approval_seconds = OPEN_SECONDS;
-        Self { idempotency_key: None, coins: CoinChoice::Caller, last_draw: false, approval_seconds, payment: None }
+        Self {
+            idempotency_key: None,
+            coins: CoinChoice::Caller,
+            last_draw: false,
+            approval_seconds,
+            payment: None,
+            keeper: None,
+        }
     }
 }
 
 /// Signs a subject with the quorum. Returns one signature for each item of the subject, in the same order.
 pub async fn sign(
-    cx: &Context,
+    cx: &Arc<Context>,
     share_state: &Arc<EpochState>,
     subject: &Subject,
     terms: Terms<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
     let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
-    let result = coordinate(cx, share_state, subject, terms, &waited, &released).await;
+    let course = Course::new(cx, share_state, terms.keeper);
+    let result = coordinate(cx, share_state, subject, terms, &waited, &released, &course).await;
+    course.end(result.as_ref().err());
     let what = match &result {
         Ok(_) => "signed",
         // The caller selects other coins.
@@ -105,6 +117,7 @@ async fn coordinate(
     terms: Terms<'_>,
     waited: &Cell<Duration>,
     released: &Cell<bool>,
+    course: &Course<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
     if let Some(refusal) = share_state.own_refusal(&cx.me()) {
         return Err(QuorumError::OwnRefusal(refusal));
@@ -127,6 +140,7 @@ async fn coordinate(
             );
             QuorumError::OwnRefusal(refusal)
         })?;
+        course.begin(&checked, terms.approval_seconds);
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
@@ -155,6 +169,7 @@ async fn coordinate(
                     waited,
                     released,
                     other_epoch,
+                    course,
                 };
                 request.run().await
             })
@@ -235,6 +250,7 @@ struct Request<'a> {
     /// it. No other transaction may be signed in its place.
     released: &'a Cell<bool>,
     other_epoch: &'a OtherEpoch,
+    course: &'a Course<'a>,
 }
 
 impl Request<'_> {

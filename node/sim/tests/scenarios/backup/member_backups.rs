@@ -76,17 +76,11 @@ async fn backup_alone_restores_a_member_on_a_new_machine() {
     let restored = restore(&node, &file, false).await.unwrap();
     assert_eq!(restored.warnings.len(), 2, "{:?}", restored.warnings);
     let warning = &restored.warnings[0];
-    assert!(warning.starts_with("Restart") && warning.contains(&lost.identity.peer_id().to_string()), "{warning}");
-    assert!(node.manager.list().is_empty());
-    // Until it restarts, the node acts under neither its old nor its restored identity.
-    for error in [
-        node.create("v").await.unwrap_err(),
-        node.manager.load("w", None).await.unwrap_err(),
-        restore(&node, &file, true).await.unwrap_err(),
-        node.manager.delete_share("w", true).await.unwrap_err(),
-    ] {
-        assert!(error.message.ends_with("restart it first"), "{error}");
-    }
+    assert!(warning.contains(&format!("now member {}", lost.identity.peer_id())), "{warning}");
+    assert_eq!(node.manager.cosigner_info().unwrap().peerid, lost.identity.peer_id().to_string());
+    // It needs no restart, and is the same member after one.
+    node.wallet("w").synced().await.unwrap();
+    send(&node.wallet("w"), SOME).await.unwrap();
 
     let node = restarted(node, &cluster.chain, &cluster.hub).await;
     assert_eq!(node.options.identity.peer_id(), lost.identity.peer_id());
@@ -504,10 +498,10 @@ async fn backup_during_writes_is_a_consistent_snapshot() {
     drop(share_state);
     let node = new_machine(&cluster, &cluster.nodes[0].options).await;
     restore(&node, &file, false).await.unwrap();
+    node.manager.shutdown().await;
     // The audit log ends at its recorded head.
     let me = member(&cluster.nodes[0].options);
     assert!(closed_wallet_state(&node.options.wallets_dir.join("w"), me).await.1, "there is a share in it");
-    node.manager.shutdown().await;
     cluster.shutdown().await;
 }
 

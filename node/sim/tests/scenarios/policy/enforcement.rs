@@ -184,9 +184,8 @@ async fn payment_awaiting_approval_survives_a_temporary_disconnect() {
     cluster.shutdown().await;
 }
 
-/// If a payment continued after its wallet was unloaded, a user who could not find it would pay again.
 #[keyless_sim::test]
-async fn detached_payment_is_cancelled_when_its_wallet_unloads() {
+async fn detached_payment_goes_on_when_its_wallet_is_loaded_again() {
     let (cluster, mut wallets) = funded().await;
     for wallet in &wallets[1..] {
         wallet.set_signing_policy(strict(vec![rule("all", None, Action::Ask)])).await.unwrap();
@@ -202,8 +201,9 @@ async fn detached_payment_is_cancelled_when_its_wallet_unloads() {
     tokio::time::sleep(Duration::from_secs(4)).await;
     let sessions = cluster.nodes[0].wallet("w").signing_sessions();
     let row = sessions.iter().find(|row| row.id == session).unwrap();
-    assert_eq!((row.state.as_str(), row.txid), ("failed", None), "{row:?}");
-    assert_eq!(cluster.chain.mempool_len(), 0);
+    assert_eq!(row.state, "done", "{row:?}");
+    assert!(cluster.chain.mempool_transaction(&row.txid.unwrap()).is_some());
+    assert_eq!(cluster.chain.mempool_len(), 1);
     cluster.shutdown().await;
 }
 
