@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::state::{GuardError, StateError};
 use keyless_cosigner::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use keyless_cosigner::share::approvals::Asked;
