@@ -18,6 +18,7 @@ use crate::login;
 use crate::node::{CallError, CallResult, Client};
 use crate::server::App;
 use crate::sessions::{Session, same_token};
+use crate::view::format::capitalized;
 use crate::view::{Tone, layout};
 
 const MAX_FORM_BYTES: usize = 1 << 20;
@@ -205,8 +206,8 @@ impl Page {
     }
 
     pub fn finish_with(&self, path: &str, pairs: &[(&str, &str)], outcome: CallResult<Outcome>) -> Response {
-        let outcome = outcome
-            .unwrap_or_else(|error| Outcome { notices: vec![(Tone::Bad, error.message)], ..self.preview(Value::Null) });
+        let outcome =
+            outcome.unwrap_or_else(|error| Outcome { notices: vec![notice(error)], ..self.preview(Value::Null) });
         let id = self.session.keep(outcome).to_string();
         self.redirect(path, &[pairs, &[("outcome", id.as_str())]].concat())
     }
@@ -226,6 +227,17 @@ pub fn download(name: &str, bytes: Vec<u8>) -> Response {
     let name = name.replace(|character: char| !character.is_ascii_alphanumeric() && !".-".contains(character), "_");
     let disposition = format!("attachment; filename=\"{name}\"");
     ([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes).into_response()
+}
+
+/// A change that waits for approval ends its call with an error, although nothing has gone wrong.
+fn notice(error: CallError) -> (Tone, String) {
+    match error.message.split_once(". It continues by itself") {
+        Some((waits, _)) => {
+            let waits = capitalized(waits.trim_start_matches("Error: "));
+            (Tone::Plain, format!("{waits}. It continues by itself once the operators have approved it."))
+        }
+        None => (Tone::Bad, error.message),
+    }
 }
 
 pub fn url(path: &str, wallet: Option<&str>, pairs: &[(&str, &str)]) -> String {

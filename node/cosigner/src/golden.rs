@@ -5,6 +5,7 @@
 mod facts;
 mod messages;
 mod rows;
+mod waiting;
 mod warnings;
 
 use bitcoin::hashes::Hash;

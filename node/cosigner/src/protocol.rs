@@ -8,6 +8,7 @@ pub mod key_import;
 pub mod keygen;
 pub mod link_wait;
 pub mod replication;
+pub mod requests;
 pub mod reshare;
 pub mod rollback;
 pub mod signing;

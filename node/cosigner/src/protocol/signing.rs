@@ -3,5 +3,6 @@
 pub mod authorize;
 mod collision;
 pub mod coordinator;
+pub mod course;
 pub mod pairs;
 pub mod signer;
