@@ -180,6 +180,12 @@ impl Upgrade {
         }
     }
 
+    /// Whether the members that are not upgraded yet speak an older protocol than the upgraded ones.
+    fn has_mixed_protocols(&self) -> bool {
+        let version = |member: &Daemon| member.call("getcosignerinfo", json!([]))["protocolversion"].as_u64().unwrap();
+        self.quorum.members.iter().map(version).collect::<BTreeSet<_>>().len() > 1
+    }
+
     /// All members have the same balances, and none has blamed another.
     fn assert_agreement(&self) {
         let balances = |m: usize| self.wallet(m).call("getbalances", json!([]))["mine"].clone();
@@ -206,7 +212,7 @@ fn a_quorum_is_upgraded_one_member_at_a_time_and_pays_all_along() {
         upgrade.upgrade(m);
         upgrade.every_running_member_pays();
         upgrade.every_pair_pays();
-        if m + 1 < MEMBERS {
+        if upgrade.has_mixed_protocols() {
             upgrade.try_ceremonies_while_mixed();
             upgrade.every_running_member_pays();
         }

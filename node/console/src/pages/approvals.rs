@@ -29,6 +29,19 @@ pub async fn show(page: Page) -> Response {
     page.show("Approvals", content).await
 }
 
+/// A recipient's label. Any member can set one, so it is shown with its author.
+fn label(page: &Page, label: &Value) -> Markup {
+    html! {
+        @if let Some(text) = label["text"].as_str() {
+            p {
+                "Labelled " q { bdi { (text) } }
+                @if let Some(author) = label["author"].as_str() { " by " (chip(page, author)) }
+                @if !label["confirmed"].is_true() { " " (badge(Tone::Bad, "Not confirmed by you")) }
+            }
+        }
+    }
+}
+
 fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
     let (id, wallet) = (request["id"].text(), request["wallet"].as_str());
     let (is_payment, is_message) = (request["txid"].is_string(), request["address"].is_string());
@@ -53,6 +66,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                         Some(text) => p { "to " (address(text)) },
                         None => p { "to the script " code { (payment["scriptPubKey"].text()) } },
                     }
+                    (label(page, &payment["label"]))
                 }
             }
             @if is_payment && request["payments"].items().is_empty() { p { "Every output returns to this wallet." } }
