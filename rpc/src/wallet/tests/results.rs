@@ -419,6 +419,7 @@ fn cosigners_are_listed_with_null_for_what_is_unknown() {
             "refuses",
             "last_backup_epoch",
             "backup_outdated",
+            "warning_details",
             "warnings"
         ]
     );
