@@ -57,13 +57,17 @@ fn spend_with_both_schemes(wallet: &RpcClient) {
 #[test]
 fn a_released_quorum_opens_whole_and_every_pair_signs() {
     for fixture in RELEASES.map(Fixture::unpack) {
-        let mut quorum = fixture.quorum().started();
-        assert_eq!(json!(quorum.peer_ids), fixture.recorded["peer_ids"]);
+        let mut quorum = fixture.quorum();
+        // Each member is read alone, because connected members share their records.
         for member in 0..3 {
+            quorum.members[member].start();
             let (wallet, name) = (quorum.wallet(member, "w"), member_dir(member));
             assert_contains(&answers(&wallet), &fixture.recorded[&name]["w"], &name);
             assert_eq!(wallet.call("verifyauditlog", json!([]))["valid"], true);
+            quorum.members[member].stop();
         }
+        let mut quorum = quorum.started();
+        assert_eq!(json!(quorum.peer_ids), fixture.recorded["peer_ids"]);
         let again = json!({"address": AWAY, "amount": 3, "comment": "rent", "idempotency_key": "rent-1"});
         let rent = fixture.recorded["member0"]["w"]["listtransactions"].as_array().unwrap().last().unwrap();
         assert_eq!(quorum.wallet(0, "w").call("sendtoaddress", again), rent["txid"]);
@@ -110,7 +114,8 @@ fn released_backups_of_members_restore_on_nodes_without_keys() {
     for fixture in RELEASES.map(Fixture::unpack) {
         let mut quorum = fixture.quorum();
         quorum.members[1].start();
-        for member in [0, ENCRYPTED_MEMBER] {
+        // Member 0 comes last, because it shares a label and a lock that the others have not recorded.
+        for member in [ENCRYPTED_MEMBER, 0] {
             let (node, name) = (&mut quorum.members[member], member_dir(member));
             for entry in fs::read_dir(node.net_dir()).unwrap().map(Result::unwrap) {
                 if !["blocks", "chainstate"].contains(&entry.file_name().to_str().unwrap()) {
