@@ -50,15 +50,18 @@ fn a_local_wallet_takes_any_name_that_a_directory_can_have() {
 }
 
 #[test]
-fn a_quorum_of_nodes_takes_a_backslash_and_says_what_it_cannot_share() {
+fn a_quorum_of_nodes_takes_a_backslash_and_shares_a_long_label() {
     let mut quorum = Quorum::configured(2, 2, Discovery::Static).conf("keypool=1").started();
     for name in ["a/b", "a\nb", "a\u{202e}b"] {
         let refusal = quorum.members[0].fail("createwallet", json!([name])).message;
         assert!(refusal.contains("without '/' or control characters"), "{refusal}");
     }
     quorum.create_wallet("office\\anna");
-    quorum.members[0].call("getnewaddress", json!(["x".repeat(1_001)]));
-    assert!(quorum.members[0].log().contains("A label of 1001 bytes is kept on this node only"));
+    let label = "x".repeat(1_001);
+    quorum.members[0].call("getnewaddress", json!([label]));
+    keyless_tests::wait::until_true("the other member has the label", std::time::Duration::from_secs(30), || {
+        quorum.members[1].call("listlabels", json!([])) == json!([label])
+    });
     quorum.members[1].restart();
     assert_eq!(quorum.members[1].call("listwallets", json!([])), json!(["office\\anna"]));
 }
