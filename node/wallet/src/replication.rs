@@ -230,7 +230,11 @@ impl Replicator {
             Ok(submissions.len() + published)
         })?;
         done += count;
-        follow_up.to_defer.iter().for_each(|txid| broadcaster.defer(*txid));
+        if !follow_up.to_defer.is_empty() {
+            follow_up.to_defer.iter().for_each(|txid| broadcaster.defer(*txid));
+            // The block that they were waiting for may have arrived during the step.
+            broadcaster.submit_deferred(true)?;
+        }
         self.prove(follow_up)?;
 
         let resubmission = *self.resubmission.lock();

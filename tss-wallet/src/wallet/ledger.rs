@@ -61,6 +61,8 @@ pub struct Ledger {
     by_order: BTreeSet<(u64, Txid)>,
     next_order: u64,
     is_ordered_by_chain: bool,
+    /// Transactions whose coinbase has returned, until the wallet's owner has seen to them.
+    reinstated: BTreeSet<Txid>,
     tip: Option<BlockId>,
     /// Coins of ours that no confirmed transaction spends.
     open: BTreeSet<OutPoint>,
@@ -281,6 +283,7 @@ impl Ledger {
     ) -> (Txid, bool) {
         let txid = tx.compute_txid();
         self.changed();
+        let was_orphaned = tx.is_coinbase() && self.get(&txid).is_some_and(TxRecord::is_abandoned);
         let changed = match self.records.get_mut(&txid) {
             Some(record) => {
                 let mut changed = record.state != state;
@@ -318,6 +321,8 @@ impl Ledger {
         };
         if tx.is_coinbase() && matches!(state, TxState::Inactive { .. }) {
             self.abandon_with_descendants(txid, keys);
+        } else if was_orphaned && self.is_ordered_by_chain {
+            self.reinstate_descendants(txid, keys);
         }
         if changed {
             self.dirty.insert(txid);
@@ -349,6 +354,25 @@ impl Ledger {
             record.state = abandoned;
             change || record.txid == txid
         });
+    }
+
+    /// A coinbase is back in its block, as after a crash that cost the node its latest blocks. The other nodes of a shared wallet
+    /// never abandoned what was paid from it. What a user has abandoned, the shared records abandon again.
+    fn reinstate_descendants(&mut self, coinbase: Txid, keys: &Keychains) {
+        let mut reinstated = Vec::new();
+        self.update_recursively(coinbase, keys, |record| {
+            let was_abandoned = record.is_abandoned();
+            if was_abandoned {
+                record.state = TxState::Inactive { abandoned: false };
+                reinstated.push(record.txid);
+            }
+            was_abandoned || record.txid == coinbase
+        });
+        self.reinstated.extend(reinstated);
+    }
+
+    pub(super) fn take_reinstated(&mut self, txid: &Txid) -> bool {
+        self.reinstated.remove(txid)
     }
 
     /// Applies `update` to a transaction and, as long as it says that something changed, to what spends from it.

@@ -183,6 +183,11 @@ impl Wallet {
         self.sharing.as_ref().is_some_and(|sharing| sharing.withdrawn.contains(txid))
     }
 
+    /// True once for a transaction that was abandoned while its coinbase was out of the chain, and needs to be submitted again.
+    pub fn take_reinstated(&mut self, txid: &Txid) -> bool {
+        self.ledger.take_reinstated(txid)
+    }
+
     /// Whether a transaction pays to the wallet or spends from it.
     pub fn involves(&self, tx: &Transaction) -> bool {
         self.ledger.is_from_me(tx, &self.keys) || tx.output.iter().any(|output| self.is_mine(&output.script_pubkey))

@@ -30,6 +30,7 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
     // Last, because publishing a transaction also applies the facts about it, which must include the notes above.
     txids.dedup();
     txids.iter().try_for_each(|txid| transactions::publish(step, *txid, origin))?;
+    step.follow_up.to_defer.extend(txids.iter().filter(|txid| step.wallet.take_reinstated(txid)));
     proofs::find_unproven(step, &txids)?;
     if !changes.is_empty() {
         step.wallet.mark_shared(origin, changes.len())?;
