@@ -68,7 +68,9 @@ fn a_txid_a_cursor_and_every_list_can_be_taken_from_one_member_to_another() {
 
 #[test]
 fn a_wrong_clock_or_import_timestamp_hides_no_deposit() {
-    let quorum = started();
+    // A jump of the clock would otherwise time out the Bitcoin peers.
+    let quorum =
+        Quorum::configured(2, 3, Discovery::Static).conf(INSTANT_RELAY).conf("peertimeout=999999999").started();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let desc = format!("wpkh({KEY}/0/*)");
     let checksum = quorum.members[1].call("getdescriptorinfo", json!([desc]))["checksum"].clone();

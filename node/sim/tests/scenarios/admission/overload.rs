@@ -18,7 +18,7 @@ use tss_wallet::wallet::keychain::AddressType;
 
 use crate::admission::floods::{Answers, REQUESTS, padded, repeat};
 use crate::signing::request_refusals::{Requester, edit, unknown_outpoint};
-use crate::support::scripted_member::message;
+use crate::support::scripted_member::{is_greeting, message};
 
 /// Number of padded requests. Together they exceed one peer's byte quota.
 const LARGE_REQUESTS: usize = 16;
@@ -111,7 +111,7 @@ async fn state_gossip_replies_are_rate_limited() {
     let (told, victim) = (Arc::new(AtomicU32::new(0)), peer_id_of(asker.victim.0));
     let counted = Arc::clone(&told);
     asker.cluster.hub.set_rule(move |from, to, bytes| {
-        if *from == victim && matches!(message(from, to, bytes), Some((_, Message::Suspensions { .. }))) {
+        if *from == victim && message(from, to, bytes).is_some_and(|(_, message)| is_greeting(&message)) {
             counted.fetch_add(1, Ordering::Relaxed);
         }
         Fate::Deliver

@@ -22,7 +22,7 @@ use tss_wallet::store::{Batch, Sync};
 
 use crate::policy::enforcement::{funded, strict};
 use crate::rollback::detection::{replace, share_state, stopped};
-use crate::support::scripted_member::message;
+use crate::support::scripted_member::{is_greeting, message};
 
 /// Snapshots the second member's data into `old`. Its operator then sets a policy, and the first member receives the
 /// increased signing counter.
@@ -163,11 +163,11 @@ async fn old_counter_is_not_returned_to_member_in_later_epoch() {
         Fate::Deliver
     });
     cluster.hub.attach(&witness);
-    // The suspension list is sent right after the signing counter would be.
+    // The greeting is sent right after the signing counter would be.
     loop {
         match timeout(Duration::from_secs(60), heard.recv()).await.unwrap().unwrap() {
             Some((_, Message::Counter(mark))) => assert!(!mark.is_of(&wallet, &maker), "{mark:?}"),
-            Some((_, Message::Suspensions { .. })) => break,
+            Some((_, message)) if is_greeting(&message) => break,
             _ => {}
         }
     }

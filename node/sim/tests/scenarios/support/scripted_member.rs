@@ -170,3 +170,8 @@ impl ScriptedMember {
         self.ask_in(&header, to, message).await
     }
 }
+
+/// Whether this is the message with which a member sends its state to one that has connected or asked for it.
+pub fn is_greeting(message: &Message) -> bool {
+    matches!(message, Message::Replicate(wire::replication::Request::Announce { wants_answer: true, .. }))
+}
