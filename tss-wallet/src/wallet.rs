@@ -47,6 +47,7 @@ pub mod imports;
 pub mod keychain;
 pub mod labels;
 pub mod ledger;
+mod locking;
 pub mod locks;
 pub mod message;
 pub mod outbox;
@@ -65,7 +66,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bdk_chain::BlockId;
-use bitcoin::{BlockHash, Network, OutPoint, ScriptBuf, Txid};
+use bitcoin::{BlockHash, Network, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
@@ -442,59 +443,9 @@ impl Wallet {
         self.scanning = scanning;
     }
 
-    /// Locks a coin against automatic selection; a persistent lock survives a restart.
-    pub fn lock_coin(&mut self, outpoint: OutPoint, persistent: bool) -> Result<(), StorageError> {
-        self.locks.lock(outpoint, persistent);
-        let writes = self.lock_rows(outpoint)?;
-        self.store_changes(writes, Durability::Promise)
-    }
-
-    pub fn unlock_coin(&mut self, outpoint: OutPoint) -> Result<(), StorageError> {
-        self.locks.unlock(outpoint);
-        let writes = self.lock_rows(outpoint)?;
-        self.store_changes(writes, Durability::Promise)
-    }
-
-    pub fn unlock_all_coins(&mut self) -> Result<(), StorageError> {
-        let locked: Vec<OutPoint> = self.locks.locked().collect();
-        let mut writes = Vec::with_capacity(locked.len());
-        for outpoint in locked {
-            self.locks.unlock(outpoint);
-            writes.extend(self.lock_rows(outpoint)?);
-        }
-        self.store_changes(writes, Durability::Promise)
-    }
-
-    /// The rows that store and share the lock on a coin.
-    fn lock_rows(&mut self, outpoint: OutPoint) -> Result<Vec<Write>, StorageError> {
-        Ok([self.locks.row(outpoint)?]
-            .into_iter()
-            .chain(self.share(Origin::User, Change::CoinLock(outpoint))?)
-            .collect())
-    }
-
     /// The rows that store and share a label.
     fn label_rows(&mut self, script: &bitcoin::Script, origin: Origin) -> Result<Vec<Write>, StorageError> {
         Ok([self.book.row(script)?].into_iter().chain(self.share(origin, Change::Label(script.to_owned()))?).collect())
-    }
-
-    /// Claims coins for a request, all or none, before anything is signed for it.
-    pub fn claim(&mut self, outpoints: &[OutPoint], claim: locks::ClaimId) -> Result<(), ClaimError> {
-        self.locks.claim(outpoints, claim)?;
-        let writes = outpoints.iter().map(|outpoint| self.locks.row(*outpoint)).collect::<Result<Vec<_>, _>>()?;
-        if let Err(error) = self.store_changes(writes, Durability::Promise) {
-            // Where that fails as well, it is written with the next change.
-            let _ = self.release(claim);
-            return Err(error.into());
-        }
-        Ok(())
-    }
-
-    /// Ends a claim.
-    pub fn release(&mut self, claim: locks::ClaimId) -> Result<(), StorageError> {
-        let held = self.locks.release(claim);
-        let writes = held.iter().map(|outpoint| self.locks.row(*outpoint)).collect::<Result<Vec<_>, _>>()?;
-        if writes.is_empty() { Ok(()) } else { self.store_changes(writes, Durability::Promise) }
     }
 
     /// Scripts that are still to be derived before the whole look-ahead is watched.

@@ -1,6 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 use tss_wallet::wallet::keychain::{AddressType, Branch};
 
+use tss_wallet::{Envelope, EnvelopeError, SigningIdentity};
+
 use super::*;
 use crate::wire::blob::MAX_BLOBS;
 

@@ -1,0 +1,176 @@
+//! Frames: how a message is signed, framed and opened.
+//!
+//! A frame consists of one byte (whether it opens a session or belongs to one), the session id, and a signed envelope.
+//! The first two are used only for routing. The envelope repeats the session id under its signature, and a frame whose
+//! ids differ is dropped. A body is one message, followed by optional fields (`extension`).
+
+use tss_wallet::sign::LowR;
+use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
+
+use crate::wire::imports::ProposedImports;
+use crate::wire::{Blob, Message, SignRequest, extension};
+
+const OPENS: u8 = 1;
+const BELONGS: u8 = 0;
+const PREFIX_BYTES: usize = 33;
+
+/// Why a peer's frame was dropped.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WireError {
+    #[error("the frame is too short")]
+    Short,
+    #[error("the frame's kind {0} is unknown")]
+    Kind(u8),
+    #[error(transparent)]
+    Envelope(#[from] EnvelopeError),
+    #[error("the body is not a message")]
+    Body,
+    #[error("the message has a required field, {0}, that this version does not know")]
+    UnknownField(u16),
+    #[error("the message is in the wrong place")]
+    Place,
+    #[error("the session was named by somebody else")]
+    Opener,
+}
+
+/// A frame that has been parsed for routing but not verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Frame {
+    pub opens: bool,
+    pub session: SessionId,
+    pub envelope: Vec<u8>,
+}
+
+impl Frame {
+    pub fn parse(mut bytes: Vec<u8>) -> Result<Self, WireError> {
+        if bytes.len() < PREFIX_BYTES {
+            return Err(WireError::Short);
+        }
+        let envelope = bytes.split_off(PREFIX_BYTES);
+        let mut session = [0; 32];
+        session.copy_from_slice(&bytes[1..]);
+        let opens = match bytes[0] {
+            OPENS => true,
+            BELONGS => false,
+            other => return Err(WireError::Kind(other)),
+        };
+        Ok(Self { opens, session: SessionId(session), envelope })
+    }
+}
+
+/// The header that all messages of one session share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SessionHeader {
+    pub wallet: WalletId,
+    pub epoch: Epoch,
+    pub session: SessionId,
+}
+
+/// The wallet id for sessions that do not concern a specific wallet yet.
+pub const NO_WALLET: WalletId = WalletId([0; 32]);
+
+/// Signs and frames one message.
+pub fn seal(
+    identity: &SigningIdentity,
+    header: &SessionHeader,
+    round: u16,
+    to: MemberId,
+    message: &Message,
+) -> Result<Vec<u8>, WireError> {
+    let body = encode(message)?;
+    let envelope = Envelope {
+        wallet: header.wallet,
+        epoch: header.epoch,
+        session: header.session,
+        attempt: 0,
+        round,
+        sender: identity.member_id(),
+        receiver: Some(to),
+        body,
+    }
+    .seal(identity)?;
+    let mut frame = Vec::with_capacity(PREFIX_BYTES + envelope.len());
+    frame.push(if message.opens() { OPENS } else { BELONGS });
+    frame.extend_from_slice(header.session.as_bytes());
+    frame.extend_from_slice(&envelope);
+    Ok(frame)
+}
+
+/// Verifies and decodes an envelope that belongs to an open session.
+pub fn open(envelope: &[u8], me: MemberId, from: MemberId, header: &SessionHeader) -> Result<Message, WireError> {
+    open_with_head(envelope, me, from, header).map(|(message, _)| message)
+}
+
+/// Verifies and decodes an envelope that belongs to an open session, and also returns its head (`tss_wallet::Head`),
+/// which serves as evidence and is always small.
+pub fn open_with_head(
+    envelope: &[u8],
+    me: MemberId,
+    from: MemberId,
+    header: &SessionHeader,
+) -> Result<(Message, Vec<u8>), WireError> {
+    let expected = Expected {
+        me,
+        sender: from,
+        wallet: Some(header.wallet),
+        epoch: Some(header.epoch),
+        session: Some(header.session),
+        attempt: Some(0),
+        round: None,
+    };
+    let verified = Envelope::open(envelope, &expected)?;
+    let message = decode(&verified.envelope().body)?;
+    if message.opens() { Err(WireError::Place) } else { Ok((message, verified.head())) }
+}
+
+/// Verifies and decodes an envelope that opens a session, and returns the session header that it declares.
+pub fn open_first(frame: &Frame, me: MemberId, from: MemberId) -> Result<(SessionHeader, Message), WireError> {
+    if !frame.session.is_opened_by(&from) {
+        return Err(WireError::Opener);
+    }
+    let session = Some(frame.session);
+    let expected = Expected { me, sender: from, wallet: None, epoch: None, session, attempt: Some(0), round: None };
+    let envelope = Envelope::open(&frame.envelope, &expected)?.into_envelope();
+    let message = decode(&envelope.body)?;
+    if !message.opens() && !matches!(message, Message::Notice(_)) {
+        return Err(WireError::Place);
+    }
+    Ok((SessionHeader { wallet: envelope.wallet, epoch: envelope.epoch, session: envelope.session }, message))
+}
+
+/// The head of an envelope that opened a session.
+pub fn head_of(envelope: &[u8], me: MemberId, from: MemberId) -> Result<Vec<u8>, WireError> {
+    let expected =
+        Expected { me, sender: from, wallet: None, epoch: None, session: None, attempt: Some(0), round: None };
+    Ok(Envelope::open(envelope, &expected)?.head())
+}
+
+/// The body of an envelope that carries this message.
+pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
+    let body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
+    match message {
+        Message::Sign(SignRequest { low_r: LowR::Rerandomize, .. }) => {
+            extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))
+        }
+        Message::Reshare(proposal) if proposal.imports != ProposedImports::default() => {
+            let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
+            extension::append_field(body, extension::IMPORTED_KEYS, Blob(value))
+        }
+        _ => Ok(body),
+    }
+}
+
+/// The message in the body of an envelope.
+pub fn decode(body: &[u8]) -> Result<Message, WireError> {
+    let (mut message, rest) = postcard::take_from_bytes(body).map_err(|_| WireError::Body)?;
+    for (tag, value) in extension::read_fields(rest)? {
+        match (&mut message, tag) {
+            (Message::Sign(request), extension::RERANDOMIZED_R) => request.low_r = LowR::Rerandomize,
+            (Message::Reshare(proposal), extension::IMPORTED_KEYS) => {
+                proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+            }
+            _ => return Err(WireError::Body),
+        }
+    }
+    Ok(message)
+}
