@@ -25,7 +25,7 @@ const MARKUP: &str = "\"><script>alert(1)</script>\u{202e}";
 const ADMIN: (&str, &str) = ("Authorization", "Basic YWRtaW46c2VjcmV0");
 const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 
-/// `admin` may call everything, `reader` all but `listhistory`, and `viewer` only `listwallets`.
+/// `admin` may call everything, `reader` all but `listhistory` and `sendpsbt`, and `viewer` only `listwallets`.
 /// Every free text in a result is [`MARKUP`].
 #[derive(Default)]
 struct ScriptedNode {
@@ -44,7 +44,9 @@ impl Node for ScriptedNode {
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
-        user == "admin" || method == "listwallets" || (user == "reader" && method != "listhistory")
+        user == "admin"
+            || method == "listwallets"
+            || (user == "reader" && !["listhistory", "sendpsbt"].contains(&method))
     }
 
     fn methods(&self) -> Vec<&'static str> {
@@ -388,4 +390,15 @@ async fn a_subscriber_that_stops_reading_is_disconnected_and_delays_nobody() {
         received += 1;
     }
     assert!(received < EVENTS);
+}
+
+#[tokio::test]
+async fn a_whitelist_without_sendpsbt_pays_through_sendtoaddress() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("reader").await;
+    let review = fixture.submit(&login, "/send", "address=bcrt1qqq&amount=0.5&rate=2").await;
+    assert!(review.text.contains("Estimated fee"), "{}", review.text);
+    let draft = format!("draft={}", review.between("name=\"draft\" value=\"", '"'));
+    fixture.submit(&login, "/send/confirm", &draft).await;
+    assert_eq!(fixture.node.calls.lock().iter().filter(|(method, _)| method == "sendtoaddress").count(), 1);
 }

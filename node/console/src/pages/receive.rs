@@ -1,6 +1,7 @@
 //! New addresses, with a QR code of their BIP21 URI.
 
 use axum::response::Response;
+use bitcoin::Denomination;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -61,7 +62,10 @@ async fn request(page: &Page, address: &str) -> CallResult<Markup> {
     if !info["ismine"].is_true() {
         return Err(CallError::invalid("This address does not belong to the wallet."));
     }
-    let amount = page.query.btc("amount").ok();
+    let amount = match page.query.btc("amount") {
+        Ok(amount) => Some(amount),
+        Err(_) => requested(page, address).await,
+    };
     let uri =
         format!("bitcoin:{address}{}", amount.as_ref().map_or(String::new(), |amount| format!("?amount={amount}")));
     let received = page.rpc.call("getreceivedbyaddress", json!([address, 0])).await.unwrap_or_default().amount();
@@ -81,11 +85,21 @@ async fn request(page: &Page, address: &str) -> CallResult<Markup> {
     })
 }
 
+/// The amount that any member has requested for an address.
+async fn requested(page: &Page, address: &str) -> Option<String> {
+    let requests = page.rpc.get("listreceiverequests").await.ok()?;
+    let amount = requests.items().iter().find(|request| request["address"] == address)?["amount"].amount();
+    amount.is_positive().then(|| amount.to_string_in(Denomination::Bitcoin))
+}
+
 pub async fn create(page: Page) -> Response {
     let created = async {
         let amount = if page.form.get("amount").is_empty() { String::new() } else { page.form.btc("amount")? };
         let kind = Some(page.form.get("type")).filter(|kind| !kind.is_empty());
         let address = page.rpc.call("getnewaddress", json!([page.form.get("label"), kind])).await?;
+        if !amount.is_empty() && page.rpc.may_call("setreceiverequest") {
+            page.rpc.call("setreceiverequest", json!([address, amount])).await?;
+        }
         Ok(page.redirect("/receive", &[("address", address.text()), ("amount", &amount)]))
     };
     created.await.unwrap_or_else(|error| page.finish("/receive", Err(error)))

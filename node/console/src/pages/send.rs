@@ -1,5 +1,6 @@
 //! A payment in three steps: a form, a review, and the progress of signing, which this module shows.
 
+mod by_address;
 pub mod form;
 pub mod review;
 

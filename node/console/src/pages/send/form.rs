@@ -5,6 +5,7 @@ use bitcoin::{Denomination, OutPoint, SignedAmount};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use super::by_address;
 use super::review::{self, Draft};
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
@@ -27,7 +28,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let available = html! { span.muted { (btc(balances["mine"]["trusted"].amount())) " available" } };
     let has_coins = page.outcome.fields.find("coin").is_some();
     let kept: &[(&str, &str)] = if has_coins { &[("outcome", page.query.get("outcome"))] } else { &[] };
+    let is_by_address = by_address::applies(page);
     let fields = match page.path.as_str() {
+        ONE if is_by_address => by_address_fields(page),
         PSBT => psbt_fields(page),
         LIST => html! { (list_fields(page)) (funding_fields(page)) },
         _ => html! { (recipient_fields(page)) (funding_fields(page)) },
@@ -40,9 +43,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
         } @else if quorum.ready() < quorum.threshold() {
             (banner(Tone::Warn, html! { "Too few " a href=(page.url("/members")) { "members" } " are ready to sign." }))
         }
-        nav.tabs aria-label="Kind of payment" {
-            @for (path, name) in [(ONE, "One recipient"), (LIST, "Several recipients"), (PSBT, "From a PSBT")] {
-                a href=(page.url_with(path, kept)) aria-current=[(page.path == path).then_some("page")] { (name) }
+        @if !is_by_address {
+            nav.tabs aria-label="Kind of payment" {
+                @for (path, name) in [(ONE, "One recipient"), (LIST, "Several recipients"), (PSBT, "From a PSBT")] {
+                    a href=(page.url_with(path, kept)) aria-current=[(page.path == path).then_some("page")] { (name) }
+                }
             }
         }
         div #payment .narrow {
@@ -76,6 +81,15 @@ fn recipient_fields(page: &Page) -> Markup {
         (question(page))
         (checkbox(page, "subtract", "Subtract the fee from the amount"))
         (checkbox(page, "everything", "Send everything: the chosen coins, or else all that are not frozen"))
+    }
+}
+
+fn by_address_fields(page: &Page) -> Markup {
+    html! {
+        label { "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false"; }
+        label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")) required; }
+        (checkbox(page, "subtract", "Subtract the fee from the amount"))
+        (fee::fields(page, "6"))
     }
 }
 
@@ -150,6 +164,7 @@ pub async fn submit(page: Page) -> Response {
             let psbt: String = page.form.get("psbt").split_whitespace().collect();
             review::outcome(&page, Draft { psbt: json!(psbt), back: page.url(PSBT), ..Draft::default() }).await
         }
+        ONE if by_address::applies(&page) => by_address::draft(&page).await,
         _ => fund(&page).await,
     };
     let is_drafted = outcome.as_ref().is_ok_and(|outcome| outcome.result["question"].is_null());

@@ -10,6 +10,7 @@ use bitcoin::SignedAmount;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use super::by_address;
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
 use crate::page::{Outcome, Page, download};
@@ -88,10 +89,12 @@ fn content(page: &Page) -> CallResult<Markup> {
                     } @else if !payments.is_empty() {
                         dt { "To" } dd { (count(payments.len() as i64, "recipient")) ", listed below" }
                     }
-                    dt { "Fee" }
+                    dt { @if draft["psbt"].is_null() { "Estimated fee" } @else { "Fee" } }
                     dd #fee {
                         (btc(fee))
-                        span.muted { (format!(" · {:.1} sat/vB", fee.to_sat() as f64 / review["vsize"].int() as f64)) }
+                        @if let Some(vsize) = review["vsize"].as_f64() {
+                            span.muted { (format!(" · {:.1} sat/vB", fee.to_sat() as f64 / vsize)) }
+                        }
                     }
                     dt { "Total" } dd { strong { (btc(paid + fee)) } }
                     @if !comment.is_empty() { dt { "Note" } dd { bdi { (comment) } } }
@@ -114,7 +117,7 @@ fn content(page: &Page) -> CallResult<Markup> {
                     }
                 })))
             }
-            (particulars(page, id, draft))
+            @if draft["psbt"].is_string() { (particulars(page, id, draft)) }
         }
     })
 }
@@ -188,6 +191,9 @@ pub async fn confirm(page: Page) -> Response {
 
 async fn send(page: &Page, outcome: &Outcome) -> CallResult<Response> {
     let draft = &outcome.result;
+    if draft["sendtoaddress"].is_object() {
+        return by_address::send(page, &draft["sendtoaddress"]).await;
+    }
     let sessions = page.rpc.get("listsigningsessions").await?;
     let is_this_payment = |session: &&Value| {
         session["kind"] == "payment" && session["state"] != "failed" && session["txid"] == draft["review"]["txid"]
