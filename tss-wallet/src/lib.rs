@@ -50,7 +50,6 @@ mod simulator;
 pub mod stack;
 #[cfg(feature = "store")]
 pub mod store;
-pub mod text;
 pub mod wallet;
 
 pub use dkg::{Dkg, DkgError, DkgParams, SignedBroadcast};
@@ -58,6 +57,7 @@ pub use envelope::head::Head;
 pub use envelope::{Envelope, EnvelopeError, Expected, Verified};
 pub use identity::{SigningIdentity, verify as verify_signature};
 pub use ids::{Epoch, MemberId, Outgoing, PartyIndex, Recipient, SessionId, WalletId};
+pub use keyless_text as text;
 pub use keys::{GroupKey, KeyShare, PublicKeys};
 pub use redeal::{Redeal, RedealParams, RedealRefusal};
 pub use roster::{Roster, RosterError, Split};

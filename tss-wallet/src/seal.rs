@@ -5,8 +5,6 @@
 //! against a thief of the database alone, not of the whole disk; the passphrase also against that one.
 //! Source: RFC 9106 (argon2id), draft-irtf-cfrg-xchacha.
 
-mod readings;
-
 use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
@@ -19,7 +17,8 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use thiserror::Error;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-pub use self::readings::passphrase_readings;
+pub use keyless_text::passphrase::passphrase_readings;
+
 use crate::format::Format;
 use crate::ids::{MemberId, WalletId, tagged_hash};
 

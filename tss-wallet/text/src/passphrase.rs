@@ -6,7 +6,7 @@
 
 use zeroize::Zeroizing;
 
-use crate::text::encoding::BYTE_ORDER_MARK;
+use crate::encoding::BYTE_ORDER_MARK;
 
 /// What to try when opening a share, the passphrase itself first. Sealing uses only the passphrase itself.
 ///

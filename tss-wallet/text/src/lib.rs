@@ -1,6 +1,8 @@
-//! Escaping of text that another member wrote, for error messages and terminals; and the [`encoding`] of input.
+//! Escaping of text that another member wrote, for error messages and terminals; the [`encoding`] of input; and the
+//! readings of a [`passphrase`].
 
 pub mod encoding;
+pub mod passphrase;
 
 use std::borrow::Cow;
 

@@ -1,0 +1,139 @@
+//! The command line.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+pub const HELP: &str = "\
+Usage: keyless-recover [OPTION]... FILE...
+
+Verifies backups and paper shares of a Keyless wallet, without a node or a network. Each FILE is a backup, a public sheet, or a
+text file with the words of one paper share. Without an option, nothing is written and no key is reconstructed.
+
+Options:
+  --export-keys OUT       reconstruct the keys from t shares, and write them to the new file OUT for bitcoind's importdescriptors
+  --paper SHEET           print the words of one backup's share, and write its public sheet to the new file SHEET
+  --descriptors           print only the public descriptors, for importdescriptors; needs no passphrase
+  --type-words            ask for the words of a paper share; repeat it for each paper
+  --passphrase-file FILE  try the passphrase in FILE instead of asking on the terminal; may be repeated
+  --extra-addresses N     cover N addresses beyond the leased ones in each descriptor (default: 20000)
+  --timestamp TIME        scan from this Unix time instead of the wallet's birth time; 0 scans the whole chain
+  --help                  print this text
+  --version               print the version
+";
+
+/// A backup does not know the addresses that were leased after it was made.
+const DEFAULT_EXTRA_ADDRESSES: u32 = 20_000;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UsageError {
+    /// The value is left out, because it may be a passphrase.
+    #[error("{0} is not an option. Passphrases come from the terminal or from --passphrase-file")]
+    Unknown(String),
+    #[error("{0} needs a value")]
+    NoValue(String),
+    #[error("{0} needs a whole number, without separators")]
+    NotANumber(String),
+    #[error("give only one of --export-keys, --paper and --descriptors")]
+    TwoActions,
+    #[error("give at least one backup or public sheet")]
+    NoFile,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    Verify,
+    ExportKeys(PathBuf),
+    Paper(PathBuf),
+    Descriptors,
+    Help,
+    Version,
+}
+
+/// How far the importing wallet is to look for coins.
+#[derive(Debug)]
+pub struct Scan {
+    pub extra_addresses: u32,
+    pub timestamp: Option<u64>,
+}
+
+#[derive(Debug)]
+pub struct Options {
+    pub action: Action,
+    pub files: Vec<PathBuf>,
+    pub typed_papers: usize,
+    pub passphrase_files: Vec<PathBuf>,
+    pub scan: Scan,
+}
+
+fn number<T: FromStr>(option: &str, value: OsString) -> Result<T, UsageError> {
+    value.to_str().and_then(|text| text.parse().ok()).ok_or_else(|| UsageError::NotANumber(option.to_owned()))
+}
+
+impl Options {
+    /// Takes `--name value`, `--name=value`, and both with one dash, as Bitcoin Core's programs do.
+    pub fn parse(mut args: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
+        let scan = Scan { extra_addresses: DEFAULT_EXTRA_ADDRESSES, timestamp: None };
+        let mut options =
+            Self { action: Action::Verify, files: Vec::new(), typed_papers: 0, passphrase_files: Vec::new(), scan };
+        while let Some(arg) = args.next() {
+            let Some(text) = arg.to_str().filter(|text| text.starts_with('-')) else {
+                options.files.push(arg.into());
+                continue;
+            };
+            let (name, attached) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
+            let mut value = || {
+                let value = attached.map(OsString::from).or_else(|| args.next());
+                value.filter(|value| !value.is_empty()).ok_or_else(|| UsageError::NoValue(name.to_owned()))
+            };
+            match name.trim_start_matches('-') {
+                "" => options.files.extend(args.by_ref().map(PathBuf::from)),
+                "export-keys" => options.choose(Action::ExportKeys(value()?.into()))?,
+                "paper" => options.choose(Action::Paper(value()?.into()))?,
+                "descriptors" => options.choose(Action::Descriptors)?,
+                "type-words" => options.typed_papers += 1,
+                "passphrase-file" => options.passphrase_files.push(value()?.into()),
+                "extra-addresses" => options.scan.extra_addresses = number(name, value()?)?,
+                "timestamp" => options.scan.timestamp = Some(number(name, value()?)?),
+                "help" | "h" | "?" => return Ok(Self { action: Action::Help, ..options }),
+                "version" => return Ok(Self { action: Action::Version, ..options }),
+                _ => return Err(UsageError::Unknown(name.to_owned())),
+            }
+        }
+        if options.files.is_empty() { Err(UsageError::NoFile) } else { Ok(options) }
+    }
+
+    fn choose(&mut self, action: Action) -> Result<(), UsageError> {
+        if std::mem::replace(&mut self.action, action) == Action::Verify { Ok(()) } else { Err(UsageError::TwoActions) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn parse(line: &str) -> Result<Options, UsageError> {
+        Options::parse(line.split(' ').map(OsString::from))
+    }
+
+    #[test]
+    fn options_and_files_may_be_mixed() {
+        let options = parse("a --export-keys out -timestamp=0 b -- -c").unwrap();
+        assert_eq!((options.action, options.scan.timestamp), (Action::ExportKeys("out".into()), Some(0)));
+        assert_eq!(options.files, ["a", "b", "-c"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn mistakes_are_named_without_their_values() {
+        for (line, error) in [
+            ("--passphrase=secret a", UsageError::Unknown("--passphrase".into())),
+            ("a --paper", UsageError::NoValue("--paper".into())),
+            ("--extra-addresses 1,000 a", UsageError::NotANumber("--extra-addresses".into())),
+            ("--descriptors --paper sheet a", UsageError::TwoActions),
+            ("--export-keys a", UsageError::NoFile),
+        ] {
+            assert_eq!(parse(line).unwrap_err(), error);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The seal of a stored share: XChaCha20-Poly1305 under a key file or an argon2id key.
+
+use argon2::{Algorithm, Argon2, Params, Version};
+use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
+use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use zeroize::Zeroizing;
+
+use crate::epoch::tagged_hash;
+
+const HEADER_BYTES: usize = 57;
+/// The most that a header may ask of argon2: memory in KiB, passes and lanes.
+const MAX_COST: [u32; 3] = [1 << 20, 64, 16];
+
+pub type Key = Zeroizing<[u8; 32]>;
+
+pub struct Sealed<'a> {
+    header: &'a [u8; HEADER_BYTES],
+    ciphertext: &'a [u8],
+}
+
+impl<'a> Sealed<'a> {
+    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (header, ciphertext) = bytes.split_first_chunk()?;
+        (header.starts_with(b"KLS1") && header[4] <= 1).then_some(Self { header, ciphertext })
+    }
+
+    pub fn needs_passphrase(&self) -> bool {
+        self.header[4] == 1
+    }
+
+    /// `None` if the header's cost is out of range.
+    pub fn key_of(&self, passphrase: &str) -> Option<Key> {
+        let (costs, _) = self.header[5..17].as_chunks();
+        let cost = |at: usize| Some(u32::from_be_bytes(costs[at])).filter(|cost| *cost <= MAX_COST[at]);
+        let params = Params::new(cost(0)?, cost(1)?, cost(2)?, Some(32)).ok()?;
+        let mut key = Key::default();
+        let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+        argon.hash_password_into(passphrase.as_bytes(), &self.header[17..33], key.as_mut()).ok()?;
+        Some(key)
+    }
+
+    /// `None` for another key, wallet, member or kind of secret.
+    pub fn open(&self, key: &Key, wallet: &[u8; 32], member: &[u8; 32], kind: &str) -> Option<Zeroizing<Vec<u8>>> {
+        let aad = tagged_hash("keyless/seal/v1", &[self.header, wallet, member, kind.as_bytes()]);
+        let cipher = XChaCha20Poly1305::new(key.as_slice().into());
+        let payload = Payload { msg: self.ciphertext, aad: &aad };
+        cipher.decrypt(XNonce::from_slice(&self.header[33..]), payload).ok().map(Zeroizing::new)
+    }
+}
