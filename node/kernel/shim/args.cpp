@@ -42,6 +42,8 @@ struct Option {
 };
 
 constexpr unsigned ANY{ArgsManager::ALLOW_ANY};
+//! The value is left out of the log.
+constexpr unsigned SECRET{ANY | ArgsManager::SENSITIVE};
 
 const Option WALLET_OPTIONS[]{
     {"-addresstype", "What type of addresses to use (\"legacy\", \"p2sh-segwit\", \"bech32\", or \"bech32m\", default: \"bech32\")", ANY},
@@ -89,7 +91,8 @@ const Option ZMQ_OPTIONS[]{
 
 const Option COSIGNER_OPTIONS[]{
     {"-allowkeyimport", "Take part in importing private keys into threshold wallets. Every member needs this option, and the other members' operators must approve each import. Every old copy of an imported key can still spend alone. Not needed on regtest (default: 0)", ANY},
-    {"-approvalwebhook=<url>", "Send each request that starts waiting for this node's operator to this http:// URL, as a JSON POST. The connection is not encrypted, so use a service on this machine or on a trusted network (default: off)", ANY},
+    {"-approvalwebhook=<url>", "Like -webhook, but send only requests that start waiting for this node's operator, each as its row of listpendingapprovals (default: off)", SECRET},
+    {"-backupdir=<dir>", "Write an encrypted backup of each wallet to this directory after every change of shares or passphrase, and keep the earlier ones", ANY},
     {"-coredumps", "Allow core dumps, within the limit that the process was started with. A core dump contains this node's key shares (default: 0)", ANY},
     {"-cosigner=<peerid>[@<addr>]", "Add this co-signer to the allow-list, and connect to it at the address if one is given: host[:port] or a multiaddress. A setup code or the form <multiaddr>/p2p/<peerid> works too. Can be used multiple times. Unless createwallet names the members, a new wallet has all listed co-signers and this node (default: none)", ANY | ArgsManager::NETWORK_ONLY},
     {"-cosigneraddress=<host>[:<port>]", "The address at which other members reach this node, if it is behind NAT. It comes first in this node's setup code. An address given to setupcosigner overrides one in the configuration file (default: none)", ANY | ArgsManager::NETWORK_ONLY},
@@ -103,11 +106,20 @@ const Option COSIGNER_OPTIONS[]{
     {"-repairshares", "Ask the other members for a new share automatically when this node's share is stale, for example after it missed a refresh (default: 1)", ANY},
     {"-signingtimeout=<secs>", "How many seconds signing may take, from 1 to 890. Waiting for an operator's approval does not count. Large transactions and slow links get extra time. A higher value also lengthens the waits for each member (default: 10)", ANY},
     {"-threshold=<n>", "How many members must take part in a signature of a new wallet; at least 2 (default: the smallest majority of the members)", ANY | ArgsManager::NETWORK_ONLY},
+    {"-webhook=<url>", "Send requests, decisions, deposits and warnings to this https:// or http:// URL, as signed JSON POSTs. Failed deliveries are retried, also after a restart. Can be used multiple times (default: off)", SECRET},
+    {"-webhookcafile=<file>", "Verify the certificates of webhook servers against the certificate authorities in this PEM file (default: those of the system)", ANY},
+    {"-webhookevents=<list>", "The events that -webhook and -webhooktext send: a comma-separated list of request, decision, deposit and warning (default: all)", ANY},
+    {"-webhooksecretfile=<file>", "Sign webhooks with the secret in this file, which is created if it does not exist (default: webhooks/secret in the network's data directory)", ANY},
+    {"-webhooktext=<url>", "Like -webhook, but send one sentence of plain text without addresses or amounts, for a push service such as ntfy. Can be used multiple times (default: off)", SECRET},
 };
 
 const Option CONSOLE_OPTIONS[]{
+    {"-rpcrole=<user>:<roles>", "Limit an RPC user, also in the web console, to a comma-separated list of the roles viewer, payer, approver and administrator. -rpcwhitelist can narrow a role further. Can be used multiple times. Once it is used, every user of -rpcauth needs a role or a whitelist (default: none)", ANY},
     {"-ui", "Serve the web console, and JSON-RPC with subscriptions at /ws, on a second port. keyless-cli -ui prints a login link (default: 1 if -uibind is set, otherwise 0)", ANY},
-    {"-uibind=<addr>[:port]", "Serve the web console on this IP address. An address other than loopback needs -rpcallowip, and its traffic is not encrypted (default: 127.0.0.1:8337, testnet3: 18337, testnet4: 48337, signet: 38337, regtest: 18448)", ANY | ArgsManager::NETWORK_ONLY},
+    {"-uibind=<addr>[:port]", "Serve the web console on this IP address. An address other than loopback needs -rpcallowip, and its traffic is not encrypted without -uitlscert (default: 127.0.0.1:8337, testnet3: 18337, testnet4: 48337, signet: 38337, regtest: 18448)", ANY | ArgsManager::NETWORK_ONLY},
+    {"-uiorigin=<url>", "Also serve the web console under this name, such as https://treasury.example.com, directly or behind a reverse proxy that passes the Host header on. Login links and webhooks use the first one. Can be used multiple times (default: only localhost and IP addresses)", ANY | ArgsManager::NETWORK_ONLY},
+    {"-uitlscert=<file>", "Serve the web console over TLS with the certificate chain in this PEM file. A renewed certificate is used without a restart (default: no TLS)", ANY},
+    {"-uitlskey=<file>", "The PEM file with the private key of -uitlscert (default: the same file)", ANY},
 };
 
 const Option REGTEST_OPTIONS[]{
