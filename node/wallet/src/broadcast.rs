@@ -76,9 +76,10 @@ impl Broadcaster {
         self.deferred.lock().insert(txid);
     }
 
-    /// Whether [`Self::resubmit_after_load`] has anything to submit.
-    pub(crate) fn has_unsubmitted(&self) -> bool {
-        self.options.broadcast && self.ledger.lock().ledger().ordered().any(awaits_submission)
+    /// Whether any transaction is in the mempool, or would be submitted by [`Self::resubmit_after_load`].
+    pub(crate) fn has_unconfirmed(&self) -> bool {
+        let is_pending = |record: &TxRecord| record.in_mempool() || (self.options.broadcast && awaits_submission(record));
+        self.ledger.lock().ledger().ordered().any(is_pending)
     }
 
     /// Returns when the next payment reaches the mempool.

@@ -125,7 +125,7 @@ impl Replicator {
     /// Restores the coin locks that other members hold. Must run before the wallet's first payment.
     pub(crate) fn load(&self) -> Result<()> {
         *self.resubmission.lock() =
-            self.member().filter(|_| self.parts.broadcaster.has_unsubmitted()).map(|_| Instant::now());
+            self.member().filter(|_| self.parts.broadcaster.has_unconfirmed()).map(|_| Instant::now());
         self.step(|step| settings::end_own_temporary_locks(step)?.iter().try_for_each(|key| topics::apply(step, key)))?;
         Ok(())
     }
@@ -238,7 +238,8 @@ impl Replicator {
         self.prove(follow_up)?;
 
         let resubmission = *self.resubmission.lock();
-        if resubmission.is_some_and(|since| is_current || since.elapsed() >= MAX_SUBMISSION_WAIT) {
+        let is_settled = is_current && done == 0 && !self.has_retries(&share);
+        if resubmission.is_some_and(|since| is_settled || since.elapsed() >= MAX_SUBMISSION_WAIT) {
             let resubmitted = broadcaster.resubmit_after_load();
             *self.resubmission.lock() = None;
             resubmitted?;
@@ -263,7 +264,7 @@ impl Replicator {
         Ok(())
     }
 
-    /// Whether the wallet's unconfirmed transactions still wait, after its load, for word of any that were abandoned.
+    /// Whether the wallet's unconfirmed transactions still wait, after its load, for word of any that were abandoned or replaced.
     pub(crate) fn is_resubmitting(&self) -> bool {
         self.resubmission.lock().is_some()
     }

@@ -232,7 +232,7 @@ pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {
         (ctx.wallet.is_none() && wallets.abort_ceremony(&id)) || select::wallet(&ctx)?.abort_session(&id).await?
     };
     if !is_ended {
-        return Err(RpcError::invalid_parameter(format!("No signing session {id} is under way (listsigningsessions)")));
+        return Err(RpcError::invalid_parameter(format!("No signing session {id} is under way (listsigningsessions). To stop another member's payment, call that member, or reject the request")));
     }
     Ok(Value::obj().with("id", id).with("aborted", true))
 }

@@ -54,6 +54,9 @@ pub(crate) struct BackgroundPayment {
     /// The operator has aborted the payment.
     #[serde(skip)]
     aborted: bool,
+    /// When a payment that has outlasted its call stops waiting for approval.
+    #[serde(skip)]
+    pub expires: Option<u64>,
 }
 
 /// The table of one wallet's background payments.
@@ -83,7 +86,7 @@ impl BackgroundPayments {
     }
 
     /// Loads the stored background payments and marks unfinished ones as failed, except those that go on.
-    pub(crate) fn load(&self, waiting: &[SessionId]) -> Result<(), BackgroundError> {
+    pub(crate) fn load(&self, waiting: &[(SessionId, u64)]) -> Result<(), BackgroundError> {
         let Some(keys) = self.quorum.keys() else { return Ok(()) };
         let mut rows: Vec<BackgroundPayment> =
             rows::readable(keys.share_state.db(), "the status of a background payment", PREFIX)
@@ -94,7 +97,7 @@ impl BackgroundPayments {
                 .to_owned())
         };
         for row in &mut rows {
-            if waiting.iter().any(|session| session.to_string() == row.id) {
+            if waiting.iter().any(|(session, _)| session.to_string() == row.id) {
                 row.aborted = row.outcome.take().is_some_and(|outcome| outcome.is_err());
             } else if row.outcome.is_none() {
                 row.outcome = Some(stopped());
@@ -102,15 +105,15 @@ impl BackgroundPayments {
             }
         }
         self.rows.lock().extend(rows);
-        waiting.iter().for_each(|session| self.show(*session));
+        waiting.iter().for_each(|(session, expires)| self.show(*session, Some(*expires)));
         Ok(())
     }
 
     /// Lists a payment that began as a blocking call, unless it is listed. Its row is stored when it ends.
-    pub(crate) fn show(&self, session: SessionId) {
+    pub(crate) fn show(&self, session: SessionId, expires: Option<u64>) {
         let (mut rows, id) = (self.rows.lock(), session.to_string());
         if rows.iter().all(|row| row.id != id) {
-            rows.push_back(BackgroundPayment { id, started: self.chain.now(), outcome: None, aborted: false });
+            rows.push_back(BackgroundPayment { id, started: self.chain.now(), outcome: None, aborted: false, expires });
         }
     }
 
@@ -136,7 +139,7 @@ impl BackgroundPayments {
         {
             self.store(&oldest.id, None)?;
         }
-        let row = BackgroundPayment { id: id.to_owned(), started: self.chain.now(), outcome: None, aborted: false };
+        let row = BackgroundPayment { id: id.to_owned(), started: self.chain.now(), outcome: None, aborted: false, expires: None };
         self.store(id, Some(&row))?;
         rows.push_back(row);
         Ok(())
@@ -215,7 +218,7 @@ mod tests {
             for (name, outcome) in [("running", None), ("paid", paid), ("failed", Some(Err("reason".to_owned())))] {
                 golden.value(
                     name,
-                    &BackgroundPayment { id: id.clone(), started: 1_700_000_000, outcome, aborted: false },
+                    &BackgroundPayment { id: id.clone(), started: 1_700_000_000, outcome, aborted: false, expires: None },
                 );
             }
         });

@@ -63,8 +63,8 @@ pub enum SendError {
     )]
     CoinSpentInMempool { key: String, by: Txid },
     #[error(
-        "Error: the payment of idempotency_key \"{key}\" was cancelled by {by}. Once that is confirmed, use another key to \
-         pay again"
+        "Error: the payment of idempotency_key \"{key}\" was cancelled by {by}. To pay again, check that the cancellation \
+         is confirmed, and use another key"
     )]
     Cancelled { key: String, by: Txid },
     #[error("Error: {0}")]

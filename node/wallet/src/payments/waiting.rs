@@ -197,7 +197,7 @@ impl WaitingPayments {
                     tracing::info!(wallet = self.ledger.name(), session = %payment.session, %error, "a payment still waits");
                     pursuit.missing = missing_of(&error).unwrap_or(pursuit.missing);
                     // Between attempts it has no session by which it could be seen or aborted.
-                    self.background.show(payment.session);
+                    self.background.show(payment.session, Some(payment.expires));
                     (not_before, pause) = (Instant::now() + pause, LONGEST_PAUSE.min(2 * pause));
                 }
                 (None, _) if Instant::now() >= not_before && can_sign(&keys) => {

@@ -191,7 +191,7 @@ fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
         signers: Vec::new(),
         txid: row.outcome.as_ref().and_then(|end| end.as_ref().ok()).copied(),
         started: row.started,
-        expires: row.started.saturating_add(OPEN_SECONDS_UNATTENDED),
+        expires: row.expires.unwrap_or(row.started.saturating_add(OPEN_SECONDS_UNATTENDED)),
         waiting_for: Vec::new(),
         error: row.outcome.as_ref().and_then(|end| end.as_ref().err()).cloned(),
     }
