@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Bash completion for keylessd, keyless-cli and keyless-devnet. Options come from -help, and RPC methods and members
+# Bash completion for Keyless's programs. Options come from -help, and RPC methods and members
 # from the running nodes.
 
 _keyless() {
@@ -56,5 +56,11 @@ _keyless_devnet() {
     mapfile -t COMPREPLY < <(compgen -W "$choices" -- "$current" | sort -u)
 }
 
+_keyless_recover() {
+    COMPREPLY=()
+    [[ $2 != -* ]] || mapfile -t COMPREPLY < <(compgen -W "$("$1" --help | grep -o -- '--[a-z-]\+')" -- "$2" | sort -u)
+}
+
+complete -o default -F _keyless_recover keyless-recover
 complete -o default -F _keyless keylessd keyless-cli
 complete -o default -F _keyless_devnet keyless-devnet

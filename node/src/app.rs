@@ -13,6 +13,7 @@ mod config_files;
 mod core_dumps;
 mod ready;
 mod running;
+mod swap;
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -132,10 +132,17 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         refresh_interval: cosigning.refresh_interval,
         repair_shares: cosigning.repair_shares,
         passphrase_files: passphrase_files(args)?,
+        backup_dir: backup_dir(args),
         allow_key_import: cosigning.allow_key_import,
 
         warnings,
     })
+}
+
+/// A relative path starts at the network's data directory.
+fn backup_dir(args: &Args) -> Option<PathBuf> {
+    let dir = args.get("-backupdir").filter(|dir| !dir.is_empty() && !args.is_negated("-backupdir"));
+    dir.map(|dir| args.datadir_net().join(dir))
 }
 
 /// The files of `-walletpassphrasefile`, or else systemd's credential. A relative path starts at the network's data directory.

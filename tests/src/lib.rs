@@ -31,6 +31,7 @@ pub mod life;
 pub mod namespace;
 pub mod needles;
 pub mod quorum;
+pub mod recovery;
 pub mod rogue;
 pub mod router;
 pub mod rpc;

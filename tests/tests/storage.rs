@@ -7,6 +7,8 @@ mod backups;
 mod from_bitcoind;
 #[path = "storage/housekeeping.rs"]
 mod housekeeping;
+#[path = "storage/recovery.rs"]
+mod recovery;
 #[path = "storage/startup.rs"]
 mod startup;
 #[path = "storage/upgrade.rs"]

@@ -64,6 +64,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         refresh_interval: None,
         repair_shares: true,
         passphrase_files: Vec::new(),
+        backup_dir: None,
         allow_key_import: false,
 
         warnings: Vec::new(),

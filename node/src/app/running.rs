@@ -152,6 +152,9 @@ impl Node {
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
             let options = wallet_options::read(args, &cosigning).map_err(&print)?;
+            if options.networked {
+                super::swap::warn_if_swappable();
+            }
             let reporter = Reporter {
                 alerts: self.alerts.clone(),
                 feed: self.events.feed.clone(),

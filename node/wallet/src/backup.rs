@@ -2,7 +2,9 @@
 //!
 //! Owns the record of the last backup. The file format is in [`crate::disk::archive`].
 
+pub(crate) mod automatic;
 pub(crate) mod last_backup;
+pub(crate) mod paper;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +19,7 @@ use tss_wallet::wallet::storage::StorageError;
 
 use crate::backup::last_backup::BackupStamp;
 use crate::disk::archive::{self, ArchiveError, FILE, FILE_BESIDE_CORE, Part, SEAL_KEY};
-use crate::disk::container::{self, Location, PART};
+use crate::disk::container::{self, PART};
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::durable;
 use crate::ledger::SharedLedger;
@@ -77,7 +79,7 @@ impl Backup {
 
     /// Writes a backup of the wallet, replacing the destination file. Logs a failure.
     pub(crate) fn write(&self, destination: &Path) -> Result<(), BackupError> {
-        self.try_write(&self.options.location(self.ledger.name()), destination)
+        self.write_unlogged(destination)
             .inspect_err(|error| tracing::error!(wallet = self.ledger.name(), %error, "the wallet could not be copied"))
     }
 
@@ -86,7 +88,8 @@ impl Backup {
         self.quorum.keys().map(|keys| last_backup::status(&keys.share_state))
     }
 
-    fn try_write(&self, location: &Location, destination: &Path) -> Result<(), BackupError> {
+    fn write_unlogged(&self, destination: &Path) -> Result<(), BackupError> {
+        let location = self.options.location(self.ledger.name());
         if is_same(destination, &location.file) {
             return Err(BackupError::WalletFile);
         }

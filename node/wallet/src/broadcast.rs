@@ -78,7 +78,8 @@ impl Broadcaster {
 
     /// Whether any transaction is in the mempool, or would be submitted by [`Self::resubmit_after_load`].
     pub(crate) fn has_unconfirmed(&self) -> bool {
-        let is_pending = |record: &TxRecord| record.in_mempool() || (self.options.broadcast && awaits_submission(record));
+        let is_pending =
+            |record: &TxRecord| record.in_mempool() || (self.options.broadcast && awaits_submission(record));
         self.ledger.lock().ledger().ordered().any(is_pending)
     }
 

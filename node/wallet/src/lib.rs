@@ -29,7 +29,7 @@
 //! | `signer` | signing requests for transactions, PSBTs and messages |
 //! | `fees` | fee rate selection |
 //! | `payments` | funding, sends, idempotent and background payments, fee bumps |
-//! | `backup` | backups, watch-only exports and the record of the last backup |
+//! | `backup` | backups, `-backupdir`, watch-only exports, and the records of the last backup and paper |
 //! | `passphrase` | encryption of the share and the relock timer |
 //! | `policy` | the signing policy, approvals and the audit log |
 //! | `membership` | refresh, reshare and suspension |

@@ -10,6 +10,7 @@ use tss_wallet::wallet::Wallet;
 
 use crate::address_pool::AddressPool;
 use crate::backup::Backup;
+use crate::backup::automatic::AutomaticBackup;
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::ChainSync;
 use crate::chain_sync::coverage::ScanCoverage;
@@ -60,6 +61,7 @@ pub struct LoadedWallet {
     pub(crate) policy: PolicyControl,
     pub(crate) membership: Membership,
     pub(crate) backup: Backup,
+    pub(crate) automatic_backup: Arc<AutomaticBackup>,
 }
 
 impl LoadedWallet {
@@ -109,6 +111,12 @@ impl LoadedWallet {
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone(), chain),
             membership: Membership::new(ledger.clone(), quorum.clone()),
+            automatic_backup: Arc::new(AutomaticBackup::new(
+                ledger.clone(),
+                quorum.clone(),
+                options.clone(),
+                env.clone(),
+            )),
             backup: Backup::new(ledger.clone(), quorum.clone(), options, env),
             ledger,
             quorum,
@@ -153,6 +161,7 @@ impl LoadedWallet {
         self.ledger.sync_disk();
         self.replicator.maintain();
         self.broadcaster.rebroadcast_if_due();
+        self.automatic_backup.start_if_due();
     }
 
     /// Closes the wallet and, if it is self-contained, packs it into its file. Waits up to `timeout` for its payments.
@@ -162,6 +171,7 @@ impl LoadedWallet {
         self.payments.drain(timeout).await;
         self.pool.await_refill(REFILL_TIMEOUT).await;
         self.replicator.close().await;
+        self.automatic_backup.close().await;
         if let Err(error) = self.wallet().settle() {
             tracing::warn!(wallet = self.name(), %error, "addresses set aside will not be given out");
         }

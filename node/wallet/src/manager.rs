@@ -311,7 +311,9 @@ impl WalletManager {
             }
             wallets.push(status::snapshot(&wallet.ledger, self.node.chain.as_ref(), &keys));
         }
-        let warnings = loaded.iter().map(|wallet| status::warning_kinds(&wallet.ledger, wallet.keys().as_ref()));
+        let warnings = loaded
+            .iter()
+            .map(|wallet| status::warning_kinds(&wallet.ledger, wallet.keys().as_ref(), &wallet.automatic_backup));
         let sessions = cosigners_in_use.iter().map(|cosigner| cosigner.sessions().len()).sum();
         Snapshot { sessions, wallets, warnings: warnings.collect() }
     }

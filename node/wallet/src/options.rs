@@ -72,6 +72,8 @@ pub struct WalletOptions {
     pub repair_shares: bool,
     /// `-walletpassphrasefile`.
     pub passphrase_files: Vec<PassphraseFile>,
+    /// `-backupdir`.
+    pub backup_dir: Option<PathBuf>,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
 

@@ -12,6 +12,7 @@ use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::{Epoch, MemberId};
 
+use crate::backup::automatic::AutomaticBackup;
 use crate::backup::last_backup;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
@@ -144,8 +145,8 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
 }
 
 /// Collects the types of one wallet's warnings.
-pub(crate) fn warning_kinds(ledger: &SharedLedger, keys: Option<&Keys>) -> WalletWarnings {
-    let kinds = warnings::of_wallet(ledger, keys).iter().map(|warning| warning.kind).collect();
+pub(crate) fn warning_kinds(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &AutomaticBackup) -> WalletWarnings {
+    let kinds = warnings::of_wallet(ledger, keys, automatic).iter().map(|warning| warning.kind).collect();
     WalletWarnings { name: ledger.name().to_owned(), kinds }
 }
 

@@ -13,12 +13,13 @@ use tss_wallet::store::WriteFailure;
 use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::Wallet;
 
-use crate::backup::last_backup;
+use crate::backup::automatic::AutomaticBackup;
+use crate::backup::{last_backup, paper};
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum};
 
 /// All warnings of a wallet, the most urgent first. Asks no other member.
-pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>) -> Vec<Warning> {
+pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &AutomaticBackup) -> Vec<Warning> {
     let own_disk = write_failure(ledger, keys).map(|failure| {
         let mut warning = Warning::new(WarningKind::DiskUnwritable, format!("On this node, {failure}."));
         warning.members.extend(keys.map(|keys| peer_name(&keys.quorum.core().me())));
@@ -30,9 +31,19 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>) -> Vec<Warni
     let mut warnings: Vec<Warning> = departed(ledger, share_state, me).into_iter().chain(own_disk).collect();
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
-    let backup = last_backup::status(share_state).warning;
-    warnings.extend(backup.map(|message| Warning::new(WarningKind::BackupOutdated, message)));
+    warnings.extend(automatic.problem().map(|message| Warning::new(WarningKind::BackupFailed, message)));
+    warnings.extend(backup(share_state));
+    warnings.extend(paper::warning(share_state).map(|message| Warning::new(WarningKind::PaperOutdated, message)));
     warnings
+}
+
+fn backup(share_state: &EpochState) -> Option<Warning> {
+    const UNVERIFIED: &str = "The last backup of this member's share is not verified. Run verifysharebackup";
+    match last_backup::status(share_state).warning {
+        Some(message) => Some(Warning::new(WarningKind::BackupOutdated, message)),
+        None if last_backup::is_verified(share_state) => None,
+        None => Some(Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned())),
+    }
 }
 
 /// Why this node cannot write the wallet's database, or that of one of its embedded co-signers.

@@ -31,7 +31,7 @@ pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Movement, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use shared::{LabelOrigin, ReceiveRequest, SharedWallet};
@@ -515,6 +515,14 @@ pub trait WalletHandle: Guarded {
     /// The state of this member's backup. `None` if the wallet does not track it.
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         Ok(None)
+    }
+    /// `None` if no paper share is recorded.
+    async fn paper_status(&self) -> Result<Option<PaperStatus>> {
+        Ok(None)
+    }
+    /// Records the epoch of this member's paper share, or that it has none.
+    async fn record_paper(&self, _epoch: Option<u32>) -> Result<()> {
+        Err(RpcError::wallet("Error: this wallet keeps no record of paper shares"))
     }
     /// What the operator must know about, the most urgent first.
     async fn warnings(&self) -> Result<Vec<Warning>> {

@@ -72,6 +72,12 @@ pub(super) const METHODS: &[Method] = &[
         "Checks a backup of a member's share without restoring it.",
         local!(verifysharebackup),
     ),
+    Method::ours(
+        "recordpapershare",
+        &[Arg::req("epoch", Kind::Num)],
+        "Records the epoch of this member's paper share.",
+        local!(recordpapershare),
+    ),
 ];
 
 /// `1.250` from 1,250 milliseconds.
@@ -159,6 +165,16 @@ async fn resumecosigner(ctx: Ctx, args: Args) -> RpcResult {
     let peerid = select::member(&ctx, args.str(0)?)?;
     wallet.suspend(&peerid, None).await?;
     Ok(Value::obj().with("peerid", peerid).with("suspended", false))
+}
+
+async fn recordpapershare(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::wallet(&ctx)?;
+    let invalid =
+        |_| RpcError::invalid_parameter("Invalid epoch. Give that of the paper's first line, or -1 for no paper");
+    let epoch =
+        Some(args.int::<i64>(0)?).filter(|epoch| *epoch != -1).map(u32::try_from).transpose().map_err(invalid)?;
+    wallet.record_paper(epoch).await?;
+    Ok(Value::Null)
 }
 
 async fn deleteshare(ctx: Ctx, args: Args) -> RpcResult {

@@ -144,6 +144,10 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
             let info = info
                 .with_opt("last_backup_epoch", backup.as_ref().map(|backup| or_null(backup.last_epoch)))
                 .with_opt("backup_outdated", backup.map(|backup| backup.warning.is_some()));
+            let paper = wallet.paper_status().await?;
+            let info = info
+                .with_opt("paper_epoch", paper.map(|paper| paper.epoch))
+                .with_opt("paper_outdated", paper.map(|paper| paper.is_outdated));
             let warnings = wallet.warnings().await?;
             let messages: Vec<String> = warnings.iter().map(|warning| warning.message.clone()).collect();
             let details = Value::arr(warnings.into_iter().map(warning_value));
@@ -232,7 +236,9 @@ pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {
         (ctx.wallet.is_none() && wallets.abort_ceremony(&id)) || select::wallet(&ctx)?.abort_session(&id).await?
     };
     if !is_ended {
-        return Err(RpcError::invalid_parameter(format!("No signing session {id} is under way (listsigningsessions). To stop another member's payment, call that member, or reject the request")));
+        return Err(RpcError::invalid_parameter(format!(
+            "No signing session {id} is under way (listsigningsessions). To stop another member's payment, call that member, or reject the request"
+        )));
     }
     Ok(Value::obj().with("id", id).with("aborted", true))
 }

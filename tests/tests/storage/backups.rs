@@ -67,7 +67,8 @@ fn assert_backup_state(node: &Daemon, epoch: Option<i64>, outdated: bool, line: 
         assert!(metrics.contains(&format!("keyless_{name}{{wallet=\"w\"}} {value}\n")), "{metrics}");
     }
     let shown = String::from_utf8(node.cli(&built("keyless-cli"), ["-quorum"]).stdout).unwrap();
-    assert!(shown.contains(line) && shown.contains("Warning: ") == outdated, "{shown}");
+    assert!(shown.contains(line) && shown.contains("Warning: ") != (info["backup_verified"] == true), "{shown}");
+    assert_eq!(shown.contains("Run verifysharebackup"), !outdated && info["backup_verified"] == false, "{shown}");
 }
 
 #[test]
@@ -77,6 +78,8 @@ fn a_change_of_shares_shows_as_an_outdated_backup_until_a_new_one_is_made() {
     let file = quorum.members[1].datadir().join("w.bak");
     assert_backup_state(&quorum.members[1], None, true, "Last backup: none");
     quorum.members[1].call("backupwallet", json!([file]));
+    assert_backup_state(&quorum.members[1], Some(0), false, "Last backup: epoch 0 (current)");
+    quorum.members[1].call("verifysharebackup", json!([file]));
     assert_backup_state(&quorum.members[1], Some(0), false, "Last backup: epoch 0 (current)");
 
     quorum.members[0].call("refreshshares", json!([]));
@@ -93,6 +96,41 @@ fn a_change_of_shares_shows_as_an_outdated_backup_until_a_new_one_is_made() {
         node.call("backupwallet", json!([file]));
         assert_backup_state(node, Some(1), false, "Last backup: epoch 1 (current)");
     }
+}
+
+#[test]
+fn a_backup_directory_gets_a_verified_file_for_each_share_and_passphrase() {
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static).conf("backupdir=disk/keyless").started();
+    quorum.members[0].call("createwallet", json!({"wallet_name": "w", "load_on_startup": true}));
+    quorum.wait_wallet("w");
+    let dir = quorum.members[1].net_dir().join("disk/keyless");
+    let files = || BTreeSet::from_iter(fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()));
+    let warnings = |node: &Daemon| node.call("getquoruminfo", json!([]))["warning_details"].to_string();
+    let await_healthy = |node: &Daemon, count: usize| {
+        until_true("the backup is verified", DEADLINE, || warnings(node) == "[]" && files().len() == count);
+    };
+    let node = &quorum.members[1];
+    assert!(warnings(node).contains("takes only encrypted backups"));
+    node.call("encryptwallet", json!(["one"]));
+    assert!(warnings(node).contains("backup_failed") && warnings(node).contains("No such file"), "{}", warnings(node));
+    fs::create_dir(dir.parent().unwrap()).unwrap();
+    node.call("walletpassphrase", json!(["one", 3600]));
+    await_healthy(node, 1);
+    quorum.members[0].call("refreshshares", json!([]));
+    await_healthy(node, 2);
+    node.call("walletlock", json!([]));
+    let earlier = files();
+    node.call("walletpassphrasechange", json!(["one", "two"]));
+    await_healthy(node, 3);
+    let newest = files().difference(&earlier).next().unwrap().clone();
+    assert!(newest.to_str().unwrap().contains("-epoch1-encrypted-"), "{newest:?}");
+
+    fs::write(&newest, "damaged").unwrap();
+    let node = &mut quorum.members[1];
+    node.restart();
+    node.call("walletpassphrase", json!(["two", 3600]));
+    await_healthy(node, 4);
+    assert_eq!(node.call("verifysharebackup", json!([newest, "two"]))["valid"], true);
 }
 
 #[test]

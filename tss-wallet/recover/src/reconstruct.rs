@@ -1,4 +1,4 @@
-//! Lagrange interpolation of t shares at zero. This is the only code of Keyless that makes a whole private key (ADR 31).
+//! Lagrange interpolation of t shares at zero. This is the only code of Keyless that makes a whole private key (ADR 32).
 
 use std::collections::BTreeMap;
 

@@ -134,10 +134,8 @@ pub fn is_complete(text: &str) -> bool {
 }
 
 fn look_up(typed: &str) -> Option<u16> {
-    match Language::English.words_by_prefix(typed) {
-        [word] if typed.len() >= PREFIX_LETTERS => Language::English.find_word(word),
-        _ => Language::English.find_word(typed),
-    }
+    let fits = |word: &&str| *word == typed || (typed.len() >= PREFIX_LETTERS && word.starts_with(typed));
+    Language::English.word_list().iter().position(fits)?.try_into().ok()
 }
 
 fn parse_list(name: char, mut words: Vec<&Typed>) -> Result<List, WordsError> {

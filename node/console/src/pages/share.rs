@@ -23,6 +23,9 @@ pub fn backup_state(quorum: &Quorum) -> (Tone, String) {
     match (quorum.info["last_backup_epoch"].as_i64(), quorum.info["backup_outdated"].is_true()) {
         (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
         (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
+        (Some(epoch), false) if !quorum.info["backup_verified"].is_true() => {
+            (Tone::Warn, format!("The backup of epoch {epoch} is current, but not verified."))
+        }
         (Some(epoch), false) => (Tone::Good, format!("The backup of epoch {epoch} is current.")),
     }
 }
@@ -154,5 +157,7 @@ async fn backup(page: &Page) -> CallResult<Response> {
     let wallet = quorum["wallet"].text().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
     let member =
         quorum["members"].items().iter().find(|member| member["self"].is_true()).map_or(0, |own| own["index"].int());
-    Ok(crate::page::download(&format!("{wallet}-member{member}-epoch{}.bak", quorum["epoch"].int()), bytes))
+    let is_encrypted = page.rpc.get("getwalletinfo").await.map(|wallet| !wallet["unlocked_until"].is_null());
+    let protection = is_encrypted.map_or("", |is_encrypted| if is_encrypted { "-encrypted" } else { "-plain" });
+    Ok(crate::page::download(&format!("{wallet}-member{member}-epoch{}{protection}.bak", quorum["epoch"].int()), bytes))
 }

@@ -152,7 +152,7 @@ impl Quorum {
             @for warning in self.info["warning_details"].items() {
                 @let message = prose(page, warning["message"].text());
                 @match warning["type"].text() {
-                    "backup_outdated" => {}
+                    "backup_outdated" | "backup_unverified" => {}
                     "departed_members" | "disk_unwritable" => { (banner(Tone::Bad, message)) }
                     _ => { (banner(Tone::Warn, message)) }
                 }

@@ -59,6 +59,11 @@ pub(crate) fn rosters(db: &WalletDb) -> Result<Vec<(Epoch, Roster)>, StateError>
     rows::all(db, WHAT, ROSTER_PREFIX)?.into_iter().map(row).collect()
 }
 
+/// The first epoch of the present members and threshold, if this member knows of others before them.
+pub fn last_change(db: &WalletDb) -> Result<Option<Epoch>, StateError> {
+    Ok(rosters(db)?.iter().skip(1).next_back().map(|(epoch, _)| *epoch))
+}
+
 /// Records the roster of an epoch in which this member holds a share, or from which it is dealt one, if it differs from the last one recorded.
 pub(crate) fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), StateError> {
     let damaged = |what| StateError::Damaged(db.path().to_owned(), what);

@@ -172,6 +172,11 @@ impl SealedShare {
         Ok(())
     }
 
+    /// Unseals and checks the share in a copy of the store. Returns false while this share is locked.
+    pub fn opens_copy(&self, copy: &ShareStore) -> Result<bool, StateError> {
+        Ok(self.seal_key()?.map(|key| copy.unlock(&key)).transpose()?.is_some())
+    }
+
     /// Stores the node's identity beside the share, under the same seal, so that a wallet backup is enough to restore
     /// the member.
     pub fn keep_identity(&self, seed: &[u8; 32]) -> Result<(), StateError> {

@@ -9,7 +9,7 @@ use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
 
 /// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt.
 const KEY: &[u8] = b"last-backup";
-/// The same for the last backup that `verifysharebackup` has accepted.
+/// The same for the last backup whose share has been unsealed and checked.
 const VERIFIED_KEY: &[u8] = b"verified-backup";
 
 /// The state that determines whether a backup is current.
@@ -40,16 +40,21 @@ impl BackupStamp {
         (Family::Claims, KEY.to_vec(), self.value())
     }
 
-    fn value(&self) -> Vec<u8> {
+    pub(super) fn value(&self) -> Vec<u8> {
         [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat()
     }
 
     /// Records that a backup with this stamp was verified, if it is the stamp of the share in use.
     pub(crate) fn record_verified(&self, share_state: &EpochState) -> Result<(), StateError> {
         if self.value() == Self::of(share_state)?.value() {
-            share_state.db().write(Batch::new().put(Family::Claims, VERIFIED_KEY, self.value()), Sync::Yes)?;
+            self.record_verified_in(share_state.db())?;
         }
         Ok(())
+    }
+
+    /// The same in a database that was unpacked from that backup.
+    pub(crate) fn record_verified_in(&self, db: &WalletDb) -> Result<(), StateError> {
+        Ok(db.write(Batch::new().put(Family::Claims, VERIFIED_KEY, self.value()), Sync::Yes)?)
     }
 
     /// Records that the backup is on disk.

@@ -54,6 +54,7 @@ impl Host for WalletManager {
             last_backup::warn_if_outdated(&keys.share_state);
         }
         loaded.importer.adopt_in_background();
+        loaded.automatic_backup.start_if_due();
     }
 
     fn describe_import(&self, keys: &[PublicKey], records: &[ImportRecord]) -> Result<String, String> {

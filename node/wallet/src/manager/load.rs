@@ -398,6 +398,7 @@ impl Loader<'_> {
         loaded.gossip.request_missed();
         loaded.importer.adopt_in_background();
         loaded.payments.resume_in_background();
+        loaded.automatic_backup.start_if_due();
         if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.share_state);
         }

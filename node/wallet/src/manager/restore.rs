@@ -31,6 +31,7 @@ use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
 use tss_wallet::store::LET_GO;
 use tss_wallet::{MemberId, WalletId};
 
+use crate::backup::last_backup::BackupStamp;
 use crate::chain_view::ChainView;
 use crate::core_wallet::Format;
 use crate::disk::UNVERIFIED;
@@ -351,6 +352,8 @@ impl Restorer<'_> {
         } else {
             directory::set_unconfirmed(&share.db, true)
         };
+        let verified = || BackupStamp::of_store(&share.store, share.keys.epoch)?.record_verified_in(&share.db);
+        let marked = marked.and_then(|()| if identity.is_some() { verified() } else { Ok(()) });
         marked.and_then(|()| self.reseal(&share)).map_err(|error| unusable(dir, error))?;
         let (member, wallet, mut others) = (share.member, share.keys.wallet, share.keys.roster.members().to_vec());
         drop(share);

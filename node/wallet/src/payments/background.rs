@@ -139,7 +139,13 @@ impl BackgroundPayments {
         {
             self.store(&oldest.id, None)?;
         }
-        let row = BackgroundPayment { id: id.to_owned(), started: self.chain.now(), outcome: None, aborted: false, expires: None };
+        let row = BackgroundPayment {
+            id: id.to_owned(),
+            started: self.chain.now(),
+            outcome: None,
+            aborted: false,
+            expires: None,
+        };
         self.store(id, Some(&row))?;
         rows.push_back(row);
         Ok(())
@@ -218,7 +224,13 @@ mod tests {
             for (name, outcome) in [("running", None), ("paid", paid), ("failed", Some(Err("reason".to_owned())))] {
                 golden.value(
                     name,
-                    &BackgroundPayment { id: id.clone(), started: 1_700_000_000, outcome, aborted: false, expires: None },
+                    &BackgroundPayment {
+                        id: id.clone(),
+                        started: 1_700_000_000,
+                        outcome,
+                        aborted: false,
+                        expires: None,
+                    },
                 );
             }
         });

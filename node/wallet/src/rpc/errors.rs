@@ -8,6 +8,7 @@ use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
 
 use crate::address_pool::PoolError;
+use crate::backup::paper::PaperError;
 use crate::backup::{BackupError, ExportError};
 use crate::chain_sync::rescan::RescanError;
 use crate::database::{DatabaseError, with_next_step};
@@ -81,6 +82,16 @@ into_rpc_error!(
     WithStaleNote<PaymentError>,
     WithStaleNote<SendError>
 );
+
+impl From<PaperError> for RpcError {
+    fn from(error: PaperError) -> Self {
+        match error {
+            PaperError::FutureEpoch { .. } => Self::invalid_parameter(error.to_string()),
+            PaperError::NoKeys(error) => error.into(),
+            PaperError::Share(error) => DatabaseError::from(error).into(),
+        }
+    }
+}
 
 impl From<BackupError> for RpcError {
     fn from(error: BackupError) -> Self {

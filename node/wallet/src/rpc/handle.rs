@@ -9,15 +9,18 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, T
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
-    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
-    ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
+    Ledger, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result,
+    Scanning, ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
     WalletHandle, WalletSettings, Warning,
 };
+use tss_wallet::Epoch;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 
+use crate::backup::paper;
 use crate::database::DatabaseError;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
+use crate::passphrase::PassphraseError;
 use crate::quorum::{Keys, Quorum};
 use crate::rpc::errors::abandon_error;
 use crate::rpc::{BoxFuture, blocking, views};
@@ -244,12 +247,22 @@ impl WalletHandle for Handle {
 
     async fn encrypt(&self, passphrase: &str) -> Result<()> {
         let passphrase = passphrase.to_owned();
-        self.run(async move |loaded| loaded.passphrase.encrypt(&passphrase).await).await
+        self.run(async move |loaded| {
+            loaded.passphrase.encrypt(&passphrase).await?;
+            loaded.automatic_backup.run(Some(&passphrase)).await;
+            Ok::<_, PassphraseError>(())
+        })
+        .await
     }
 
     async fn unlock(&self, passphrase: &str, seconds: i64) -> Result<()> {
         let passphrase = passphrase.to_owned();
-        self.run(async move |loaded| loaded.passphrase.unlock(&passphrase, seconds)).await
+        self.run(async move |loaded| {
+            loaded.passphrase.unlock(&passphrase, seconds)?;
+            loaded.automatic_backup.run(None).await;
+            Ok::<_, PassphraseError>(())
+        })
+        .await
     }
 
     async fn lock(&self) -> Result<()> {
@@ -259,7 +272,12 @@ impl WalletHandle for Handle {
 
     async fn change_passphrase(&self, old: &str, new: &str) -> Result<()> {
         let (old, new) = (old.to_owned(), new.to_owned());
-        self.run(async move |loaded| loaded.passphrase.change_passphrase(&old, &new).await).await
+        self.run(async move |loaded| {
+            loaded.passphrase.change_passphrase(&old, &new).await?;
+            loaded.automatic_backup.run(Some(&new)).await;
+            Ok::<_, PassphraseError>(())
+        })
+        .await
     }
 
     async fn import_proven(&self, tx: Transaction, block: BlockHash, index: Option<u32>) -> Result<()> {
@@ -309,8 +327,18 @@ impl WalletHandle for Handle {
         self.query(async |loaded| loaded.backup.status()).await
     }
 
+    async fn paper_status(&self) -> Result<Option<PaperStatus>> {
+        // An unreadable record shows as a warning.
+        self.query(async |loaded| paper::status(&loaded.keys()?.share_state).ok()?).await
+    }
+
+    async fn record_paper(&self, epoch: Option<u32>) -> Result<()> {
+        self.run(async move |loaded| paper::record(&loaded.quorum.signing_keys()?.share_state, epoch.map(Epoch))).await
+    }
+
     async fn warnings(&self) -> Result<Vec<Warning>> {
-        self.query(async |loaded| warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref())).await
+        self.query(async |loaded| warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref(), &loaded.automatic_backup))
+            .await
     }
 
     async fn refuses(&self) -> Result<Option<String>> {

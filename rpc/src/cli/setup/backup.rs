@@ -32,7 +32,7 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
     if !is_encrypted {
         say("The share has no passphrase, so anyone who gets the file has the share.");
     }
-    let Some(file) = write(wallet)? else { return Ok(()) };
+    let Some(file) = write(wallet, is_encrypted)? else { return Ok(()) };
     say(&format!("Wrote {}.", file.display()));
     loop {
         if is_encrypted && passphrase.is_none() {
@@ -53,7 +53,7 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
 }
 
 /// Asks for a folder until the node has written a backup there. Returns the file, or `None` if the operator skips that.
-fn write(wallet: &Node<'_>) -> Result<Option<PathBuf>, CliError> {
+fn write(wallet: &Node<'_>, is_encrypted: bool) -> Result<Option<PathBuf>, CliError> {
     let (quorum, own) = (wallet.get("getquoruminfo")?, wallet.get("getcosignerinfo")?);
     let prefix = format!("{}-", text(&quorum, "wallet").replace(|character: char| !character.is_alphanumeric(), "_"));
     let own_prefix = format!("{prefix}{}-", text(&own, "fingerprint").split(' ').take(2).collect::<String>());
@@ -75,7 +75,8 @@ fn write(wallet: &Node<'_>) -> Result<Option<PathBuf>, CliError> {
                 continue;
             }
         }
-        let file = folder.join(format!("{own_prefix}epoch{}.bak", text(&quorum, "epoch")));
+        let protection = if is_encrypted { "encrypted" } else { "plain" };
+        let file = folder.join(format!("{own_prefix}epoch{}-{protection}.bak", text(&quorum, "epoch")));
         if wallet.submit("backupwallet", Value::arr([file.to_string_lossy().as_ref()]))?.is_some() {
             return Ok(Some(file));
         }

@@ -156,4 +156,9 @@ pub(super) const PAGES: &[Page] = &[
             string("reason", "Why the backup is not valid.").optional(),
         ])])
         .examples(&[r#"["/mnt/backup/treasury.bak"]"#]),
+    page("recordpapershare")
+        .details(&["Call it once keyless-recover has checked the written words. The member then warns when a change of \
+                    members or threshold calls for a new set of papers."])
+        .params(&[param("epoch", "The epoch in the paper's first line, or -1 if this member no longer has a paper.")])
+        .examples(&["[0]"]),
 ];

@@ -91,7 +91,8 @@ const WARNING: &[Field] = &[
     string(
         "type",
         "\"departed_members\" (former members can sign with their old shares, and the wallet has coins), \
-         \"disk_unwritable\", \"member_suspended\" or \"backup_outdated\". Later releases may add types.",
+         \"disk_unwritable\", \"member_suspended\", \"backup_failed\" (-backupdir), \"backup_outdated\", \
+         \"backup_unverified\" or \"paper_outdated\". Later releases may add types.",
     ),
     string("message", "What is wrong and what to do, as in warnings."),
     strings("members", "The peer IDs of the members that it is about."),
@@ -120,7 +121,8 @@ const QUORUM: &[Field] = &[
     boolean("removed", "Whether the quorum continues without this member. deleteshare then erases its share."),
     boolean(
         "backup_verified",
-        "Whether verifysharebackup has accepted a backup of this member's current epoch and passphrase on this node.",
+        "Whether this node has unsealed a backup of this member's current epoch and passphrase, for verifysharebackup or \
+         -backupdir.",
     ),
     strings("imported_keys", "The descriptors whose private keys were imported, if there are any.").optional(),
     string("refuses", "Why this node's own share signs nothing. Absent if it can sign.").optional(),
@@ -134,6 +136,8 @@ const QUORUM: &[Field] = &[
         "backup_outdated",
         "true if this member has no backup of the current epoch and passphrase. A new epoch outdates all backups.",
     ),
+    number("paper_epoch", "The epoch of this member's paper share, if recordpapershare has recorded one.").optional(),
+    boolean("paper_outdated", "Whether the members or the threshold have changed since that epoch.").optional(),
     list("warning_details", "The wallet's warnings, the most urgent first.", &[record(WARNING)]),
     WARNINGS,
 ];

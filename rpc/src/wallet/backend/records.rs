@@ -314,3 +314,11 @@ pub struct BackupStatus {
     /// Set if and only if there is no backup of the current epoch and passphrase.
     pub warning: Option<String>,
 }
+
+/// The paper share that a member's operator has recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PaperStatus {
+    pub epoch: u64,
+    /// The members or the threshold have changed since.
+    pub is_outdated: bool,
+}

@@ -9,13 +9,25 @@ pub enum WarningKind {
     /// A member cannot write the wallet's database.
     DiskUnwritable,
     MemberSuspended,
+    /// `-backupdir` gets no backup.
+    BackupFailed,
     /// This member has no backup of its current share.
     BackupOutdated,
+    BackupUnverified,
+    /// The members have changed since this member's paper share was made.
+    PaperOutdated,
 }
 
 impl WarningKind {
-    pub const ALL: &[Self] =
-        &[Self::DepartedMembers, Self::DiskUnwritable, Self::MemberSuspended, Self::BackupOutdated];
+    pub const ALL: &[Self] = &[
+        Self::DepartedMembers,
+        Self::DiskUnwritable,
+        Self::MemberSuspended,
+        Self::BackupFailed,
+        Self::BackupOutdated,
+        Self::BackupUnverified,
+        Self::PaperOutdated,
+    ];
 
     /// The name in RPC results and metrics.
     pub const fn as_str(self) -> &'static str {
@@ -23,7 +35,10 @@ impl WarningKind {
             Self::DepartedMembers => "departed_members",
             Self::DiskUnwritable => "disk_unwritable",
             Self::MemberSuspended => "member_suspended",
+            Self::BackupFailed => "backup_failed",
             Self::BackupOutdated => "backup_outdated",
+            Self::BackupUnverified => "backup_unverified",
+            Self::PaperOutdated => "paper_outdated",
         }
     }
 }

@@ -119,6 +119,7 @@ fn what_is_ours_is_marked_so() {
             "resumecosigner",
             "deleteshare",
             "verifysharebackup",
+            "recordpapershare",
             "getsigningpolicy",
             "setsigningpolicy",
             "testsigningpolicy",

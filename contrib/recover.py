@@ -1,0 +1,243 @@
+#!/usr/bin/env python3
+"""Turns t Keyless backups into a request for bitcoind's importdescriptors.
+
+    recover.py OUT BACKUP...
+
+A second reader of node/docs/reference/backup-format.md, for the day when keyless-recover does not run. It needs PyNaCl
+(Debian: python3-nacl), and asks for passphrases. It is not constant-time: run it offline, and move the coins afterwards.
+"""
+
+import getpass
+import hashlib
+import hmac
+import io
+import json
+import os
+import re
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeVar
+
+from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_decrypt as decrypt
+from nacl.exceptions import CryptoError
+from nacl.pwhash import argon2id
+
+P = 2**256 - 2**32 - 977
+N = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
+G = bytes.fromhex("0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798")
+BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+EXTRA_ADDRESSES = 20_000
+T = TypeVar("T")
+Point = tuple[int, int]
+
+
+def sha256(data: bytes) -> bytes:
+    return hashlib.sha256(data).digest()
+
+
+def tagged_hash(tag: bytes, *parts: bytes) -> bytes:
+    return sha256(2 * sha256(tag) + b"".join(len(part).to_bytes(8, "big") + part for part in parts))
+
+
+def add(a: Point, b: Point) -> Point:
+    slope = 3 * a[0] ** 2 * pow(2 * a[1], -1, P) if a == b else (b[1] - a[1]) * pow(b[0] - a[0], -1, P)
+    x = (slope**2 - a[0] - b[0]) % P
+    return x, (slope * (a[0] - x) - a[1]) % P
+
+
+def public_key(secret: int, plus: bytes = b"") -> bytes:
+    """secret * G, plus another compressed point if one is given."""
+
+    def lift(key: bytes) -> Point:
+        x = int.from_bytes(key[1:], "big")
+        y = pow(x**3 + 7, (P + 1) // 4, P)
+        return x, y if y % 2 == key[0] % 2 else P - y
+
+    point = generator = lift(G)
+    for bit in bin(secret)[3:]:
+        point = add(point, point)
+        point = add(point, generator) if bit == "1" else point
+    point = add(point, lift(plus)) if plus else point
+    return bytes([2 + point[1] % 2]) + point[0].to_bytes(32, "big")
+
+
+def base58check(data: bytes) -> str:
+    number, text = int.from_bytes(data + sha256(sha256(data))[:4], "big"), ""
+    while number:
+        number, digit = divmod(number, 58)
+        text = BASE58[digit] + text
+    return text
+
+
+def with_checksum(descriptor: str) -> str:
+    """BIP380's checksum."""
+    alphabet = "0123456789()[],'/*abcdefgh@:$%{}IJKLMNOPQRSTUVWXYZ&+-.;<=>?!^_|~ijklmnopqrstuvwxyzABCDEFGH`#\"\\ "
+    codes, symbols, state = [alphabet.index(letter) for letter in descriptor], [], 1
+    for group in (codes[at : at + 3] for at in range(0, len(codes), 3)):
+        symbols += [code % 32 for code in group] + [sum(code // 32 * 3**at for at, code in enumerate(group[::-1]))]
+    for symbol in symbols + [0] * 8:
+        top, state = state >> 35, state % 2**35 * 32 + symbol
+        for at, term in enumerate([0xF5DEE51989, 0xA9FDCA3312, 0x1BAB10E32D, 0x3706B1677A, 0x644D626FFD]):
+            state ^= term * (top >> at & 1)
+    return descriptor + "#" + "".join("qpzry9x8gf2tvdw0s3jn54khce6mua7l"[(state ^ 1) >> at & 31] for at in range(35, -1, -5))
+
+
+class Postcard(io.BytesIO):
+    def number(self) -> int:
+        byte = self.read(1)[0]
+        return byte if byte < 128 else byte - 128 + 128 * self.number()
+
+    def blob(self) -> bytes:
+        return self.read(self.number())
+
+    def each(self, item: Callable[[], T]) -> list[T]:
+        return [item() for _ in range(self.number())]
+
+    def fixed(self, size: int) -> list[bytes]:
+        return self.each(lambda: self.read(size))
+
+
+@dataclass
+class Member:
+    public: bytes  # the row active/public without its signatures: the same for all members of an epoch
+    is_main: bool
+    threshold: int
+    roots: list[tuple[bytes, bytes]]  # public key and chain code
+    records: list[bytes]
+    birth_time: int
+    leased: int
+    index: int
+    shares: dict[bytes, int]  # by public key: the two roots, then the imported keys
+
+
+def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes, bytes]]) -> Member:
+    row = Postcard(rows[1][b"active/public"])
+    wallet, epoch, network, threshold = row.read(32), row.number(), row.number(), row.number()
+    members, _absent, _left = row.fixed(32), row.blob(), row.fixed(32)
+    roots = [(row.read(33), row.read(32)) for _ in range(2)]
+    public_shares = {key: row.fixed(33) for key, _ in roots}
+    row.read(32)
+    public, _signatures, _consents = row.getvalue()[: row.tell()], row.fixed(65), row.fixed(96)
+    has_imports = row.tell() < len(row.getvalue())
+    imported = dict(row.each(lambda: (row.read(33), row.fixed(33)))) if has_imports else {}
+    records = row.each(row.blob) if has_imports else []
+
+    header, ciphertext = rows[1][b"active/share"][:57], rows[1][b"active/share"][57:]
+    if header[4]:
+        typed = getpass.getpass(f"Passphrase of {path}: ") if sys.stdin.isatty() else input()
+        memory, passes = int.from_bytes(header[5:9], "big"), int.from_bytes(header[9:13], "big")
+        seal_key = argon2id.kdf(32, typed.encode(), header[17:33], passes, 1024 * memory)
+    else:
+        seal_key = files[b"seal.key"]
+    for position, member in enumerate(members):
+        try:
+            context = tagged_hash(b"keyless/seal/v1", header, wallet, member, b"share/%d" % epoch)
+            plain = decrypt(ciphertext, context, header[33:], seal_key)
+        except CryptoError:
+            continue
+        end, shares = len(plain) - 32 * len(imported), {}
+        for at, (key, points) in zip([39, end - 99, *range(end, len(plain), 32)], (public_shares | imported).items()):
+            shares[key] = int.from_bytes(plain[at : at + 32], "big")
+            if public_key(shares[key]) != points[position]:
+                sys.exit(f"{path}: the share does not fit its public keys")
+        invitation = Postcard(rows[8][b"invitation"])
+        invitation.number(), invitation.blob(), invitation.read(4), invitation.blob(), invitation.read(1)
+        invitation.fixed(32), invitation.read(1)
+        leased = max([0] + [int.from_bytes(end, "big") for key, end in rows[8].items() if key.startswith(b"mark/")])
+        return Member(public, network == 0, threshold, roots, records, invitation.number(), leased, position + 1, shares)
+    sys.exit(f"{path}: the share does not open. Is the passphrase right?")
+
+
+def read_backup(path: str) -> list[Member]:
+    with open(path, "rb") as file:
+        data = file.read()
+    if data[:8] != b"KLBACK01" or sha256(data[40:]) != data[8:40]:
+        sys.exit(f"{path}: this is no Keyless backup, or a damaged one")
+    body = Postcard(data[40:])
+
+    def pairs() -> dict[bytes, bytes]:
+        return dict(body.each(lambda: (body.blob(), body.blob())))
+
+    parts = body.each(lambda: (body.blob(), pairs(), dict(body.each(lambda: (body.number(), pairs())))))
+    if b"active/public" not in parts[0][2][1]:
+        sys.exit(f"{path}: it holds no key share")
+    return [read_member(path, files, rows) for _, files, rows in parts]
+
+
+def interpolate(key: bytes, shares: dict[int, int]) -> int:
+    secret = 0
+    for index, term in shares.items():
+        for other in shares.keys() - {index}:
+            term = term * other * pow(other - index, -1, N) % N
+        secret = (secret + term) % N
+    return secret if public_key(secret) == key else sys.exit("the shares do not give the wallet's key")
+
+
+def requests(wallet: Member, secrets: dict[bytes, int], leased: int) -> list[dict[str, object]]:
+    def xprv(key: bytes, chain_code: bytes) -> str:
+        version = bytes.fromhex("0488ade4" if wallet.is_main else "04358394")
+        return base58check(version + bytes(9) + chain_code + secrets[key].to_bytes(33, "big"))
+
+    def wif(key: bytes, suffix: bytes = b"\1") -> str:
+        return base58check((b"\x80" if wallet.is_main else b"\xef") + secrets[key].to_bytes(32, "big") + suffix)
+
+    def private(found: re.Match[str]) -> str:
+        """The private form of a key expression, if the wallet has its key."""
+        text, *steps = found[0].split("/")
+        if re.fullmatch("[0-9a-f]+", text):
+            raw = bytes.fromhex(text)
+            keys = [key for key in secrets if key[1:] == (raw if len(raw) == 32 else raw[1:33])]
+            return wif(keys[0], b"" if len(raw) == 65 else b"\1") if keys else found[0]
+        xpub = sum(BASE58.index(digit) * 58**at for at, digit in enumerate(text[::-1])).to_bytes(82, "big")
+        chain_code, key = xpub[13:45], xpub[45:78]
+        while steps and steps[0].isdigit():
+            digest = hmac.digest(chain_code, key + int(steps.pop(0)).to_bytes(4, "big"), "sha512")
+            chain_code, key = digest[32:], public_key(int.from_bytes(digest[:32], "big"), key)
+        return "/".join([xprv(key, chain_code), *steps]) if key in secrets else found[0]
+
+    def request(descriptor: str, timestamp: int, end: int) -> dict[str, object]:
+        ranged: dict[str, object] = {"range": min(end + EXTRA_ADDRESSES, 999_999)} if "*" in descriptor else {}
+        return {"desc": with_checksum(descriptor), "timestamp": timestamp} | ranged
+
+    result = []
+    for purpose, form in {44: "pkh(%s)", 49: "sh(wpkh(%s))", 84: "wpkh(%s)", 86: "tr(%s)"}.items():
+        account = f"{xprv(*wallet.roots[purpose == 86])}/{purpose}/{int(not wallet.is_main)}/0"
+        for branch in range(2):
+            use = {"active": True, "internal": branch == 1}
+            result.append(request(form % f"{account}/{branch}/*", wallet.birth_time, leased) | use)
+    for record in map(Postcard, wallet.records):
+        _version, descriptor = record.number(), record.blob().decode().split("#")[0]
+        _start, end = (record.number(), record.number()) if record.number() else (0, 0)
+        timestamp, _flags = record.number(), record.read(2)
+        dealt = record.each(lambda: (record.read(33), record.read(32) if record.number() else b""))  # noqa: B023
+        if re.search(r"\*[h']", descriptor):
+            # The children of a hardened wildcard were dealt one by one.
+            result += [request(f"{form}({wif(key)})", timestamp, 0) for key, _ in dealt for form in ("combo", "tr")]
+        elif dealt:
+            result.append(request(re.sub(r"\b[0-9a-f]{64,130}\b|\b[xt]pub[\w/*]+", private, descriptor), timestamp, end))
+    return result
+
+
+def main() -> None:
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    read = [(path, member) for path in sys.argv[2:] for member in read_backup(path)]
+    wallet, members = read[0][1], {member.index: member for _, member in read}
+    for path, member in read:
+        if member.public != wallet.public:
+            sys.exit(f"{path}: it is of another wallet or epoch than {sys.argv[2]}")
+    if len(members) < wallet.threshold:
+        sys.exit(f"the keys need the backups of {wallet.threshold} members, and these are of {len(members)}")
+    secrets = {key: interpolate(key, {index: member.shares[key] for index, member in members.items()}) for key in wallet.shares}
+    text = json.dumps(requests(wallet, secrets, max(member.leased for member in members.values())))
+    with open(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
+        print(text, file=out)
+    print(f"Wrote the private keys to {sys.argv[1]}. Import them, move the coins, and destroy the file.")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except OSError as error:
+        sys.exit(str(error))

@@ -1,0 +1,57 @@
+//! The record of this member's paper share, and the warning that a change of members has outdated it.
+
+use keyless_cosigner::EpochState;
+use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::share::rosters;
+use keyless_rpc::wallet::backend::PaperStatus;
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Epoch, Family};
+
+use crate::quorum::NoKeysError;
+
+/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes.
+const KEY: &[u8] = b"paper-epoch";
+
+#[derive(Debug, thiserror::Error)]
+pub enum PaperError {
+    #[error(
+        "This member's share is of epoch {current}, so it has no paper of epoch {given}. Check the paper's first line"
+    )]
+    FutureEpoch { given: Epoch, current: Epoch },
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Share(#[from] StateError),
+}
+
+/// Records the epoch of this member's paper, or that it has none.
+pub(crate) fn record(share_state: &EpochState, epoch: Option<Epoch>) -> Result<(), PaperError> {
+    let (mut batch, current) = (Batch::new(), share_state.epoch());
+    match epoch {
+        Some(given) if given > current => return Err(PaperError::FutureEpoch { given, current }),
+        Some(epoch) => batch.put(Family::Claims, KEY, epoch.0.to_be_bytes()),
+        None => batch.delete(Family::Claims, KEY),
+    };
+    Ok(share_state.db().write(&batch, Sync::Yes).map_err(StateError::from)?)
+}
+
+/// `None` if no paper is recorded. A refresh outdates no paper: the same people still hold a set that spends.
+pub(crate) fn status(share_state: &EpochState) -> Result<Option<PaperStatus>, StateError> {
+    let Some(value) = share_state.db().get(Family::Claims, KEY)? else { return Ok(None) };
+    let damaged = |_| StateError::Damaged(share_state.dir().to_owned(), "the record of its paper share cannot be read");
+    let epoch = Epoch(u32::from_be_bytes(value.try_into().map_err(damaged)?));
+    let is_outdated = rosters::last_change(share_state.db())?.is_some_and(|changed| changed > epoch);
+    Ok(Some(PaperStatus { epoch: u64::from(epoch.0), is_outdated }))
+}
+
+pub(crate) fn warning(share_state: &EpochState) -> Option<String> {
+    match status(share_state) {
+        Ok(paper) => paper.filter(|paper| paper.is_outdated).map(|PaperStatus { epoch, .. }| {
+            format!(
+                "The members or the threshold have changed since this member's paper share of epoch {epoch}, and the old \
+                 papers still spend. Make a new set with keyless-recover --paper, run recordpapershare, and destroy the old set"
+            )
+        }),
+        Err(error) => Some(format!("The state of the paper share is unknown: {error}. Run recordpapershare")),
+    }
+}

@@ -1,0 +1,287 @@
+//! Recovery without Keyless: `keyless-recover` and `contrib/recover.py` on real backups.
+
+use std::fs;
+use std::process::Command;
+
+use bitcoin::hashes::{Hash, sha256};
+use keyless_tests::daemon::built;
+use keyless_tests::fixture::{Fixture, PASSPHRASE};
+use keyless_tests::quorum::Discovery;
+use keyless_tests::recovery::{Desk, Heir};
+use keyless_tests::wait::until_true;
+use keyless_tests::{Daemon, Options, Quorum, RpcClient, sat};
+use serde_json::{Value, json};
+
+use super::DEADLINE;
+
+/// The master key of BIP32's first test vector, and the private key 1.
+const XPRV: &str =
+    "tprv8ZgxMBicQKsPeDgjzdC36fs6bMjGApWDNLR9erAXMs5skhMv36j9MV5ecvfavji5khqjWaWSFhN3YcCUUdiKH6isR4Pwy3U5y5egddBr16m";
+const WIF: &str = "cMahea7zqjxrtgAbB7LSGbcQUr1uX1ojuat9jZodMN87JcbXMTcA";
+const UNCOMPRESSED_WIF: &str = "91avARGdfge8E4tZfYLoxeJ5sGBdNJQH4kvjJoQFacbgwmaKkrx";
+const STRANGER: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
+const FAR_INDEX: u64 = 2_500;
+const COIN: i64 = 100_000_000;
+
+fn checked(node: &Daemon, descriptor: &str) -> String {
+    format!("{descriptor}#{}", node.call("getdescriptorinfo", json!([descriptor]))["checksum"].as_str().unwrap())
+}
+
+/// Imports a private descriptor, and returns one of its addresses.
+fn import(node: &Daemon, wallet: &RpcClient, descriptor: &str) -> Value {
+    let (desc, range) = (checked(node, descriptor), descriptor.contains('*').then_some([3, 3]));
+    assert_eq!(
+        wallet.call("importdescriptors", json!([[{"desc": desc, "timestamp": 0}]]))[0]["success"],
+        true,
+        "{desc}"
+    );
+    node.call("deriveaddresses", range.map_or(json!([desc]), |range| json!([desc, range])))[0].clone()
+}
+
+/// Pays one bitcoin to each address from a coinbase of the wallet. Returns the wallet's balance.
+fn fund(node: &Daemon, wallet: &RpcClient, addresses: &[Value]) -> i64 {
+    node.call("generatetoaddress", json!([1, wallet.call("getnewaddress", json!([]))]));
+    node.call("generatetoaddress", json!([100, STRANGER]));
+    let outputs: serde_json::Map<_, _> =
+        addresses.iter().map(|address| (address.as_str().unwrap().into(), json!(1))).collect();
+    until_true("the coinbase is paid out", DEADLINE, || wallet.try_call("sendmany", json!(["", outputs])).is_ok());
+    node.call("generatetoaddress", json!([1, STRANGER]));
+    sat(&wallet.call("getbalance", json!([])))
+}
+
+#[track_caller]
+fn assert_sweeps(blocks: &[Value], requests: &Value, balance: i64, coins: usize) {
+    let heir = Heir::import(blocks, requests, FAR_INDEX + 500);
+    assert_eq!(sat(&heir.wallet.call("getbalance", json!([]))), balance);
+    assert_eq!(heir.sweep(STRANGER), coins);
+}
+
+/// Backs up every member as `<prefix><member>`, once all are in this epoch.
+fn back_up(quorum: &Quorum, desk: &Desk, prefix: &str, epoch: u32) {
+    for member in 0..quorum.members.len() {
+        let wallet = quorum.wallet(member, "w");
+        let is_ready = || wallet.try_call("getquoruminfo", json!([])).is_ok_and(|info| info["epoch"] == epoch);
+        until_true("the member has its share", DEADLINE, is_ready);
+        wallet.call("backupwallet", json!([desk.path(&format!("{prefix}{member}"))]));
+    }
+}
+
+fn make_papers(desk: &Desk, prefix: &str, members: &[usize]) {
+    for member in members {
+        desk.write(
+            &format!("{prefix}{member}.words"),
+            desk.recover(&format!("--paper {prefix}{member}.sheet {prefix}{member}")),
+        );
+    }
+}
+
+#[test]
+fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare() {
+    let (mut quorum, desk) = (Quorum::start(2, 3, Discovery::Static), Desk::new(PASSPHRASE));
+    quorum.create_wallet("w");
+    let (node, wallet) = (&quorum.members[0], quorum.wallet(0, "w"));
+    let mut addresses = vec![import(node, &wallet, &format!("pkh({WIF})"))];
+    addresses.extend(
+        ["legacy", "p2sh-segwit", "bech32", "bech32m"].map(|kind| wallet.call("getnewaddress", json!(["", kind]))),
+    );
+    addresses.extend((0..=FAR_INDEX).map(|_| wallet.call("getnewaddress", json!([]))).last());
+    let balance = fund(node, &wallet, &addresses);
+    let blocks = Heir::blocks_of(node);
+    quorum.wallet(2, "w").call("encryptwallet", json!([PASSPHRASE]));
+    quorum.wallet(2, "w").call("walletpassphrase", json!([PASSPHRASE, 3600]));
+    back_up(&quorum, &desk, "old", 1);
+    let fingerprint = wallet.call("getquoruminfo", json!([]))["fingerprint"].clone();
+    let listed = wallet.call("listdescriptors", json!([]));
+    wallet.call("recordpapershare", json!([1]));
+
+    for _ in 0..2 {
+        let (newcomer, cosigner) = quorum.newcomer();
+        quorum.members.iter().for_each(|member| drop(member.call("addcosigner", json!([cosigner]))));
+        quorum.peer_ids.push(cosigner.split('@').next().unwrap().to_owned());
+        quorum.members.push(newcomer);
+    }
+    (0..5).for_each(|member| quorum.wait_connected(member));
+    wallet.call("resharequorum", json!([3, quorum.peer_ids]));
+    back_up(&quorum, &desk, "new", 2);
+    let info = wallet.call("getquoruminfo", json!([]));
+    assert_eq!((&info["paper_epoch"], &info["paper_outdated"]), (&json!(1), &json!(true)));
+    assert!(info["warning_details"].to_string().contains("paper_outdated"));
+    assert_eq!(wallet.fail("recordpapershare", json!([3])).code, -8);
+    wallet.call("recordpapershare", json!([2]));
+    wallet.call("refreshshares", json!([]));
+    assert_eq!(wallet.call("getquoruminfo", json!([]))["paper_outdated"], false);
+    drop(quorum);
+
+    let report = desk.recover("old2");
+    let descriptors = listed["descriptors"].as_array().unwrap().iter().map(|row| row["desc"].as_str().unwrap());
+    for part in descriptors.chain([fingerprint.as_str().unwrap(), "\"w\"", "epoch 1", "is good", "needs 1 more"]) {
+        assert!(report.contains(part), "{part}: {report}");
+    }
+    let keys = desk.export("old0 old2");
+    assert_sweeps(&blocks, &keys, balance, addresses.len() + 1);
+    assert_sweeps(&blocks, &desk.export_by_script("new4 new2 new1").unwrap(), balance, addresses.len() + 1);
+    make_papers(&desk, "old", &[0, 1]);
+    make_papers(&desk, "new", &[1, 3, 4]);
+    let from_paper = desk.export("old0.sheet old0.words old1.words");
+    assert_sweeps(&blocks, &from_paper, balance - COIN, addresses.len());
+
+    // The other combinations give the same descriptors.
+    let descriptors = |keys: &Value| Vec::from_iter(keys.as_array().unwrap().iter().map(|row| row["desc"].clone()));
+    for files in ["old0 old1", "old1 old2", "new0 new1 new2", "new4 new3 new2"] {
+        assert_eq!(descriptors(&desk.export(files)), descriptors(&keys), "{files}");
+    }
+    for files in ["old1.words old2", "new1.words new3.words new4.words new4.sheet", "new1.words new2 new4"] {
+        assert_eq!(descriptors(&desk.export(files)), descriptors(&from_paper), "{files}");
+    }
+    assert!(desk.recover("--export-keys some.json old1.words old2").contains("lacks the imported keys"));
+    assert!(desk.refused("new0 new1").contains("Add 1 more"));
+    assert!(desk.refused("old0 new1 new2 new3").contains("new1, new2, new3: of epoch 2"));
+    assert!(desk.refused("old0.words new1 new2").contains("old0.words: the words are well formed, but no sheet"));
+    assert!(desk.export_by_script("old0 new1").unwrap_err().contains("new1: it is of another wallet or epoch"));
+    let mixed = desk.typing("old0 new1 old1", "");
+    assert!(
+        !mixed.is_success && mixed.stdout.contains("are enough") && mixed.stdout.contains("needs 2 more"),
+        "{}",
+        mixed.stdout
+    );
+}
+
+#[test]
+fn every_form_of_imported_key_is_recovered() {
+    let (node, desk) = (Daemon::start_new(Options::keyless().conf("keypool=10")), Desk::new(PASSPHRASE));
+    node.call("createwallet", json!(["w"]));
+    let forms = [
+        format!("pkh({UNCOMPRESSED_WIF})"),
+        format!("tr({WIF})"),
+        format!("wpkh({XPRV}/84h/1h/0h/0/*)"),
+        format!("sh(wpkh({XPRV}/7/8))"),
+        format!("wsh(multi(2,{XPRV}/1/*,{XPRV}/2/*))"),
+        format!("wpkh({XPRV}/9h/*h)"),
+    ];
+    let addresses = forms.map(|descriptor| import(&node, &node.rpc(), &descriptor));
+    let balance = fund(&node, &node.rpc(), &addresses);
+    node.call("backupwallet", json!([desk.path("w.bak")]));
+    for mut keys in [desk.export("w.bak"), desk.export_by_script("w.bak").unwrap()] {
+        // Each import is a ceremony, so of the 200 hardened children only the one with a coin is kept.
+        let has_coin = |row: &Value| {
+            let range = row.get("range").map(|_| [3, 3]);
+            let derived =
+                node.call("deriveaddresses", range.map_or(json!([row["desc"]]), |range| json!([row["desc"], range])));
+            row["internal"] == true || derived.as_array().unwrap().iter().any(|address| addresses.contains(address))
+        };
+        keys.as_array_mut().unwrap().retain(has_coin);
+        let heir = Heir::import(&Heir::blocks_of(&node), &keys, 100);
+        assert_eq!(sat(&heir.wallet.call("getbalance", json!([]))), balance);
+        assert_eq!(heir.sweep(STRANGER), addresses.len() + 1);
+    }
+}
+
+fn desk_with(release: &str) -> (Desk, Fixture) {
+    let (desk, fixture) = (Desk::new(PASSPHRASE), Fixture::unpack(release));
+    for name in ["member0", "member1", "member2", "embedded", "watch"] {
+        fs::copy(fixture.path(&format!("{name}.bak")), desk.path(name)).unwrap();
+    }
+    (desk, fixture)
+}
+
+#[test]
+fn the_backups_of_every_release_give_the_recorded_descriptors() {
+    let node = Daemon::start_new(Options::core());
+    let rows = |list: &Value| list.as_array().unwrap().clone();
+    let address = |row: &Value| node.call("deriveaddresses", json!([row["desc"], [5, 5]]))[0].to_string();
+    let addresses = |list: &Value| std::collections::BTreeSet::from_iter(rows(list).iter().map(address));
+    for release in ["c0e13f9", "f185abe"] {
+        let (desk, fixture) = desk_with(release);
+        let (quorum, solo) = (&fixture.recorded["member0"]["w"], &fixture.recorded["solo"]["embedded"]);
+        for (files, recorded) in [("member0 member1", quorum), ("member2 member0", quorum), ("embedded", solo)] {
+            let recorded = &recorded["listdescriptors"]["descriptors"];
+            let public: Value =
+                serde_json::from_str(&desk.typing(&format!("--descriptors {files}"), "").stdout).unwrap();
+            assert!(rows(recorded).iter().all(|row| public.to_string().contains(row["desc"].as_str().unwrap())));
+            for keys in [desk.export(files), desk.export_by_script(files).unwrap()] {
+                assert_eq!(addresses(&keys), addresses(recorded), "{release}: {files}");
+                for row in rows(&keys) {
+                    assert_eq!(node.call("getdescriptorinfo", json!([row["desc"]]))["hasprivatekeys"], true);
+                    assert_eq!(row["timestamp"], recorded[0]["timestamp"]);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn bad_inputs_are_named_and_nothing_is_written() {
+    let (desk, _) = desk_with("f185abe");
+    make_papers(&desk, "member", &[0, 1]);
+    let (backup, words) =
+        (fs::read(desk.path("member1")).unwrap(), fs::read_to_string(desk.path("member1.words")).unwrap());
+    desk.write("copy", &backup);
+    desk.write("cut", &backup[..backup.len() / 2]);
+    desk.write("swapped.words", words.replacen(" 1.", " 26.", 1).replacen(" 2.", " 1.", 1).replacen(" 26.", " 2.", 1));
+    for (files, error) in [
+        ("member0", "member0: the keys need the shares of 2 members"),
+        ("member0 member0.words", "Add 1 more"),
+        ("member1 copy", "copy: it repeats the share of member"),
+        ("member0 cut", "cut: it is damaged"),
+        ("member0 embedded", "embedded: of another wallet than member0"),
+        ("member0 watch", "watch: it holds no key share"),
+        ("member0 absent", "absent: it cannot be read"),
+        ("member0 swapped.words", "swapped.words: list A has a mistake"),
+        ("member0.words member1.words", "member0.words: the words are well formed, but no sheet"),
+    ] {
+        assert!(desk.refused(files).contains(error), "{}", desk.refused(files));
+    }
+    for at in (0..48).chain((48..backup.len()).step_by(backup.len() / 40)) {
+        let mut changed = backup.clone();
+        changed[at] ^= 1;
+        desk.write("changed", changed);
+        assert!(desk.refused("member0 changed").contains("changed: "), "byte {at}");
+    }
+    assert!(desk.export_by_script("member0 changed").is_err() && desk.export_by_script("member1 copy").is_err());
+
+    // A chain code that was changed before the checksum was made would give valid keys of another wallet.
+    let sheet = fs::read_to_string(desk.path("member1.sheet")).unwrap();
+    let code: String = sheet.split_once("ecdsa chain code:").unwrap().1.split_whitespace().take(8).collect();
+    let code: Vec<u8> = bitcoin::hex::FromHex::from_hex(&code).unwrap();
+    let mut forged = backup.clone();
+    let places: Vec<usize> = (0..backup.len()).filter(|at| backup[*at..].starts_with(&code)).collect();
+    places.into_iter().for_each(|at| forged[at] ^= 1);
+    let checksum = sha256::Hash::hash(&forged[40..]);
+    forged[8..40].copy_from_slice(checksum.as_byte_array());
+    desk.write("forged", forged);
+    assert!(desk.refused("forged member0.words").contains("forged: it is damaged: its public keys are not those"));
+
+    desk.write("other", "not the passphrase");
+    assert!(desk.typing("--passphrase-file other member2", "").stderr.contains("member2: no --passphrase-file holds"));
+    assert!(desk.typing("member2", PASSPHRASE).stderr.contains("member2: it is encrypted"));
+    assert!(desk.typing("--export-keys member0 member1 member2", "").stderr.contains("member0: it exists"));
+    let typed =
+        desk.typing("--type-words --type-words member0.sheet", &(words + &desk.recover("--paper again member0")));
+    assert!(typed.stdout.contains("typed paper 2: member") && typed.stdout.contains("are enough"), "{}", typed.stderr);
+}
+
+#[test]
+fn only_keyless_recover_reconstructs_keys_and_it_has_no_network_or_database() {
+    let symbols = |program: &str| {
+        let output = Command::new("nm").arg("--demangle").arg(built(program)).output().unwrap();
+        assert!(output.status.success() && !output.stdout.is_empty());
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let tool = symbols("keyless-recover");
+    assert!(tool.contains("reconstruct::reconstruct_keys"));
+    for barred in ["rocksdb", "libp2p", "tokio", " U socket", " U connect", " U getaddrinfo"] {
+        assert!(!tool.contains(barred), "keyless-recover has {barred}");
+    }
+    for program in ["keylessd", "keyless-cli", "keyless-devnet"] {
+        let linked = symbols(program);
+        for barred in ["keyless_recover", "reconstruct_keys", "keys::reconstruct", "re_key::re_key"] {
+            assert!(!linked.contains(barred), "{program} has {barred}");
+        }
+    }
+    // Inlining hides symbols, so no other crate may depend on the program or include its source either.
+    let root = std::path::Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).with_file_name("");
+    assert_eq!(fs::read_to_string(root.join("Cargo.lock")).unwrap().matches("\"keyless-recover\"").count(), 1);
+    let search = ["-rlE", "--include=*.rs", "--include=Cargo.toml", "recover/src", "node", "rpc", "p2p", "tss-wallet"];
+    let found = Command::new("grep").args(search).current_dir(root).output().unwrap();
+    assert_eq!((found.status.code(), String::from_utf8(found.stdout).unwrap()), (Some(1), String::new()));
+}
