@@ -203,7 +203,7 @@ mod tests {
     fn a_sheet_is_read_back_in_any_case_and_spacing() {
         let (epoch, _) = example();
         let text = print(&epoch);
-        assert!(text.ends_with("checksum: GOLDEN\n"), "{text}");
+        assert!(text.ends_with("checksum: 886fcf8d\n"), "{text}");
         for typed in [text.clone(), text.to_uppercase(), text.replace(' ', " \t").replace('\n', "\n\n")] {
             assert!(is_sheet(&typed));
             assert_eq!(parse(&typed).as_ref(), Ok(&epoch));

@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn the_words_of_a_share_never_change() {
-        assert_eq!(plain_words()[22..27].join(" "), "GOLDEN");
+        assert_eq!(plain_words()[22..27].join(" "), "beef release purpose arch flame");
     }
 
     #[test]
