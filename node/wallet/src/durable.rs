@@ -43,7 +43,7 @@ pub(crate) fn write(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
 }
 
 /// Creates a directory if it does not exist. Durable on return.
-pub(crate) fn directory(path: &Path) -> io::Result<()> {
+pub fn directory(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     sync_parent(path)
 }
@@ -55,7 +55,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Replaces a file atomically: the old contents stay until the new ones are on disk.
-pub(crate) fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+pub fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     // Keep a symbolic link and replace its target.
     let path = match fs::canonicalize(path) {
         Ok(found) if !found.is_file() => return Err(io::Error::other("it is there, and not a file")),
