@@ -2,11 +2,13 @@
 //!
 //! Owns the listening sockets, the cookie file and every connection's task. A request passes [`http1`] (bytes),
 //! `connection` (who, where, how many), [`envelope`] (JSON-RPC) and `dispatch` (jsonrpsee's module over the method
-//! table). `auth` knows the credentials, `gate` is the work queue, `listen` opens the sockets, `rest` answers for `-rest`.
+//! table). `auth` knows the credentials and `roles` what they allow, `gate` is the work queue, `listen`
+//! opens the sockets, `rest` answers for `-rest`.
 //! HTTP is read here and not by a library, because Core's limits and status codes are part of what scripts see. Source:
 //! Core's `httpserver.cpp`, `httprpc.cpp`.
 
 mod auth;
+mod caller;
 mod connection;
 mod dispatch;
 mod envelope;
@@ -16,6 +18,7 @@ mod http1;
 mod listen;
 mod psbt_size;
 mod rest;
+mod roles;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -29,14 +32,18 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, error, info, warn};
 
-use crate::backend::Services;
+use crate::backend::{Ctx, Services};
+use crate::error::RpcError;
+use crate::json::Value;
 use crate::subnet::Subnet;
 
 use auth::Access;
 pub use auth::COOKIE_USER;
+pub use caller::Caller;
 use dispatch::Dispatcher;
 use gate::Gate;
 pub use gateway::Gateway;
+pub use roles::{FORBIDDEN, RoleError, Roles};
 
 /// Connections open at once; more wait to be accepted.
 pub const MAX_CONNECTIONS: usize = 2048;
@@ -132,6 +139,16 @@ struct Shared {
     rest: bool,
 }
 
+impl Shared {
+    /// Calls a method that the user of `ctx` may call.
+    async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
+        if self.access.roles().limits(&ctx.user) {
+            roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
+        }
+        self.dispatcher.call(method, params, ctx).await
+    }
+}
+
 /// A running server. Dropping it closes the sockets at once; [`Server::stop`] lets answers finish.
 pub struct Server {
     shared: Arc<Shared>,
@@ -145,19 +162,34 @@ impl Server {
     /// the runtime that this is called in, whose threads wait for the kernel where a call is brief: it has more of
     /// them than `config.threads`, and nothing else to do. All other calls run in `tasks`.
     pub async fn start(config: Config, services: Arc<Services>, tasks: Handle) -> Result<Server, StartError> {
-        let started = Server::try_start(config, services, tasks).await;
+        Server::start_with_roles(config, Roles::default(), services, tasks).await
+    }
+
+    /// [`Server::start`], with users limited to their roles.
+    pub async fn start_with_roles(
+        config: Config,
+        roles: Roles,
+        services: Arc<Services>,
+        tasks: Handle,
+    ) -> Result<Server, StartError> {
+        let started = Server::try_start(config, roles, services, tasks).await;
         started.map_err(|reason| {
             error!(target: "http", "{reason}");
             StartError { reason }
         })
     }
 
-    async fn try_start(config: Config, services: Arc<Services>, tasks: Handle) -> Result<Server, StartReason> {
+    async fn try_start(
+        config: Config,
+        roles: Roles,
+        services: Arc<Services>,
+        tasks: Handle,
+    ) -> Result<Server, StartReason> {
         let allowed = listen::allowed(&config.allow_ip)?;
         let listeners = listen::bind(&config).await?;
         let shared = Arc::new(Shared {
             dispatcher: Dispatcher::new(services, tasks)?,
-            access: Access::new(&config)?,
+            access: Access::new(&config)?.with_roles(roles),
             allowed,
             gate: Gate::new(config.threads, config.work_queue),
             interrupted: AtomicBool::new(false),

@@ -1,4 +1,4 @@
-//! Who may call what: the cookie, `-rpcuser`, `-rpcauth`, `-rpcwhitelist`.
+//! Who may call what: the cookie, `-rpcuser`, `-rpcauth`, `-rpcwhitelist`, `-rpcrole`.
 //!
 //! Passwords are kept only as salted HMAC-SHA256 and compared in constant time. Source: Core's `httprpc.cpp` and
 //! `rpc/request.cpp`.
@@ -16,7 +16,7 @@ use rand::RngCore as _;
 use sha2::Sha256;
 use tracing::{info, warn};
 
-use super::{Config, StartReason};
+use super::{Config, Roles, StartReason};
 
 /// The user of the cookie file.
 pub const COOKIE_USER: &str = "__cookie__";
@@ -27,8 +27,9 @@ const SALT_BYTES: usize = 16;
 pub struct Access {
     entries: Vec<Entry>,
     whitelist: BTreeMap<String, BTreeSet<String>>,
-    /// Whether users without a whitelist may call nothing.
+    /// Whether users without a whitelist or a role may call nothing.
     deny_unlisted: bool,
+    roles: Roles,
     cookie: Option<PathBuf>,
 }
 
@@ -59,6 +60,7 @@ impl Access {
             entries,
             whitelist: whitelist(&config.whitelist),
             deny_unlisted: config.whitelist_default.unwrap_or(!config.whitelist.is_empty()),
+            roles: Roles::default(),
             cookie,
         };
         for text in &config.auth {
@@ -66,6 +68,15 @@ impl Access {
             access.entries.push(entry);
         }
         Ok(access)
+    }
+
+    pub fn with_roles(mut self, roles: Roles) -> Access {
+        self.roles = roles;
+        self
+    }
+
+    pub fn roles(&self) -> &Roles {
+        &self.roles
     }
 
     /// The user that an `Authorization` header proves.
@@ -84,17 +95,19 @@ impl Access {
 
     /// Whether a user may call anything at all.
     pub fn may_call_some(&self, user: &str) -> bool {
-        self.whitelist.contains_key(user) || !self.deny_unlisted
+        self.is_listed(user) || !self.deny_unlisted
     }
 
-    /// Whether a user may call this method.
+    /// Whether a user may call this method. A user with both a role and a whitelist needs the consent of both.
     pub fn may_call(&self, user: &str, method: &str) -> bool {
-        self.whitelist.get(user).map_or(!self.deny_unlisted, |methods| methods.contains(method))
+        self.may_call_some(user)
+            && self.whitelist.get(user).is_none_or(|methods| methods.contains(method))
+            && self.roles.refusal(user, method).is_none()
     }
 
-    /// Whether this user is bound to a list.
+    /// Whether this user is bound to a whitelist or a role.
     pub fn is_listed(&self, user: &str) -> bool {
-        self.whitelist.contains_key(user)
+        self.whitelist.contains_key(user) || self.roles.has_any(user)
     }
 }
 
@@ -262,6 +275,19 @@ mod tests {
         let access = Access::new(&config).unwrap();
         assert!(!path.exists());
         assert_eq!(access.authenticate(&header("u:p:q")).as_deref(), Some("u"));
+    }
+
+    #[test]
+    fn a_whitelist_narrows_a_role_and_never_widens_it() {
+        let auth = ["ann:a$b", "bob:a$b"].map(str::to_owned).to_vec();
+        let config = Config { auth, whitelist: vec!["ann:getbalance,send,stop".into()], ..Config::default() };
+        let roles = Roles::parse(&["ann:payer".into(), "bob:viewer".into()], &config).unwrap();
+        let access = Access::new(&config).unwrap().with_roles(roles);
+        assert!(
+            access.may_call("ann", "send") && !access.may_call("ann", "sendall") && !access.may_call("ann", "stop")
+        );
+        assert!(access.may_call("bob", "getbalance") && !access.may_call("bob", "send"));
+        assert!(!access.may_call(COOKIE_USER, "getbalance"));
     }
 
     #[test]

@@ -243,16 +243,24 @@ fn failure(envelope: &Envelope, error: &RpcError) -> Response {
     Response::json(legacy_status(error), envelope.reply(Err(error)))
 }
 
+/// A whitelist's refusal is empty, as in Core. A role's says what is needed.
+fn forbidden(envelope: &Envelope, method: &str, ctx: &Ctx, shared: &Shared) -> Response {
+    warn!(target: "rpc", "RPC User {} not allowed to call method {method}", ctx.user);
+    match shared.access.roles().refusal(&ctx.user, method) {
+        Some(error) => Response::json(403, envelope.reply(Err(&error))),
+        None => Response::empty(403),
+    }
+}
+
 async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Shared) -> Response {
     if let Err(error) = envelope.read(request) {
         return failure(envelope, &error);
     }
     note(envelope, ctx);
     if !shared.access.may_call(&ctx.user, &envelope.method) {
-        warn!(target: "rpc", "RPC User {} not allowed to call method {}", ctx.user, envelope.method);
-        return Response::empty(403);
+        return forbidden(envelope, &envelope.method, ctx, shared);
     }
-    let outcome = shared.dispatcher.call(&envelope.method, &envelope.params, ctx.clone()).await;
+    let outcome = shared.call(&envelope.method, &envelope.params, ctx.clone()).await;
     if envelope.is_notification() {
         return Response::empty(204);
     }
@@ -275,7 +283,7 @@ async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: 
         let reply = match envelope.read(request) {
             Ok(()) => {
                 note(&envelope, ctx);
-                match shared.dispatcher.call(&envelope.method, &envelope.params, ctx.clone()).await {
+                match shared.call(&envelope.method, &envelope.params, ctx.clone()).await {
                     Ok(result) => envelope.reply(Ok(&result)),
                     Err(error) => envelope.reply(Err(&error)),
                 }
@@ -305,8 +313,7 @@ fn whitelisted(envelope: &Envelope, requests: &[Value], ctx: &Ctx, shared: &Shar
             return Some(failure(envelope, &RpcError::new(code::RPC_PARSE_ERROR, text)));
         };
         if !shared.access.may_call(&ctx.user, name) {
-            warn!(target: "rpc", "RPC User {} not allowed to call method {name}", ctx.user);
-            return Some(Response::empty(403));
+            return Some(forbidden(envelope, name, ctx, shared));
         }
     }
     None

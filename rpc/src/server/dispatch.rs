@@ -89,6 +89,12 @@ impl Dispatcher {
         outcome(response, slot)
     }
 
+    /// [`Self::call`], with the result parsed.
+    pub async fn call_for_value(&self, method: &str, params: &Value, ctx: Ctx) -> Result<Value, RpcError> {
+        let result = self.call(method, params, ctx).await?;
+        Value::parse(&result).map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))
+    }
+
     fn check_warm(&self) -> Result<(), RpcError> {
         if self.warm.load(Ordering::Relaxed) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The server's credentials, whitelist, work queue and methods, for another listener in the same process.
+//! The server's credentials, whitelist, roles, work queue and methods, for another listener in the same process.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -30,9 +30,15 @@ impl Gateway {
         self.0.upgrade().is_some_and(|shared| shared.access.accepts(user, password))
     }
 
-    /// Whether `-rpcwhitelist` lets the user call the method.
+    /// Whether `-rpcwhitelist` and `-rpcrole` let the user call the method.
     pub fn may_call(&self, user: &str, method: &str) -> bool {
         self.0.upgrade().is_some_and(|shared| shared.access.may_call(user, method))
+    }
+
+    /// The user's roles as text, such as "payer and approver". `None` if no role limits the user.
+    pub fn limiting_roles(&self, user: &str) -> Option<String> {
+        let shared = self.0.upgrade()?;
+        shared.access.roles().describe(user).filter(|_| shared.access.roles().limits(user))
     }
 
     /// The names of all methods.
@@ -42,7 +48,7 @@ impl Gateway {
     }
 
     /// Calls a method for an authenticated user. The parameters and the result are JSON text. `None` if the whitelist
-    /// forbids the call.
+    /// forbids the call; a role's refusal is an error with the code [`FORBIDDEN`](super::FORBIDDEN).
     pub async fn call(
         &self,
         user: &str,
@@ -54,7 +60,7 @@ impl Gateway {
             return Some(Err(RpcError::misc("The node is shutting down")));
         };
         if !shared.access.may_call(user, method) {
-            return None;
+            return shared.access.roles().refusal(user, method).map(Err);
         }
         let ctx = Ctx {
             services: Arc::clone(shared.dispatcher.services()),
@@ -74,7 +80,7 @@ async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Resu
     };
     let place = shared.gate.enter().await.ok_or_else(|| RpcError::misc("Work queue depth exceeded"))?;
     // As over HTTP, a long call gives its place back.
-    let mut call = pin!(shared.dispatcher.call(method, &params, ctx));
+    let mut call = pin!(shared.call(method, &params, ctx));
     if let Ok(result) = tokio::time::timeout(LONG_CALL, &mut call).await {
         return result;
     }

@@ -212,6 +212,23 @@ async fn whitelists_forbid() {
 }
 
 #[tokio::test]
+async fn a_role_forbids_alone_in_a_batch_and_through_the_gateway() {
+    let config = Config { user: "u".into(), password: "p".into(), ..Config::default() };
+    let (roles, twin) = (Roles::parse(&["u:viewer".into()], &config).unwrap(), Arc::new(Twin::default()));
+    let server = Server::start_with_roles(config, roles, services(&twin), Handle::current()).await.unwrap();
+    let running = Running { address: server.addresses()[0], server, authorization: "Basic dTpw".into(), twin };
+    let (count, stop) = (r#"{"method":"getblockcount","id":1}"#, r#"{"method":"stop","id":1}"#);
+    assert_eq!(running.post(&format!("[{count},{count}]")).await.status, 200);
+    for body in [stop, &format!("[{count},{stop}]"), r#"{"jsonrpc":"2.0","method":"stop"}"#] {
+        let reply = running.post(body).await;
+        assert!(reply.status == 403 && reply.body.contains("needs the role administrator"), "{}", reply.body);
+    }
+    let refused = running.server.gateway().call("u", None, "stop", "[]").await;
+    assert_eq!(refused.unwrap().unwrap_err().code, FORBIDDEN);
+    running.server.stop().await;
+}
+
+#[tokio::test]
 async fn warm_up_comes_before_everything() {
     let running = start().await;
     *running.twin.warmup.lock().unwrap() = Some("Loading block index…".into());
