@@ -115,6 +115,8 @@ impl<'a> Client<'a> {
             401 => return Err(self.refused(&secret)),
             503 => return Err(CliError::other(format!("Server response: {}", answer.body))),
             400 | 404 | 500 => {}
+            // A role's refusal says which role the method needs.
+            403 if answer.body.starts_with('{') => {}
             status if status >= 400 => {
                 return Err(CliError::other(format!("server returned HTTP error {status}")));
             }
