@@ -114,7 +114,7 @@
   }
 
   function subscribe() {
-    const socket = new WebSocket(`ws://${location.host}/ws`);
+    const socket = new WebSocket(`${location.origin.replace("http", "ws")}/ws`);
     socket.onopen = () => {
       TOPICS.forEach((topic, id) => socket.send(JSON.stringify({ jsonrpc: "2.0", id, method: `subscribe${topic}` })));
     };

@@ -15,8 +15,13 @@ pub trait Node: Send + Sync + 'static {
     /// Whether these are valid RPC credentials.
     fn check_password(&self, user: &str, password: &str) -> bool;
 
-    /// Whether `-rpcwhitelist` lets the user call the method.
+    /// Whether `-rpcrole` and `-rpcwhitelist` let the user call the method.
     fn may_call(&self, user: &str, method: &str) -> bool;
+
+    /// The user's roles as text, unless the user has none or is an administrator.
+    fn limiting_roles(&self, _user: &str) -> Option<String> {
+        None
+    }
 
     /// The names of all RPC methods.
     fn methods(&self) -> Vec<&'static str>;
@@ -48,7 +53,7 @@ impl CallError {
     pub(crate) const WARMING_UP: i32 = -28;
     pub(crate) const UNKNOWN_METHOD: i32 = -32601;
     const INTERNAL: i32 = -32603;
-    /// `-rpcwhitelist` forbids the call. Over HTTP this is status 403.
+    /// `-rpcrole` or `-rpcwhitelist` forbids the call. Over HTTP this is status 403.
     pub const FORBIDDEN: i32 = -32001;
 
     pub fn forbidden(user: &str, method: &str) -> Self {

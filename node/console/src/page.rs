@@ -137,6 +137,9 @@ impl FromRequest<Arc<App>> for Page {
         let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
         let outcome = query.number("outcome").ok().and_then(|id| session.outcome(id)).unwrap_or_default();
         let rpc = Client { node: app.node.clone(), user: session.user.clone(), wallet: None };
+        if head.method == Method::POST && !rpc.is_offered_form(head.uri.path()) {
+            return Err((StatusCode::FORBIDDEN, layout::refusal(app, &rpc.beyond_role().message)).into_response());
+        }
         let wallets = rpc.loaded_wallets().await.unwrap_or_default();
         let rpc = rpc.for_wallet(query.find("wallet").or(wallets.first().map(String::as_str)));
         Ok(Self { app: app.clone(), session, rpc, wallets, path: head.uri.path().to_owned(), query, form, outcome })
@@ -173,6 +176,9 @@ impl Page {
     }
 
     pub fn post_to(&self, url: &str, class: &str, fields: Markup) -> Markup {
+        if !self.rpc.is_offered_form(url) {
+            return html! { span.withheld hidden {} };
+        }
         html! {
             form class=(class) method="post" action=(url) autocomplete="off" {
                 input type="hidden" name="csrf" value=(self.session.csrf);

@@ -102,7 +102,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                 dt { "You answer for" } dd { (chip(page, request["member"].text())) }
                 dt { "Expires" } dd { (relative_time(request["expires"].int())) }
             }
-            footer {
+            @if !is_payment && !is_message && !page.rpc.is_administrator() { footer { "An administrator answers this." } } @else { footer {
                 (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
                     (hidden("id", id)) button.primary { "Approve" }
                 }))
@@ -111,7 +111,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                     input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";
                     button.danger { "Reject" }
                 }))
-            }
+            } }
         }
     }
 }

@@ -82,9 +82,11 @@ fn list<'a>(page: &Page, form: &str, coins: impl Iterator<Item = &'a Value>, but
                 }
             }
         }))
-        form id=(form) .actions method="post" action=(page.url("/coins")) {
-            input type="hidden" name="csrf" value=(page.session.csrf);
-            (buttons)
+        @if page.rpc.is_offered_form("/coins") {
+            form id=(form) .actions method="post" action=(page.url("/coins")) {
+                input type="hidden" name="csrf" value=(page.session.csrf);
+                (buttons)
+            }
         }
     }
 }

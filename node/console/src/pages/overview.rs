@@ -26,7 +26,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         Ok(Some(quorum)) => (quorum_section(page, &quorum).await, page.rpc.get("getbalances").await.ok()),
         Ok(None) => (layout::watch_only(), page.rpc.get("getbalances").await.ok()),
         Err(error) if error.code == CallError::NO_WALLET && page.rpc.wallet.is_none() => {
-            (html! { div.card { (layout::no_wallet()) } }, None)
+            (html! { div.card { (layout::no_wallet(page)) } }, None)
         }
         Err(error) if error.code == CallError::UNKNOWN_METHOD => (html! {}, None),
         Err(error) => (banner(Tone::Warn, prose(page, &error.message)), None),
@@ -39,7 +39,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
         (wallet_warnings.unwrap_or_default())
         @if !pending.is_empty() {
             (banner(Tone::Warn, html! {
-                "Waiting for your answer: " a href=(page.url("/approvals")) { (count(pending.len() as i64, "request")) }
+                @if page.rpc.is_offered_form("/approvals/approve") { "Waiting for your answer: " } @else { "Waiting for an approver: " }
+                a href=(page.url("/approvals")) { (count(pending.len() as i64, "request")) }
             }))
         }
         @for warning in warnings { (banner(Tone::Warn, html! { (warning) })) }

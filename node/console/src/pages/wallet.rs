@@ -73,8 +73,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     }
                 }
                 div.actions {
-                    a.button href=(page.url("/receive")) { (Icon::Receive) "Receive" }
-                    a.button.primary href=(page.url("/send")) { (Icon::Send) "Send" }
+                    @if page.rpc.is_offered_page("/receive") { a.button href=(page.url("/receive")) { (Icon::Receive) "Receive" } }
+                    @if page.rpc.is_offered_page("/send") { a.button.primary href=(page.url("/send")) { (Icon::Send) "Send" } }
                 }
             }
             @if let Some(chart) = chart::balance(recent["transactions"].items(), trusted + pending + immature) { (chart) }

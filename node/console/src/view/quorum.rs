@@ -226,7 +226,7 @@ fn session_row(page: &Page, session: &Value) -> Markup {
             td.right {
                 @if session["kind"] == "payment" {
                     a.button.small href=(page.url_with("/send/status", &[("id", id)])) { "View" }
-                } @else {
+                } @else if page.rpc.is_administrator() || matches!(session["kind"].text(), "transaction" | "message") {
                     (page.post("/sessions/abort", "", html! { (hidden("id", id)) button.small { "Abort" } }))
                 }
             }
