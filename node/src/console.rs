@@ -1,17 +1,19 @@
-//! The web console's options, `-ui` and `-uibind`, and the RPC server as the console sees it.
+//! The web console's options, `-ui`, `-uibind`, `-uiorigin` and `-uitls*`, and the RPC server as the console sees it.
 
+use std::fmt::Display;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keyless_console::{CallError, Config, Console, Feed, Node, StartError};
+use keyless_console::{CallError, Config, Console, Feed, Node, Origin, StartError, Tls};
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::{self, address};
 use keyless_rpc::server::Gateway;
 use keyless_rpc::subnet::parse_address;
 
 use crate::p2p_options::OptionError;
+use crate::rpc_options::file_option;
 
 /// Reads the options, and warns if the console is reachable beyond loopback. `None` if the console is off.
 pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
@@ -22,6 +24,7 @@ pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
     // The port after the co-signers' default.
     let port = address::default_port(args.chain()) + 1;
     let bind = given.map_or(Ok((Ipv4Addr::LOCALHOST, port).into()), |text| parse_bind(&text, port))?;
+    let (tls, origins) = (tls(args)?, origins(args)?);
     if !bind.ip().is_loopback() {
         if args.get_all("-rpcallowip").is_empty() {
             return Err(OptionError(format!(
@@ -29,12 +32,43 @@ pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
                  the console on loopback and use an SSH tunnel."
             )));
         }
-        args.init_warning(&format!(
-            "The web console at {bind} has no TLS. Passwords, passphrases and backups cross the network unencrypted. \
-             Use it only on a network that you trust."
-        ));
+        if tls.is_none() {
+            warn_unencrypted(args, &bind);
+        }
     }
-    Ok(Some(Config { bind, network: args.chain(), data_dir: args.datadir_net() }))
+    origins.iter().filter(|origin| !origin.is_https()).for_each(|origin| warn_unencrypted(args, origin));
+    Ok(Some(Config { bind, network: args.chain(), data_dir: args.datadir_net(), tls, origins }))
+}
+
+fn warn_unencrypted(args: &Args, place: &dyn Display) {
+    args.init_warning(&format!(
+        "The web console at {place} has no TLS. Passwords, passphrases and backups cross the network unencrypted. Use \
+         it only on a network that you trust."
+    ));
+}
+
+fn tls(args: &Args) -> Result<Option<Tls>, OptionError> {
+    match (file_option(args, "-uitlscert"), file_option(args, "-uitlskey")) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(OptionError("-uitlskey needs a certificate. Name its file with -uitlscert.".to_owned())),
+        (Some(chain), key) => {
+            Tls::load(&chain, key.as_ref().unwrap_or(&chain)).map(Some).map_err(|error| OptionError(error.to_string()))
+        }
+    }
+}
+
+/// Reads `-uiorigin`.
+pub fn origins(args: &Args) -> Result<Vec<Origin>, OptionError> {
+    let mut origins: Vec<Origin> = Vec::new();
+    for text in args.get_all("-uiorigin") {
+        let origin: Origin =
+            text.parse().map_err(|error| OptionError(format!("Invalid -uiorigin '{text}': {error}.")))?;
+        if let Some(other) = origins.iter().find(|other| **other != origin && other.overlaps(&origin)) {
+            return Err(OptionError(format!("-uiorigin has both {other} and {origin}. Keep only the one with https.")));
+        }
+        origins.push(origin);
+    }
+    Ok(origins)
 }
 
 fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> {
@@ -74,6 +108,10 @@ impl Node for Backend {
 
     fn may_call(&self, user: &str, method: &str) -> bool {
         self.0.may_call(user, method)
+    }
+
+    fn limiting_roles(&self, user: &str) -> Option<String> {
+        self.0.limiting_roles(user)
     }
 
     fn methods(&self) -> Vec<&'static str> {

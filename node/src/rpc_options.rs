@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use keyless_kernel::Args;
-use keyless_rpc::server::Config;
+use keyless_rpc::server::{Config, Roles};
 
 use crate::p2p_options::OptionError;
 
@@ -43,6 +43,11 @@ pub fn config(args: &Args) -> Result<Config, OptionError> {
     })
 }
 
+/// Reads `-rpcrole` for the users of `config`.
+pub fn roles(args: &Args, config: &Config) -> Result<Roles, OptionError> {
+    Roles::parse(&args.get_all("-rpcrole"), config).map_err(|error| OptionError(error.to_string()))
+}
+
 fn port(args: &Args) -> Result<u16, OptionError> {
     let Some(text) = args.get("-rpcport") else { return Ok(default_port(args.chain())) };
     let port = text.parse::<u16>().ok().filter(|port| *port != 0);
@@ -55,6 +60,12 @@ fn cookie_file(args: &Args) -> Option<PathBuf> {
     }
     let name = args.get("-rpccookiefile").filter(|name| !name.is_empty()).unwrap_or_else(|| ".cookie".to_owned());
     Some(args.datadir_net().join(name))
+}
+
+/// The file that an option names. A relative path starts at the network's data directory.
+pub(crate) fn file_option(args: &Args, name: &str) -> Option<PathBuf> {
+    let given = args.get(name).filter(|path| !path.is_empty() && !args.is_negated(name));
+    given.map(|path| args.datadir_net().join(path))
 }
 
 fn at_least_one(args: &Args, name: &str, default: usize) -> usize {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, HeaderName, ORIGIN};
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use tracing::debug;
 
-use crate::server::{App, Connection};
+use crate::Origin;
+use crate::server::{App, Config, Connection};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -28,10 +28,14 @@ const HEADERS: [(&str, &str); 4] = [
 enum Refusal {
     #[error("This client's address is not allowed. Add it with -rpcallowip.")]
     Address,
-    #[error("The console does not answer to this host name. Use localhost or the IP address that it listens on.")]
+    #[error(
+        "The console does not answer to this host name. Use localhost or its IP address, or add the name with -uiorigin."
+    )]
     Host,
     #[error("The request did not come from the console's own pages.")]
     Origin,
+    #[error("The request's Host does not match its Origin. A reverse proxy must pass the Host header on unchanged.")]
+    ProxiedHost,
 }
 
 pub async fn check(
@@ -60,25 +64,32 @@ fn admit(app: &App, client: IpAddr, request: &Request) -> Result<(), Refusal> {
     if !app.node.admits(client) {
         return Err(Refusal::Address);
     }
-    let host = header(request.headers(), HOST).ok_or(Refusal::Host)?;
-    if !is_own_host(host, app.config.bind.ip()) {
-        return Err(Refusal::Host);
+    let own = own_origin(&app.config, request.headers()).ok_or(Refusal::Host)?;
+    let is_sent = |origin: &Origin| header(request.headers(), ORIGIN) == Some(origin.to_string().as_str());
+    match request.headers().get(ORIGIN) {
+        None if matches!(*request.method(), Method::GET | Method::HEAD) => Ok(()),
+        Some(_) if is_sent(&own) => Ok(()),
+        _ if app.config.origins.iter().any(is_sent) => Err(Refusal::ProxiedHost),
+        _ => Err(Refusal::Origin),
     }
-    let own_origin = match request.headers().get(ORIGIN) {
-        Some(origin) => origin.as_bytes().strip_prefix(b"http://") == Some(host.as_bytes()),
-        None => matches!(*request.method(), Method::GET | Method::HEAD),
-    };
-    if own_origin { Ok(()) } else { Err(Refusal::Origin) }
+}
+
+/// The origin of the console's pages under a request's `Host`. `None` if the console does not answer to that host.
+///
+/// `X-Forwarded-*` headers are never read, because any client can send them.
+pub fn own_origin(config: &Config, headers: &HeaderMap) -> Option<Origin> {
+    let host = header(headers, HOST)?;
+    let configured = config.origins.iter().find(|origin| origin.has_host(host)).cloned();
+    configured.or_else(|| local_origin(host, config.bind.ip(), config.tls.is_some()))
 }
 
 /// Host names other than `localhost` are refused, because their owner could rebind them to this machine. The port is
 /// not checked, because a tunnel or a container may change it.
-fn is_own_host(host: &str, bound: IpAddr) -> bool {
-    let Some(authority) = host.parse::<Authority>().ok().filter(|_| !host.contains('@')) else { return false };
-    match authority.host().trim_matches(['[', ']']).parse::<IpAddr>() {
+fn local_origin(host: &str, bound: IpAddr, has_tls: bool) -> Option<Origin> {
+    Origin::of_host(has_tls, host).filter(|origin| match origin.host().trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) => address.is_loopback() || !bound.is_loopback(),
-        Err(_) => authority.host().eq_ignore_ascii_case("localhost"),
-    }
+        Err(_) => origin.host() == "localhost",
+    })
 }
 
 pub fn header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
@@ -91,6 +102,7 @@ mod tests {
 
     #[test]
     fn only_localhost_and_addresses_are_own_hosts() {
+        let is_own_host = |host, bound| local_origin(host, bound, false).is_some();
         let (loopback, any) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([0, 0, 0, 0]));
         for host in ["localhost", "LOCALHOST:9", "127.0.0.1:8337", "[::1]:8337"] {
             assert!(is_own_host(host, loopback) && is_own_host(host, any), "{host}");

@@ -1,15 +1,17 @@
 //! The listener of `-ui`: the web console, and JSON-RPC with subscriptions over a WebSocket.
 //!
 //! The console has no authority of its own. Everything that it shows or does is an RPC call in the name of the user who
-//! logged in, made through [`Node`], so `-rpcwhitelist` applies to all of it.
+//! logged in, made through [`Node`], so `-rpcrole` and `-rpcwhitelist` apply to all of it.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | `node`, `feed` | the interface to the node: calls and events |
-//! | `server` | the listener and its connections |
+//! | `server`, `tls` | the listener and its connections |
+//! | `origin` | the names under which the console is served |
 //! | `guard` | the checks of every request (address, Host, Origin) and the security headers |
 //! | `sessions`, `login` | sessions, one-time links and the login page |
 //! | `socket`, `subscriptions` | `/ws` |
+//! | `offers` | which pages and forms a role is offered |
 //! | `page` | the context of a page request: session, wallet, form and CSRF check |
 //! | `pages` | the routes, one module for each part of the console |
 //! | `view` | the layout and shared components |
@@ -21,17 +23,22 @@ mod guard;
 mod json;
 mod login;
 mod node;
+mod offers;
+mod origin;
 mod page;
 mod pages;
 mod server;
 mod sessions;
 mod socket;
 mod subscriptions;
+mod tls;
 mod view;
 
 pub use feed::Feed;
 pub use node::{CallError, Node};
+pub use origin::{Origin, OriginError};
 pub use server::{Config, Console, Links, StartError};
+pub use tls::{Tls, TlsError};
 
 #[cfg(test)]
 mod tests;

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Extension, Path, State};
-use axum::http::header::{COOKIE, HOST, REFRESH, SET_COOKIE};
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::header::{COOKIE, REFERER, REFRESH, SET_COOKIE};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::html;
 use tracing::warn;
 
-use crate::guard::header;
+use crate::guard::{header, own_origin};
 use crate::page::{Form, Page};
 use crate::server::{App, Connection};
 use crate::sessions::Session;
@@ -21,20 +20,28 @@ use crate::view::{Tone, banner, layout};
 /// The pause before a wrong password is answered, as on the RPC port.
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
 const COOKIE_ATTRIBUTES: &str = "Path=/; HttpOnly; SameSite=Strict";
+/// The page that notifications link to. A login on it returns to it.
+const APPROVALS: &str = "/approvals";
 
-/// Browsers share cookies among the ports of a host. The port in the name keeps several consoles apart.
-fn cookie_name(headers: &HeaderMap) -> String {
-    let port = header(headers, HOST).and_then(|host| host.parse::<Authority>().ok()?.port_u16());
-    format!("keyless-{}", port.unwrap_or(80))
+/// The cookie's name, and the attribute that it needs under HTTPS.
+///
+/// Browsers share cookies among the ports of a host. The port in the name keeps several consoles apart. With the prefix
+/// `__Host-`, no other host of the domain can set the cookie.
+fn cookie_name(app: &App, headers: &HeaderMap) -> (String, &'static str) {
+    match own_origin(&app.config, headers) {
+        Some(origin) if origin.is_https() => (format!("__Host-keyless-{}", origin.port()), "; Secure"),
+        origin => (format!("keyless-{}", origin.map_or(0, |origin| origin.port())), ""),
+    }
 }
 
-fn cookie(headers: &HeaderMap, session: &Session) -> String {
-    format!("{}={}; {COOKIE_ATTRIBUTES}", cookie_name(headers), session.token)
+fn cookie(app: &App, headers: &HeaderMap, value: &str) -> String {
+    let (name, secure) = cookie_name(app, headers);
+    format!("{name}={value}; {COOKIE_ATTRIBUTES}{secure}")
 }
 
 /// The session that a request's cookie names.
 pub fn session(app: &App, headers: &HeaderMap) -> Option<Arc<Session>> {
-    let name = cookie_name(headers);
+    let (name, _) = cookie_name(app, headers);
     // Cookies of other programs on this host need not be ASCII.
     let cookies = String::from_utf8_lossy(headers.get(COOKIE)?.as_bytes());
     let pairs = cookies.split(';').filter_map(|pair| pair.trim().split_once('='));
@@ -86,7 +93,9 @@ pub async fn by_password(
         return required(&app, Some("The user or the password is wrong."));
     }
     let session = app.sessions.open(form.get("user"));
-    ([(SET_COOKIE, cookie(&headers, &session))], Redirect::to("/")).into_response()
+    let came_from = header(&headers, REFERER).and_then(|url| url.parse::<Uri>().ok());
+    let next = if came_from.is_some_and(|url| url.path() == APPROVALS) { APPROVALS } else { "/" };
+    ([(SET_COOKIE, cookie(&app, &headers, &session.token))], Redirect::to(next)).into_response()
 }
 
 pub async fn by_link(State(app): State<Arc<App>>, Path(token): Path<String>, headers: HeaderMap) -> Response {
@@ -94,13 +103,13 @@ pub async fn by_link(State(app): State<Arc<App>>, Path(token): Path<String>, hea
         return required(&app, Some("This link has been used or has expired. Run the command again for a new one."));
     };
     // A redirect would lose the SameSite cookie if the link was clicked on another site, such as a web terminal.
-    let headers = [(SET_COOKIE, cookie(&headers, &session)), (REFRESH, "0; url=/".to_owned())];
+    let headers = [(SET_COOKIE, cookie(&app, &headers, &session.token)), (REFRESH, "0; url=/".to_owned())];
     (headers, layout::standalone(&app, "Logged in", html! { h1 { "Logged in" } a href="/" { "Continue" } }))
         .into_response()
 }
 
 pub async fn log_out(headers: HeaderMap, page: Page) -> Response {
     page.session.close();
-    let expired = format!("{}=; Max-Age=0; {COOKIE_ATTRIBUTES}", cookie_name(&headers));
+    let expired = format!("{}; Max-Age=0", cookie(&page.app, &headers, ""));
     ([(SET_COOKIE, expired)], Redirect::to("/login")).into_response()
 }

@@ -11,6 +11,7 @@ use bitcoin::Network;
 use jsonrpsee::Methods;
 use jsonrpsee::core::RegisterMethodError;
 use jsonrpsee::server::{ServerHandle, StopHandle, serve_with_graceful_shutdown, stop_channel};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinHandle, JoinSet};
@@ -18,7 +19,7 @@ use tower::ServiceExt as _;
 use tracing::{debug, info};
 
 use crate::sessions::Sessions;
-use crate::{Feed, Node, pages, socket};
+use crate::{Feed, Node, Origin, Tls, pages, socket};
 
 /// Connections open at once, WebSockets included. More wait to be accepted.
 const MAX_CONNECTIONS: usize = 256;
@@ -35,6 +36,9 @@ pub struct Config {
     pub network: Network,
     /// Holds a backup between its creation and its download, in a private subdirectory.
     pub data_dir: PathBuf,
+    pub tls: Option<Tls>,
+    /// The names that the console answers to, beside `localhost` and IP addresses. Login links use the first.
+    pub origins: Vec<Origin>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +75,7 @@ impl Connection {
 
 /// A running console.
 pub struct Console {
+    address: SocketAddr,
     links: Links,
     handle: ServerHandle,
     acceptor: JoinHandle<()>,
@@ -81,19 +86,22 @@ impl Console {
     pub async fn start(config: Config, node: Arc<dyn Node>, feed: Arc<Feed>) -> Result<Self, StartError> {
         let failed = |error| StartError::Bind(config.bind, error);
         let listener = TcpListener::bind(config.bind).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let address = reachable(listener.local_addr().map_err(failed)?);
         let (stop, handle) = stop_channel();
-        let links = Links { address: reachable(address), sessions: Arc::default() };
+        let tls = config.tls.clone();
+        let local = format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
+        let base = config.origins.first().map_or_else(|| local.clone(), Origin::to_string);
+        let links = Links { base, sessions: Arc::default() };
         let methods = socket::methods(&node.methods(), feed)?;
         let app = App { config, node, sessions: links.sessions.clone(), methods, stop: stop.clone() };
-        let acceptor = tokio::spawn(accept(listener, pages::router(Arc::new(app)), stop));
-        info!(target: "http", "Web console at http://{}/; keyless-cli -ui prints a login link", links.address);
-        Ok(Self { links, handle, acceptor })
+        let acceptor = tokio::spawn(accept(listener, tls, pages::router(Arc::new(app)), stop));
+        info!(target: "http", "Web console at {local}/; keyless-cli -ui prints a login link");
+        Ok(Self { address, links, handle, acceptor })
     }
 
     /// The address at which a browser on this machine reaches the console.
     pub fn address(&self) -> SocketAddr {
-        self.links.address
+        self.address
     }
 
     pub fn links(&self) -> Links {
@@ -112,14 +120,15 @@ impl Console {
 /// Issues one-time login links.
 #[derive(Clone)]
 pub struct Links {
-    address: SocketAddr,
+    /// The console's URL, without a path.
+    base: String,
     sessions: Arc<Sessions>,
 }
 
 impl Links {
     /// A URL that logs its first visitor in as `user`.
     pub fn create(&self, user: &str) -> String {
-        format!("http://{}/login/{}", self.address, self.sessions.issue_link(user))
+        format!("{}/login/{}", self.base, self.sessions.issue_link(user))
     }
 }
 
@@ -132,7 +141,7 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-async fn accept(listener: TcpListener, router: Router, stop: StopHandle) {
+async fn accept(listener: TcpListener, tls: Option<Tls>, router: Router, stop: StopHandle) {
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     let accepting = async {
@@ -140,7 +149,7 @@ async fn accept(listener: TcpListener, router: Router, stop: StopHandle) {
             while connections.try_join_next().is_some() {}
             match listener.accept().await.and_then(|(stream, peer)| open(stream, peer, slot)) {
                 Ok((stream, connection)) => {
-                    connections.spawn(serve(stream, Arc::new(connection), router.clone(), stop.clone()));
+                    connections.spawn(serve(stream, tls.clone(), Arc::new(connection), router.clone(), stop.clone()));
                 }
                 Err(error) => {
                     debug!(target: "http", %error, "accepting a console connection failed");
@@ -164,7 +173,18 @@ fn open(stream: TcpStream, peer: SocketAddr, slot: OwnedSemaphorePermit) -> std:
     Ok((TcpStream::from_std(stream)?, connection))
 }
 
-async fn serve(stream: TcpStream, connection: Arc<Connection>, router: Router, stop: StopHandle) {
+async fn serve(stream: TcpStream, tls: Option<Tls>, connection: Arc<Connection>, router: Router, stop: StopHandle) {
+    let Some(tls) = tls else { return serve_http(stream, connection, router, stop).await };
+    match tls.accept(stream).await {
+        Ok(stream) => serve_http(stream, connection, router, stop).await,
+        Err(error) => debug!(target: "http", peer = %connection.peer, %error, "a TLS handshake failed"),
+    }
+}
+
+async fn serve_http<S>(stream: S, connection: Arc<Connection>, router: Router, stop: StopHandle)
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let service = router.map_request(move |mut request: Request<_>| {
         request.extensions_mut().insert(connection.clone());
         request

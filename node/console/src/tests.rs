@@ -21,6 +21,8 @@ use crate::{CallError, Config, Console, Feed, Node};
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Markup that would leave an attribute and run, followed by a right-to-left override.
 const MARKUP: &str = "\"><script>alert(1)</script>\u{202e}";
+/// The console's name behind a reverse proxy.
+const PROXIED: &str = "https://treasury.example";
 /// `admin:secret` and `viewer:secret`.
 const ADMIN: (&str, &str) = ("Authorization", "Basic YWRtaW46c2VjcmV0");
 const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
@@ -128,7 +130,9 @@ impl Socket {
 impl Fixture {
     async fn start(network: Network) -> Self {
         let (node, feed) = (Arc::<ScriptedNode>::default(), Arc::<Feed>::default());
-        let config = Config { bind: ([127, 0, 0, 1], 0).into(), network, data_dir: std::env::temp_dir() };
+        let origins = vec![PROXIED.parse().unwrap()];
+        let config =
+            Config { bind: ([127, 0, 0, 1], 0).into(), network, data_dir: std::env::temp_dir(), tls: None, origins };
         let console = Console::start(config, node.clone(), feed.clone()).await.unwrap();
         Self { origin: format!("http://{}", console.address()), console, node, feed }
     }
@@ -239,6 +243,41 @@ async fn a_foreign_host_origin_or_client_is_refused() {
 }
 
 #[tokio::test]
+async fn behind_a_proxy_only_the_configured_origin_is_served() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let (host, origin) = (("Host", "treasury.example"), ("Origin", PROXIED));
+    let referer = ("Referer", "https://treasury.example/approvals");
+    let reply = fixture.request("POST /login", &[host, origin, referer], "user=admin&password=secret").await;
+    assert!(reply.text.contains("SameSite=Strict; Secure") && reply.text.contains("location: /approvals\r"));
+    let cookie = ("Cookie", reply.between("set-cookie: ", ';'));
+    assert!(cookie.1.starts_with("__Host-"), "{cookie:?}");
+    let page = fixture.request("GET /", &[host, cookie], "").await;
+    let form = format!("csrf={}&id=01", page.between("name=\"csrf\" value=\"", '"'));
+    let forwarded = [("X-Forwarded-Host", host.1), ("X-Forwarded-Proto", "https")];
+    for (host, origin, advice) in [
+        (host.1, "http://treasury.example", "own pages"),
+        (host.1, "https://treasury.example:8443", "own pages"),
+        (host.1, "https://other.treasury.example", "own pages"),
+        (host.1, &fixture.origin, "own pages"),
+        ("treasury.example:8443", "https://treasury.example:8443", "-uiorigin"),
+        ("other.example", PROXIED, "-uiorigin"),
+        ("127.0.0.1", PROXIED, "pass the Host header"),
+    ] {
+        let headers = [cookie, ("Origin", origin), forwarded[0], forwarded[1], ("Host", host)];
+        let reply = fixture.request("POST /approvals/approve", &headers, &form).await;
+        assert!(reply.status == 403 && reply.text.contains(advice), "{host} {origin}: {}", reply.text);
+        assert_eq!(fixture.connect_as(host, "/ws", &headers[..4]).await.err(), Some(403), "{host} {origin}");
+    }
+    assert_eq!(fixture.request("POST /approvals/approve", &[host, cookie], &form).await.status, 403);
+    assert_eq!(fixture.connect_as(host.1, "/ws", &[cookie]).await.err(), Some(401));
+    assert_eq!(fixture.approvals(), 0);
+
+    fixture.request("POST /approvals/approve", &[host, origin, cookie], &form).await;
+    fixture.connect_as(host.1, "/ws", &[origin, cookie]).await.unwrap().call("approvesigning").await;
+    assert_eq!(fixture.approvals(), 2);
+}
+
+#[tokio::test]
 async fn a_form_or_url_that_is_not_utf8_is_refused() {
     let fixture = Fixture::start(Network::Regtest).await;
     let login = fixture.log_in("admin").await;
@@ -265,7 +304,7 @@ async fn a_form_needs_the_token_of_its_own_session() {
 #[tokio::test]
 async fn a_link_works_once_and_logging_out_closes_the_socket() {
     let fixture = Fixture::start(Network::Regtest).await;
-    let line = format!("GET {}", fixture.console.links().create("admin").strip_prefix(&fixture.origin).unwrap());
+    let line = format!("GET {}", fixture.console.links().create("admin").strip_prefix(PROXIED).unwrap());
     let cookie = fixture.request(&line, &[], "").await.between("set-cookie: ", ';').to_owned();
     assert_eq!(fixture.request(&line, &[], "").await.status, 401);
 

@@ -90,6 +90,7 @@ pub fn refusal(app: &App, reason: &str) -> Html<String> {
 }
 
 pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Response {
+    let content = if page.rpc.is_offered_page(&page.path) { content } else { Err(page.rpc.beyond_role()) };
     let (status, content) = content.map_or_else(|error| failure(page, &error), |content| (StatusCode::OK, content));
     let pending = page.rpc.pending_approvals(&page.wallets, true).await.map_or(0, |requests| requests.len());
     let body = html! {
@@ -129,13 +130,13 @@ fn navigation(page: &Page, pending: usize) -> Markup {
                 details.switcher {
                     summary { small { "Wallet" } strong { (wallet_name(current)) } }
                     @for name in &page.wallets { a href=(url(section, Some(name), &[])) { (wallet_name(name)) } }
-                    a href=(page.url("/setup")) { "New wallet…" }
+                    @if page.rpc.is_offered_page("/setup") { a href=(page.url("/setup")) { "New wallet…" } }
                 }
             }
             @for (heading, entries) in groups.into_iter().chain(page.is_regtest().then_some(("Regtest", REGTEST))) {
                 div.group {
                     @if !heading.is_empty() { p { (heading) } }
-                    @for (path, icon, label) in entries {
+                    @for (path, icon, label) in entries.iter().filter(|(path, ..)| page.rpc.is_offered_page(path)) {
                         a href=(page.url(path)) aria-current=[is_current(path).then_some("page")] {
                             (icon) (label)
                             @if *path == "/approvals" && pending > 0 { span.count { (pending) } }
@@ -144,6 +145,9 @@ fn navigation(page: &Page, pending: usize) -> Markup {
                 }
             }
             div.account {
+                @if let Some(roles) = page.app.node.limiting_roles(&page.session.user) {
+                    p #role .muted { bdi { (page.session.user) } " · " (roles) }
+                }
                 button.small type="button" data-switch-theme aria-label="Switch between light and dark" {
                     (Icon::Theme) "Theme"
                 }
@@ -162,7 +166,7 @@ fn wallet_name(name: &str) -> &str {
 fn failure(page: &Page, error: &CallError) -> (StatusCode, Markup) {
     let message = html! { p { (prose(page, &error.message)) } };
     let (status, content) = match error.code {
-        CallError::NO_WALLET if page.rpc.wallet.is_none() => (StatusCode::OK, no_wallet()),
+        CallError::NO_WALLET if page.rpc.wallet.is_none() => (StatusCode::OK, no_wallet(page)),
         CallError::NO_WALLET => {
             let explanation = html! { (message) a.button href="/" { "Go to the overview" } };
             (StatusCode::NOT_FOUND, empty(Icon::Wallet, "This wallet is not loaded", explanation))
@@ -181,10 +185,14 @@ fn failure(page: &Page, error: &CallError) -> (StatusCode, Markup) {
     (status, html! { div.card { (content) } })
 }
 
-pub fn no_wallet() -> Markup {
+pub fn no_wallet(page: &Page) -> Markup {
     let explanation = html! {
-        p { "Exchange codes with the other members, then create a wallet together." }
-        a.button.primary href="/setup" { "Set up a quorum" }
+        @if page.rpc.is_offered_page("/setup") {
+            p { "Exchange codes with the other members, then create a wallet together." }
+            a.button.primary href="/setup" { "Set up a quorum" }
+        } @else {
+            p { "The node's administrator creates it together with the other members." }
+        }
     };
     empty(Icon::Members, "No wallet yet", explanation)
 }

@@ -1,0 +1,62 @@
+//! Which pages and forms a user is offered. The rest is hidden and refused, before the RPC server would refuse
+//! its calls.
+
+use crate::node::{CallError, Client};
+
+/// Pages that are of no use without a method.
+const PAGES: &[(&str, &str)] = &[
+    ("/faucet", "faucet"),
+    ("/receive", "getnewaddress"),
+    ("/send", "sendpsbt"),
+    ("/send/list", "sendpsbt"),
+    ("/send/psbt", "sendpsbt"),
+    ("/setup", "setupcosigner"),
+];
+
+/// The forms that roles other than administrator can use, by the path they post to, and the method that each needs.
+const FORMS: &[(&str, &str)] = &[
+    ("/approvals/approve", "approvesigning"),
+    ("/approvals/reject", "rejectsigning"),
+    ("/audit", "verifyauditlog"),
+    ("/coins", "lockunspent"),
+    ("/export/descriptors", "listdescriptors"),
+    ("/export/history", "exporthistory"),
+    ("/export/import", "importlabels"),
+    ("/export/labels", "exportlabels"),
+    ("/policy/test", "testsigningpolicy"),
+    ("/receive", "getnewaddress"),
+    ("/send", "sendpsbt"),
+    ("/send/confirm", "sendpsbt"),
+    ("/send/download", "sendpsbt"),
+    ("/send/list", "sendpsbt"),
+    ("/send/psbt", "sendpsbt"),
+    ("/sessions/abort", "abortsigningsession"),
+    ("/wallet/transaction", "sendpsbt"),
+];
+
+fn needed(table: &[(&str, &'static str)], url: &str) -> Option<&'static str> {
+    table.iter().find(|(path, _)| url.split('?').next() == Some(*path)).map(|(_, method)| *method)
+}
+
+impl Client {
+    /// Whether no role limits the user. A whitelist still may.
+    pub fn is_administrator(&self) -> bool {
+        self.node.limiting_roles(&self.user).is_none()
+    }
+
+    /// The refusal of a page or form that is not offered.
+    pub fn beyond_role(&self) -> CallError {
+        let (user, roles) = (&self.user, self.node.limiting_roles(&self.user).unwrap_or_default());
+        let message = format!("As {roles}, the user {user} may not do this. Ask the node's administrator.");
+        CallError { code: CallError::FORBIDDEN, message }
+    }
+
+    pub fn is_offered_page(&self, url: &str) -> bool {
+        self.is_administrator() || needed(PAGES, url).is_none_or(|method| self.may_call(method))
+    }
+
+    /// A form that is not listed is for administrators.
+    pub fn is_offered_form(&self, url: &str) -> bool {
+        self.is_administrator() || url == "/logout" || needed(FORMS, url).is_some_and(|method| self.may_call(method))
+    }
+}
