@@ -1,59 +1,153 @@
-//! Telling this member's operator that a request waits: by ZMQ (`pendingapproval`), and by a webhook.
+//! Tells this member's operator what happens: requests by ZMQ (`pendingapproval`), and requests, decisions, deposits and
+//! warnings by webhooks.
 //!
-//! Owns what is said: the row of `listpendingapprovals` with the wallet's name, once for each question, when it is opened.
-//! Nothing here waits, and nothing that fails stops a signing: the question is on the disk, and the list shows it.
+//! Signing and the ledger only put notices into bounded queues. They never wait for an alert, and never fail with one.
+//!
+//! | module | holds |
+//! | --- | --- |
+//! | [`options`] | the `-webhook*` options |
+//! | `watcher` | finds events in the results of RPC methods |
+//! | `announced` | what has been announced already, on disk |
+//! | `event` | an event as JSON and as a sentence |
+//! | `outbox` | the undelivered events of one webhook, on disk, and their retries |
+//! | `webhook`, `signature` | one signed POST |
 
-pub mod webhook;
+mod announced;
+mod event;
+pub mod options;
+mod outbox;
+mod signature;
+mod watcher;
+mod webhook;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
 
-use bitcoin::Network;
+use bitcoin::{Network, Txid};
+use keyless_rpc::backend::Services;
+use keyless_rpc::json::Value;
+use keyless_rpc::server::Caller;
 use keyless_rpc::wallet::announced_request;
 use keyless_rpc::wallet::backend::ApprovalRequest;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-use self::webhook::Webhook;
+use self::event::Topic;
+use self::options::WebhookOptions;
+use self::watcher::{Notice, Watcher, Webhooks};
 use crate::publisher::Publisher;
 
-/// Where questions are announced; by default nowhere. Cheap to clone.
-#[derive(Clone, Default)]
-pub struct Alerts(Option<Arc<Outlets>>);
+/// Opened requests that wait to be described.
+const MAX_REQUESTS: usize = 1_024;
+/// Notices that wait for the watcher.
+const MAX_NOTICES: usize = 16_384;
 
-struct Outlets {
-    network: Network,
-    publisher: Arc<Publisher>,
-    webhook: Option<Webhook>,
+fn unix_time() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_secs())
 }
 
-impl std::fmt::Debug for Alerts {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Alerts").field(&self.0.is_some()).finish()
+/// The watcher's queue.
+#[derive(Clone)]
+struct Notices {
+    queue: mpsc::Sender<Notice>,
+    /// Set when a notice did not fit. The watcher then looks for what it has missed.
+    overflowed: Arc<AtomicBool>,
+}
+
+impl Notices {
+    fn send(&self, notice: Notice) {
+        if self.queue.try_send(notice).is_err() {
+            self.overflowed.store(true, Ordering::Relaxed);
+        }
     }
+}
+
+/// Takes notices from any thread, without waiting.
+pub struct Alerts {
+    /// Each is `None` if nobody listens.
+    requests: Option<mpsc::Sender<ApprovalRequest>>,
+    transactions: Option<Notices>,
 }
 
 impl Alerts {
-    pub fn new(network: Network, publisher: Arc<Publisher>, webhook: Option<Webhook>) -> Self {
-        Self(Some(Arc::new(Outlets { network, publisher, webhook })))
-    }
-
-    /// Announces a question. `row` is only made if anybody listens.
-    pub fn tell(&self, row: impl FnOnce() -> Option<ApprovalRequest>) {
-        let Some(outlets) = &self.0 else { return };
-        if outlets.webhook.is_none() && outlets.publisher.is_silent() {
-            return;
-        }
-        let Some(row) = row() else { return };
-        let id = row.approval.id.clone();
-        let body = announced_request(row, outlets.network).into_bytes();
-        outlets.publisher.approval_wanted(&id, &body);
-        if let Some(webhook) = &outlets.webhook {
-            webhook.post(id, body);
+    /// A request has begun to wait for the operator. `request` is called only if anybody listens.
+    pub fn request_opened(&self, request: impl FnOnce() -> ApprovalRequest) {
+        if self.requests.as_ref().is_some_and(|queue| queue.try_send(request()).is_err()) {
+            tracing::warn!("A request that waits for approval was not announced. See listpendingapprovals");
         }
     }
 
-    /// Ends the webhook; what it has not sent within a moment is named in the log.
-    pub async fn close(&self) {
-        if let Some(webhook) = self.0.as_ref().and_then(|outlets| outlets.webhook.as_ref()) {
-            webhook.close().await;
+    pub fn transaction_changed(&self, wallet: &str, txid: Txid) {
+        if let Some(notices) = &self.transactions {
+            notices.send(Notice::Transaction(wallet.to_owned(), txid));
         }
     }
+}
+
+/// The receiving end of [`Alerts`]. Notices queue up until it is started.
+pub struct Announcer {
+    network: Network,
+    publisher: Arc<Publisher>,
+    requests: mpsc::Receiver<ApprovalRequest>,
+    webhooks: Option<(Webhooks, Notices, mpsc::Receiver<Notice>)>,
+}
+
+impl Announcer {
+    /// Opens the webhooks' files. The error is a message for the operator.
+    pub fn open(
+        network: Network,
+        publisher: Arc<Publisher>,
+        webhooks: Option<WebhookOptions>,
+    ) -> Result<(Alerts, Self), String> {
+        let (request_queue, requests) = mpsc::channel(MAX_REQUESTS);
+        let (queue, received) = mpsc::channel(MAX_NOTICES);
+        // At start, the watcher looks for what the last run has missed.
+        let notices = Notices { queue, overflowed: Arc::new(AtomicBool::new(true)) };
+        let alerts = Alerts {
+            requests: (webhooks.is_some() || !publisher.is_silent()).then_some(request_queue),
+            transactions: webhooks.iter().any(|options| options.wants(Topic::Deposit)).then(|| notices.clone()),
+        };
+        let webhooks = webhooks.map(Webhooks::open).transpose()?.map(|webhooks| (webhooks, notices, received));
+        Ok((alerts, Self { network, publisher, requests, webhooks }))
+    }
+
+    /// Starts the tasks. They may be aborted at any moment: the next start sends what is left.
+    pub fn start(self, services: Arc<Services>, runtime: &Handle) -> Result<JoinSet<()>, String> {
+        let Self { network, publisher, mut requests, webhooks } = self;
+        let mut tasks = JoinSet::new();
+        let Some(wallets) = services.wallets.clone() else { return Ok(tasks) };
+        let caller = Arc::new(Caller::new(services, runtime.clone()).map_err(|error| error.to_string())?);
+        let notices = webhooks.map(|(webhooks, notices, received)| {
+            let watcher = Watcher::start(webhooks, caller.clone(), wallets, &mut tasks, runtime);
+            tasks.spawn_on(watcher.run(received, notices.overflowed.clone()), runtime);
+            notices
+        });
+        let announce = async move {
+            while let Some(request) = requests.recv().await {
+                let row = row_of(&caller, request, network).await;
+                publisher.approval_wanted(row.member("id").val_str(), row.compact().as_bytes());
+                if let Some(notices) = &notices {
+                    notices.send(Notice::Request(row));
+                }
+            }
+        };
+        tasks.spawn_on(announce, runtime);
+        Ok(tasks)
+    }
+}
+
+/// A request's row of `listpendingapprovals`. Only the listed row has `replaces` and labels, which come from the ledger.
+async fn row_of(caller: &Caller, request: ApprovalRequest, network: Network) -> Value {
+    if request.approval.txid.is_some()
+        && let Ok(Value::Arr(rows)) = caller.call(request.wallet.as_deref(), "listpendingapprovals", Vec::new()).await
+        && let Some(row) = rows.into_iter().find(|row| {
+            row.member("id").val_str() == request.approval.id
+                && row.member("member").val_str() == request.approval.member
+        })
+    {
+        return row;
+    }
+    Value::parse(&announced_request(request, network)).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
 //! Options of co-signing: `-cosigner`, `-cosignerbind`, `-cosignerdiscovery`, `-threshold`, `-devquorum`,
-//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-approvalwebhook`, `-experimental`.
+//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-experimental`.
 //!
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened until `setupcosigner`.
@@ -19,7 +19,7 @@ use keyless_p2p::cosigners::{self, Discovery, Hello, Identity, Member, Multiaddr
 use keyless_wallet::node_files::NodeFiles;
 use keyless_wallet::{PortOptions, SetupOptions};
 
-use crate::alerts::webhook::Target;
+use crate::alerts::options::{self as webhook_options, WebhookOptions};
 use crate::p2p_options::OptionError;
 use crate::proxy_options;
 
@@ -50,8 +50,8 @@ pub struct CosignerOptions {
     pub repair_shares: bool,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
-    /// `-approvalwebhook`.
-    pub approval_webhook: Option<Target>,
+    /// `None` without a webhook.
+    pub webhooks: Option<WebhookOptions>,
     /// `-experimental=tss`, without which no threshold wallet is made on the main chain.
     pub experimental_tss: bool,
 }
@@ -114,7 +114,7 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
         refresh_interval: refresh_interval(args)?,
         repair_shares: args.get_bool("-repairshares", true),
         allow_key_import: args.get_bool("-allowkeyimport", false),
-        approval_webhook: approval_webhook(args)?,
+        webhooks: webhook_options::read(args)?,
         experimental_tss: args.get_all("-experimental").iter().any(|name| name == "tss"),
     })
 }
@@ -128,11 +128,6 @@ fn listen(args: &Args, binds: &[String], own: &PeerId) -> Result<Vec<Multiaddr>,
         })
     };
     if binds.is_empty() { Ok(vec![parse("0.0.0.0")?]) } else { binds.iter().map(|text| parse(text)).collect() }
-}
-
-fn approval_webhook(args: &Args) -> Result<Option<Target>, OptionError> {
-    let url = args.get("-approvalwebhook").filter(|url| !url.is_empty());
-    url.map(|url| url.parse().map_err(|error| OptionError(format!("Invalid -approvalwebhook: {error}")))).transpose()
 }
 
 fn dev_quorum(args: &Args, networked: bool) -> Result<Option<DevQuorum>, OptionError> {

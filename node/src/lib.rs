@@ -15,7 +15,7 @@
 //! | `console` | the options of the web console, and the RPC server as the console sees it |
 //! | [`regtest`] | `-dev`, automatic mining and the faucet |
 //! | [`publisher`] | what happens, published by ZMQ |
-//! | [`alerts`] | telling the operator what waits for approval |
+//! | [`alerts`] | telling the operator of requests, decisions, deposits and warnings |
 //! | [`metrics`] | what Prometheus reads |
 //! | `reporter` | the co-signers' events, passed to metrics, alerts and subscribers |
 //!

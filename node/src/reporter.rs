@@ -38,18 +38,19 @@ impl Observer for Reporter {
     }
 
     fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
-        self.alerts.tell(|| {
+        self.alerts.request_opened(|| {
             let mut row = approval_request(Some(wallet), member, id, approval);
             // A message to be signed stays exactly as it is.
             if row.approval.signer.is_none() {
                 row.approval.text = row.approval.text.map(|text| self.names.describe(&text));
             }
-            Some(row)
+            row
         });
         self.feed.approval_requested();
     }
 
     fn transaction_changed(&self, wallet: &str, txid: Txid) {
+        self.alerts.transaction_changed(wallet, txid);
         self.feed.transaction_changed(wallet, txid);
     }
 }

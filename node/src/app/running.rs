@@ -17,8 +17,7 @@ use keyless_wallet::node_files::NodeFiles;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use crate::alerts::Alerts;
-use crate::alerts::webhook::{Target, Webhook};
+use crate::alerts::Announcer;
 use crate::bitcoin_chain::KernelChain;
 use crate::cosigner_options::{self, CosignerOptions};
 use crate::events::Events;
@@ -45,7 +44,8 @@ pub struct Node {
     kernel: Kernel,
     events: Arc<Events>,
     publisher: Arc<Publisher>,
-    alerts: Alerts,
+    /// The tasks that send requests by ZMQ, and webhooks.
+    alerts: JoinSet<()>,
     network: Option<net::Handle>,
     network_backend: Arc<NetworkBackend>,
     wallets: Option<Arc<WalletManager>>,
@@ -105,7 +105,7 @@ pub fn start(
         kernel,
         events,
         publisher: Arc::default(),
-        alerts: Alerts::default(),
+        alerts: JoinSet::new(),
         network: None,
         network_backend,
         wallets: None,
@@ -148,15 +148,13 @@ impl Node {
         let params = self.kernel.chain_params().map_err(|error| print(error.to_string()))?;
         let network_config = p2p_options::config(args, &params).map_err(|error| print(error.0))?;
         cosigning.follow_privacy_options(args, &network_config);
-        self.start_publishing(args, runtime, cosigning.approval_webhook.clone()).map_err(&print)?;
+        self.start_publishing(args).map_err(&print)?;
+        let (alerts, announcer) =
+            Announcer::open(args.chain(), self.publisher.clone(), cosigning.webhooks.take()).map_err(&print)?;
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
             let options = wallet_options::read(args, &cosigning).map_err(&print)?;
-            let reporter = Reporter {
-                alerts: self.alerts.clone(),
-                feed: self.events.feed.clone(),
-                names: cosigning.setup.names.clone(),
-            };
+            let reporter = Reporter { alerts, feed: self.events.feed.clone(), names: cosigning.setup.names.clone() };
             let env = Environment::threaded(runtime.handle().clone(), Arc::new(reporter));
             let view = Arc::new(KernelView::new(self.kernel.clone(), *args));
             let manager = WalletManager::new(options, view, env);
@@ -174,6 +172,8 @@ impl Node {
         self.start_wallets(args, runtime, cosigning).map_err(&print)?;
         self.start_network(args, runtime, network_config).map_err(&print)?;
         self.kernel.ready().map_err(|error| print(error.to_string()))?;
+        // Alerts are built from RPC results, which exist only from here on.
+        self.alerts = announcer.start(self.services(args), runtime.handle()).map_err(&print)?;
         self.start_regtest(args, runtime)?;
         // A start reads more than it keeps.
         memory::give_back();
@@ -186,6 +186,7 @@ impl Node {
         runtime: &Runtime,
         config: keyless_rpc::server::Config,
     ) -> Result<(Runtime, Server), String> {
+        let roles = rpc_options::roles(args, &config).map_err(|error| error.0)?;
         // As many brief calls wait for the kernel at once as calls were asked for; one thread more answers the others.
         let threads = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
@@ -193,7 +194,7 @@ impl Node {
             .worker_threads(config.threads.min(MAX_RPC_THREADS) + 1)
             .build()
             .map_err(|error| format!("cannot start threads: {error}"))?;
-        match threads.block_on(Server::start(config, self.services(args), runtime.handle().clone())) {
+        match threads.block_on(Server::start_with_roles(config, roles, self.services(args), runtime.handle().clone())) {
             Ok(server) => Ok((threads, server)),
             Err(error) => {
                 if let StartReason::Subnet(text) = &error.reason {
@@ -232,9 +233,8 @@ impl Node {
         })
     }
 
-    /// Opens what tells others: ZMQ's sockets and the operator's webhook.
-    fn start_publishing(&mut self, args: &Args, runtime: &Runtime, webhook: Option<Target>) -> Result<(), String> {
-        let webhook = webhook.map(|target| Webhook::start(target, runtime.handle()));
+    /// Opens ZMQ's sockets.
+    fn start_publishing(&mut self, args: &Args) -> Result<(), String> {
         let wanted = publisher::options::read(args);
         let approvals = wanted.iter().any(|wanted| wanted.topic == Topic::PendingApproval);
         self.publisher = match Publisher::open(wanted) {
@@ -243,7 +243,6 @@ impl Node {
             Err(error) if approvals => return Err(format!("Unable to publish by ZMQ at {error}")),
             Err(_) => Arc::default(),
         };
-        self.alerts = Alerts::new(args.chain(), self.publisher.clone(), webhook);
         self.events.attach_publisher(self.publisher.clone());
         Ok(())
     }
@@ -302,6 +301,7 @@ impl Node {
     /// Ends everything, in reverse order; the result is the exit code.
     pub fn stop(mut self, runtime: &Runtime) -> i32 {
         self.mining.abort_all();
+        runtime.block_on(self.alerts.shutdown());
         if let Some((_, server)) = &self.server {
             server.interrupt();
         }
@@ -312,7 +312,6 @@ impl Node {
         if let Some(wallets) = self.wallets.take() {
             runtime.block_on(wallets.shutdown());
         }
-        runtime.block_on(self.alerts.close());
         if let Some((threads, server)) = self.server.take() {
             if let Some(console) = self.console.take() {
                 threads.block_on(console.stop());

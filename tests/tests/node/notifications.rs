@@ -168,7 +168,7 @@ fn an_address_that_cannot_be_bound_stops_the_start_only_where_approvals_are_publ
             "-zmqpubpendingapproval=foo",
             "Error: Unable to publish by ZMQ at -zmqpubpendingapproval=foo: Invalid argument",
         ),
-        ("-approvalwebhook=https://127.0.0.1/", "Error: Invalid -approvalwebhook: only http:// is spoken"),
+        ("-approvalwebhook=ftp://127.0.0.1/", "Error: Invalid -approvalwebhook: it must begin with https://"),
         ("-zmqpubhashtx=tcp://127.0.0.1", "Error: Invalid port specified in -zmqpubhashtx: 'tcp://127.0.0.1'"),
     ] {
         let mut node = Daemon::new(Options::keyless().arg(option));

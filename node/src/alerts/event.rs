@@ -1,0 +1,164 @@
+//! An event, and its bodies: JSON, or a sentence without addresses and amounts.
+
+use keyless_rpc::json::Value;
+use keyless_rpc::wallet::backend::Wallets;
+use tss_wallet::text::escape_controls;
+
+/// What `-webhookevents` selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    Request,
+    Decision,
+    Deposit,
+    Warning,
+}
+
+impl Topic {
+    pub const ALL: [Self; 4] = [Self::Request, Self::Decision, Self::Deposit, Self::Warning];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Request => "request",
+            Self::Decision => "decision",
+            Self::Deposit => "deposit",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    RequestWaiting,
+    Approved,
+    Rejected,
+    RequestEnded,
+    DepositSeen,
+    DepositConfirmed,
+    DepositDropped,
+    WarningRaised,
+    WarningCleared,
+}
+
+impl Kind {
+    /// The event's `type`, and its topic.
+    const fn parts(self) -> (&'static str, Topic) {
+        match self {
+            Self::RequestWaiting => ("request.waiting", Topic::Request),
+            Self::Approved => ("decision.approved", Topic::Decision),
+            Self::Rejected => ("decision.rejected", Topic::Decision),
+            Self::RequestEnded => ("decision.ended", Topic::Decision),
+            Self::DepositSeen => ("deposit.seen", Topic::Deposit),
+            Self::DepositConfirmed => ("deposit.confirmed", Topic::Deposit),
+            Self::DepositDropped => ("deposit.dropped", Topic::Deposit),
+            Self::WarningRaised => ("warning.raised", Topic::Warning),
+            Self::WarningCleared => ("warning.cleared", Topic::Warning),
+        }
+    }
+
+    pub const fn name(self) -> &'static str {
+        self.parts().0
+    }
+
+    pub const fn topic(self) -> Topic {
+        self.parts().1
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// `-webhook`.
+    Json,
+    /// `-webhooktext`.
+    Text,
+    /// `-approvalwebhook`: only the event's data.
+    Row,
+}
+
+impl Format {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Text => "text",
+            Self::Row => "row",
+        }
+    }
+
+    pub const fn content_type(self) -> &'static str {
+        match self {
+            Self::Json | Self::Row => "application/json",
+            Self::Text => "text/plain; charset=utf-8",
+        }
+    }
+}
+
+pub struct Event {
+    pub id: String,
+    pub kind: Kind,
+    /// When this node noticed it.
+    pub time: u64,
+    pub wallet: String,
+    /// A row of the RPC method that lists such things.
+    pub data: Value,
+}
+
+impl Event {
+    pub fn body(&self, format: Format, wallets: &dyn Wallets, console_url: Option<&str>) -> Vec<u8> {
+        // Other members choose the names of wallets and the reasons in warnings.
+        let text = escape_controls(&wallets.describe_members(&self.sentence())).into_owned();
+        let path = if matches!(self.kind.topic(), Topic::Request | Topic::Decision) { "/approvals" } else { "/" };
+        let url = console_url.map(|base| format!("{base}{path}"));
+        let body = match format {
+            Format::Row => self.data.compact(),
+            Format::Text => url.map_or_else(|| text.clone(), |url| format!("{text}\n{url}")),
+            Format::Json => Value::obj()
+                .with("id", &self.id)
+                .with("type", self.kind.name())
+                .with("time", self.time)
+                .with("chain", wallets.network().to_core_arg())
+                .with_opt("node", wallets.cosigner_info().ok().map(|info| info.peerid))
+                .with("wallet", &self.wallet)
+                .with("text", text)
+                .with_opt("url", url)
+                .with("data", self.data.clone())
+                .compact(),
+        };
+        body.into_bytes()
+    }
+
+    /// Names members by peer ID.
+    fn sentence(&self) -> String {
+        let field = |name| self.data.member(name).val_str();
+        let (asker, answerer) = (field("coordinator"), self.data.member("answer").member("member").val_str());
+        let deposit = if self.data.member("replaces").is_null() { "A deposit" } else { "A replacement of a deposit" };
+        let sentence = match self.kind {
+            Kind::RequestWaiting => format!("{asker} asks for your approval of {}.", self.subject()),
+            Kind::Approved => format!("{answerer} has approved {} from {asker}.", self.subject()),
+            Kind::Rejected => format!("{answerer} has rejected {} from {asker}.", self.subject()),
+            Kind::RequestEnded => {
+                format!("The request of {asker} for {} has ended: {}.", self.subject(), field("state"))
+            }
+            Kind::DepositSeen => format!("{deposit} is waiting for confirmation."),
+            Kind::DepositConfirmed => format!("{deposit} is confirmed."),
+            Kind::DepositDropped => format!("A deposit will not confirm: it is {}.", field("status")),
+            Kind::WarningRaised => format!("Warning: {}", field("message")),
+            Kind::WarningCleared => format!("The warning {} has ended.", field("type")),
+        };
+        format!("Wallet \"{}\": {sentence}", self.wallet)
+    }
+
+    /// What a request is for.
+    fn subject(&self) -> &'static str {
+        let replaces = self.data.member("replaces");
+        match (self.data.member("kind").val_str(), replaces.member("effect").val_str()) {
+            (_, "feebump") => "a higher fee for an earlier payment",
+            (_, "cancellation") => "the cancellation of an earlier payment",
+            _ if !replaces.is_null() => "a replacement of an earlier payment",
+            // The rows of `listpaymentrequests` have no kind.
+            ("transaction" | "", _) => "a payment",
+            ("message", _) => "a signature of a message",
+            ("newwallet" | "takeshare", _) => "an invitation to the wallet",
+            ("import", _) => "an import of keys",
+            _ => "a change of shares",
+        }
+    }
+}

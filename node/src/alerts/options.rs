@@ -1,0 +1,114 @@
+//! `-webhook`, `-webhooktext`, `-approvalwebhook`, `-webhookevents`, `-webhookcafile` and `-webhooksecretfile`.
+
+use std::path::{Path, PathBuf};
+
+use keyless_kernel::Args;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::event::{Format, Topic};
+use super::webhook::Target;
+use crate::console;
+use crate::p2p_options::OptionError;
+use crate::rpc_options::file_option;
+
+/// Where Debian, Fedora, openSUSE and Alpine keep the system's certificate authorities.
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+#[derive(Clone, Debug)]
+pub struct WebhookOptions {
+    pub(super) destinations: Vec<Destination>,
+    /// Empty if no destination uses TLS.
+    pub(super) authorities: RootCertStore,
+    pub(super) directory: PathBuf,
+    pub(super) secret_file: PathBuf,
+    /// The console's first `-uiorigin`.
+    pub(super) console_url: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Destination {
+    pub target: Target,
+    pub format: Format,
+    pub topics: Vec<Topic>,
+}
+
+impl WebhookOptions {
+    pub(super) fn wants(&self, topic: Topic) -> bool {
+        self.destinations.iter().any(|destination| destination.topics.contains(&topic))
+    }
+}
+
+/// `None` if there is no webhook.
+pub fn read(args: &Args) -> Result<Option<WebhookOptions>, OptionError> {
+    let topics = topics(args)?;
+    let released = args.get("-approvalwebhook").filter(|_| !args.is_negated("-approvalwebhook"));
+    let mut destinations = Vec::new();
+    for (option, urls, format, topics) in [
+        ("-webhook", args.get_all("-webhook"), Format::Json, &topics[..]),
+        ("-webhooktext", args.get_all("-webhooktext"), Format::Text, &topics[..]),
+        ("-approvalwebhook", Vec::from_iter(released), Format::Row, &[Topic::Request][..]),
+    ] {
+        for url in urls.iter().filter(|url| !url.is_empty()) {
+            // The URL is not quoted, because its path may be a secret.
+            let target: Target = url.parse().map_err(|error| OptionError(format!("Invalid {option}: {error}")))?;
+            if !target.is_loopback() && args.get_all("-proxy").iter().any(|proxy| !matches!(proxy.as_str(), "" | "0")) {
+                let server = target.authority();
+                args.init_warning(&format!("{option} does not use -proxy: {server} learns this node's IP address."));
+            }
+            let destination = Destination { target, format, topics: topics.to_vec() };
+            if !destinations.contains(&destination) {
+                destinations.push(destination);
+            }
+        }
+    }
+    if destinations.is_empty() {
+        return Ok(None);
+    }
+    let uses_tls = destinations.iter().any(|destination| destination.target.uses_tls());
+    let directory = args.datadir_net().join("webhooks");
+    Ok(Some(WebhookOptions {
+        destinations,
+        authorities: if uses_tls { authorities(args)? } else { RootCertStore::empty() },
+        secret_file: file_option(args, "-webhooksecretfile").unwrap_or_else(|| directory.join("secret")),
+        directory,
+        console_url: console::origins(args)?.first().map(ToString::to_string),
+    }))
+}
+
+fn topics(args: &Args) -> Result<Vec<Topic>, OptionError> {
+    let Some(list) = args.get("-webhookevents").filter(|list| list != "all") else { return Ok(Topic::ALL.to_vec()) };
+    let parse = |name: &str| {
+        Topic::ALL.into_iter().find(|topic| topic.name() == name.trim()).ok_or_else(|| {
+            OptionError(format!("Invalid -webhookevents '{name}': use request, decision, deposit or warning."))
+        })
+    };
+    list.split(',').map(parse).collect()
+}
+
+fn authorities(args: &Args) -> Result<RootCertStore, OptionError> {
+    let of_system = || SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
+    let file = file_option(args, "-webhookcafile").or_else(of_system).ok_or_else(|| {
+        OptionError(
+            "An https:// webhook needs certificate authorities. Install ca-certificates, or set -webhookcafile.".into(),
+        )
+    })?;
+    let unusable = |cause: &dyn std::fmt::Display| {
+        let file = file.display();
+        OptionError(format!(
+            "Unable to read certificate authorities from {file}: {cause}. Give -webhookcafile a PEM file."
+        ))
+    };
+    let mut authorities = RootCertStore::empty();
+    let certificates = CertificateDer::pem_file_iter(&file).map_err(|error| unusable(&error))?;
+    match authorities.add_parsable_certificates(certificates.map_while(Result::ok)) {
+        (0, _) => Err(unusable(&"it has no certificate")),
+        _ => Ok(authorities),
+    }
+}

@@ -1,0 +1,295 @@
+//! Finds events, by comparing the results of RPC methods with what has been announced, and puts them into the outboxes.
+//!
+//! Requests and deposits come as notices. Decisions and warnings are polled. An event is in the outboxes before it is
+//! recorded as announced, so a crash can repeat an event but not lose one.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bitcoin::Txid;
+use bitcoin::hashes::{Hash as _, sha256};
+use keyless_rpc::json::Value;
+use keyless_rpc::server::Caller;
+use keyless_rpc::wallet::backend::{Wallets, Warning};
+use keyless_wallet::durable;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::announced::{Announced, Entry, HORIZON_SECS};
+use super::event::{Event, Kind, Topic};
+use super::options::WebhookOptions;
+use super::outbox::Outbox;
+use super::signature::Secret;
+use super::unix_time;
+use super::webhook::Client;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Notices that are handled between two writes.
+const BATCH: usize = 256;
+/// How many of the latest requests are polled for decisions.
+const POLLED_REQUESTS: u32 = 200;
+/// How many of a wallet's latest transactions are searched for missed deposits.
+const SEARCHED_TRANSACTIONS: u32 = 1_000;
+/// How far the time of a block, or of another member, may be ahead.
+const CLOCK_LEAD_SECS: u64 = 3 * 3_600;
+
+pub enum Notice {
+    /// The row of a request that has begun to wait.
+    Request(Value),
+    /// A transaction of this wallet is new or has changed.
+    Transaction(String, Txid),
+}
+
+/// The webhooks, with their files opened.
+pub struct Webhooks {
+    options: WebhookOptions,
+    client: Arc<Client>,
+    outboxes: Vec<Arc<Outbox>>,
+    announced: Announced,
+    announced_file: PathBuf,
+}
+
+impl Webhooks {
+    /// The error is a message for the operator.
+    pub fn open(options: WebhookOptions) -> Result<Self, String> {
+        let WebhookOptions { directory, secret_file, .. } = &options;
+        let unusable = |error: std::io::Error| {
+            format!("Unable to keep webhooks in {}: {error}. Check its permissions and the disk.", directory.display())
+        };
+        durable::directory(directory).map_err(unusable)?;
+        let secret = Secret::open(secret_file)
+            .map_err(|error| format!("Unable to use the webhook secret {}: {error}.", secret_file.display()))?;
+        let client = Client::new(options.authorities.clone(), secret).map_err(|error| error.to_string())?;
+        let outboxes = options.destinations.iter().map(|to| Outbox::open(directory, to.clone()).map(Arc::new));
+        let outboxes = outboxes.collect::<Result<_, _>>().map_err(unusable)?;
+        let announced_file = directory.join("announced.json");
+        let mut announced = Announced::load(&announced_file, unix_time());
+        if !announced_file.exists() {
+            durable::replace(&announced_file, &[announced.next_file(unix_time()).as_bytes()]).map_err(unusable)?;
+        }
+        Ok(Self { options, client: Arc::new(client), outboxes, announced, announced_file })
+    }
+}
+
+pub struct Watcher {
+    webhooks: Webhooks,
+    caller: Arc<Caller>,
+    wallets: Arc<dyn Wallets>,
+    /// The loaded wallets that have been searched for missed events.
+    searched: BTreeSet<String>,
+    /// Events that are not yet in the outboxes.
+    found: Vec<Event>,
+}
+
+fn time_in(row: &Value, field: &str) -> u64 {
+    row.member(field).as_i64().and_then(|time| time.try_into().ok()).unwrap_or(0)
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_arr().unwrap_or_default()
+}
+
+/// The `replaces` field for a row of `listhistory`.
+fn replaced(row: &Value) -> Option<Value> {
+    Some(Value::obj().with("txids", Value::arr([row.member("replaces_txid").as_str()?])))
+}
+
+impl Watcher {
+    /// Starts a task for each outbox.
+    pub fn start(
+        webhooks: Webhooks,
+        caller: Arc<Caller>,
+        wallets: Arc<dyn Wallets>,
+        tasks: &mut JoinSet<()>,
+        runtime: &Handle,
+    ) -> Self {
+        for outbox in &webhooks.outboxes {
+            tasks.spawn_on(outbox.clone().deliver(webhooks.client.clone()), runtime);
+        }
+        Self { webhooks, caller, wallets, searched: BTreeSet::new(), found: Vec::new() }
+    }
+
+    /// `overflowed` is set whenever notices may have been lost.
+    pub async fn run(mut self, mut notices: mpsc::Receiver<Notice>, overflowed: Arc<AtomicBool>) {
+        let (mut batch, mut next_poll) = (Vec::new(), Instant::now());
+        loop {
+            if Instant::now() >= next_poll {
+                self.poll(overflowed.swap(false, Ordering::Relaxed)).await;
+                next_poll = Instant::now() + POLL_INTERVAL;
+            }
+            self.store().await;
+            if tokio::time::timeout_at(next_poll, notices.recv_many(&mut batch, BATCH)).await == Ok(0) {
+                return;
+            }
+            for notice in batch.drain(..) {
+                match notice {
+                    Notice::Request(row) => self.request(row),
+                    Notice::Transaction(wallet, txid) => {
+                        for row in self.history(&wallet, Value::obj().with("txid", txid)).await {
+                            self.deposit(&wallet, row, unix_time().saturating_sub(HORIZON_SECS));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// A call that fails, such as for a wallet without a share, lists nothing.
+    async fn call(&self, wallet: Option<&str>, method: &str, params: Vec<Value>) -> Value {
+        self.caller.call(wallet, method, params).await.unwrap_or_default()
+    }
+
+    async fn history(&self, wallet: &str, filter: Value) -> Vec<Value> {
+        items(self.call(Some(wallet), "listhistory", vec![filter]).await.member("transactions")).to_vec()
+    }
+
+    async fn poll(&mut self, has_missed_notices: bool) {
+        let oldest = self.webhooks.announced.since().max(unix_time().saturating_sub(HORIZON_SECS));
+        let loaded: BTreeSet<String> = self.wallets.list().into_iter().collect();
+        let searched = std::mem::replace(&mut self.searched, loaded.clone());
+        let unsearched: Vec<&String> =
+            loaded.iter().filter(|name| has_missed_notices || !searched.contains(*name)).collect();
+        if has_missed_notices || !unsearched.is_empty() {
+            let rows = self.call(None, "listpendingapprovals", Vec::new()).await;
+            items(&rows).iter().filter(|row| time_in(row, "asked") >= oldest).for_each(|row| self.request(row.clone()));
+        }
+        if self.webhooks.options.wants(Topic::Deposit) {
+            for wallet in unsearched {
+                let rows = self.history(wallet, Value::obj().with("count", SEARCHED_TRANSACTIONS)).await;
+                rows.into_iter().rev().for_each(|row| self.deposit(wallet, row, oldest));
+            }
+        }
+        if self.webhooks.options.wants(Topic::Decision) {
+            for method in ["listpaymentrequests", "listchangerequests"] {
+                for row in items(&self.call(None, method, vec![POLLED_REQUESTS.into()]).await) {
+                    self.decisions(row, oldest).await;
+                }
+            }
+        }
+        if self.webhooks.options.wants(Topic::Warning) {
+            for wallet in loaded.iter().filter_map(|name| self.wallets.get(name)).collect::<Vec<_>>() {
+                if let Ok(warnings) = wallet.warnings().await {
+                    self.warnings(wallet.name(), warnings);
+                }
+            }
+        }
+    }
+
+    /// Adds an event, unless the subject has been announced in this state.
+    fn announce(&mut self, subject: String, entry: Entry, kind: Kind, wallet: &str, data: Value) {
+        if let Some(id) = self.webhooks.announced.record(subject, entry) {
+            self.found.push(Event { id, kind, time: unix_time(), wallet: wallet.to_owned(), data });
+        }
+    }
+
+    fn request(&mut self, row: Value) {
+        let [wallet, id, member] = ["wallet", "id", "member"].map(|field| row.member(field).val_str());
+        // The same request can be asked again later.
+        let entry = entry(time_in(&row, "asked").to_string(), row.member("replaces").clone());
+        self.announce(format!("request {id} {member}"), entry, Kind::RequestWaiting, wallet, row.clone());
+    }
+
+    /// Announces the answers in a row of `listpaymentrequests` or `listchangerequests`, and its end.
+    async fn decisions(&mut self, row: &Value, oldest: u64) {
+        let [wallet, id, coordinator, state] =
+            ["wallet", "id", "coordinator", "state"].map(|field| row.member(field).val_str());
+        let answers = items(row.member("answers")).iter().map(|answer| {
+            let kind = if answer.member("approved").as_bool() == Some(true) { Kind::Approved } else { Kind::Rejected };
+            let subject = format!("answer {id} {}", answer.member("member").val_str());
+            (subject, kind.name(), time_in(answer, "time"), kind, Some(answer))
+        });
+        let end = (format!("end {id} {coordinator}"), state, time_in(row, "ended"), Kind::RequestEnded, None);
+        for (subject, state, time, kind, answer) in answers.chain([end]).collect::<Vec<_>>() {
+            let entry = entry(format!("{state} {time}"), Value::Null);
+            if time >= oldest && self.webhooks.announced.get(&subject).is_none_or(|known| known.state != entry.state) {
+                let data =
+                    row.clone().with_opt("answer", answer.cloned()).with_opt("replaces", self.replaces(row).await);
+                self.announce(subject, entry, kind, wallet, data);
+            }
+        }
+    }
+
+    /// What a payment replaces: as this node saw it when it was asked, or else as its ledger shows it once it is paid.
+    async fn replaces(&self, row: &Value) -> Option<Value> {
+        let prefix = format!("request {} ", row.member("id").val_str());
+        if let Some((_, asked)) = self.webhooks.announced.with_prefix(&prefix).next() {
+            return Some(asked.memo.clone()).filter(|replaces| !replaces.is_null());
+        }
+        let txid = row.find("txid").filter(|_| row.member("state").val_str() == "paid")?;
+        let wallet = row.member("wallet").val_str();
+        // This call fetches a transaction that only another member has yet.
+        self.call(Some(wallet), "gettransaction", vec![txid.clone()]).await;
+        replaced(self.history(wallet, Value::obj().with("txid", txid.clone())).await.first()?)
+    }
+
+    /// `row` is one of `listhistory`. A deposit from before `oldest` is followed only if it has been announced.
+    fn deposit(&mut self, wallet: &str, row: Value, oldest: u64) {
+        let subject = format!("deposit {} {wallet}", row.member("txid").val_str());
+        let (is_known, time) = (self.webhooks.announced.get(&subject).is_some(), time_in(&row, "time"));
+        let kind = match row.member("status").val_str() {
+            "confirmed" => Kind::DepositConfirmed,
+            "unconfirmed" => Kind::DepositSeen,
+            _ if is_known => Kind::DepositDropped,
+            _ => return,
+        };
+        if row.member("amount").as_f64().is_some_and(|btc| btc > 0.0) && (is_known || time >= oldest) {
+            let replaces = replaced(&row);
+            let entry = entry(kind.name().to_owned(), Value::Null);
+            self.announce(subject, entry, kind, wallet, row.with_opt("replaces", replaces));
+        }
+    }
+
+    fn warnings(&mut self, wallet: &str, warnings: Vec<Warning>) {
+        let prefix = format!("warning {} ", sha256::Hash::hash(wallet.as_bytes()));
+        let mut current = BTreeSet::new();
+        for Warning { kind, message, members, reported_by, reason, .. } in warnings {
+            let subject =
+                format!("{prefix}{} {} {}", kind.as_str(), members.join(","), reported_by.as_deref().unwrap_or("-"));
+            let data =
+                Value::obj().with("type", kind.as_str()).with("message", self.wallets.describe_members(&message));
+            let data = data.with("members", members).with_opt("reported_by", reported_by).with_opt("reason", reason);
+            let entry = Entry { state: Kind::WarningRaised.name().to_owned(), time: None, memo: data.clone() };
+            current.insert(subject.clone());
+            self.announce(subject, entry, Kind::WarningRaised, wallet, data);
+        }
+        let ended = self.webhooks.announced.with_prefix(&prefix).filter(|(subject, _)| !current.contains(*subject));
+        for (subject, data) in ended.map(|(subject, known)| (subject.clone(), known.memo.clone())).collect::<Vec<_>>() {
+            let entry = entry(Kind::WarningCleared.name().to_owned(), Value::Null);
+            self.announce(subject, entry, Kind::WarningCleared, wallet, data);
+        }
+    }
+
+    /// Puts the found events into the outboxes, then records them as announced.
+    async fn store(&mut self) {
+        if self.found.is_empty() {
+            return;
+        }
+        let Webhooks { options, outboxes, announced, announced_file, .. } = &mut self.webhooks;
+        let mut bodies = Vec::new();
+        for event in self.found.drain(..) {
+            for outbox in outboxes.iter().filter(|outbox| outbox.destination.topics.contains(&event.kind.topic())) {
+                let body = event.body(outbox.destination.format, &*self.wallets, options.console_url.as_deref());
+                bodies.push((outbox.clone(), event.id.clone(), body));
+            }
+        }
+        let (path, contents) = (announced_file.clone(), announced.next_file(unix_time()));
+        let write = move || {
+            bodies.into_iter().for_each(|(outbox, id, body)| outbox.push(&id, body));
+            if let Err(error) = durable::replace(&path, &[contents.as_bytes()]) {
+                tracing::warn!(%error, "{} was not written: a restart may repeat webhooks", path.display());
+            }
+        };
+        // Fails only while the runtime shuts down.
+        let _ = tokio::task::spawn_blocking(write).await;
+    }
+}
+
+/// An entry that is remembered for as long as its subject could be announced again.
+fn entry(state: String, memo: Value) -> Entry {
+    Entry { state, time: Some(unix_time() + CLOCK_LEAD_SECS), memo }
+}
