@@ -103,6 +103,16 @@ impl Browser {
         tab
     }
 
+    /// Opens a page on a touch screen that is 360 pixels wide. The tab accepts the test's own certificate.
+    pub fn open_on_phone(&mut self, url: &str) -> Tab {
+        let tab = self.open("about:blank");
+        let screen = json!({"width": 360, "height": 740, "deviceScaleFactor": 2, "mobile": true});
+        self.command(Some(&tab), "Emulation.setDeviceMetricsOverride", screen);
+        self.command(Some(&tab), "Security.setIgnoreCertificateErrors", json!({"ignore": true}));
+        self.command(Some(&tab), "Page.navigate", json!({"url": url}));
+        tab
+    }
+
     pub fn close(&mut self, tab: Tab) {
         self.command(Some(&tab), "Page.close", json!({}));
     }
