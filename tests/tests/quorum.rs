@@ -19,14 +19,20 @@ mod operator;
 mod peer_text;
 #[path = "quorum/reach.rs"]
 mod reach;
+#[path = "quorum/roles.rs"]
+mod roles;
 #[path = "quorum/roster.rs"]
 mod roster;
 #[path = "quorum/stuck.rs"]
 mod stuck;
 #[path = "quorum/syncs.rs"]
 mod syncs;
+#[path = "quorum/tls.rs"]
+mod tls;
 #[path = "quorum/treasury.rs"]
 mod treasury;
+#[path = "quorum/webhooks.rs"]
+mod webhooks;
 
 use std::io::Write;
 use std::net::TcpStream;
