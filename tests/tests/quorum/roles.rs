@@ -38,6 +38,10 @@ fn words(text: &str) -> BTreeSet<&str> {
     text.split_whitespace().collect()
 }
 
+fn users() -> impl Iterator<Item = String> {
+    ROLES.into_iter().flat_map(|role| [format!("rpcauth={role}:{HASH}"), format!("rpcrole={role}:{role}")])
+}
+
 fn client(node: &Daemon, role: &str) -> RpcClient {
     RpcClient::new(([127, 0, 0, 1], node.rpc_port()).into(), &format!("{role}:bitcoin"))
 }
@@ -118,10 +122,7 @@ fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
     let (certificate, port) = (Certificate::generate(), free_port());
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);
     quorum.members[1].options.conf.extend(certificate.console_conf(port));
-    for role in ROLES {
-        quorum = quorum.conf(&format!("rpcauth={role}:{HASH}")).conf(&format!("rpcrole={role}:{role}"));
-    }
-    let quorum = quorum.conf(INSTANT_RELAY).started();
+    let mut quorum = users().fold(quorum, |quorum, line| quorum.conf(&line)).conf(INSTANT_RELAY).started();
     quorum.create_wallet("w");
     let (first, second) = (&quorum.members[0], &quorum.members[1]);
     mine(&quorum, 0, 2, &address(&client(first, "payer"), "bech32"));
@@ -166,28 +167,34 @@ fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
     client(second, "approver").call("rejectsigning", json!({"id": pending(second)["id"]}));
     client(first, "payer").call("abortsigningsession", json!([session]));
 
-    // Only an administrator answers or aborts a change of members.
-    let reshare = {
-        let (administrator, members) = (client(first, "administrator"), quorum.peer_ids.clone());
-        std::thread::spawn(move || administrator.try_call("resharequorum", json!([3, members])))
-    };
+    // Only an administrator answers or aborts a change of members, here a new machine in the place of a lost one.
+    quorum.members[2].kill9();
+    let (mut heir, cosigner) = quorum.newcomer();
+    heir.options.conf.extend(users());
+    heir.configure();
+    heir.restart();
+    for member in &quorum.members[..2] {
+        member.call("addcosigner", json!([cosigner]));
+    }
+    until_true("the new machine asks", DEADLINE, || {
+        heir.fail("repairshare", json!(["w", quorum.peer_ids[2]])).message.contains("has not approved")
+    });
+    let second = &quorum.members[1];
     let of_kind = |node: &Daemon, list: &str, kind: &str| {
         let find = || node.call(list, json!([])).as_array().unwrap().iter().find(|row| row["kind"] == kind).cloned();
         until("the change is listed", DEADLINE, find)["id"].as_str().unwrap().to_owned()
     };
     let (request, session) =
-        (of_kind(second, "listpendingapprovals", "reshare"), of_kind(first, "listsigningsessions", "change"));
+        (of_kind(second, "listpendingapprovals", "replace"), of_kind(&heir, "listsigningsessions", "change"));
     for params in [json!([request]), json!({"id": request[..8].to_uppercase()}), json!({"args": [request]})] {
         for method in ["approvesigning", "rejectsigning"] {
             assert_eq!(client(second, "approver").fail(method, params.clone()).code, FORBIDDEN, "{method} {params}");
         }
     }
-    assert_eq!(client(first, "payer").fail("abortsigningsession", json!([session])).code, FORBIDDEN);
+    assert_eq!(client(&heir, "payer").fail("abortsigningsession", json!([session])).code, FORBIDDEN);
     let page = console.request("GET /approvals", &log_in(&console, "approver"), "").unwrap();
     assert!(page.contains("An administrator answers this") && !page.contains("/approvals/approve"), "{page}");
     client(second, "administrator").call("rejectsigning", json!([request]));
     // Nor can an approver overturn the administrator's answer.
     assert_eq!(client(second, "approver").fail("approvesigning", json!([request])).code, -5);
-    until_true("the change has failed", DEADLINE, || reshare.is_finished());
-    assert!(reshare.join().unwrap().is_err());
 }

@@ -58,7 +58,10 @@ impl Certificate {
     pub fn client(&self, port: u16) -> Https {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.chain()).unwrap()).unwrap();
-        Https { config: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()), port }
+        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        // A resumed session would not look at the certificate.
+        config.resumption = rustls::client::Resumption::disabled();
+        Https { config: Arc::new(config), port }
     }
 }
 
