@@ -6,8 +6,15 @@ use crate::node::{CallError, Client};
 /// Pages that are of no use without a method.
 const PAGES: &[(&str, &str)] = &[
     ("/faucet", "faucet"),
+    ("/policy/limits", "setsigningpolicy"),
+    ("/policy/rule", "setsigningpolicy"),
     ("/receive", "getnewaddress"),
-    ("/send", "sendpsbt"),
+    ("/recovery", "restorewallet"),
+    ("/recovery/replace", "replacemember"),
+    ("/recovery/restore", "restorewallet"),
+    ("/recovery/share", "repairshare"),
+    ("/recovery/takeover", "recovershare"),
+    ("/send", "walletcreatefundedpsbt"),
     ("/send/list", "sendpsbt"),
     ("/send/psbt", "sendpsbt"),
     ("/setup", "setupcosigner"),
@@ -15,6 +22,7 @@ const PAGES: &[(&str, &str)] = &[
 
 /// The forms that roles other than administrator can use, by the path they post to, and the method that each needs.
 const FORMS: &[(&str, &str)] = &[
+    ("/addresses", "setlabel"),
     ("/approvals/approve", "approvesigning"),
     ("/approvals/reject", "rejectsigning"),
     ("/audit", "verifyauditlog"),
@@ -23,14 +31,15 @@ const FORMS: &[(&str, &str)] = &[
     ("/export/history", "exporthistory"),
     ("/export/import", "importlabels"),
     ("/export/labels", "exportlabels"),
-    ("/policy/test", "testsigningpolicy"),
+    ("/policy/test", "walletcreatefundedpsbt"),
     ("/receive", "getnewaddress"),
-    ("/send", "sendpsbt"),
-    ("/send/confirm", "sendpsbt"),
+    ("/send", "walletcreatefundedpsbt"),
+    ("/send/confirm", "walletcreatefundedpsbt"),
     ("/send/download", "sendpsbt"),
     ("/send/list", "sendpsbt"),
     ("/send/psbt", "sendpsbt"),
     ("/sessions/abort", "abortsigningsession"),
+    ("/wallet/note", "setnote"),
     ("/wallet/transaction", "sendpsbt"),
 ];
 

@@ -132,8 +132,8 @@ impl Event {
         let deposit = if self.data.member("replaces").is_null() { "A deposit" } else { "A replacement of a deposit" };
         let sentence = match self.kind {
             Kind::RequestWaiting => format!("{asker} asks for your approval of {}.", self.subject()),
-            Kind::Approved => format!("{answerer} has approved {} from {asker}.", self.subject()),
-            Kind::Rejected => format!("{answerer} has rejected {} from {asker}.", self.subject()),
+            Kind::Approved => format!("{answerer} has approved {}, requested by {asker}.", self.subject()),
+            Kind::Rejected => format!("{answerer} has rejected {}, requested by {asker}.", self.subject()),
             Kind::RequestEnded => {
                 format!("The request of {asker} for {} has ended: {}.", self.subject(), field("state"))
             }

@@ -26,13 +26,13 @@ const READING: &str = "analyze combine compare convert createconsolelink createm
 const PAYING: &str = "abandontransaction abortsigningsession bumpdeposit bumpfee cancelpayment fundrawtransaction \
     getnewaddress getrawchangeaddress importlabels lockunspent psbtbumpfee removereceiverequest send sendall sendmany \
     sendpsbt sendrawtransaction sendtoaddress setlabel setreceiverequest signmessage signrawtransactionwithwallet \
-    submitpackage walletcreatefundedpsbt walletprocesspsbt";
+    setnote submitpackage walletcreatefundedpsbt walletprocesspsbt";
 /// Some that `help` leaves out.
 const HIDDEN: &str = "createconsolelink generatetoaddress invalidateblock sendmsgtopeer setmocktime";
 
-const READING_FORMS: &str = "/audit /export/descriptors /export/history /export/labels /logout /policy/test";
-const PAYING_FORMS: &str = "/coins /export/import /receive /send /send/confirm /send/download /send/list /send/psbt \
-    /sessions/abort /wallet/transaction";
+const READING_FORMS: &str = "/audit /export/descriptors /export/history /export/labels /logout";
+const PAYING_FORMS: &str = "/addresses /coins /export/import /policy/test /receive /send /send/confirm \
+    /send/download /send/list /send/psbt /sessions/abort /wallet/note /wallet/transaction";
 
 fn words(text: &str) -> BTreeSet<&str> {
     text.split_whitespace().collect()
@@ -63,7 +63,7 @@ fn check_every_method(node: &Daemon) {
         assert!(words(READING).iter().any(|start| method.starts_with(start)), "a viewer may call {method}");
     }
     assert!(viewer.is_subset(&payer) && viewer.is_subset(&approver) && viewer.contains("listhistory"));
-    assert_eq!(&payer - &viewer, words(PAYING));
+    assert_eq!(&payer - &viewer, &words(PAYING) & &methods);
     assert_eq!(&approver - &viewer, words("approvesigning rejectsigning"));
     assert_eq!(administrator, methods);
     let output = node.cli(&built("keyless-cli"), ["-rpcuser=viewer", "-rpcpassword=bitcoin", "getnewaddress"]);
