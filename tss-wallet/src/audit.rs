@@ -64,10 +64,36 @@ pub struct Entry {
     /// Who asked, or whom it is about.
     pub member: Option<MemberId>,
     pub txid: Option<Txid>,
-    /// One word: `sign`, `ask`, `refuse`, …
+    /// One word: `sign`, `ask`, `refuse`, … A user's name may follow it: see [`split_outcome`].
     pub outcome: String,
     /// The reason, the rule, the payments: for people.
     pub detail: String,
+}
+
+/// Separates an outcome from the user's name. No other member or user chooses an outcome, so no text can pose as a name.
+const BY_USER: &str = " by user ";
+
+/// The word of an entry's outcome, and the RPC user that the entry names.
+#[must_use]
+pub fn split_outcome(outcome: &str) -> (&str, Option<&str>) {
+    outcome.split_once(BY_USER).map_or((outcome, None), |(word, user)| (word, Some(user)))
+}
+
+impl Entry {
+    /// Names the RPC user behind the entry, unless it names one.
+    #[must_use]
+    pub fn by_user(mut self, user: Option<&str>) -> Self {
+        if let (Some(user), (_, None)) = (user, split_outcome(&self.outcome)) {
+            self.outcome = format!("{}{BY_USER}{user}", self.outcome);
+        }
+        self
+    }
+
+    /// Replaces the word of the outcome, and keeps the user.
+    pub fn set_outcome(&mut self, word: &str) {
+        let old = split_outcome(&self.outcome).0.len();
+        self.outcome.replace_range(..old, word);
+    }
 }
 
 /// Where a log ends.
@@ -338,6 +364,15 @@ mod tests {
         let first = Exported::new(0, [7; 32], [0; 32], &entry(0)).unwrap();
         let forged = Exported { hash: hash_of(&[7; 32], 0, &first.body), ..first };
         assert_eq!(forged.entry(), Err(AuditError::Changed(0)));
+    }
+
+    #[test]
+    fn an_entry_keeps_its_first_user_when_its_outcome_changes() {
+        assert_eq!(split_outcome(&entry(0).by_user(None).outcome), ("sign", None));
+        let mut named = entry(0).by_user(Some("a by user b")).by_user(Some("c"));
+        named.set_outcome("refuse");
+        assert_eq!(named.outcome, "refuse by user a by user b");
+        assert_eq!(split_outcome(&named.outcome), ("refuse", Some("a by user b")));
     }
 
     #[test]

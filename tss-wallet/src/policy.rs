@@ -5,6 +5,7 @@
 //! Guards come first and bind every request; then the first rule whose conditions hold decides. Refuses whatever it
 //! has no rule for, and whatever it cannot judge because a fact is missing.
 
+mod approvals;
 mod book;
 mod recipient;
 mod rule;
@@ -12,6 +13,7 @@ mod rule;
 use bitcoin::{Amount, Network, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
+pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
 pub use recipient::{DestinationError, Recipient};
 pub use rule::{Action, Conditions, Destination, Hours, Rule};
@@ -171,7 +173,7 @@ pub enum Denial {
     Fee { fee: u64, cap: u64 },
     #[error("the fee rate of {rate} sat/kvB is above its cap of {cap} sat/kvB; to allow it, raise max_feerate")]
     FeeRate { rate: u64, cap: u64 },
-    #[error("{what} is not known to it, and its policy needs it; to allow it, {}", remedy(.what))]
+    #[error("{}", missing_text(.what))]
     Missing { what: String },
     #[error(
         "{total} sat would leave within {seconds} s, above its limit of {limit} sat; to allow it, raise the amount in limits"
@@ -208,6 +210,23 @@ const FEE: &str = "the fee";
 const SIZE: &str = "the size of the transaction";
 const BLOCK_TIME: &str = "the time of the last block";
 const TIME_OF_DAY: &str = "the time of day";
+const APPROVAL_OF: &str = "the approval of ";
+
+impl Denial {
+    /// The policy requires an approval that cannot be had. `whose` names the member and the obstacle.
+    #[must_use]
+    pub fn approval(whose: &str) -> Self {
+        Self::Missing { what: format!("{APPROVAL_OF}{whose}") }
+    }
+}
+
+fn missing_text(what: &str) -> String {
+    if what.starts_with(APPROVAL_OF) {
+        format!("its policy needs {what}; to allow it, change the rule's approvals")
+    } else {
+        format!("{what} is not known to it, and its policy needs it; to allow it, {}", remedy(what))
+    }
+}
 
 /// The change after which a policy no longer needs a fact.
 fn remedy(fact: &str) -> &'static str {
@@ -303,7 +322,8 @@ impl Policy {
         Ok(())
     }
 
-    fn all_limits(&self) -> impl Iterator<Item = &Limit> {
+    /// The limits at the top level, then those of the rules.
+    pub fn all_limits(&self) -> impl Iterator<Item = &Limit> {
         self.limits.iter().chain(self.rules.iter().filter_map(|rule| rule.conditions.limit.as_ref()))
     }
 

@@ -19,9 +19,9 @@ use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
-use keyless_rpc::wallet::{audit, policy_text};
+use keyless_rpc::wallet::{audit, policy_text_with_approvals};
 use tss_wallet::audit::{Exported, Head};
-use tss_wallet::policy::{Policy, Verdict};
+use tss_wallet::policy::{ApprovalRules, Policy, Verdict};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::chain_view::ChainView;
@@ -35,6 +35,9 @@ use crate::signer::{Signer, SigningError};
 const TOO_LATE: &str =
     "This member has given its part of the signature before. The others may complete it all the same.";
 
+/// Warning for an operator who rejects a request that other members have signed.
+const SIGNED_BY_OTHERS: &str = "Other members have already signed this request. The rejection does not undo that.";
+
 const REJECTION_WITHDRAWN: &str = ". Your rejection is withdrawn, so you will be asked if it is requested again";
 
 /// Why an operation on the signing policy or the audit log failed.
@@ -42,6 +45,8 @@ const REJECTION_WITHDRAWN: &str = ". Your rejection is withdrawn, so you will be
 pub enum PolicyError {
     #[error(transparent)]
     Request(#[from] SigningError),
+    #[error("Invalid policy: rule \"{rule}\" needs the approval of {}, which is not a member of this wallet", peer_name(.member))]
+    ApproverNotAMember { rule: String, member: MemberId },
     #[error(transparent)]
     NoKeys(#[from] NoKeysError),
     #[error(transparent)]
@@ -55,6 +60,8 @@ pub enum ApprovalError {
     UnknownRequest,
     #[error("Error: the request has expired")]
     Expired,
+    #[error("Error: {}", AnswerError::OwnRequest(.0.clone()))]
+    OwnRequest(String),
     #[error("Error: the request has ended: {ending}{}", if *.is_withdrawn { REJECTION_WITHDRAWN } else { "" })]
     Ended { ending: Ending, is_withdrawn: bool },
     #[error(transparent)]
@@ -92,26 +99,33 @@ impl PolicyControl {
     }
 
     /// Sets the policy and returns its version.
-    pub(crate) fn set_policy(&self, policy: &Policy) -> Result<u64, PolicyError> {
+    pub(crate) fn set_policy(&self, policy: &Policy, approvals: &ApprovalRules) -> Result<u64, PolicyError> {
         let keys = self.quorum.signing_keys()?;
+        for (rule, members) in &approvals.approvers {
+            if let Some(&member) = members.iter().find(|member| keys.share_state.index_of(member).is_none()) {
+                return Err(PolicyError::ApproverNotAMember { rule: rule.clone(), member });
+            }
+        }
         let now = self.chain.now();
-        let description = policy_text(policy, &peer_name);
+        let description = policy_text_with_approvals(policy, approvals, &peer_name);
         let mut version = 0;
         for (cosigner, share_state) in local_cosigners(&keys) {
-            version =
-                share_state.enforcer().set_policy(policy.clone(), &description, now).map_err(DatabaseError::from)?;
+            version = share_state
+                .enforcer()
+                .set_policy(policy.clone(), approvals.clone(), &description, now)
+                .map_err(DatabaseError::from)?;
             rollback::announce(&cosigner, &share_state);
         }
         tracing::warn!(wallet = self.ledger.name(), version, "signing policy set by the operator");
         Ok(version)
     }
 
-    /// `testsigningpolicy`.
+    /// `testsigningpolicy`: the answer, and the other members whose approvals are needed.
     pub(crate) async fn test_policy(
         &self,
         psbt: Psbt,
         coordinator: Option<MemberId>,
-    ) -> Result<PolicyAnswer, PolicyError> {
+    ) -> Result<(PolicyAnswer, Vec<MemberId>), PolicyError> {
         let keys = self.quorum.signing_keys()?;
         let cosigner = keys.quorum.core();
         let subject = self.signer.psbt_subject(&psbt.to_string())?;
@@ -131,7 +145,11 @@ impl PolicyControl {
                 .await
         }
         .await;
-        let (decision, rule, reason) = match verdict {
+        let approvers = verdict.as_ref().map(|(_, approvers)| approvers.clone()).unwrap_or_default();
+        let (decision, rule, reason) = match verdict.map(|(verdict, _)| verdict) {
+            Ok(Verdict::Sign { rule }) if !approvers.is_empty() => {
+                ("wait", Some(rule), Some(Refusal::AwaitsApproval(approvers.clone())))
+            }
             Ok(Verdict::Sign { rule }) => ("sign", Some(rule), None),
             Ok(Verdict::Ask { rule, why }) => ("ask", Some(rule), why.map(Refusal::Policy)),
             Ok(Verdict::Refuse(denial)) => ("refuse", None, Some(Refusal::Policy(denial))),
@@ -139,7 +157,7 @@ impl PolicyControl {
         };
         decision.clone_into(&mut answer.decision);
         (answer.rule, answer.reason) = (rule, reason.map(|reason| reason.to_string()));
-        Ok(answer)
+        Ok((answer, approvers))
     }
 
     /// Applies the operator's answer to an approval request and returns warnings for the operator.
@@ -160,6 +178,7 @@ impl PolicyControl {
             }
             return Err(ApprovalError::Ended { ending, is_withdrawn });
         }
+        let is_signed = matches!(ending, Some(Ending::Paid(_) | Ending::Done));
         let (mut applied, mut others) = (Vec::new(), Vec::new());
         for (cosigner, share_state) in local_cosigners(&keys) {
             match share_state.enforcer().answer(&request, answer.clone(), now) {
@@ -178,6 +197,7 @@ impl PolicyControl {
                 }
                 Err(AnswerError::Unknown) => others.push(share_state),
                 Err(AnswerError::Expired) => return Err(ApprovalError::Expired),
+                Err(AnswerError::OwnRequest(user)) => return Err(ApprovalError::OwnRequest(user)),
                 Err(AnswerError::Holding(error)) => return Err(ApprovalError::Database(error.into())),
             }
         }
@@ -194,7 +214,9 @@ impl PolicyControl {
         for (share_state, approval) in applied.iter().filter(|_| *answer != Answer::Approved) {
             too_late |= share_state.enforcer().has_released(&request, approval).map_err(DatabaseError::from)?;
         }
-        Ok(Vec::from_iter(too_late.then(|| TOO_LATE.to_owned())))
+        let warning =
+            too_late.then_some(TOO_LATE).or((is_signed && answered.txid.is_some()).then_some(SIGNED_BY_OTHERS));
+        Ok(Vec::from_iter(warning.map(str::to_owned)))
     }
 
     pub(crate) fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>, PolicyError> {

@@ -8,7 +8,7 @@
 use bitcoin::base58;
 use bitcoin::hex::{DisplayHex, FromHex};
 use tss_wallet::MemberId;
-use tss_wallet::audit::{AuditError, Entry, Exported, Head};
+use tss_wallet::audit::{AuditError, Entry, Exported, Head, split_outcome};
 
 use super::backend::AuditEntry;
 use crate::json::{ParseError, Value};
@@ -42,11 +42,13 @@ impl AuditEntry {
 
 /// An entry of `getauditlog`.
 pub fn value(entry: AuditEntry) -> Value {
+    let (outcome, user) = split_outcome(&entry.outcome);
     Value::obj()
         .with("number", entry.number)
         .with("time", entry.time)
         .with("kind", entry.kind)
-        .with("outcome", entry.outcome)
+        .with("outcome", outcome)
+        .with_opt("user", user)
         .with("detail", entry.detail)
         .with_opt("txid", entry.txid)
         .with_opt("peerid", entry.member)
@@ -149,7 +151,7 @@ mod tests {
             session: Some(SessionId([4; 32])),
             member: (number > 0).then_some(MemberId([5; 32])),
             txid: (number > 1).then(|| Txid::from_byte_array([6; 32])),
-            outcome: "sign".to_owned(),
+            outcome: if number > 1 { "sign by user ann" } else { "sign" }.to_owned(),
             detail: "rule \"alles für Ü\"\n".to_owned(),
         };
         let rows = (0..3).map(|number| {
@@ -165,6 +167,7 @@ mod tests {
     #[test]
     fn a_saved_log_is_good_whole_and_in_part_and_with_its_fields_sorted() {
         let (head, mut rows) = log();
+        assert_eq!(["outcome", "user"].map(|field| rows[2].member(field).as_str()), [Some("sign"), Some("ann")]);
         for (first, text) in [(0, Value::arr(rows.clone()).pretty(2)), (1, Value::arr(rows[1..].to_vec()).compact())] {
             assert_eq!(check(&text), Ok(Checked { first, entries: 3 - first, head }));
         }

@@ -2,7 +2,10 @@
 //!
 //! The comparison errs toward reporting. A rule is passed over only if one old rule provably allowed all that it does.
 
-use tss_wallet::policy::{Action, Conditions, Hours, Limit, Policy, Rule};
+use std::collections::BTreeSet;
+
+use tss_wallet::MemberId;
+use tss_wallet::policy::{Action, ApprovalRules, Conditions, Hours, Limit, Policy, Rule};
 use tss_wallet::wallet::spend::fees::{FeeRate, money};
 
 use crate::args::Args;
@@ -23,13 +26,18 @@ pub(super) const METHODS: &[Method] = &[Method::ours(
 async fn comparesigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let new = policy::given_policy(&ctx, wallet.as_ref(), &args).await?;
-    let current = wallet.signing_policy()?;
-    let loosens = loosened(&current.policy.unwrap_or_else(Policy::strict), &new);
-    Ok(Value::obj().with("version", current.version).with("loosens", Value::arr(loosens)))
+    let current = wallet.policy_status()?;
+    let old = (current.info.policy.unwrap_or_else(Policy::strict), current.approvals);
+    let loosens = loosened_with(&old, &new, &|member| wallet.peerid_of(member));
+    Ok(Value::obj().with("version", current.info.version).with("loosens", Value::arr(loosens)))
 }
 
 /// One sentence for each safeguard that `new` weakens.
-fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
+fn loosened_with(
+    (old, old_approvals): &(Policy, ApprovalRules),
+    (new, new_approvals): &(Policy, ApprovalRules),
+    peerid_of: &dyn Fn(&MemberId) -> String,
+) -> Vec<String> {
     let mut found: Vec<String> = [
         raised("The fee cap", old.max_fee, new.max_fee, |fee| format!("{} BTC", money(fee))),
         raised("The fee rate cap", old.max_fee_rate_sat_kvb, new.max_fee_rate_sat_kvb, |rate| {
@@ -52,9 +60,11 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
         (!old.test_acceptance, !new.test_acceptance, "Transactions that the mempool would reject become allowed."),
         (old.resign, new.resign, "A signed coin can be signed for other recipients without asking."),
         (old.messages, new.messages, "Signing messages becomes allowed."),
+        (!old_approvals.distinct_approver, !new_approvals.distinct_approver, "Users can approve their own requests."),
     ];
     found.extend(switches.into_iter().filter(|(was, is, _)| *is && !was).map(|(.., text)| text.to_owned()));
-    found.extend(new.rules.iter().enumerate().filter_map(|(at, rule)| widened(&old.rules, &new.rules[..at], rule)));
+    let (old, new) = (FullRule::all(old, old_approvals), FullRule::all(new, new_approvals));
+    found.extend(new.iter().enumerate().filter_map(|(at, rule)| widened(&old, &new[..at], rule, peerid_of)));
     found
 }
 
@@ -65,35 +75,70 @@ fn raised<T: Ord + Copy>(name: &str, old: Option<T>, new: Option<T>, show: impl 
     }
 }
 
-fn permissiveness(rule: &Rule) -> u8 {
-    match rule.action {
-        Action::Refuse => 0,
-        Action::Ask => 1,
-        Action::Sign => 2,
+/// A rule with the members whose approvals it requires.
+struct FullRule<'a> {
+    rule: &'a Rule,
+    approvers: BTreeSet<MemberId>,
+}
+
+impl<'a> FullRule<'a> {
+    fn all(policy: &'a Policy, approvals: &ApprovalRules) -> Vec<Self> {
+        let full =
+            |rule: &'a Rule| Self { rule, approvers: approvals.approvers.get(&rule.name).cloned().unwrap_or_default() };
+        policy.rules.iter().map(full).collect()
+    }
+
+    /// Whether a request that matches this rule needs all that it would need under `other`.
+    fn is_as_strict_as(&self, other: &Self) -> bool {
+        match (self.rule.action, other.rule.action) {
+            (Action::Refuse, _) => true,
+            (_, Action::Refuse) | (Action::Sign, Action::Ask) => false,
+            _ => self.approvers.is_superset(&other.approvers),
+        }
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        covers(&self.rule.conditions, &other.rule.conditions)
+    }
+
+    fn scope(&self, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
+        let (scope, names) = (scope(&self.rule.conditions), Vec::from_iter(self.approvers.iter().map(peerid_of)));
+        if names.is_empty() { scope } else { format!("{scope}, only with the approval of {}", names.join(" and ")) }
     }
 }
 
 /// Describes a new rule, which follows the rules `earlier`, if it may allow more than the old rules did.
-fn widened(old: &[Rule], earlier: &[Rule], rule: &Rule) -> Option<String> {
-    let verb = match rule.action {
+fn widened(
+    old: &[FullRule<'_>],
+    earlier: &[FullRule<'_>],
+    new: &FullRule<'_>,
+    peerid_of: &dyn Fn(&MemberId) -> String,
+) -> Option<String> {
+    let verb = match new.rule.action {
         Action::Refuse => return None,
         Action::Ask => "lets you approve",
-        Action::Sign => "signs, without asking,",
+        Action::Sign if new.approvers.is_empty() => "signs, without asking,",
+        Action::Sign => "signs",
     };
-    let allows = format!("The rule \"{}\" {verb} {}.", rule.name, scope(&rule.conditions));
-    let is_kept = |stricter: &Rule| {
-        let catches = |new: &Rule| covers(&new.conditions, &stricter.conditions);
-        earlier.iter().any(|new| permissiveness(new) <= permissiveness(stricter) && catches(new))
-    };
+    let allows = format!("The rule \"{}\" {verb} {}.", new.rule.name, new.scope(peerid_of));
+    let is_kept = |stricter| earlier.iter().any(|kept| kept.is_as_strict_as(stricter) && kept.covers(stricter));
     // The first old rule that fits decides, so a stricter one must not come before the one that allowed this.
     for before in old {
-        if permissiveness(before) >= permissiveness(rule) {
-            if covers(&before.conditions, &rule.conditions) {
+        if new.is_as_strict_as(before) {
+            if before.covers(new) {
                 return None;
             }
         } else if !is_kept(before) {
-            let did = if before.action == Action::Ask { "asks you about" } else { "refuses" };
-            return Some(format!("{allows} So far, the rule \"{}\" {did} {}.", before.name, scope(&before.conditions)));
+            let did = match before.rule.action {
+                Action::Sign => "signs",
+                Action::Ask => "asks you about",
+                Action::Refuse => "refuses",
+            };
+            return Some(format!(
+                "{allows} So far, the rule \"{}\" {did} {}.",
+                before.rule.name,
+                before.scope(peerid_of)
+            ));
         }
     }
     Some(format!("{allows} So far, no rule allows all of that."))
@@ -162,6 +207,26 @@ mod tests {
     use super::*;
 
     const SUPPLIER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+    fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
+        let [old, new] = [old, new].map(|policy| (policy.clone(), ApprovalRules::default()));
+        loosened_with(&old, &new, &ToString::to_string)
+    }
+
+    #[test]
+    fn dropping_an_approver_or_the_distinct_approver_is_reported() {
+        let needs = |members: &[u8], distinct_approver| {
+            let approvers = [("Sign".to_owned(), members.iter().map(|id| MemberId([*id; 32])).collect())].into();
+            let rules = vec![rule(Action::Sign, &Conditions::default())];
+            (Policy { rules, ..Policy::strict() }, ApprovalRules { approvers, distinct_approver })
+        };
+        let from_both = |new| loosened_with(&needs(&[1, 2], true), &new, &|member| format!("m{}", member.0[0]));
+        assert_eq!(from_both(needs(&[1, 2, 3], true)), [""; 0]);
+        assert_eq!(from_both(needs(&[1, 2], false)), ["Users can approve their own requests."]);
+        let found = from_both(needs(&[1, 3], true));
+        assert!(found.len() == 1 && found[0].ends_with("only with the approval of m1 and m2."), "{found:?}");
+        assert_eq!(from_both(needs(&[], true)).len(), 1);
+    }
 
     fn rule(action: Action, conditions: &Conditions) -> Rule {
         Rule { name: format!("{action:?}"), conditions: conditions.clone(), action }

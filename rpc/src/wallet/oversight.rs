@@ -112,10 +112,11 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 }
 
 async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
-    let network = ctx.wallets()?.network();
+    let (wallets, network) = (ctx.wallets()?, ctx.wallets()?.network());
     let rows = Value::arr(pending(&ctx)?.into_iter().map(|row| {
         let replaces = super::replacements::of_request(&ctx, &row, network);
-        pending_value(row, network).with_opt("replaces", replaces)
+        let user = row.wallet.as_ref().and_then(|name| wallets.get(name)?.asking_user(&row.approval.id));
+        pending_value(row, network).with_opt("user", user).with_opt("replaces", replaces)
     }));
     super::shared::with_labels(&ctx, rows).await
 }
@@ -259,11 +260,12 @@ async fn courses(ctx: &Ctx, args: &Args, of_changes: bool) -> RpcResult {
 fn course_value(wallet: &str, course: RequestCourse, network: Network) -> Value {
     let answer = |answer: RequestAnswer| {
         let out = Value::obj().with("member", answer.member).with("approved", answer.rejection.is_none());
-        out.with_opt("reason", answer.rejection).with("time", answer.time)
+        out.with_opt("user", answer.user).with_opt("reason", answer.rejection).with("time", answer.time)
     };
     let out = Value::obj().with("wallet", wallet).with("id", course.id).with("coordinator", course.coordinator);
     let out = match course.txid {
         Some(txid) => out
+            .with_opt("user", course.user)
             .with("txid", txid)
             .with("payments", payments_value(&course.payments, network))
             .with("fee", or_null(course.fee))

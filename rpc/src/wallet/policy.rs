@@ -2,12 +2,14 @@
 //!
 //! Source: `tss_wallet::policy`. What a policy leaves out is at its strictest.
 
+use std::collections::BTreeSet;
+
 use bitcoin::Network;
 use bitcoin::psbt::Psbt;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{
-    Action, Conditions, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS, MAX_RULES, Policy, PolicyError,
-    Recipient, Rule, limit_factor,
+    Action, ApprovalRules, Conditions, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS, MAX_RULES,
+    Policy, PolicyError, Recipient, Rule, limit_factor,
 };
 
 use crate::amount;
@@ -18,7 +20,7 @@ use crate::json::{self, DocumentError, Value};
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{Payment, PolicyInfo, Result, WalletHandle};
+use super::backend::{Payment, PolicyStatus, Result, WalletHandle};
 use super::params::{address_of, check_options, optional, require_members};
 use super::{psbt, select, signing};
 
@@ -45,24 +47,25 @@ pub(super) const METHODS: &[Method] = &[
 
 async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+    Ok(info_value(wallet.as_ref(), &wallet.policy_status()?))
 }
 
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    wallet.set_signing_policy(given_policy(&ctx, wallet.as_ref(), &args).await?).await?;
-    Ok(info_value(wallet.as_ref(), &wallet.signing_policy()?))
+    let (policy, approvals) = given_policy(&ctx, wallet.as_ref(), &args).await?;
+    wallet.set_policy_with_approvals(policy, approvals).await?;
+    Ok(info_value(wallet.as_ref(), &wallet.policy_status()?))
 }
 
 /// The valid policy in the first argument.
-pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<Policy> {
+pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<(Policy, ApprovalRules)> {
     let network = ctx.wallets()?.network();
     let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
     let document = parsed.as_ref().unwrap_or(args.get(0));
     if let Some(path) = json::duplicate_key(document) {
         return Err(RpcError::invalid_parameter(format!("Invalid policy: duplicate key {path}")));
     }
-    let draft = read(document, network, &|peerid| wallet.member_of(peerid))?;
+    let draft = read(document, network, &|member| wallet.member_of(&select::member(ctx, member)?))?;
     let derived = tokio::task::spawn_blocking(move || draft.derive()).await;
     derived.map_err(|_| RpcError::internal("the call was interrupted"))?
 }
@@ -75,10 +78,12 @@ async fn testsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
         Ok((psbt, _)) => psbt,
         Err(error) => return Err(signing::refusal(&ctx, text, &error).await),
     };
-    let coordinator = args.opt_str(1)?.map(|peerid| wallet.member_of(peerid)).transpose()?;
-    let answer = wallet.test_signing_policy(psbt, coordinator).await?;
+    let coordinator = args.opt_str(1)?.map(|member| wallet.member_of(&select::member(&ctx, member)?)).transpose()?;
+    let (answer, approvers) = wallet.test_policy_with_approvals(psbt, coordinator).await?;
+    let approvers =
+        (!approvers.is_empty()).then(|| Value::arr(approvers.iter().map(|member| wallet.peerid_of(member))));
     let out = Value::obj().with("decision", answer.decision).with_opt("rule", answer.rule);
-    let out = out.with_opt("reason", answer.reason).with_opt("txid", answer.txid);
+    let out = out.with_opt("reason", answer.reason).with_opt("approvals", approvers).with_opt("txid", answer.txid);
     let out = out.with("payments", payments_value(&answer.payments, network)).with("change", answer.change);
     Ok(out.with_opt("fee", answer.fee))
 }
@@ -91,13 +96,33 @@ pub(super) fn payments_value(payments: &[Payment], network: Network) -> Value {
     }))
 }
 
-fn info_value(wallet: &dyn WalletHandle, info: &PolicyInfo) -> Value {
-    let policy = info.policy.as_ref().map_or(Value::Null, |policy| write(policy, &|member| wallet.peerid_of(member)));
+fn info_value(wallet: &dyn WalletHandle, status: &PolicyStatus) -> Value {
+    let info = &status.info;
+    let policy = info
+        .policy
+        .as_ref()
+        .map_or(Value::Null, |policy| write(policy, &status.approvals, &|member| wallet.peerid_of(member)));
     let worth = (0..info.members).map_while(|compromised| {
         let factor = limit_factor(info.members, info.threshold, compromised)?;
         Some(Value::obj().with("compromised", compromised).with("factor", factor))
     });
-    Value::obj().with("version", info.version).with("policy", policy).with("limits_worth", Value::arr(worth))
+    Value::obj()
+        .with("version", info.version)
+        .with("policy", policy)
+        .with("limits_worth", Value::arr(worth))
+        .with_opt("limits_used", limits_used(status))
+}
+
+/// Every limit with its use: those at the top level, then those of the rules. `None` if there is no limit.
+fn limits_used(status: &PolicyStatus) -> Option<Value> {
+    let policy = status.info.policy.as_ref()?;
+    let of_rules = policy.rules.iter().filter_map(|rule| Some((Some(&rule.name), rule.conditions.limit.as_ref()?)));
+    let rows = policy.limits.iter().map(|limit| (None, limit)).chain(of_rules).filter_map(|(rule, limit)| {
+        let used = *status.used.get(&limit.window_seconds)?;
+        let remaining = limit.amount.checked_sub(used).unwrap_or_default();
+        Some(limit_value(limit).with_opt("rule", rule).with("used", used).with("remaining", remaining))
+    });
+    Some(rows.collect::<Vec<_>>()).filter(|rows| !rows.is_empty()).map(Value::arr)
 }
 
 // ---------------------------------------------------------------------------------------------------------------------
@@ -143,18 +168,19 @@ fn flag(object: &Value, name: &str, default: bool) -> Result<bool> {
 /// A policy that is within every limit. The scripts of its recipients, which take time, are not derived yet.
 struct Draft {
     policy: Policy,
+    approvals: ApprovalRules,
     /// For each rule.
     recipients: Vec<Option<Vec<Recipient>>>,
 }
 
 impl Draft {
-    fn derive(self) -> Result<Policy> {
-        let Self { mut policy, recipients } = self;
+    fn derive(self) -> Result<(Policy, ApprovalRules)> {
+        let Self { mut policy, approvals, recipients } = self;
         for (number, (rule, recipients)) in policy.rules.iter_mut().zip(recipients).enumerate() {
             let derived = recipients.map(|list| list.iter().map(Destination::derive).collect()).transpose();
             rule.conditions.recipients = derived.map_err(|error| at("rules", number, bad_recipient(error)))?;
         }
-        Ok(policy)
+        Ok((policy, approvals))
     }
 }
 
@@ -185,6 +211,7 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     args::obj_of(value)?;
     let known = [
         ("any_sighash", Some("bool")),
+        ("distinct_approver", Some("bool")),
         ("limits", Some("array")),
         ("max_fee", None),
         ("max_feerate", None),
@@ -216,9 +243,13 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
         rules: each(value, "rules", |item| rule(item, member_of))?,
     };
     policy.validate().map_err(invalid)?;
+    let approvers = each(value, "rules", |rule| approvers(rule, member_of))?;
+    let named = policy.rules.iter().zip(approvers).filter_map(|(rule, members)| Some((rule.name.clone(), members?)));
+    let approvals =
+        ApprovalRules { approvers: named.collect(), distinct_approver: flag(value, "distinct_approver", false)? };
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
-    Ok(Draft { policy, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
+    Ok(Draft { policy, approvals, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
 }
 
 /// Reads a list; what is wrong with an item is told with its place.
@@ -239,11 +270,28 @@ fn limit(value: &Value) -> Result<Limit> {
     Ok(Limit { amount, window_seconds: args::int_of(value.member(SECONDS))? })
 }
 
-/// Reads a rule without its recipients.
+fn members(list: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<BTreeSet<MemberId>> {
+    args::arr_of(list)?.iter().map(|text| member_of(args::str_of(text)?)).collect()
+}
+
+/// The members whose approvals a rule requires.
+fn approvers(rule: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Option<BTreeSet<MemberId>>> {
+    let members = optional(rule, "approvals", |list| members(list, member_of))?;
+    let problem = match &members {
+        // A list that a script failed to fill in must not make a rule that needs nobody.
+        Some(members) if members.is_empty() => "the list is empty. Name the members, or leave it out",
+        Some(_) if rule.member("action").as_str() == Some("refuse") => "no approval overrides a rule that refuses",
+        _ => return Ok(members),
+    };
+    Err(RpcError::invalid_parameter(format!("Invalid approvals: {problem}")))
+}
+
+/// Reads a rule without its recipients and approvals.
 fn rule(value: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Rule> {
     args::obj_of(value)?;
     let known = [
         ("action", Some("string")),
+        ("approvals", Some("array")),
         ("coordinators", Some("array")),
         ("hours", Some("string")),
         ("limit", Some("object")),
@@ -266,15 +314,10 @@ fn rule(value: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<R
             return Err(RpcError::invalid_parameter(text));
         }
     };
-    let texts = |list: &Value| -> Result<Vec<String>> {
-        args::arr_of(list)?.iter().map(|text| args::str_of(text).map(str::to_owned)).collect()
-    };
     let conditions = Conditions {
         max_amount: optional(value, "max_amount", amount::from_value)?,
         recipients: None,
-        coordinators: optional(value, "coordinators", |list| {
-            texts(list)?.iter().map(|text| member_of(text)).collect()
-        })?,
+        coordinators: optional(value, "coordinators", |list| members(list, member_of))?,
         hours: optional(value, "hours", hours)?,
         limit: optional(value, "limit", limit)?,
     };
@@ -315,10 +358,24 @@ fn limit_value(limit: &Limit) -> Value {
 
 /// A policy as `getsigningpolicy` shows it, in one line.
 pub fn policy_text(policy: &Policy, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
-    write(policy, peerid_of).compact()
+    policy_text_with_approvals(policy, &ApprovalRules::default(), peerid_of)
 }
 
-fn write(policy: &Policy, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+/// [`policy_text`] with approval settings.
+pub fn policy_text_with_approvals(
+    policy: &Policy,
+    approvals: &ApprovalRules,
+    peerid_of: &dyn Fn(&MemberId) -> String,
+) -> String {
+    write(policy, approvals, peerid_of).compact()
+}
+
+/// Approval settings appear only when they are in use, so that a member of an earlier release accepts any other policy.
+fn write(policy: &Policy, approvals: &ApprovalRules, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+    let rule = |rule: &Rule| {
+        let approvers = approvals.approvers.get(&rule.name).map(|list| Value::arr(list.iter().map(peerid_of)));
+        rule_value(rule, peerid_of).with_opt("approvals", approvers)
+    };
     Value::obj()
         .with("max_fee", or_null(policy.max_fee))
         .with("max_feerate", policy.max_fee_rate_sat_kvb.map_or(Value::Null, sat_vb))
@@ -329,7 +386,8 @@ fn write(policy: &Policy, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
         .with("resign", policy.resign)
         .with("messages", policy.messages)
         .with("max_tip_age", or_null(policy.max_tip_age_seconds))
-        .with("rules", Value::arr(policy.rules.iter().map(|rule| rule_value(rule, peerid_of))))
+        .with_opt("distinct_approver", approvals.distinct_approver.then_some(true))
+        .with("rules", Value::arr(policy.rules.iter().map(rule)))
 }
 
 fn rule_value(rule: &Rule, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
@@ -361,6 +419,21 @@ mod tests {
 
     fn rule(name: &str, recipients: usize) -> Value {
         Value::obj().with("name", name).with("action", "sign").with("recipients", Value::arr(vec!["bad"; recipients]))
+    }
+
+    #[test]
+    fn approvals_are_read_and_written_back_and_must_mean_something() {
+        let with = |action: &str, approvals: Value| {
+            draft(vec![Value::obj().with("name", "large").with("action", action).with("approvals", approvals)])
+        };
+        let (policy, approvals) = with("sign", Value::arr(["bob"])).unwrap().derive().unwrap();
+        let text = policy_text_with_approvals(&policy, &approvals, &|_| "bob".to_owned());
+        assert!(text.ends_with(r#"86400,"rules":[{"name":"large","action":"sign","approvals":["bob"]}]}"#), "{text}");
+        for (action, approvals) in
+            [("sign", Value::Arr(Vec::new())), ("sign", Value::Null), ("refuse", Value::arr(["bob"]))]
+        {
+            assert!(with(action, approvals).err().unwrap().message.starts_with("rules[0]: Invalid approvals: "));
+        }
     }
 
     #[test]

@@ -195,17 +195,33 @@ impl SpendBook {
         let now = facts.block_time.ok_or(BLOCK_TIME)?;
         let outflow = spend.outflow().ok_or(FEE)?;
         let since = now.saturating_sub(limit.window_seconds);
-        let entangled = self.entangled(facts, spend, since);
+        let this = (binding(&spend.inputs, spend.is_loose), outflow);
+        Ok(self.total_after(since, &self.entangled(facts, spend, since), Some((&facts.request, this))))
+    }
+
+    /// What counts against a limit with this window at a block time, before any further request.
+    pub fn used(&self, block_time: u64, window_seconds: u64) -> Amount {
+        let since = block_time.saturating_sub(window_seconds);
+        self.total_after(since, &self.released.conflicting_after(since).collect(), None)
+    }
+
+    /// The most that can confirm of what was signed after a block time. `this` is a further request with its coins and outflow.
+    fn total_after(
+        &self,
+        since: u64,
+        entangled: &BTreeSet<RequestId>,
+        this: Option<(&RequestId, (&[OutPoint], Amount))>,
+    ) -> Amount {
+        let (request, this) = this.unzip();
         let is_recent = |other: &&Reservation| other.block_time > since;
         let released = entangled.iter().filter_map(|request| self.released.get(request)).filter(is_recent);
         let released: u128 = released.map(|other| u128::from(other.outflow.to_sat())).sum();
         let independent = u64::try_from(self.released.outflow_after(since) - released).unwrap_or(u64::MAX);
 
-        let others = entangled.iter().filter(|request| **request != facts.request);
+        let others = entangled.iter().filter(|other| Some(*other) != request);
         let before = others.filter_map(|request| self.get(request)).filter(is_recent);
         let before = before.map(|other| (binding(&other.inputs, other.is_loose), other.outflow));
-        let this = (binding(&spend.inputs, spend.is_loose), outflow);
-        Ok(saturating(Amount::from_sat(independent), total_of(std::iter::once(this).chain(before))))
+        saturating(Amount::from_sat(independent), total_of(this.into_iter().chain(before)))
     }
 
     /// The requests whose outflows cannot simply be added up: this one, those being signed, and all that may conflict with

@@ -105,6 +105,11 @@ pub(super) enum Fit {
 impl Rule {
     /// Whether all conditions hold; the error names what is not known.
     pub(super) fn fits(&self, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
+        self.fits_as(self.action, facts, book)
+    }
+
+    /// How far the conditions would hold if the rule had this action, which decides how its recipients are matched.
+    pub(super) fn fits_as(&self, action: Action, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
         let Conditions { max_amount, recipients, coordinators, hours, limit } = &self.conditions;
         if coordinators.as_ref().is_some_and(|list| !list.contains(&facts.coordinator)) {
             return Ok(Fit::No);
@@ -121,7 +126,7 @@ impl Rule {
             }
             Subject::Message => return Ok(Fit::No),
         };
-        let fit = recipients.as_ref().map_or(Fit::Whole, |list| self.pays(list, spend));
+        let fit = recipients.as_ref().map_or(Fit::Whole, |list| Self::pays(action, list, spend));
         if fit == Fit::No || max_amount.is_some_and(|most| spend.amount() > most) {
             return Ok(Fit::No);
         }
@@ -132,11 +137,11 @@ impl Rule {
     }
 
     /// How far a spend goes to these. What is exposed may go to anybody.
-    fn pays(&self, list: &[Destination], spend: &Spend) -> Fit {
+    fn pays(action: Action, list: &[Destination], spend: &Spend) -> Fit {
         let listed = || spend.recipients.iter().map(|(script, _)| list.iter().any(|one| one.covers(script)));
         let is_exposed = spend.exposed > Amount::ZERO;
         let (all, any) = (!is_exposed && listed().all(|is| is), is_exposed || listed().any(|is| is));
-        match self.action {
+        match action {
             Action::Sign | Action::Ask if all => Fit::Whole,
             Action::Ask if any => Fit::InPart,
             Action::Refuse if any => Fit::Whole,

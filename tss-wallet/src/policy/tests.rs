@@ -1,4 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
+mod approvals;
 mod memory;
 
 use std::collections::BTreeSet;

@@ -13,13 +13,16 @@ use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::escape_controls;
 
 use crate::context::Context;
+use crate::env::caller;
 use crate::protocol::replication;
 use crate::schema::approval::{Answer, Approval, Purpose};
 use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::wire::Message;
+use crate::wire::approval::user_name;
 use crate::wire::course::{
-    ANSWER, Ask, BlockingCall, CALL, CHANGE, Ending, MAX_REASON, MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT,
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCall, CALL, CHANGE, Ending, MAX_REASON, MAX_RECIPIENTS, Matter,
+    OperatorAnswer, PAYMENT,
 };
 use crate::wire::facts::{Fact, Topic};
 
@@ -116,12 +119,35 @@ pub fn answers(share_state: &EpochState, request: &[u8; 32]) -> Vec<Published<Op
     all
 }
 
+/// Publishes the current user's name under a request, if there is a user.
+fn write_user(cx: &Arc<Context>, share_state: &EpochState, prefix: &[u8], request: &[u8; 32]) {
+    if let Some(user) = caller::user() {
+        write(cx, share_state, (prefix, request), Some(user));
+    }
+}
+
+fn user_of(share_state: &EpochState, prefix: &[u8], request: &[u8; 32], member: &MemberId) -> Option<String> {
+    let names: Vec<Published<String>> = read(share_state, prefix, Some(request));
+    names.iter().find(|name| name.author == *member).map(|name| user_name(&name.value))
+}
+
+/// The user who made a request on this member, as that member reports it.
+pub fn asking_user(share_state: &EpochState, request: &[u8; 32], member: &MemberId) -> Option<String> {
+    user_of(share_state, ASKING_USER, request, member)
+}
+
+/// The user who answered a request on this member, as that member reports it.
+pub fn answering_user(share_state: &EpochState, request: &[u8; 32], member: &MemberId) -> Option<String> {
+    user_of(share_state, ANSWERING_USER, request, member)
+}
+
 /// Publishes this operator's answer to a request for a transaction.
 pub fn publish_answer(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32], answer: &Answer) {
     let rejection = match answer {
         Answer::Approved => None,
         Answer::Rejected(reason) => Some(reason.chars().take(MAX_REASON).collect()),
     };
+    write_user(cx, share_state, ANSWERING_USER, request);
     write(cx, share_state, (ANSWER, request), Some(OperatorAnswer { rejection }));
     sync(share_state);
 }
@@ -143,6 +169,9 @@ pub fn own_payment(cx: &Context, share_state: &EpochState, request: &[u8; 32]) -
 }
 
 pub(crate) fn publish_payment(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32], ask: &Ask) {
+    if asking_user(share_state, request, &cx.me()) != caller::user() {
+        write_user(cx, share_state, ASKING_USER, request);
+    }
     write(cx, share_state, (PAYMENT, request), Some(ask));
     if !ask.operators.is_empty() {
         sync(share_state);

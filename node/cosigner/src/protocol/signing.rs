@@ -1,8 +1,10 @@
 //! Threshold signing: the coordinator, the signers, and what both check before a partial signature is released.
 
+pub(crate) mod approver;
 pub mod authorize;
 mod collision;
 pub mod coordinator;
 pub mod course;
+pub(crate) mod delegate;
 pub mod pairs;
 pub mod signer;

@@ -76,6 +76,32 @@ impl Membership {
     }
 }
 
+/// The most users that one request remembers as having asked for it.
+pub const MAX_ASKING_USERS: usize = 16;
+
+/// Starts the users in a stored row. It is no [`Purpose`], so earlier releases skip what follows.
+const USERS_TAG: u8 = 0x7f;
+
+/// The RPC users behind a request for a signature.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Users {
+    /// Those who have asked for it, the latest last. A user of another member is that member's claim.
+    pub asked: Vec<String>,
+    /// The local user who gave the answer.
+    pub answered: Option<String>,
+}
+
+impl Users {
+    /// Adds users who have asked. Returns whether one was new.
+    pub(crate) fn add_asking(&mut self, users: Vec<String>) -> bool {
+        let new: Vec<String> = users.into_iter().filter(|user| !self.asked.contains(user)).collect();
+        let has_news = !new.is_empty();
+        self.asked.extend(new);
+        self.asked.drain(..self.asked.len().saturating_sub(MAX_ASKING_USERS));
+        has_news
+    }
+}
+
 /// An approval request and, once given, its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
@@ -102,6 +128,9 @@ pub struct Approval {
     /// Stored after the other fields, where earlier versions ignore it.
     #[serde(skip)]
     pub membership: Option<Membership>,
+    /// Stored likewise, for a request without `membership`.
+    #[serde(skip)]
+    pub users: Users,
 }
 
 impl Approval {
@@ -123,18 +152,23 @@ impl Approval {
             expires: now.saturating_add(open_seconds.clamp(1, OPEN_SECONDS_UNATTENDED)),
             answer: None,
             membership: None,
+            users: Users::default(),
         }
     }
 
     pub(crate) fn to_row(&self) -> Result<Vec<u8>, GuardError> {
         match &self.membership {
             Some(membership) => encode(&(self, membership)),
+            None if self.users != Users::default() => encode(&(self, USERS_TAG, &self.users)),
             None => encode(self),
         }
     }
 
     pub(crate) fn from_row(row: &[u8]) -> Option<Self> {
         let (approval, tail) = postcard::take_from_bytes(row).ok()?;
+        if let Some(users) = tail.strip_prefix(&[USERS_TAG]) {
+            return Some(Self { users: postcard::from_bytes(users).ok()?, ..approval });
+        }
         Some(Self { membership: postcard::from_bytes(tail).ok(), ..approval })
     }
 }

@@ -83,6 +83,8 @@ pub enum AnswerError {
     Unknown,
     #[error("the request has expired")]
     Expired,
+    #[error("the user \"{0}\" made this request, and this member's policy needs another user to approve it")]
+    OwnRequest(String),
     #[error(transparent)]
     Holding(#[from] StateError),
 }
@@ -163,11 +165,16 @@ impl Approvals {
             // Keep the reason that the operator was shown: an approval does not cover a different reason.
             known.agreed = ask.agreed;
             // Extend the expiry, so that a first requester with a short timeout cannot shorten it for the others.
-            if known.expires < ask.expires {
-                known.expires = ask.expires;
+            let has_new_user = known.users.add_asking(ask.users.asked);
+            if known.expires < ask.expires || has_new_user {
+                known.expires = known.expires.max(ask.expires);
                 batch.put(Family::Claims, row_key(&request), known.to_row()?);
             }
             return Ok(Some(Asked { expires: known.expires, opened: false }));
+        }
+        if let Some(earlier) = self.all.get(&request).filter(|earlier| earlier.expires > now) {
+            let latest = std::mem::replace(&mut ask.users.asked, earlier.users.asked.clone());
+            ask.users.add_asking(latest);
         }
         let wanted = self.all.iter().filter(|(known, row)| self.is_wanted(known, row, now));
         let of_asker = wanted.clone().filter(|(_, row)| row.coordinator == ask.coordinator).count();

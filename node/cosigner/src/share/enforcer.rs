@@ -7,32 +7,33 @@
 
 pub mod approvals;
 pub mod counter;
+pub mod decision;
 mod log_limits;
+pub mod participants;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bitcoin::{Network, OutPoint};
+use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
-use tss_wallet::policy::{Denial, Facts, Policy, Reservation, SpendBook, Verdict};
+use tss_wallet::policy::{ApprovalRules, Denial, Facts, Policy, Reservation, SpendBook};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
 
-use crate::env::Instant;
+use crate::env::{Instant, caller};
 use crate::error::state::{GuardError, StateError};
-use crate::schema::approval::Approval;
 use crate::schema::counter::OwnCounter;
-use crate::schema::keys::{AUDIT_HEAD, POLICY, SPEND_PREFIX};
+use crate::schema::keys::{AUDIT_HEAD, POLICY, POLICY_WITH_APPROVALS, SPEND_PREFIX};
 use crate::schema::records::VersionedPolicy;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
+use crate::share::enforcer::decision::check_still_allowed;
 use crate::share::enforcer::log_limits::{Decided, LogLimits};
+use crate::share::enforcer::participants::Participants;
 use crate::wire::refusal::Refusal;
-
-const SIGN: Decision = Decision::Sign { logged: true };
 
 /// This member's decision on a signing request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,8 @@ pub enum Decision {
     },
     /// Wait for operator approval.
     Wait(Asked),
+    /// Wait for the signed approvals of these other members.
+    Awaits(Vec<MemberId>),
     /// Operator approval is needed, but the coordinator has too many open approval requests.
     Crowded,
     /// Sign a request that was signed and logged before. The audit log only counts this repetition.
@@ -52,6 +55,7 @@ pub enum Decision {
 
 pub(crate) struct State {
     pub policy: VersionedPolicy,
+    pub approval_rules: ApprovalRules,
     pub book: SpendBook,
     pub head: Head,
     pub approvals: Approvals,
@@ -62,6 +66,8 @@ pub(crate) struct State {
     /// current epoch.
     pub counter_replies: BTreeMap<MemberId, bool>,
     refusals: LogLimits,
+    /// The latest requests whose wait for other members' approvals is in the audit log.
+    awaiting: VecDeque<[u8; 32]>,
 }
 
 /// The policy enforcer of one share.
@@ -84,9 +90,16 @@ impl PolicyEnforcer {
     /// Loads the stored state. An empty database yields the state of a new wallet.
     pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
         let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
-        let policy = match db.get(Family::Claims, POLICY)? {
+        let plain: VersionedPolicy = match db.get(Family::Claims, POLICY)? {
             Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(GuardError::Policy))?,
             None => VersionedPolicy { version: 0, policy: Policy::default_of(network) },
+        };
+        let stored = db.get(Family::Claims, POLICY_WITH_APPROVALS)?;
+        let extended = stored.map(|stored| postcard::from_bytes::<(VersionedPolicy, ApprovalRules)>(&stored));
+        // After a downgrade, an earlier release may have set a newer policy.
+        let (policy, approval_rules) = match extended.transpose().map_err(|_| damaged(GuardError::Policy))? {
+            Some(extended) if extended.0.version == plain.version => extended,
+            _ => (plain, ApprovalRules::default()),
         };
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
@@ -114,7 +127,19 @@ impl PolicyEnforcer {
         let counter = Self::open_counter(&db)?;
         let settled = counter.count();
         let (counter_replies, refusals) = (BTreeMap::new(), LogLimits::default());
-        let state = State { policy, book, head, approvals, counter, settled, counter_replies, refusals };
+        let awaiting = VecDeque::new();
+        let state = State {
+            policy,
+            approval_rules,
+            book,
+            head,
+            approvals,
+            counter,
+            settled,
+            counter_replies,
+            refusals,
+            awaiting,
+        };
         Ok(Self { db, state: Mutex::new(state) })
     }
 
@@ -130,13 +155,27 @@ impl PolicyEnforcer {
         self.state().policy.clone()
     }
 
+    /// The policy with its approval settings, and what counts against each of its limits' windows at a block time.
+    pub fn policy_status(&self, block_time: u64) -> (VersionedPolicy, ApprovalRules, BTreeMap<u64, Amount>) {
+        let state = self.state();
+        let windows = state.policy.policy.iter().flat_map(Policy::all_limits).map(|limit| limit.window_seconds);
+        let used = windows.map(|seconds| (seconds, state.book.used(block_time, seconds))).collect();
+        (state.policy.clone(), state.approval_rules.clone(), used)
+    }
+
     /// Whether the policy requires this member's mempool to accept a transaction before it is signed.
     pub fn wants_acceptance(&self) -> bool {
         self.state().policy.policy.as_ref().is_some_and(|policy| policy.test_acceptance)
     }
 
     /// Durably sets the policy and returns its version.
-    pub fn set_policy(&self, policy: Policy, description: &str, now: u64) -> Result<u64, StateError> {
+    pub fn set_policy(
+        &self,
+        policy: Policy,
+        approval_rules: ApprovalRules,
+        description: &str,
+        now: u64,
+    ) -> Result<u64, StateError> {
         let mut state = self.state();
         let version = state.policy.version.saturating_add(1);
         let detail = format!("version {version}: {description}");
@@ -152,12 +191,19 @@ impl PolicyEnforcer {
             detail,
         };
         let mut batch = Batch::new();
-        batch.put(Family::Claims, POLICY, encode(&set).map_err(|error| self.failed(error))?);
+        let failed = |error| self.failed(error);
+        if approval_rules.is_empty() {
+            batch.put(Family::Claims, POLICY, encode(&set).map_err(failed)?);
+            batch.delete(Family::Claims, POLICY_WITH_APPROVALS);
+        } else {
+            batch.put(Family::Claims, POLICY, encode(&VersionedPolicy { version, policy: None }).map_err(failed)?);
+            batch.put(Family::Claims, POLICY_WITH_APPROVALS, encode(&(&set, &approval_rules)).map_err(failed)?);
+        }
         let head = self.append_to(&mut batch, &state.head, &entry)?;
         // Increment the signing counter, so that a rollback to an older policy is detectable.
         self.write_counted_in(&mut state, batch)?;
         state.head = head;
-        state.policy = set;
+        (state.policy, state.approval_rules) = (set, approval_rules);
         // The policy is in force either way. The flush keeps it even if the write-ahead log is lost.
         if let Err(error) = self.db.flush() {
             tracing::warn!(%error, "the new policy is only in the write-ahead log");
@@ -165,88 +211,20 @@ impl PolicyEnforcer {
         Ok(state.policy.version)
     }
 
+    /// Adds an entry to a batch. An entry for something that a local user has caused names that user.
     fn append_to(&self, batch: &mut Batch, head: &Head, entry: &Entry) -> Result<Head, StateError> {
-        let (head, key, value) = audit::row(head, entry).map_err(|error| self.failed(error.into()))?;
+        let is_an_action = !matches!(entry.kind, audit::Kind::Signed | audit::Kind::Blame | audit::Kind::Fence);
+        let entry = entry.clone().by_user(caller::user().as_deref().filter(|_| is_an_action));
+        let (head, key, value) = audit::row(head, &entry).map_err(|error| self.failed(error.into()))?;
         batch.put(Family::Audit, key, value);
         batch.put(Family::Claims, AUDIT_HEAD, encode(&head).map_err(|error| self.failed(error))?);
         Ok(head)
-    }
-
-    /// Evaluates the current policy and any operator answer without writing anything.
-    pub fn dry_run(&self, facts: &Facts, now: u64) -> Verdict {
-        let state = self.state();
-        match evaluate(&state, facts) {
-            Verdict::Ask { rule, why } => match state.approvals.answer_to(&facts.request, why.as_ref(), now) {
-                Some(Ok(())) => Verdict::Sign { rule },
-                Some(Err(reason)) => Verdict::Refuse(Denial::Rejected(reason)),
-                None => Verdict::Ask { rule, why },
-            },
-            verdict => verdict,
-        }
     }
 
     /// A coin that was already signed for in other transactions, so that the request would need operator approval.
     pub fn signed_for_others(&self, facts: &Facts) -> Option<OutPoint> {
         let state = self.state();
         state.policy.policy.as_ref()?.signed_for_others(facts, &state.book)
-    }
-
-    /// Decides on a request and records the decision, which is durable after the next sync. An allowed request's
-    /// reservation lasts until the caller ends the attempt. `entry` is the request's audit entry; the outcome and
-    /// reason are added here. `ask` is shown to the operator if the policy requires approval.
-    pub fn decide(&self, facts: &Facts, mut entry: Entry, ask: Approval) -> Result<Decision, StateError> {
-        let mut state = self.state();
-        let mut batch = Batch::new();
-        let (mut decision, outcome, reason) = match evaluate(&state, facts) {
-            Verdict::Sign { rule } => (SIGN, "sign", format!("rule \"{rule}\"")),
-            Verdict::Refuse(denial) => (Decision::Refuse(denial.clone()), "refuse", denial.to_string()),
-            Verdict::Ask { rule, why } => match state.approvals.answer_to(&facts.request, why.as_ref(), entry.time) {
-                Some(Ok(())) => (SIGN, "sign", format!("approved by the operator, rule \"{rule}\"")),
-                Some(Err(reason)) => {
-                    let denial = Denial::Rejected(reason);
-                    (Decision::Refuse(denial.clone()), "refuse", denial.to_string())
-                }
-                None => {
-                    let rule = why.map_or_else(|| rule.clone(), |why| format!("{rule}: {why}"));
-                    let ask = Approval { rule: rule.clone(), ..ask };
-                    let asked = state.approvals.ask(&mut batch, facts.request, ask);
-                    match asked.map_err(|error| self.failed(error))? {
-                        Some(asked) => (Decision::Wait(asked), "ask", format!("rule \"{rule}\"")),
-                        None => (Decision::Crowded, "refuse", Refusal::TooManyApprovals.to_string()),
-                    }
-                }
-            },
-        };
-        outcome.clone_into(&mut entry.outcome);
-        add_reason(&mut entry, &reason);
-        let (mut head, mut counter) = (state.head, state.counter.clone());
-        let signs = decision == SIGN;
-        if signs {
-            counter = counter.next();
-            batch.put(
-                Family::Claims,
-                crate::schema::keys::OWN_COUNTER,
-                encode(&counter).map_err(|error| self.failed(error))?,
-            );
-        }
-        // Log an approval request only when it opens: it is resubmitted every few seconds.
-        let news = !matches!(decision, Decision::Wait(Asked { opened: false, .. }));
-        let (decided, unlogged) = match (signs, state.book.has_left(&facts.request)) {
-            (true, true) => (Decided::Repeated, Decision::Repeated),
-            (true, false) => (Decided::Allowed, Decision::Sign { logged: false }),
-            (false, _) => (Decided::Refused, decision.clone()),
-        };
-        if news && state.refusals.admit(decided, &mut entry, Instant::now()) {
-            head = self.append_to(&mut batch, &head, &entry)?;
-        } else {
-            decision = unlogged;
-        }
-        self.db.write(&batch, Sync::No)?;
-        (state.head, state.counter) = (head, counter);
-        if signs && let Some((reservation, _)) = reserve(&state, facts) {
-            state.book.hold(facts.request, reservation, facts.coordinator);
-        }
-        Ok(decision)
     }
 
     /// Ends a signing attempt and frees its reservation, unless a partial signature was released.
@@ -258,9 +236,15 @@ impl PolicyEnforcer {
     /// allow the request, given everything released in the meantime. An approval counts if it was valid when the
     /// request was decided. The reservation becomes permanent and is durable on return.
     /// Returns whether there was one, and so all earlier writes are durable too.
-    pub fn release(&self, facts: &Facts, decided: u64, entry: Option<&Entry>) -> Result<bool, Refusal> {
+    pub fn release(
+        &self,
+        facts: &Facts,
+        who: &Participants,
+        decided: u64,
+        entry: Option<&Entry>,
+    ) -> Result<bool, Refusal> {
         let mut state = self.state();
-        check_still_allowed(&state, facts, decided).map_err(Refusal::Policy)?;
+        check_still_allowed(&state, facts, who, decided)?;
         let storage = |error: StateError| Refusal::Storage(error.to_string());
         let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
         drop(state);
@@ -337,7 +321,7 @@ impl PolicyEnforcer {
 
     /// Appends a refusal to the audit log, subject to the requesting member's rate limit.
     pub fn log_refusal(&self, mut entry: Entry, refusal: &Refusal) -> Result<(), StateError> {
-        "refuse".clone_into(&mut entry.outcome);
+        entry.set_outcome("refuse");
         add_reason(&mut entry, &refusal.to_string());
         self.log_rate_limited(entry)
     }
@@ -401,26 +385,6 @@ impl PolicyEnforcer {
             return Ok(Err(AuditError::End { found, expected: now }));
         }
         Ok(audit::verify_end(&at, head))
-    }
-}
-
-fn evaluate(state: &State, facts: &Facts) -> Verdict {
-    match &state.policy.policy {
-        Some(policy) => policy.judge(facts, &state.book),
-        None => Verdict::Refuse(Denial::NoPolicy),
-    }
-}
-
-/// Checks that the current policy still allows releasing a partial signature for a request allowed at time `decided`.
-fn check_still_allowed(state: &State, facts: &Facts, decided: u64) -> Result<(), Denial> {
-    match evaluate(state, facts) {
-        Verdict::Sign { .. } => Ok(()),
-        Verdict::Refuse(denial) => Err(denial),
-        Verdict::Ask { why, .. } => match state.approvals.answer_to(&facts.request, why.as_ref(), decided) {
-            Some(Ok(())) => Ok(()),
-            Some(Err(reason)) => Err(Denial::Rejected(reason)),
-            None => Err(why.unwrap_or(Denial::NoRule)),
-        },
     }
 }
 

@@ -12,6 +12,8 @@ use crate::context::Context;
 use crate::schema::approval::{Approval, Payment};
 use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
+use crate::wire::approval::Provenance;
+use crate::wire::refusal::peer_name;
 
 /// Maximum number of payments listed in an audit log entry.
 pub(crate) const MAX_LOGGED_PAYMENTS: usize = 20;
@@ -30,9 +32,14 @@ pub struct Requester {
     pub agreed: Vec<PartyIndex>,
     /// How long an operator approval request stays open.
     pub approval_seconds: u64,
+    pub provenance: Provenance,
 }
 
 pub(crate) fn entry(cx: &Context, asking: &Requester, checked: &Checked) -> Entry {
+    let mut detail = described(cx, checked);
+    if let Some(origin) = asking.provenance.origin.filter(|origin| *origin != asking.coordinator) {
+        detail.push_str(&format!("; on behalf of {}", peer_name(&origin)));
+    }
     Entry {
         time: cx.chain().now(),
         kind: Kind::Request,
@@ -41,8 +48,9 @@ pub(crate) fn entry(cx: &Context, asking: &Requester, checked: &Checked) -> Entr
         member: Some(asking.coordinator),
         txid: checked.txid,
         outcome: String::new(),
-        detail: described(cx, checked),
+        detail,
     }
+    .by_user(asking.provenance.user.as_deref())
 }
 
 /// Describes the request for the audit log.

@@ -14,6 +14,10 @@ pub const CHANGE: &[u8] = b"c/";
 pub const ANSWER: &[u8] = b"a/";
 /// A [`BlockingCall`], by the hash of its recipients.
 pub const CALL: &[u8] = b"k/";
+/// The name of the author's user who made a request, by request id.
+pub const ASKING_USER: &[u8] = b"u/";
+/// The name of the author's user who answered it, by request id.
+pub const ANSWERING_USER: &[u8] = b"v/";
 
 /// The most recipients that an [`Ask`] lists.
 pub const MAX_RECIPIENTS: usize = 100;

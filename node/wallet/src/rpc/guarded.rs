@@ -2,18 +2,20 @@
 
 use async_trait::async_trait;
 use bitcoin::Psbt;
-use bitcoin::hex::DisplayHex;
+use bitcoin::hex::{DisplayHex, FromHex};
+use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::schema::records::VersionedPolicy;
 use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, RequestCourse,
-    Result,
+    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, PolicyStatus,
+    RequestCourse, Result,
 };
 use tss_wallet::MemberId;
-use tss_wallet::policy::Policy;
+use tss_wallet::policy::{ApprovalRules, Policy};
 
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
@@ -28,20 +30,43 @@ fn page<T>(mut rows: Vec<T>, count: u64, skip: u64) -> Vec<T> {
     rows.drain(before(end, count)..end).collect()
 }
 
+fn policy_info(share_state: &EpochState, set: VersionedPolicy) -> PolicyInfo {
+    let members = u8::try_from(share_state.members().len()).unwrap_or(u8::MAX);
+    PolicyInfo { version: set.version, policy: set.policy, members, threshold: share_state.threshold() }
+}
+
 #[async_trait]
 impl Guarded for Handle {
     fn signing_policy(&self) -> Result<PolicyInfo> {
         let keys = self.wallet.quorum.signing_keys()?;
-        let set = keys.share_state.enforcer().policy();
-        let members = u8::try_from(keys.share_state.members().len()).unwrap_or(u8::MAX);
-        Ok(PolicyInfo { version: set.version, policy: set.policy, members, threshold: keys.share_state.threshold() })
+        Ok(policy_info(&keys.share_state, keys.share_state.enforcer().policy()))
+    }
+
+    fn policy_status(&self) -> Result<PolicyStatus> {
+        let keys = self.wallet.quorum.signing_keys()?;
+        let chain = keys.quorum.core().chain();
+        let block_time = chain.block_facts(&chain.tip().hash).map_or(0, |tip| tip.median_time.into());
+        let (set, approvals, used) = keys.share_state.enforcer().policy_status(block_time);
+        Ok(PolicyStatus { info: policy_info(&keys.share_state, set), approvals, used })
     }
 
     async fn set_signing_policy(&self, policy: Policy) -> Result<u64> {
-        self.run(async move |loaded| loaded.policy.set_policy(&policy)).await
+        self.set_policy_with_approvals(policy, ApprovalRules::default()).await
+    }
+
+    async fn set_policy_with_approvals(&self, policy: Policy, approvals: ApprovalRules) -> Result<u64> {
+        self.run(async move |loaded| loaded.policy.set_policy(&policy, &approvals)).await
     }
 
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer> {
+        Ok(self.test_policy_with_approvals(psbt, coordinator).await?.0)
+    }
+
+    async fn test_policy_with_approvals(
+        &self,
+        psbt: Psbt,
+        coordinator: Option<MemberId>,
+    ) -> Result<(PolicyAnswer, Vec<MemberId>)> {
         self.run(async move |loaded| loaded.policy.test_policy(psbt, coordinator).await).await
     }
 
@@ -61,6 +86,11 @@ impl Guarded for Handle {
         }
         rows.sort_by_cached_key(|row| (row.approval.asked, row.approval.id.clone()));
         Ok(rows)
+    }
+
+    fn asking_user(&self, id: &str) -> Option<String> {
+        let (keys, request) = (self.wallet.keys()?, <[u8; 32]>::from_hex(id).ok()?);
+        local_cosigners(&keys).iter().find_map(|(_, share_state)| share_state.enforcer().asking_users(&request).pop())
     }
 
     async fn request_courses(&self, of_changes: bool, count: u64, skip: u64) -> Result<Vec<RequestCourse>> {

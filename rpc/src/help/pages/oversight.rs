@@ -47,6 +47,8 @@ const PENDING: &[Field] = &[
     PAYMENTS,
     PROVEN_CHANGE,
     amount("fee", "The fee in BTC, if known.").or("null"),
+    string("user", "The RPC user who made the request. For another member's request, as that member claims.")
+        .optional(),
     reviewed::REPLACES,
     strings("agreed", "The members that have already agreed, as the coordinator claims."),
     string("rule", "The policy rule, or other reason, that requires approval."),
@@ -69,6 +71,7 @@ const PAYMENT_REQUEST: &[Field] = &[
     COURSE_WALLET,
     hex("id", "The request's ID, as in listpendingapprovals."),
     ASKER,
+    string("user", "The RPC user who asked there.").optional(),
     hex("txid", "The transaction's ID."),
     PAYMENTS,
     amount("fee", "The fee in BTC, if known.").or("null"),
@@ -78,6 +81,7 @@ const PAYMENT_REQUEST: &[Field] = &[
         &[record(&[
             string("member", "The member's peer ID."),
             boolean("approved", "False for a rejection."),
+            string("user", "The RPC user who answered there.").optional(),
             string("reason", "For a rejection: the operator's reason.").optional(),
             number("time", "When the operator answered (Unix time)."),
         ])],
@@ -118,6 +122,11 @@ const AUDIT_ENTRY: &[Field] = &[
          \"suspension\".",
     ),
     string("outcome", "What was decided or done."),
+    string(
+        "user",
+        "The RPC user who did it. For another member's request, the user who asked there, as that member claims.",
+    )
+    .optional(),
     string("detail", "The particulars, as text."),
     hex("txid", "The transaction concerned.").optional(),
     string("peerid", "The member concerned.").optional(),
@@ -160,7 +169,8 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["<id>"]"#]),
     page("rejectsigning")
         .details(&[
-            "The rejection binds this member only. The others can still sign if they reach the threshold without it.",
+            "The rejection binds this member only. The others can still sign if they reach the threshold without it, \
+             unless their policies require its approval.",
         ])
         .params(&[REQUEST_ID, param("reason", "Why the request is rejected.").default("\"\"")])
         .returns(&[record(&[

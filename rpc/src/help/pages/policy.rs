@@ -12,9 +12,14 @@ const RULE: &[Field] = &[
     string("action", "\"sign\", \"ask\" (wait for the operator) or \"refuse\"."),
     amount("max_amount", "Match only if the payments total at most this many BTC.").optional(),
     strings("recipients", "Match only payments to these addresses or descriptors.").optional(),
-    strings("coordinators", "Match only requests from these peer IDs.").optional(),
+    strings("coordinators", "Match only requests from these members, given by name or peer ID.").optional(),
     string("hours", "Match only during \"HH:MM-HH:MM\", in UTC.").optional(),
     object("limit", "Match only while the outflow under all rules stays within this limit.", LIMIT).optional(),
+    strings(
+        "approvals",
+        "Members, by name or peer ID, whose operators must all approve before this member signs. It may name this member.",
+    )
+    .optional(),
 ];
 
 pub(super) const POLICY: &[Field] = &[
@@ -54,6 +59,9 @@ pub(super) const POLICY: &[Field] = &[
     )
     .or("null")
     .default("86400"),
+    boolean("distinct_approver", "An approval does not count if it comes from the RPC user who made the request.")
+        .default("false")
+        .optional(),
     list(
         "rules",
         "The first rule whose conditions all hold decides. If none does, the request is refused.",
@@ -71,6 +79,18 @@ const LIMITS_WORTH: Field = list(
         number("factor", "The multiple of the limit that can then leave."),
     ])],
 );
+const LIMITS_USED: Field = list(
+    "limits_used",
+    "Each limit with its use, if there are limits: those at the top level, then those of the rules.",
+    &[record(&[
+        amount("amount", "The limit in BTC."),
+        number("seconds", "The length of its window."),
+        string("rule", "The rule that it belongs to, if any.").optional(),
+        amount("used", "The BTC that this member has signed away in the window, fees included."),
+        amount("remaining", "The BTC that the limit still allows."),
+    ])],
+)
+.optional();
 
 pub(super) const PAGES: &[Page] = &[
     page("getsigningpolicy")
@@ -80,6 +100,7 @@ pub(super) const PAGES: &[Page] = &[
             VERSION,
             object("policy", "The policy, or null if none is set.", POLICY).or("null"),
             LIMITS_WORTH,
+            LIMITS_USED,
         ])]),
     page("setsigningpolicy")
         .details(&[
@@ -101,6 +122,7 @@ pub(super) const PAGES: &[Page] = &[
                 "The policy now in force, in the form above, with its defaults filled in.",
             ),
             LIMITS_WORTH,
+            LIMITS_USED,
         ])])
         .examples(&[
             r#"[{"rules":[{"name":"small","action":"sign","max_amount":0.01},{"name":"large","action":"ask"}]}]"#,
@@ -109,12 +131,13 @@ pub(super) const PAGES: &[Page] = &[
         .details(&["Nothing is signed or recorded, and no other member is asked."])
         .params(&[
             param("psbt", "The PSBT, in base64."),
-            param("coordinator", "The peer ID of the member that would send the request.").default("this node"),
+            param("coordinator", "The name or peer ID of the member that would send the request.").default("this node"),
         ])
         .returns(&[record(&[
-            string("decision", "\"sign\", \"ask\" or \"refuse\"."),
+            string("decision", "\"sign\", \"ask\" (this operator), \"wait\" (only for other members' approvals) or \"refuse\"."),
             string("rule", "The name of the rule that decided, if one did.").optional(),
             string("reason", "Why this member would not sign by itself.").optional(),
+            strings("approvals", "The peer IDs of the other members whose approvals are needed.").optional(),
             hex("txid", "The ID of the unsigned transaction.").optional(),
             PAYMENTS,
             PROVEN_CHANGE,

@@ -1,11 +1,14 @@
 //! What a wallet's own member is asked about signing: its policy, what waits for its operator, its log, whom it accuses.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
 use tss_wallet::MemberId;
-use tss_wallet::policy::Policy;
+use tss_wallet::policy::{ApprovalRules, Policy};
 
 use super::{ApprovalRequest, RequestCourse, Result};
+use crate::error::RpcError;
 
 /// `getsigningpolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +19,15 @@ pub struct PolicyInfo {
     pub policy: Option<Policy>,
     pub members: u8,
     pub threshold: u8,
+}
+
+/// [`PolicyInfo`] with the approval settings and the use of the limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PolicyStatus {
+    pub info: PolicyInfo,
+    pub approvals: ApprovalRules,
+    /// What counts against a limit now, by the length of its window in seconds.
+    pub used: BTreeMap<u64, Amount>,
 }
 
 /// A payment of a transaction.
@@ -113,7 +125,30 @@ pub trait Guarded: Send + Sync {
     async fn set_signing_policy(&self, policy: Policy) -> Result<u64>;
     /// What this member would say if a coordinator asked, by default itself; nothing is written.
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer>;
+    /// [`Self::signing_policy`] with the approval settings and the use of the limits.
+    fn policy_status(&self) -> Result<PolicyStatus> {
+        Ok(PolicyStatus { info: self.signing_policy()?, ..PolicyStatus::default() })
+    }
+    /// [`Self::set_signing_policy`] with approval settings.
+    async fn set_policy_with_approvals(&self, policy: Policy, approvals: ApprovalRules) -> Result<u64> {
+        if !approvals.is_empty() {
+            return Err(RpcError::wallet("Error: this wallet does not support approvals and distinct_approver"));
+        }
+        self.set_signing_policy(policy).await
+    }
+    /// [`Self::test_signing_policy`], and the other members whose approvals the request needs.
+    async fn test_policy_with_approvals(
+        &self,
+        psbt: Psbt,
+        coordinator: Option<MemberId>,
+    ) -> Result<(PolicyAnswer, Vec<MemberId>)> {
+        Ok((self.test_signing_policy(psbt, coordinator).await?, Vec::new()))
+    }
     fn pending_approvals(&self) -> Result<Vec<PendingApproval>>;
+    /// The RPC user who has made a pending request, if that is known.
+    fn asking_user(&self, _id: &str) -> Option<String> {
+        None
+    }
     /// [`Self::pending_approvals`] with their subjects.
     fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
         Ok(self.pending_approvals()?.into_iter().map(ApprovalRequest::from).collect())

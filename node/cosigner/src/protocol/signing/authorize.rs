@@ -4,6 +4,7 @@
 //! Owns no state; the policy enforcer persists the decisions. Used by the coordinator for its own share, by every
 //! participant, and by the dry run, which writes nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::{Transaction, Txid};
@@ -17,7 +18,8 @@ use crate::context::Context;
 use crate::env::chain::PoolMark;
 use crate::error::QuorumError;
 use crate::protocol::signing::signer;
-use crate::protocol::{address_lease, gossip, idempotency, rollback};
+use crate::protocol::{address_lease, gossip, idempotency, requests, rollback};
+use crate::share::enforcer::participants::Participants;
 use crate::share::enforcer::{Decision, PolicyEnforcer};
 use crate::share::epoch::EpochState;
 use crate::share::leases::MAX_REPORTED;
@@ -26,7 +28,9 @@ use crate::validate::facts::facts;
 use crate::validate::mempool::{acceptable, objection, test_with_parents};
 use crate::validate::request::Checked;
 use crate::validate::summary::{Requester, approval_request, entry, unsigned};
+use crate::wire::approval::SignedApproval;
 use crate::wire::refusal::Refusal;
+use crate::wire::version::Feature;
 
 /// An authorized request and the facts behind the decision. Dropping it frees its policy reservation, unless a partial
 /// signature was released.
@@ -34,6 +38,7 @@ use crate::wire::refusal::Refusal;
 pub struct Allowed {
     guard: Arc<PolicyEnforcer>,
     facts: Facts,
+    asking: Requester,
     /// The mempool state in which the transaction was found acceptable.
     acceptable_at: Option<PoolMark>,
     /// The request's audit log entry, with the time of the decision.
@@ -59,6 +64,49 @@ async fn ready(cx: &Context, share_state: &EpochState, checked: &Checked) -> Res
     if share_state.enforcer().wants_acceptance() { acceptable(cx, checked).await } else { Ok(None) }
 }
 
+/// The approvals that count at `now`, one for each member: validly signed for this request, by a member of the roster that is not
+/// suspended here and is not known to have rejected the request since.
+pub(super) fn valid_approvals(
+    share_state: &EpochState,
+    approvals: &[SignedApproval],
+    request: &[u8; 32],
+    now: u64,
+) -> Vec<SignedApproval> {
+    if approvals.is_empty() {
+        return Vec::new();
+    }
+    let mut eligible = eligible(share_state);
+    for answer in requests::answers(share_state, request).iter().filter(|answer| answer.value.rejection.is_some()) {
+        eligible.remove(&answer.author);
+    }
+    let valid = approvals.iter().filter(|approval| approval.is_valid(&share_state.wallet(), request, now));
+    valid.filter(|approval| eligible.remove(&approval.member)).cloned().collect()
+}
+
+fn eligible(share_state: &EpochState) -> BTreeSet<MemberId> {
+    let suspended = share_state.suspended();
+    share_state.members().iter().filter(|member| !suspended.contains(member)).copied().collect()
+}
+
+/// Who is behind a request, with the approvals that count at `now`.
+pub(super) fn participants(
+    cx: &Context,
+    share_state: &EpochState,
+    asking: &Requester,
+    request: &[u8; 32],
+    now: u64,
+) -> Participants {
+    let Requester { coordinator, provenance, .. } = asking;
+    let approvals = valid_approvals(share_state, &provenance.approvals, request, now);
+    Participants {
+        user: provenance.user.clone(),
+        eligible: eligible(share_state),
+        approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
+        can_collect: *coordinator == cx.me() || cx.peers.negotiated(coordinator).has(Feature::SignedApprovals),
+        ..Participants::new(cx.me(), provenance.origin.unwrap_or(*coordinator))
+    }
+}
+
 /// Authorizes or refuses a request. The outcome goes to the audit log; an authorization is durable once the policy
 /// enforcer has synced to disk.
 pub async fn decide(
@@ -77,28 +125,45 @@ pub async fn decide(
     };
     let facts = facts(cx, asking.coordinator, checked);
     let question = approval_request(cx, share_state, asking, checked);
-    match share_state.enforcer().decide(&facts, entry.clone(), question) {
+    let who = participants(cx, share_state, asking, &checked.request, entry.time);
+    match share_state.enforcer().decide(&facts, &who, entry.clone(), question) {
         Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
             let guard = Arc::clone(share_state.enforcer());
             let count = guard.count();
             let (logged, is_news) = (decision != Decision::Sign { logged: false }, decision != Decision::Repeated);
-            Ok(Allowed { guard, facts, acceptable_at, entry, logged, is_news, count })
+            Ok(Allowed { guard, facts, asking: asking.clone(), acceptable_at, entry, logged, is_news, count })
         }
-        Ok(Decision::Refuse(denial)) => Err(Refusal::Policy(denial)),
-        Ok(Decision::Crowded) => Err(Refusal::TooManyApprovals),
-        Ok(Decision::Wait(asked)) => {
+        Ok(decision) => Err(match refusal_for(cx, share_state, &facts, decision) {
+            // Naming the other approvers at once lets all operators be asked at the same time.
+            Refusal::NeedsApproval => match share_state.enforcer().lacking_approvals(&facts, &who) {
+                others if others.is_empty() => Refusal::NeedsApproval,
+                others => Refusal::AwaitsApproval([vec![cx.me()], others].concat()),
+            },
+            refusal => refusal,
+        }),
+        Err(error) => Err(Refusal::Storage(error.to_string())),
+    }
+}
+
+/// The answer to a request that is not allowed now. Notifies the operator if the request has just begun to wait for them.
+pub(super) fn refusal_for(cx: &Context, share_state: &EpochState, facts: &Facts, decision: Decision) -> Refusal {
+    match decision {
+        Decision::Refuse(denial) => Refusal::Policy(denial),
+        Decision::Crowded => Refusal::TooManyApprovals,
+        Decision::Awaits(members) => Refusal::AwaitsApproval(members),
+        Decision::Sign { .. } | Decision::Repeated => Refusal::NeedsApproval,
+        Decision::Wait(asked) => {
             // The request is retried every few moments, so announce it only when it is first opened.
             if asked.opened {
                 cx.env().observer.decided("ask");
                 cx.announce_approval(share_state, &facts.request);
                 tracing::info!(
-                    wallet = share_state.name(), request = %SessionId(facts.request), coordinator = %asking.coordinator,
+                    wallet = share_state.name(), request = %SessionId(facts.request), coordinator = %facts.coordinator,
                     expires = asked.expires, "a request waits for this node's operator (listpendingapprovals)"
                 );
             }
-            Err(Refusal::NeedsApproval)
+            Refusal::NeedsApproval
         }
-        Err(error) => Err(Refusal::Storage(error.to_string())),
     }
 }
 
@@ -169,7 +234,8 @@ async fn check_before_release(
     idempotency::check_consistent(share_state, checked)?;
     let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, cx.chain().now()));
     let enforcer = share_state.enforcer();
-    let is_synced = enforcer.release(&facts(cx, coordinator, checked), allowed.entry.time, entry.as_ref())?;
+    let who = participants(cx, share_state, &allowed.asking, &checked.request, allowed.entry.time);
+    let is_synced = enforcer.release(&facts(cx, coordinator, checked), &who, allowed.entry.time, entry.as_ref())?;
     // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
     // its only record and must be synced too.
     let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
@@ -219,20 +285,23 @@ pub(crate) fn refused(share_state: &EpochState, entry: Entry, refusal: &Refusal)
     }
 }
 
-/// Dry run that writes nothing. Returns the policy's verdict, or the refusal from a check that precedes the policy.
+/// Dry run that writes nothing. Returns the policy's verdict and the other members whose approvals it needs, or the
+/// refusal from a check that precedes the policy.
 pub async fn dry_run(
     cx: &Context,
     share_state: &EpochState,
     coordinator: MemberId,
     checked: &Checked,
-) -> Result<Verdict, Refusal> {
+) -> Result<(Verdict, Vec<MemberId>), Refusal> {
     let party = share_state
         .index_of(&coordinator)
         .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
     signer::ready_share(share_state, &[cx.me(), coordinator])?;
     signer::bans_beside(share_state, &[party], &checked.items)?;
     ready(cx, share_state, checked).await?;
-    Ok(share_state.enforcer().dry_run(&facts(cx, coordinator, checked), cx.chain().now()))
+    let who = Participants { eligible: eligible(share_state), ..Participants::new(cx.me(), coordinator) };
+    let (enforcer, facts) = (share_state.enforcer(), facts(cx, coordinator, checked));
+    Ok((enforcer.dry_run(&facts, &who, cx.chain().now()), enforcer.lacking_approvals(&facts, &who)))
 }
 
 /// Waits until the decisions are on disk. Releasing a partial signature waits for this too; a caller with idle time can

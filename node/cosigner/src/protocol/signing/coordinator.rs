@@ -10,7 +10,9 @@
 //! transaction with very many inputs is signed in several chunks, each with the full timeout plus an allowance for its
 //! ECDSA signatures.
 
+mod approvals;
 mod coins;
+mod delegation;
 mod gaps;
 mod operators;
 mod roast;
@@ -29,7 +31,7 @@ use tss_wallet::sign::{LowR, MAX_ECDSA_ITEMS};
 use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, Signature};
 
 use crate::context::Context;
-use crate::env::{Instant, sleep};
+use crate::env::{Instant, caller, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
@@ -48,9 +50,12 @@ use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, SIGNING_ROUND_TRIPS, SM
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
+use crate::wire::approval::{Provenance, SignedApproval};
 use crate::wire::refusal::Refusal;
 use crate::wire::version::Feature;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
+
+pub use self::delegation::Delegation;
 
 /// The maximum number of ECDSA inputs in one signing chunk, which keeps the largest message below a few megabytes.
 const CHUNK: usize = if MAX_ECDSA_ITEMS < 100 { MAX_ECDSA_ITEMS } else { 100 };
@@ -73,6 +78,7 @@ pub struct Terms<'a> {
     pub payment: Option<SessionId>,
     /// Stores the payment if it has to wait for an operator.
     pub keeper: Option<&'a dyn Keeper>,
+    pub delegation: Delegation<'a>,
 }
 
 impl Default for Terms<'_> {
@@ -85,6 +91,7 @@ impl Default for Terms<'_> {
             approval_seconds,
             payment: None,
             keeper: None,
+            delegation: Delegation::None,
         }
     }
 }
@@ -127,7 +134,8 @@ async fn coordinate(
     }
     let started = Instant::now();
     let mut signatures = Vec::new();
-    let parts = chunks(subject);
+    // A delegate splits the transaction itself.
+    let parts = chunks(subject, if terms.delegation == Delegation::ToOthers { usize::MAX } else { CHUNK });
     let several = parts.len() > 1;
     let opened = RefCell::new(None);
     for part in parts {
@@ -143,7 +151,14 @@ async fn coordinate(
             );
             QuorumError::OwnRefusal(refusal)
         })?;
-        course.begin(&checked, terms.approval_seconds);
+        let approvals = match terms.delegation {
+            // The member that has made the request publishes its course.
+            Delegation::From(provenance) => provenance.approvals.as_slice(),
+            Delegation::None | Delegation::ToOthers => {
+                course.begin(&checked, terms.approval_seconds);
+                &[]
+            }
+        };
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
@@ -164,6 +179,7 @@ async fn coordinate(
                     deadline: Cell::new(began + time),
                     answers_by: started + Duration::from_secs(terms.approval_seconds),
                     agreed: RefCell::default(),
+                    approvals: RefCell::new(approvals.to_vec()),
                     last_taken: Cell::new(None),
                     later: Cell::new(false),
                     lost: Cell::new(Duration::ZERO),
@@ -205,19 +221,19 @@ fn attempt_bytes(subject: &Subject, items: &[AnyKeyItem], threshold: u8) -> u64 
 }
 
 /// Splits a transaction with very many signatures into chunks that are signed separately.
-fn chunks(subject: &Subject) -> impl ExactSizeIterator<Item = Subject> {
+fn chunks(subject: &Subject, size: usize) -> impl ExactSizeIterator<Item = Subject> {
     let all = match subject {
         Subject::Transaction { inputs, .. } => inputs.len(),
         Subject::Scripts { inputs, .. } => inputs.len(),
         Subject::Message { .. } | Subject::ImportedKeyMessage { .. } => 1,
     };
-    (0..all.max(1)).step_by(CHUNK).map(move |start| {
+    (0..all.max(1)).step_by(size).map(move |start| {
         let mut chunk = subject.clone();
-        if all > CHUNK
+        if all > size
             && let Subject::Transaction { first, count, .. } | Subject::Scripts { first, count, .. } = &mut chunk
         {
             // The first chunk of a request with more than `request::MAX_ITEMS` signatures is refused.
-            (*first, *count) = (start as u32, CHUNK.min(all - start) as u32);
+            (*first, *count) = (start as u32, size.min(all - start) as u32);
         }
         chunk
     })
@@ -237,6 +253,8 @@ struct Request<'a> {
     deadline: Cell<Instant>,
     answers_by: Instant,
     agreed: RefCell<BTreeSet<PartyIndex>>,
+    /// The signed approvals collected so far.
+    approvals: RefCell<Vec<SignedApproval>>,
     /// A coin that a member reported as taken when such a report no longer ended the request.
     last_taken: Cell<Option<OutPoint>>,
     /// A member reports that another payment holds that coin or this payment's idempotency key. That payment will soon
@@ -258,6 +276,9 @@ struct Request<'a> {
 
 impl Request<'_> {
     async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
+        if self.terms.delegation == Delegation::ToOthers {
+            return self.delegate().await;
+        }
         self.await_links().await?;
         let mut coins = self.reserve_coins()?;
         idempotency::admit(self.share_state, &self.cx.me(), &self.checked)
@@ -374,7 +395,13 @@ impl Request<'_> {
     }
 
     fn asking(&self, session: Option<SessionId>) -> Requester {
+        let (user, origin) = match self.terms.delegation {
+            Delegation::None => (caller::user(), None),
+            Delegation::ToOthers => (caller::user(), Some(self.cx.me())),
+            Delegation::From(provenance) => (provenance.user.clone(), provenance.origin),
+        };
         Requester {
+            provenance: Provenance { user, origin, approvals: self.approvals.borrow().clone() },
             coordinator: self.cx.me(),
             session,
             agreed: self.agreed.borrow().iter().copied().collect(),
@@ -403,6 +430,10 @@ impl Request<'_> {
         for member in self.share_state.others() {
             if public.roster.index_of(&member).is_some_and(|party| public.absent.contains(&party)) {
                 missing.push(Missing { member, why: Absence::NoShare });
+                continue;
+            }
+            if let Some(barred) = self.barred_by_delegation(member) {
+                missing.push(barred);
                 continue;
             }
             if banned.contains(&member) {
@@ -472,6 +503,7 @@ impl Request<'_> {
             signers: signers.iter().map(|party| party.get()).collect(),
             nonces: Vec::new(),
             low_r: self.low_r(signers),
+            provenance: Box::new(asking.provenance),
             subject: self.subject.clone(),
             patience_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         }

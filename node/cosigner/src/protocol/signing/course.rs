@@ -92,18 +92,32 @@ fn denial(error: &QuorumError) -> Option<Ending> {
     let denials: Vec<&Denial> = match error {
         QuorumError::HalfSigned(error) => return denial(error),
         QuorumError::OwnRefusal(Refusal::Policy(denial)) => vec![denial],
-        QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing
-            .0
-            .iter()
-            .filter_map(|missing| match &missing.why {
-                Absence::Refused(Refusal::Policy(denial)) => Some(denial),
-                _ => None,
-            })
-            .collect(),
+        QuorumError::ApprovalDenied(missing) => Vec::from_iter(denial_of(missing)),
+        QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => {
+            missing.0.iter().filter_map(denial_of).collect()
+        }
         _ => return None,
     };
     let is_rejected = denials.iter().any(|denial| matches!(denial, Denial::Rejected(_)));
     denials.first().map(|_| if is_rejected { Ending::Rejected } else { Ending::Refused }(error.to_string()))
+}
+
+fn denial_of(missing: &Missing) -> Option<&Denial> {
+    match &missing.why {
+        Absence::Refused(Refusal::Policy(denial)) => Some(denial),
+        Absence::ApprovalDenied(approver) => denial_of(approver),
+        _ => None,
+    }
+}
+
+/// Whether a member will take no part in a request, however long that waits.
+pub(super) fn is_out(missing: &Missing) -> bool {
+    match &missing.why {
+        Absence::Refused(refusal) => is_lasting(refusal),
+        Absence::FailedAsDelegate { is_final, .. } => *is_final,
+        Absence::ApprovalDenied(_) | Absence::Delegates => true,
+        why => matches!(why, Absence::LongRefusal(_) | Absence::Suspended | Absence::Banned),
+    }
 }
 
 /// How a failed attempt ends its request, or `None` if the same request may succeed once members are back or unlocked.
@@ -114,11 +128,8 @@ pub fn final_ending(share_state: &EpochState, error: &QuorumError) -> Option<End
         QuorumError::Stopped => return Some(Ending::Aborted),
         QuorumError::OwnRefusal(refusal) => is_lasting(refusal),
         QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => {
-            let is_out = |missing: &&Missing| match &missing.why {
-                Absence::Refused(refusal) => is_lasting(refusal),
-                why => matches!(why, Absence::LongRefusal(_) | Absence::Suspended | Absence::Banned),
-            };
-            let left = share_state.members().len().saturating_sub(missing.0.iter().filter(is_out).count());
+            let left =
+                share_state.members().len().saturating_sub(missing.0.iter().filter(|missing| is_out(missing)).count());
             left < usize::from(share_state.threshold())
         }
         QuorumError::Locked | QuorumError::Busy | QuorumError::CoinTaken(_) | QuorumError::Stale { .. } => false,

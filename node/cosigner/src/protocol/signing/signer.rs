@@ -39,7 +39,7 @@ use crate::wire::{CoinChoice, Message, SessionHeader, SignRequest};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
 /// retry.
-const LEAST_OPEN_SECONDS: u64 = 60;
+pub(super) const LEAST_OPEN_SECONDS: u64 = 60;
 
 pub(crate) fn needs_ecdsa(items: &[AnyKeyItem]) -> bool {
     count_ecdsa(items) > 0
@@ -74,7 +74,7 @@ pub(crate) async fn on_request(cx: &Arc<Context>, from: MemberId, header: Sessio
     match &result {
         Ok(()) => cx.env().observer.decided("sign"),
         // Counted once when the operator was notified, because the request is retried every few moments.
-        Err(Refusal::NeedsApproval) => {}
+        Err(Refusal::NeedsApproval | Refusal::AwaitsApproval(_)) => {}
         Err(_) => cx.env().observer.decided("refuse"),
     }
     if let Err(refusal) = result {
@@ -202,6 +202,7 @@ async fn take_part(
         session: Some(header.session),
         agreed: request.agreed.iter().filter_map(|index| PartyIndex::new(*index).ok()).collect(),
         approval_seconds: u64::from(request.approval_seconds).max(LEAST_OPEN_SECONDS),
+        provenance: *request.provenance,
     };
     *judged = true;
     let allowed = authorize::decide(cx, share_state, &asking, &checked).await?;

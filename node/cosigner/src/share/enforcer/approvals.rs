@@ -7,8 +7,9 @@ use tss_wallet::audit::{self, Entry};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
+use crate::env::caller;
 use crate::error::state::StateError;
-use crate::schema::approval::{Answer, Approval, OPEN_SECONDS};
+use crate::schema::approval::{Answer, Approval, OPEN_SECONDS, Users};
 use crate::share::approvals::{AnswerError, Asked, OperatorReply, row_key};
 use crate::share::enforcer::{PolicyEnforcer, State};
 use crate::wire::consent::Consent;
@@ -50,6 +51,11 @@ impl PolicyEnforcer {
 
     pub(crate) fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
         self.state().approvals.consent(request, now)
+    }
+
+    /// The users who have asked for a request, the latest last.
+    pub fn asking_users(&self, request: &[u8; 32]) -> Vec<String> {
+        self.state().approvals.all.get(request).map(|row| row.users.asked.clone()).unwrap_or_default()
     }
 
     /// The approval requests that are open at `now`.
@@ -134,9 +140,14 @@ impl PolicyEnforcer {
     pub fn answer(&self, request: &[u8; 32], answer: Answer, now: u64) -> Result<Approval, AnswerError> {
         let mut state = self.state();
         let row = state.approvals.waiting(request, &answer, now)?;
+        let users = Users { answered: caller::user(), ..row.users.clone() };
+        let needs_another = answer == Answer::Approved && state.approval_rules.distinct_approver;
+        if let Some(user) = users.answered.as_ref().filter(|user| needs_another && users.asked.contains(user)) {
+            return Err(AnswerError::OwnRequest(user.clone()));
+        }
         // Extend the expiry, so that a requester that retries shortly afterwards still gets the answer.
         let expires = row.expires.max(now.saturating_add(OPEN_SECONDS));
-        let answered = Approval { answer: Some(answer), expires, ..row.clone() };
+        let answered = Approval { answer: Some(answer), expires, users, ..row.clone() };
         self.store_answer(&mut state, request, &answered, now)?;
         Ok(answered)
     }

@@ -75,7 +75,8 @@ impl Member {
 
     async fn decide(&self, checked: &Checked) -> Result<Allowed, Refusal> {
         let (coordinator, agreed) = (self.core.me(), vec![self.share_state.me()]);
-        let asking = Requester { coordinator, session: None, agreed, approval_seconds: 60 };
+        let asking =
+            Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance: Default::default() };
         authorize::decide(&self.core, &self.share_state, &asking, checked).await
     }
 
@@ -318,7 +319,13 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
         .await
         .unwrap();
     let guard = member.share_state.enforcer();
-    let asking = Requester { coordinator: member.core.me(), session: None, agreed: Vec::new(), approval_seconds: 60 };
+    let asking = Requester {
+        coordinator: member.core.me(),
+        session: None,
+        agreed: Vec::new(),
+        approval_seconds: 60,
+        provenance: Default::default(),
+    };
     let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
         let before = guard.head().entries;
         authorize::release(&member.core, &member.share_state, &allowed, checked).await.unwrap();

@@ -9,6 +9,7 @@ use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::state::{GuardError, StateError};
 use keyless_cosigner::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use keyless_cosigner::share::approvals::Asked;
+use keyless_cosigner::share::enforcer::participants::Participants;
 use keyless_cosigner::share::enforcer::{Decision, PolicyEnforcer};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
@@ -367,9 +368,20 @@ fn payment(number: u8, amount: Amount) -> Facts {
     }
 }
 
+fn anonymous() -> Participants {
+    Participants::new(MemberId([9; 32]), MemberId([3; 32]))
+}
+
 fn decide(guard: &PolicyEnforcer, facts: &Facts) -> Decision {
     let ask = Approval::new(facts.coordinator, "", 1, 60);
-    guard.decide(facts, audit::Entry { request: Some(facts.request), ..entry(audit::Kind::Request, "") }, ask).unwrap()
+    guard
+        .decide(
+            facts,
+            &anonymous(),
+            audit::Entry { request: Some(facts.request), ..entry(audit::Kind::Request, "") },
+            ask,
+        )
+        .unwrap()
 }
 
 #[test]
@@ -381,8 +393,8 @@ fn reopened_policy_enforcer_keeps_its_state() {
     assert_eq!((guard.policy().version, guard.wants_acceptance()), (0, false));
     let limits = vec![Limit { amount: ONE * 2, window_seconds: 60 }];
     let policy = Policy { limits, ..strict(vec![rule("all", None, Action::Sign)]) };
-    assert_eq!(guard.set_policy(Policy::strict(), "a policy", 1).unwrap(), 1);
-    assert_eq!(guard.set_policy(policy, "a policy", 1).unwrap(), 2);
+    assert_eq!(guard.set_policy(Policy::strict(), Default::default(), "a policy", 1).unwrap(), 1);
+    assert_eq!(guard.set_policy(policy, Default::default(), "a policy", 1).unwrap(), 2);
     assert!(guard.wants_acceptance());
 
     // An approved amount is freed when its request is dropped. It stays counted once the partial signature is released.
@@ -391,9 +403,9 @@ fn reopened_policy_enforcer_keeps_its_state() {
     assert_eq!([decide(&guard, &first), decide(&guard, &second)], [SIGN, SIGN]);
     assert_eq!(decide(&guard, &third), Decision::Refuse(above.clone()));
     guard.cancel_reservation(&second.request);
-    assert_eq!(guard.dry_run(&third, 1), Verdict::Sign { rule: "all".to_owned() });
+    assert_eq!(guard.dry_run(&third, &anonymous(), 1), Verdict::Sign { rule: "all".to_owned() });
     assert_eq!(guard.synced_count(), 2, "the policies");
-    guard.release(&first, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
+    guard.release(&first, &anonymous(), 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
     assert_eq!(guard.synced_count(), 5, "a copy from before is known by it");
     guard.cancel_reservation(&first.request);
     let more = payment(4, ONE * 2);
@@ -453,8 +465,8 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
     let dir = tempfile::tempdir().unwrap();
     let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
-    guard.set_policy(strict(rules), "a policy", 1).unwrap();
-    let release = |facts: &Facts| guard.release(facts, 1, Some(&entry(audit::Kind::Signed, "share")));
+    guard.set_policy(strict(rules), Default::default(), "a policy", 1).unwrap();
+    let release = |facts: &Facts| guard.release(facts, &anonymous(), 1, Some(&entry(audit::Kind::Signed, "share")));
     for (number, has_agreed) in [(1, true), (3, false)] {
         let (asked, mut other) = (payment(number, ONE * 2), payment(number + 1, ONE));
         if let (Subject::Transaction(mine), Subject::Transaction(theirs)) = (&asked.subject, &mut other.subject) {
@@ -464,7 +476,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
         assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
         if has_agreed {
             agree();
-            assert_eq!(guard.dry_run(&asked, 1), Verdict::Sign { rule: "large".to_owned() });
+            assert_eq!(guard.dry_run(&asked, &anonymous(), 1), Verdict::Sign { rule: "large".to_owned() });
         }
         release(&other).unwrap();
         if !has_agreed {
@@ -472,7 +484,10 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
             agree();
         }
         let coin = Denial::Resign(OutPoint::new(Txid::from_byte_array([number; 32]), 0).to_string());
-        assert_eq!(guard.dry_run(&asked, 1), Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) });
+        assert_eq!(
+            guard.dry_run(&asked, &anonymous(), 1),
+            Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) }
+        );
         assert_eq!(release(&asked), Err(Refusal::Policy(coin)));
         assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })));
         agree();
@@ -487,7 +502,7 @@ fn operator_approves_each_conflicting_coin_once() {
     let dir = tempfile::tempdir().unwrap();
     let guard = PolicyEnforcer::open(Arc::new(WalletDb::open(dir.path()).unwrap()), bitcoin::Network::Regtest).unwrap();
     let rules = vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)];
-    guard.set_policy(strict(rules), "a policy", 1).unwrap();
+    guard.set_policy(strict(rules), Default::default(), "a policy", 1).unwrap();
     let coin = |number: u8| OutPoint::new(Txid::from_byte_array([number; 32]), 0);
     let spending = |mut facts: Facts, coins: &[OutPoint]| {
         if let Subject::Transaction(spend) = &mut facts.subject {
@@ -500,7 +515,8 @@ fn operator_approves_each_conflicting_coin_once() {
     for (request, taken, is_new) in [(30, coin(1), true), (20, coin(2), true), (10, coin(1), false)] {
         let by_another = Facts { coordinator: MemberId([4; 32]), ..payment(request, ONE) };
         let other = spending(by_another, &[taken]);
-        guard.release(&other, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
+        let who = Participants { origin: other.coordinator, ..anonymous() };
+        guard.release(&other, &who, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
         if is_new {
             assert!(matches!(decide(&guard, &asked), Decision::Wait(Asked { opened: true, .. })), "{taken}");
             guard.answer(&asked.request, Answer::Approved, 1).unwrap();
@@ -518,8 +534,10 @@ fn expired_approval_releases_no_partial_signature() {
     let limit = Some(Limit { amount: ONE * 2, window_seconds: 60 });
     let conditions = Conditions { limit, ..Conditions::default() };
     let little = Rule { name: "little".to_owned(), conditions, action: Action::Sign };
-    guard.set_policy(strict(vec![little, rule("more", None, Action::Ask)]), "a policy", 1).unwrap();
-    let release = |facts: &Facts, decided| guard.release(facts, decided, Some(&entry(audit::Kind::Signed, "share")));
+    guard.set_policy(strict(vec![little, rule("more", None, Action::Ask)]), Default::default(), "a policy", 1).unwrap();
+    let release = |facts: &Facts, decided| {
+        guard.release(facts, &anonymous(), decided, Some(&entry(audit::Kind::Signed, "share")))
+    };
     let asked = payment(2, ONE);
     release(&payment(1, ONE * 2), 1).unwrap();
     assert!(matches!(decide(&guard, &asked), Decision::Wait(_)));
@@ -527,7 +545,7 @@ fn expired_approval_releases_no_partial_signature() {
 
     let (later, expired) = (Some(1_000_100), 1 + OPEN_SECONDS);
     let asked = Facts { block_time: later, ..asked };
-    assert_eq!(guard.dry_run(&asked, expired), Verdict::Sign { rule: "little".to_owned() });
+    assert_eq!(guard.dry_run(&asked, &anonymous(), expired), Verdict::Sign { rule: "little".to_owned() });
     // Another payment uses that capacity before the partial signature is released.
     release(&Facts { block_time: later, ..payment(3, ONE * 2) }, expired).unwrap();
     assert_eq!(release(&asked, expired), Err(Refusal::Policy(Denial::NoRule)));

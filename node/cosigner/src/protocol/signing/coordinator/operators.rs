@@ -4,14 +4,15 @@
 //! No signing session is open during a wait. Members are polled every few seconds, and also report when their operators
 //! have answered. Time spent waiting does not count toward the signing timeout.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::{Instant, sleep};
-use crate::error::{Missing, MissingList, QuorumError};
+use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
-use crate::protocol::signing::coordinator::selection::Selection;
+use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
 use crate::session::channel::{Received, Session};
 use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
@@ -24,7 +25,17 @@ impl Request<'_> {
         loop {
             match authorize::decide(self.cx, self.share_state, &self.asking(None), &self.checked).await {
                 Ok(allowed) => return Ok(allowed),
-                Err(Refusal::NeedsApproval) => {
+                Err(Refusal::AwaitsApproval(members)) if !members.contains(&self.cx.me()) => {
+                    let collected = self.collect(&members.into_iter().collect()).await?;
+                    if let Some(denial) = collected.denials().next() {
+                        return Err(self.give_up(QuorumError::ApprovalDenied(Box::new(denial.clone()))));
+                    }
+                    if !collected.has_news {
+                        self.wait(APPROVAL_POLL, collected.awaited(), &MissingList(collected.lacking.clone())).await?;
+                    }
+                }
+                // This node's operator is asked before any other.
+                Err(Refusal::NeedsApproval | Refusal::AwaitsApproval(_)) => {
                     let me = Missing::refused(self.cx.me(), &Refusal::NeedsApproval);
                     let missing = MissingList(vec![me]);
                     self.wait(OWN_APPROVAL_POLL, [self.cx.me()], &missing).await?;
@@ -56,14 +67,29 @@ impl Request<'_> {
             QuorumError::Locked => MissingList(vec![Missing::refused(self.cx.me(), &Refusal::Locked)]),
             error => return Err(error),
         };
-        self.wait(APPROVAL_POLL, selection.asked().iter().copied(), &missing).await?;
+        let awaiting = selection.awaiting();
+        let named = awaiting.values().flatten().filter(|member| self.share_state.index_of(member).is_some());
+        let collected = self.collect(&named.copied().collect()).await?;
+        for (member, approvers) in &awaiting {
+            if let Some(denial) = collected.denials().find(|denial| approvers.contains(&denial.member)) {
+                let why = Absence::ApprovalDenied(Box::new(denial.clone()));
+                selection.leave_out(Missing { member: *member, why }, Fault::Refused);
+            }
+        }
+        if !selection.asks() || !self.may_suffice(selection) {
+            return Err(self.give_up(self.not_enough(selection)));
+        }
+        if !collected.has_news {
+            let operators = selection.asked().iter().filter(|member| !awaiting.contains_key(member)).copied();
+            self.wait(APPROVAL_POLL, operators.chain(collected.awaited()).collect::<BTreeSet<_>>(), &missing).await?;
+        }
         selection.again();
         self.last_taken.set(None);
         self.later.set(false);
         Ok(())
     }
 
-    async fn wait(
+    pub(super) async fn wait(
         &self,
         poll: Duration,
         asked: impl IntoIterator<Item = MemberId>,
@@ -127,9 +153,19 @@ impl Request<'_> {
     /// Withdraws the approval requests before other coins are selected. An operator who approved both transactions
     /// would have authorized two payments.
     pub(crate) fn withdraw_questions(&self, selection: &Selection) {
-        if !selection.asks() && self.waited.get().is_zero() {
-            return;
+        if selection.asks() || !self.waited.get().is_zero() {
+            self.withdraw_from_others();
         }
+    }
+
+    /// Ends a request whose approvals cannot all be had. The operators who were asked need not answer any more.
+    pub(super) fn give_up(&self, error: QuorumError) -> QuorumError {
+        self.share_state.enforcer().withdraw_approval(&self.checked.request, &self.cx.me());
+        self.withdraw_from_others();
+        error
+    }
+
+    fn withdraw_from_others(&self) {
         for member in self.share_state.others() {
             let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
             self.cx.peers.send(&header, 0, member, &Message::Withdrawn(self.checked.request));

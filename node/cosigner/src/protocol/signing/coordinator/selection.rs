@@ -56,7 +56,7 @@ pub(crate) enum Fault {
     Silent,
     /// The member has no free session slot at the moment.
     Busy,
-    /// The member's operator has not answered yet.
+    /// The member's operator has not answered yet, or another whose approval its policy requires.
     Asked,
     /// The member's share cannot be used at the moment.
     Closed,
@@ -65,7 +65,7 @@ pub(crate) enum Fault {
 impl Fault {
     pub const fn of(refusal: &Refusal) -> Self {
         match refusal {
-            Refusal::NeedsApproval => Self::Asked,
+            Refusal::NeedsApproval | Refusal::AwaitsApproval(_) => Self::Asked,
             Refusal::Busy => Self::Busy,
             Refusal::Locked | Refusal::NotCompared => Self::Closed,
             _ => Self::Refused,
@@ -129,6 +129,15 @@ impl Selection {
 
     pub const fn asked(&self) -> &BTreeSet<MemberId> {
         &self.asked
+    }
+
+    /// The members that wait for signed approvals, each with those that have to give them.
+    pub fn awaiting(&self) -> BTreeMap<MemberId, Vec<MemberId>> {
+        let awaiting = self.out.iter().filter_map(|(member, (missing, _))| match &missing.why {
+            Absence::Refused(Refusal::AwaitsApproval(approvers)) => Some((*member, approvers.clone())),
+            _ => None,
+        });
+        awaiting.collect()
     }
 
     /// The reason why a member is not asked now, if any. No member is asked twice while an operator may still approve.

@@ -1,0 +1,131 @@
+//! Collects the signed approvals that a policy requires, this member's or a signer's.
+//!
+//! They are kept in memory only. After a restart each member gives its approval again from its own records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tss_wallet::MemberId;
+
+use crate::env::Instant;
+use crate::error::{Absence, Missing, QuorumError};
+use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
+use crate::protocol::signing::course::is_out;
+use crate::protocol::signing::{approver, authorize};
+use crate::session::channel::Session;
+use crate::session::gather::Reply;
+use crate::timeouts::SIGNING_SILENCE;
+use crate::wire::Message;
+use crate::wire::approval::{Referral, SignedApproval};
+use crate::wire::refusal::Refusal;
+use crate::wire::version::Feature;
+
+type Replies = BTreeMap<MemberId, Result<SignedApproval, Missing>>;
+
+/// The result of asking some members once.
+pub(super) struct Collected {
+    /// Those that have not approved, with the reasons.
+    pub lacking: Vec<Missing>,
+    /// An approval has arrived that this member did not hold.
+    pub has_news: bool,
+}
+
+impl Collected {
+    /// The members that will not approve, however long the request waits.
+    pub fn denials(&self) -> impl Iterator<Item = &Missing> {
+        self.lacking.iter().filter(|missing| is_denial(missing))
+    }
+
+    /// The members that may still approve.
+    pub fn awaited(&self) -> impl Iterator<Item = MemberId> {
+        self.lacking.iter().filter(|missing| !is_denial(missing)).map(|missing| missing.member)
+    }
+}
+
+fn is_denial(missing: &Missing) -> bool {
+    is_out(missing) || missing.why == Absence::NoSignedApprovals
+}
+
+impl Request<'_> {
+    /// Asks these members for their approvals, which opens a request to each operator who has not answered.
+    pub(super) async fn collect(&self, members: &BTreeSet<MemberId>) -> Result<Collected, QuorumError> {
+        let held: BTreeSet<MemberId> = self.approvals.borrow().iter().map(|approval| approval.member).collect();
+        let replies = self.ask_for_approvals(members).await?;
+        // A member that does not answer now keeps the approval that it gave earlier.
+        let stands = |approval: &SignedApproval| match replies.get(&approval.member) {
+            Some(Ok(_)) => false,
+            Some(Err(missing)) => !matches!(missing.why, Absence::Refused(Refusal::NeedsApproval | Refusal::Policy(_))),
+            None => true,
+        };
+        let mut all: Vec<_> = self.approvals.take().into_iter().filter(stands).collect();
+        all.extend(replies.values().flatten().cloned());
+        let valid = authorize::valid_approvals(self.share_state, &all, &self.checked.request, self.cx.chain().now());
+        let has_approved = |member: &MemberId| valid.iter().any(|approval| approval.member == *member);
+        let lacking = replies.into_iter().filter(|(member, _)| !has_approved(member));
+        let lacking = lacking
+            .map(|(member, reply)| reply.err().unwrap_or_else(|| Missing::refused(member, &Refusal::NeedsApproval)))
+            .collect();
+        let has_news = valid.iter().any(|approval| !held.contains(&approval.member));
+        if has_news {
+            self.deadline.set(Instant::now() + self.time);
+        }
+        self.approvals.replace(valid);
+        Ok(Collected { lacking, has_news })
+    }
+
+    async fn ask_for_approvals(&self, members: &BTreeSet<MemberId>) -> Result<Replies, QuorumError> {
+        let Self { cx, share_state, .. } = *self;
+        let (mut replies, mut asked) = (Replies::new(), Vec::new());
+        for &member in members {
+            let reply = if member == cx.me() {
+                let own = approver::approve(cx, share_state, &self.asking(None), &self.checked);
+                own.map_err(|refusal| Missing::refused(member, &refusal))
+            } else if share_state.suspended().contains(&member) {
+                Err(Missing { member, why: Absence::Suspended })
+            } else if !cx.peers.is_online(&member) {
+                Err(cx.peers.unreachable(member))
+            } else if !cx.peers.negotiated(&member).has(Feature::SignedApprovals) {
+                Err(Missing { member, why: Absence::NoSignedApprovals })
+            } else {
+                asked.push(member);
+                Err(Missing::silent(member))
+            };
+            replies.insert(member, reply);
+        }
+        if asked.is_empty() {
+            return Ok(replies);
+        }
+        let channel = self.open_channel(asked).await?;
+        let deadline = channel.deadline(SIGNING_SILENCE.within(cx.signing_timeout));
+        let mut gather = channel.gather(&Message::AskApproval(Box::new(self.referral()))).showing(FOR_APPROVAL);
+        let is_answer = |message: &Message| matches!(message, Message::Approval(_) | Message::Refuse(_));
+        while let Some(reply) = gather.next(deadline, is_answer).await? {
+            let Reply::Answer(from, message) = reply else { continue };
+            match *message {
+                Message::Approval(approval) if approval.member == from => replies.insert(from, Ok(approval)),
+                Message::Refuse(refusal) => replies.insert(from, Err(Missing::refused(from, &refusal))),
+                _ => None,
+            };
+        }
+        Ok(replies)
+    }
+
+    /// Opens a session of this request that is not a signing attempt.
+    pub(super) async fn open_channel(&self, members: Vec<MemberId>) -> Result<Session<'_>, QuorumError> {
+        let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
+        let inbox = self.cx.sessions.open_own(self.session_info(&header), self.time).await;
+        let channel = Session::new(&self.cx.peers, header, inbox.map_err(|_| QuorumError::Busy)?, members);
+        channel.allow_transfer(self.transfer_limit());
+        Ok(channel)
+    }
+
+    pub(super) fn referral(&self) -> Referral {
+        let asking = self.asking(None);
+        Referral {
+            subject: self.subject.clone(),
+            idempotency_key: self.terms.idempotency_key.map(str::to_owned),
+            coins: self.terms.coins,
+            approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
+            provenance: asking.provenance,
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Coordinates a payment for a member that does not sign it itself.
+//!
+//! The operators of t other members must have approved it, this member's included, and only those members sign. Each applies
+//! its policy to the request both as this member's and as the asker's, so delegating escapes no rule but the asker's own. The
+//! asker keeps the payment: it does the waiting, and records and broadcasts the transaction.
+
+use std::sync::Arc;
+
+use tss_wallet::{MemberId, Signature};
+
+use crate::context::Context;
+use crate::context::locks::LockKey;
+use crate::protocol::signing::coordinator::{self, Delegation, Terms};
+use crate::protocol::signing::course::final_ending;
+use crate::protocol::signing::{approver, authorize};
+use crate::wire::approval::{Delegated, Referral};
+use crate::wire::course::Ending;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Blob, Message, SessionHeader};
+
+pub(crate) async fn on_request(cx: &Arc<Context>, from: MemberId, header: &SessionHeader, mut referral: Referral) {
+    referral.provenance.origin = Some(from);
+    let result = coordinate(cx, from, header, &referral).await;
+    cx.peers.send(header, 0, from, &result.map_or_else(Message::Refuse, Message::Delegated));
+}
+
+async fn coordinate(
+    cx: &Arc<Context>,
+    from: MemberId,
+    header: &SessionHeader,
+    referral: &Referral,
+) -> Result<Delegated, Refusal> {
+    let share_state = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet)?;
+    let _one_at_a_time = cx.locks.try_lock(LockKey::DelegatedBy(from)).ok_or(Refusal::Busy)?;
+    let (asking, checked) = approver::check(cx, &share_state, from, referral)?;
+    let own = approver::approve(cx, &share_state, &asking, &checked)?;
+    let (mut provenance, now) = (asking.provenance, cx.chain().now());
+    provenance.approvals.retain(|approval| approval.member != own.member);
+    provenance.approvals = authorize::valid_approvals(&share_state, &provenance.approvals, &checked.request, now);
+    provenance.approvals.push(own);
+    let terms = Terms {
+        idempotency_key: referral.idempotency_key.as_deref(),
+        coins: referral.coins,
+        last_draw: true,
+        approval_seconds: 0,
+        delegation: Delegation::From(&provenance),
+        ..Terms::default()
+    };
+    // Boxed, because the router's future would otherwise hold a whole signing request for every message.
+    Ok(match Box::pin(coordinator::sign(cx, &share_state, &referral.subject, terms)).await {
+        Ok(signatures) => Delegated::Signed(signatures.iter().map(encode).collect()),
+        Err(error) => {
+            let is_final =
+                !matches!(final_ending(&share_state, &error), None | Some(Ending::Expired | Ending::Aborted));
+            Delegated::Failed { reason: error.to_string(), is_final }
+        }
+    })
+}
+
+fn encode(signature: &Signature) -> Blob {
+    Blob(match signature {
+        Signature::Schnorr(signature) => signature.serialize().to_vec(),
+        Signature::Ecdsa { signature, recovery_id } => [&signature.serialize_compact()[..], &[*recovery_id]].concat(),
+    })
+}

@@ -1,0 +1,253 @@
+//! The enforcer's decisions: the policy's verdict, combined with this operator's answer and the other members' approvals.
+//!
+//! All three are evaluated under the enforcer's lock. Which rule matches depends on what was signed before, so two concurrent
+//! requests could otherwise both pass under a rule that has room for one.
+
+use std::collections::BTreeSet;
+
+use tss_wallet::Family;
+use tss_wallet::MemberId;
+use tss_wallet::audit::Entry;
+use tss_wallet::policy::{Denial, Facts, Verdict};
+use tss_wallet::store::{Batch, Sync};
+
+use crate::env::Instant;
+use crate::error::state::StateError;
+use crate::schema::approval::Approval;
+use crate::schema::keys::OWN_COUNTER;
+use crate::schema::rows::encode;
+use crate::share::approvals::{Asked, MAX_OPEN};
+use crate::share::enforcer::log_limits::Decided;
+use crate::share::enforcer::participants::Participants;
+use crate::share::enforcer::{Decision, PolicyEnforcer, State, add_reason, reserve};
+use crate::wire::refusal::Refusal;
+
+const SIGN: Decision = Decision::Sign { logged: true };
+
+/// The operator's valid approval of a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Approved {
+    pub expires: u64,
+    pub user: Option<String>,
+}
+
+impl PolicyEnforcer {
+    /// Evaluates the current policy and any operator answer without writing anything.
+    pub fn dry_run(&self, facts: &Facts, who: &Participants, now: u64) -> Verdict {
+        let state = self.state();
+        match evaluate(&state, facts, who).0 {
+            Verdict::Ask { rule, why } => match answer_to(&state, facts, who, why.as_ref(), now) {
+                Some(Ok(())) => Verdict::Sign { rule },
+                Some(Err(reason)) => Verdict::Refuse(Denial::Rejected(reason)),
+                None => Verdict::Ask { rule, why },
+            },
+            verdict => verdict,
+        }
+    }
+
+    /// The other members whose approvals a request needs and does not have.
+    pub fn lacking_approvals(&self, facts: &Facts, who: &Participants) -> Vec<MemberId> {
+        who.lacking(&evaluate(&self.state(), facts, who).1)
+    }
+
+    /// Decides on a request and records the decision, which is durable after the next sync. An allowed request's
+    /// reservation lasts until the caller ends the attempt. `entry` is the request's audit entry; the outcome and
+    /// reason are added here. `ask` is shown to the operator if the policy requires approval.
+    pub fn decide(
+        &self,
+        facts: &Facts,
+        who: &Participants,
+        mut entry: Entry,
+        ask: Approval,
+    ) -> Result<Decision, StateError> {
+        let (mut state, mut batch) = (self.state(), Batch::new());
+        let (verdict, required) = evaluate(&state, facts, who);
+        let mut decision = self.consult(&mut state, &mut batch, (facts, who), verdict, &mut entry, ask)?;
+        let lacking = who.lacking(&required);
+        if decision == SIGN && !lacking.is_empty() {
+            add_reason(&mut entry, &Refusal::AwaitsApproval(lacking.clone()).to_string());
+            decision = Decision::Awaits(lacking);
+        } else if decision == SIGN && !required.is_empty() {
+            add_reason(&mut entry, &format!("signed approvals of {}", who.describe(&required)));
+        }
+        self.record(&mut state, batch, facts, entry, decision)
+    }
+
+    /// The operator's approval of a request that another member's policy needs, or the decision that stands in its place. The
+    /// operator is asked even if this policy would sign, and is not asked if it refuses. `ask.rule` says why.
+    pub fn approval_for(
+        &self,
+        facts: &Facts,
+        who: &Participants,
+        mut entry: Entry,
+        ask: Approval,
+    ) -> Result<Result<Approved, Decision>, StateError> {
+        let (mut state, mut batch) = (self.state(), Batch::new());
+        let verdict = match judge(&state, facts) {
+            Verdict::Sign { .. } => Verdict::Ask { rule: ask.rule.clone(), why: None },
+            Verdict::Ask { rule, why } => Verdict::Ask { rule: format!("{rule}; {}", ask.rule), why },
+            refusal @ Verdict::Refuse(_) => refusal,
+        };
+        match self.consult(&mut state, &mut batch, (facts, who), verdict, &mut entry, ask)? {
+            Decision::Sign { .. } => {
+                let row = state.approvals.all.get(&facts.request);
+                let approved = row.map(|row| Approved { expires: row.expires, user: row.users.answered.clone() });
+                Ok(approved.ok_or(Decision::Refuse(Denial::NoRule)))
+            }
+            decision => self.record(&mut state, batch, facts, entry, decision).map(Err),
+        }
+    }
+
+    /// Applies the operator's answer to a verdict, or opens the approval request. Adds the reason to `entry`.
+    fn consult(
+        &self,
+        state: &mut State,
+        batch: &mut Batch,
+        (facts, who): (&Facts, &Participants),
+        verdict: Verdict,
+        entry: &mut Entry,
+        mut ask: Approval,
+    ) -> Result<Decision, StateError> {
+        let refuse = |denial: Denial| (Decision::Refuse(denial.clone()), denial.to_string());
+        let (decision, reason) = match verdict {
+            Verdict::Sign { rule } => (SIGN, format!("rule \"{rule}\"")),
+            Verdict::Refuse(denial) => refuse(denial),
+            Verdict::Ask { rule, why } => match answer_to(state, facts, who, why.as_ref(), entry.time) {
+                Some(Ok(())) => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
+                Some(Err(reason)) => refuse(Denial::Rejected(reason)),
+                None => {
+                    ask.rule = why.map_or_else(|| rule.clone(), |why| format!("{rule}: {why}"));
+                    ask.users.asked = Vec::from_iter(who.user_on(&who.me).map(str::to_owned));
+                    let reason = format!("rule \"{}\"", ask.rule);
+                    match state.approvals.ask(batch, facts.request, ask).map_err(|error| self.failed(error))? {
+                        Some(asked) => (Decision::Wait(asked), reason),
+                        None => (Decision::Crowded, Refusal::TooManyApprovals.to_string()),
+                    }
+                }
+            },
+        };
+        add_reason(entry, &reason);
+        Ok(decision)
+    }
+
+    /// Writes a decision with its audit entry, and holds the reservation of an allowed request.
+    fn record(
+        &self,
+        state: &mut State,
+        mut batch: Batch,
+        facts: &Facts,
+        mut entry: Entry,
+        mut decision: Decision,
+    ) -> Result<Decision, StateError> {
+        // A wait is logged only when it begins: the request is resubmitted every few seconds.
+        let (outcome, news) = match &decision {
+            Decision::Sign { .. } | Decision::Repeated => ("sign", true),
+            Decision::Refuse(_) | Decision::Crowded => ("refuse", true),
+            Decision::Wait(Asked { opened, .. }) => ("ask", *opened),
+            Decision::Awaits(_) => ("wait", begins_to_wait(state, facts.request)),
+        };
+        entry.set_outcome(outcome);
+        let (mut head, mut counter) = (state.head, state.counter.clone());
+        let signs = decision == SIGN;
+        if signs {
+            counter = counter.next();
+            batch.put(Family::Claims, OWN_COUNTER, encode(&counter).map_err(|error| self.failed(error))?);
+        }
+        let (decided, unlogged) = match (signs, state.book.has_left(&facts.request)) {
+            (true, true) => (Decided::Repeated, Decision::Repeated),
+            (true, false) => (Decided::Allowed, Decision::Sign { logged: false }),
+            (false, _) => (Decided::Refused, decision.clone()),
+        };
+        if news && state.refusals.admit(decided, &mut entry, Instant::now()) {
+            head = self.append_to(&mut batch, &head, &entry)?;
+        } else {
+            decision = unlogged;
+        }
+        self.db.write(&batch, Sync::No)?;
+        (state.head, state.counter) = (head, counter);
+        if signs && let Some((reservation, _)) = reserve(state, facts) {
+            state.book.hold(facts.request, reservation, facts.coordinator);
+        }
+        Ok(decision)
+    }
+}
+
+/// Notes that a request waits for other members' approvals. Returns false if that is known.
+fn begins_to_wait(state: &mut State, request: [u8; 32]) -> bool {
+    let is_new = !state.awaiting.contains(&request);
+    if is_new {
+        state.awaiting.truncate(MAX_OPEN - 1);
+        state.awaiting.push_front(request);
+    }
+    is_new
+}
+
+fn judge(state: &State, facts: &Facts) -> Verdict {
+    match &state.policy.policy {
+        Some(policy) => policy.judge(facts, &state.book),
+        None => Verdict::Refuse(Denial::NoPolicy),
+    }
+}
+
+/// The policy's verdict, and the other members that must approve. A delegated request is judged twice: as its coordinator's,
+/// and as a request of the member that made it.
+fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTreeSet<MemberId>) {
+    let refuse = |denial| (Verdict::Refuse(denial), BTreeSet::new());
+    let Some(policy) = &state.policy.policy else { return refuse(Denial::NoPolicy) };
+    let mut verdict = policy.judge(facts, &state.book);
+    let mut required = state.approval_rules.required(policy, facts, &state.book);
+    if who.origin != facts.coordinator {
+        let as_asked = Facts { coordinator: who.origin, ..facts.clone() };
+        required.extend(state.approval_rules.required(policy, &as_asked, &state.book));
+        verdict = match (verdict, policy.judge(&as_asked, &state.book)) {
+            (doubting @ Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => doubting,
+            (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
+        };
+    }
+    let verdict = match (verdict, required.remove(&who.me)) {
+        (Verdict::Refuse(denial), _) => return refuse(denial),
+        (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
+        (verdict, _) => verdict,
+    };
+    match required.iter().find_map(|member| who.obstacle(&state.approval_rules, member)) {
+        Some(denial) => refuse(denial),
+        None => (verdict, required),
+    }
+}
+
+/// The operator's answer. An approval by a user who has asked for the request is no answer if the policy says so: the user may
+/// have asked, or the policy may have changed, after the approval.
+fn answer_to(
+    state: &State,
+    facts: &Facts,
+    who: &Participants,
+    doubt: Option<&Denial>,
+    now: u64,
+) -> Option<Result<(), String>> {
+    let answer = state.approvals.answer_to(&facts.request, doubt, now)?;
+    let users = &state.approvals.all.get(&facts.request)?.users;
+    let has_asked = |user: &String| users.asked.contains(user) || who.user_on(&who.me) == Some(user.as_str());
+    let is_void = state.approval_rules.distinct_approver && users.answered.as_ref().is_some_and(has_asked);
+    (answer.is_err() || !is_void).then_some(answer)
+}
+
+/// Checks that the current policy still allows releasing a partial signature for a request allowed at time `decided`.
+pub(super) fn check_still_allowed(
+    state: &State,
+    facts: &Facts,
+    who: &Participants,
+    decided: u64,
+) -> Result<(), Refusal> {
+    let (verdict, required) = evaluate(state, facts, who);
+    let allowed = match verdict {
+        Verdict::Sign { .. } => Ok(()),
+        Verdict::Refuse(denial) => Err(denial),
+        Verdict::Ask { why, .. } => match answer_to(state, facts, who, why.as_ref(), decided) {
+            Some(answer) => answer.map_err(Denial::Rejected),
+            None => Err(why.unwrap_or(Denial::NoRule)),
+        },
+    };
+    allowed.map_err(Refusal::Policy)?;
+    let lacking = who.lacking(&required);
+    if lacking.is_empty() { Ok(()) } else { Err(Refusal::AwaitsApproval(lacking)) }
+}

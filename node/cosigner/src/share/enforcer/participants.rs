@@ -1,0 +1,66 @@
+//! The members and users behind a request, and what the policy's approval settings make of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tss_wallet::MemberId;
+use tss_wallet::policy::{ApprovalRules, Denial};
+
+use crate::wire::approval::COOKIE_USER;
+use crate::wire::refusal::peer_name;
+
+/// Who has asked for a request and who has approved it, as far as this member knows.
+#[derive(Debug, Clone)]
+pub struct Participants {
+    pub me: MemberId,
+    /// The member on which the request was made. It is the coordinator, unless it has delegated the request.
+    pub origin: MemberId,
+    /// The RPC user who made the request there.
+    pub user: Option<String>,
+    /// The members that can approve: those of the roster that are not suspended here.
+    pub eligible: BTreeSet<MemberId>,
+    /// The other members whose signed approvals were verified, each with the user who approved.
+    pub approvals: BTreeMap<MemberId, Option<String>>,
+    /// False if the coordinator runs a release without signed approvals.
+    pub can_collect: bool,
+}
+
+impl Participants {
+    /// A request of `origin` that names no user and has no approvals.
+    pub fn new(me: MemberId, origin: MemberId) -> Self {
+        Self { me, origin, user: None, eligible: BTreeSet::new(), approvals: BTreeMap::new(), can_collect: true }
+    }
+
+    /// The name under which the user who asked would be known on `member`. Equal names are one person on every member, except
+    /// for the cookie user.
+    pub(crate) fn user_on(&self, member: &MemberId) -> Option<&str> {
+        self.user.as_deref().filter(|user| *member == self.origin || *user != COOKIE_USER)
+    }
+
+    /// Those of `required` whose approvals are still to come.
+    pub(super) fn lacking(&self, required: &BTreeSet<MemberId>) -> Vec<MemberId> {
+        required.iter().filter(|member| !self.approvals.contains_key(member)).copied().collect()
+    }
+
+    /// Why waiting for the approval of another member would be in vain, if it would.
+    pub(super) fn obstacle(&self, rules: &ApprovalRules, member: &MemberId) -> Option<Denial> {
+        let approver = self.approvals.get(member).and_then(Option::as_deref);
+        let why = if !self.eligible.contains(member) {
+            ", which is suspended there or no longer a member".to_owned()
+        } else if !self.can_collect {
+            " (upgrade Keyless on the member that asks, so that it collects approvals)".to_owned()
+        } else {
+            let user = self.user_on(member).filter(|user| rules.distinct_approver && approver == Some(*user))?;
+            format!(" by another user than \"{user}\", who made the request")
+        };
+        Some(Denial::approval(&format!("{}{why}", peer_name(member))))
+    }
+
+    /// The approvals of `required`, for the audit log.
+    pub(super) fn describe(&self, required: &BTreeSet<MemberId>) -> String {
+        let one = |member: &MemberId| match self.approvals.get(member).and_then(Option::as_deref) {
+            Some(user) => format!("{} (user \"{user}\")", peer_name(member)),
+            None => peer_name(member),
+        };
+        required.iter().map(one).collect::<Vec<_>>().join(", ")
+    }
+}

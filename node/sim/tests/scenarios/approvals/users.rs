@@ -1,0 +1,106 @@
+//! The RPC users behind requests and answers: in the audit log, and where the asker may not approve.
+
+use std::sync::Arc;
+
+use keyless_cosigner::wire::approval::COOKIE_USER;
+use keyless_rpc::caller::scope;
+use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
+use keyless_sim::cluster::{Cluster, payment};
+use tokio::time::sleep;
+use tss_wallet::policy::{Action, ApprovalRules, Policy};
+
+use crate::approvals::pending_payments::nobody;
+use crate::approvals::required::{A_WHILE, approvers_of_large};
+use crate::approvals::resumed_payments::{LARGE, agreed, crash_and_start};
+use crate::policy::enforcement::{funded, rule, strict, wait_for_approval_request};
+use crate::reshare::missed_membership_change::name;
+
+fn every_payment(action: Action) -> Policy {
+    Policy { test_acceptance: false, ..strict(vec![rule("large", None, action)]) }
+}
+
+async fn ask_always(cluster: &Cluster, index: usize, distinct_approver: bool) {
+    let (wallet, rules) = (cluster.nodes[index].wallet("w"), ApprovalRules { distinct_approver, ..Default::default() });
+    scope("root", wallet.set_policy_with_approvals(every_payment(Action::Ask), rules)).await.unwrap();
+}
+
+async fn pay_as(user: &str, wallet: &Arc<dyn WalletHandle>) {
+    scope(user, wallet.send_later(&payment(nobody(), LARGE), &SendNote::default())).await.unwrap();
+}
+
+/// Returns whether the approval was accepted.
+async fn approve_as(user: &str, wallet: &Arc<dyn WalletHandle>) -> bool {
+    let id = wait_for_approval_request(wallet).await.id;
+    let answered = scope(user, wallet.answer_approval(&id, None)).await;
+    answered.inspect_err(|error| assert!(error.message.contains("needs another user to approve"), "{error}")).is_ok()
+}
+
+#[keyless_sim::test]
+async fn the_user_who_asks_approves_on_no_member_and_every_log_names_the_users() {
+    let (mut cluster, _) = funded().await;
+    for index in 0..3 {
+        ask_always(&cluster, index, true).await;
+    }
+    pay_as("ann", &cluster.nodes[0].wallet("w")).await;
+    wait_for_approval_request(&cluster.nodes[0].wallet("w")).await;
+    // The other members are first asked after the restart.
+    crash_and_start(&mut cluster, 0).await;
+    for (index, user) in [(0, "ben"), (1, "cem")] {
+        let wallet = cluster.nodes[index].wallet("w");
+        assert_eq!(wallet.asking_user(&wait_for_approval_request(&wallet).await.id).as_deref(), Some("ann"));
+        assert!(!approve_as("ann", &wallet).await);
+        assert!(approve_as(user, &wallet).await);
+    }
+    let paid = agreed(&cluster, RequestState::Paid).await;
+    let mut users: Vec<_> =
+        paid.answers.iter().map(|answer| answer.user.as_deref()).chain([paid.user.as_deref()]).collect();
+    users.sort_unstable();
+    assert_eq!(users, [Some("ann"), Some("ben"), Some("cem")]);
+
+    let wallet = cluster.nodes[1].wallet("w");
+    scope("root", wallet.suspend(&name(&cluster, 2), Some("holiday"))).await.unwrap();
+    let log = wallet.audit_log(100, 0).await.unwrap();
+    let named: Vec<&str> =
+        log.iter().map(|entry| entry.outcome.as_str()).filter(|outcome| outcome.contains(' ')).collect();
+    let expected =
+        ["set by user root", "ask by user ann", "approve by user cem", "sign by user ann", "suspend by user root"];
+    assert!(named.ends_with(&expected), "{named:?}");
+    assert_eq!(wallet.verify_audit_log().await.unwrap().error, None);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn the_cookie_user_is_one_person_only_on_its_own_member() {
+    let (cluster, wallets) = funded().await;
+    for index in 0..3 {
+        ask_always(&cluster, index, true).await;
+    }
+    pay_as(COOKIE_USER, &wallets[0]).await;
+    assert!(!approve_as(COOKIE_USER, &wallets[0]).await);
+    assert!(approve_as("ben", &wallets[0]).await);
+    assert!(approve_as(COOKIE_USER, &wallets[1]).await);
+    agreed(&cluster, RequestState::Paid).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_own_approval_from_before_the_setting_or_on_a_member_without_it_does_not_count() {
+    let (cluster, wallets) = funded().await;
+    for index in [1, 2] {
+        let rules = approvers_of_large(&cluster, &[0, 1]);
+        wallets[index].set_policy_with_approvals(every_payment(Action::Ask), rules).await.unwrap();
+    }
+    pay_as("ann", &wallets[0]).await;
+    assert!(approve_as("ann", &wallets[1]).await);
+    for index in [1, 2] {
+        let rules = ApprovalRules { distinct_approver: true, ..approvers_of_large(&cluster, &[0, 1]) };
+        wallets[index].set_policy_with_approvals(every_payment(Action::Ask), rules).await.unwrap();
+    }
+    sleep(A_WHILE).await;
+    assert!(approve_as("ben", &wallets[1]).await, "the request is open again");
+    assert!(approve_as("ann", &wallets[0]).await);
+    let reason = agreed(&cluster, RequestState::Refused).await.reason.unwrap();
+    assert!(reason.contains("by another user than \"ann\""), "{reason}");
+    assert_eq!(cluster.chain.mempool_len(), 0);
+    cluster.shutdown().await;
+}
