@@ -13,12 +13,14 @@
 //! | `help` | arguments, results and examples in the help of wallet methods; the generated reference pages |
 //! | [`args`] | named and positional arguments, type checks, accessors with Core's error texts |
 //! | [`backend`] | the traits a node implements, and the context of a call |
+//! | [`caller`] | the user of the current call, for a backend's records |
 //! | [`json`], [`amount`], [`error`], [`subnet`] | values with order and digits kept; money; codes; address ranges |
 //! | [`cli`] | `keyless-cli` |
 
 pub mod amount;
 pub mod args;
 pub mod backend;
+pub mod caller;
 pub mod cli;
 pub mod error;
 mod help;

@@ -84,6 +84,6 @@ mod tests;
 mod twin;
 
 pub use oversight::{announced, announced_request};
-pub use policy::{parse_policy_document, policy_text};
+pub use policy::{parse_policy_document, policy_text, policy_text_with_approvals};
 pub(crate) use prose::with_names;
 pub use table::METHODS;

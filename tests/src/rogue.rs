@@ -207,6 +207,7 @@ impl Rogue {
             approval_seconds: 60,
             agreed: Vec::new(),
             low_r: LowR::Rerandomize,
+            provenance: Default::default(),
         }
     }
 

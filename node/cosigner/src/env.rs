@@ -12,6 +12,7 @@
 //!
 //! `clippy.toml` bars the other clocks, sleeps, threads and generators in this crate and in `keyless-wallet`.
 
+pub mod caller;
 pub mod chain;
 pub mod entropy;
 mod observer;

@@ -47,6 +47,10 @@ pub enum QuorumError {
     HalfSigned(Box<Self>),
     #[error("no operator has approved this within {seconds} s{}", missing_text(.missing))]
     NotApproved { seconds: u64, missing: MissingList },
+    #[error("this node's policy needs the approval of {0}")]
+    ApprovalDenied(Box<Missing>),
+    #[error("the other members cannot sign without this one, because the threshold is the number of members")]
+    EveryMemberSigns,
     #[error("this node refuses to sign: {0}")]
     OwnRefusal(Refusal),
     #[error("Please enter the wallet passphrase with walletpassphrase first.")]

@@ -15,6 +15,7 @@ use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
+use crate::protocol::signing::{approver, delegate};
 use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension, warnings};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
@@ -181,6 +182,8 @@ impl Router {
             Message::Sign(request) => {
                 signer::on_request(&self.cx, from, header, Incoming { request, envelope, slot }).await
             }
+            Message::AskApproval(referral) => approver::on_ask(&self.cx, from, &header, &referral),
+            Message::Delegate(referral) => delegate::on_request(&self.cx, from, &header, *referral).await,
             Message::AskNonces { count, stock } => one_round::on_ask_nonces(&self.cx, from, &header, count, stock),
             Message::Sent(transactions) => gossip::on_sent(&self.cx, from, &header, &transactions),
             Message::Replicate(request) => replication::on_request(&self.cx, from, &header, request),

@@ -1,6 +1,7 @@
 //! The messages of the co-signer wire protocol.
 
 pub mod acknowledgement;
+pub mod approval;
 mod blob;
 pub mod consent;
 pub mod contributions;
@@ -26,6 +27,7 @@ use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Epoch, MemberId, SessionId, WalletId};
 
 use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::approval::{Delegated, Provenance, Referral, SignedApproval};
 use crate::wire::blob::few;
 use crate::wire::consent::Consent;
 use crate::wire::contributions::Contributions;
@@ -172,6 +174,9 @@ pub struct SignRequest {
     /// How ECDSA signatures reach a low R. It travels as a field after the message.
     #[serde(skip, default = "protocol13::low_r")]
     pub low_r: LowR,
+    /// It travels as a field after the message, unless it is empty.
+    #[serde(skip)]
+    pub provenance: Box<Provenance>,
 }
 
 /// A member's self-reported status.
@@ -398,6 +403,12 @@ pub enum Message {
     /// Opens a session, with `Feature::Facts`.
     Replicate(replication::Request),
     Replicated(replication::Reply),
+    /// Opens a session, with `Feature::SignedApprovals`: asks for the approval of the receiver's operator.
+    AskApproval(Box<Referral>),
+    Approval(SignedApproval),
+    /// Opens a session, likewise: asks the receiver to have a request signed without the sender.
+    Delegate(Box<Referral>),
+    Delegated(Delegated),
 }
 
 impl Message {
@@ -428,6 +439,8 @@ impl Message {
                 | Self::Withdrawn(_)
                 | Self::AskConsent { .. }
                 | Self::Replicate(_)
+                | Self::AskApproval(_)
+                | Self::Delegate(_)
         )
     }
 }

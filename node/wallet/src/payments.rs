@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Transaction, Txid};
-use keyless_cosigner::env::{Environment, entropy};
-use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, SendNote, Sent, SpendRequest};
+use keyless_cosigner::env::{Environment, caller, entropy};
+use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, Reviewed, SendNote, Sent, SpendRequest};
 use tss_wallet::SessionId;
 
 use crate::address_pool::AddressPool;
@@ -99,7 +99,7 @@ impl Payments {
             let Ok(in_progress) = self.payer.begin_payment() else { return };
             let this = Arc::clone(self);
             self.env.spawn(async move || {
-                resume::run(&this.payer, &this.sync, &payment).await;
+                caller::scope(payment.origin.user.clone(), resume::run(&this.payer, &this.sync, &payment)).await;
                 drop((this, in_progress));
             });
         }
@@ -156,25 +156,23 @@ impl Payments {
         })
     }
 
-    /// Signs and sends a reviewed transaction unchanged, as a new payment or in place of `replaces`.
+    /// Signs and sends a reviewed transaction unchanged.
     pub(crate) async fn send_reviewed(
         &self,
-        tx: &Transaction,
-        replaces: Option<Txid>,
+        reviewed: &Reviewed,
         note: &SendNote,
     ) -> Result<Txid, WithStaleNote<BumpError>> {
-        reviewed::send(&self.payer, tx, replaces, note).await.map_err(|error| self.payer.quorum.note_if_stale(error))
+        reviewed::send(&self.payer, reviewed, note).await.map_err(|error| self.payer.quorum.note_if_stale(error))
     }
 
     /// [`Self::send_reviewed`] as a background payment. Returns its session id.
     pub(crate) fn send_reviewed_in_background(
         self: &Arc<Self>,
-        tx: Transaction,
-        replaces: Option<Txid>,
+        reviewed: Reviewed,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
         self.in_background(note, async move |this: &Self, note: &SendNote| {
-            this.send_reviewed(&tx, replaces, note).await.map_err(|error| error.to_string())
+            this.send_reviewed(&reviewed, note).await.map_err(|error| error.to_string())
         })
     }
 
@@ -188,9 +186,9 @@ impl Payments {
         let note = SendNote { session: Some(id), ..note };
         let id = id.to_string();
         self.background().begin(&id)?;
-        let (this, session) = (Arc::clone(self), id.clone());
+        let (this, session, user) = (Arc::clone(self), id.clone(), caller::user());
         self.env.spawn(async move || {
-            let outcome = pay(&this, &note).await;
+            let outcome = caller::scope(user, pay(&this, &note)).await;
             let wallet = this.payer.ledger.name();
             // A payment that is still stored was interrupted, and goes on when the wallet is loaded again.
             if outcome.is_err() && note.session.is_some_and(|id| WaitingPayment::exists(this.payer.ledger.db(), &id)) {

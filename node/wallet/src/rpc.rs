@@ -14,17 +14,18 @@ mod wallets;
 
 use std::pin::Pin;
 
-use keyless_cosigner::env::Environment;
+use keyless_cosigner::env::{Environment, caller};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::Result;
 
-/// Runs work that may block, and waits for its result.
+/// Runs work that may block for the user of the current call, and waits for its result.
 fn blocking<T, F>(env: &Environment, work: F) -> BoxFuture<T>
 where
     T: Send + 'static,
     F: AsyncFnOnce() -> Result<T> + Send + 'static,
 {
-    let task = env.spawn(work);
+    let user = keyless_rpc::caller::user();
+    let task = env.spawn(async move || caller::scope(user, work()).await);
     Box::pin(async {
         task.await.unwrap_or_else(|error| Err(RpcError::internal(format!("the wallet's work ended early: {error}"))))
     })

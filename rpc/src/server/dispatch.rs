@@ -126,7 +126,7 @@ async fn run(method: &'static Method, params: Params<'static>, extensions: Exten
         Handler::Local(function) => match bind(method, &params, &ctx).await {
             Ok(args) => {
                 let wallets = ctx.services.wallets.clone();
-                let mut outcome = function(ctx, args).await;
+                let mut outcome = crate::caller::scope(&ctx.user.clone(), function(ctx, args)).await;
                 if let Some(wallets) = wallets {
                     outcome = with_names(wallets.as_ref(), method.name, outcome);
                 }

@@ -27,7 +27,9 @@ pub use changes::{
     ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet, RequestAnswer,
     RequestCourse, RequestState, ShareChange,
 };
-pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo};
+pub use guard::{
+    AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo, PolicyStatus,
+};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
@@ -37,8 +39,8 @@ pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use shared::{LabelOrigin, ReceiveRequest, SharedWallet};
 pub use spend::{
     BumpRequest, Bumped, ChangeChoice, ChosenInput, DEFAULT_MAX_DEPTH, DEFAULT_TX_VERSION, EstimateMode, FeeChoice,
-    FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, SendNote,
-    Sent, SighashType, SignedTransaction, SpendRequest,
+    FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, Reviewed,
+    SendNote, Sent, SighashType, SignedTransaction, SpendRequest,
 };
 pub use tss_wallet::wallet::imports::{Import, Imports};
 pub use tss_wallet::wallet::keychain::AddressType;
@@ -453,12 +455,12 @@ pub trait WalletHandle: Guarded {
     async fn send_later(&self, request: &SpendRequest, note: &SendNote) -> Result<String>;
     /// Signs a transaction of the wallet's own coins as it is, records and broadcasts it.
     async fn send_built(&self, tx: Transaction) -> Result<Txid>;
-    /// [`Self::send_built`] with a note, and in place of the payment `replaces` if that is set.
-    async fn send_reviewed(&self, _tx: Transaction, _replaces: Option<Txid>, _note: &SendNote) -> Result<Txid> {
+    /// [`Self::send_built`] with a note and the caller's options.
+    async fn send_reviewed(&self, _reviewed: Reviewed, _note: &SendNote) -> Result<Txid> {
         Err(RpcError::wallet(NO_REVIEWED_PAYMENTS))
     }
     /// The same, without waiting: gives the session that `listsigningsessions` shows.
-    async fn send_reviewed_later(&self, _tx: Transaction, _replaces: Option<Txid>, _note: &SendNote) -> Result<String> {
+    async fn send_reviewed_later(&self, _reviewed: Reviewed, _note: &SendNote) -> Result<String> {
         Err(RpcError::wallet(NO_REVIEWED_PAYMENTS))
     }
     /// Replaces a payment by one that pays more: signed and sent, or only drafted.

@@ -15,6 +15,7 @@ fn prose_fields(method: &str) -> &'static [&'static str] {
         "listsigningsessions" => &["error"],
         "listpaymentrequests" | "listchangerequests" => &["reason"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
+        "comparesigningpolicy" => &["loosens"],
         "listpendingapprovals" => &["message"],
         _ => &[],
     }

@@ -13,7 +13,7 @@ use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{CoinState, FeeChoice, FeeRate, Ledger, Payment, Result, SendNote, WalletHandle};
+use super::backend::{CoinState, FeeChoice, FeeRate, Ledger, Payment, Result, Reviewed, SendNote, WalletHandle};
 use super::policy::payments_value;
 use super::replacements::{self, Spenders};
 use super::{params, psbt, select, signing};
@@ -33,6 +33,7 @@ pub(super) const METHODS: &[Method] = &[
                 Arg::opt("comment", Kind::Str),
                 Arg::opt("replaces", Kind::Hex),
                 Arg::opt("wait", Kind::Bool),
+                Arg::opt("ask_others", Kind::Bool),
             ]),
         ],
         "Has the quorum sign exactly the transaction of a PSBT, and broadcasts it.",
@@ -148,9 +149,15 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let (wallet, options) = (wallet.as_ref(), args.get(1));
     params::check_options(
         options,
-        &[("comment", Some("string")), ("replaces", Some("string")), ("wait", Some("bool"))],
+        &[
+            ("ask_others", Some("bool")),
+            ("comment", Some("string")),
+            ("replaces", Some("string")),
+            ("wait", Some("bool")),
+        ],
     )?;
     let replaces = params::optional(options, "replaces", params::txid_of)?;
+    let ask_others = params::optional(options, "ask_others", args::bool_of)?.unwrap_or(false);
     let note = SendNote {
         comment: params::nonempty(options.member("comment").as_str()),
         detached: !params::optional(options, "wait", args::bool_of)?.unwrap_or(true),
@@ -163,9 +170,10 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     select::ensure_keys(wallet)?;
     select::ensure_unlocked(wallet)?;
     draft.check(wallet, replaces).await?;
+    let reviewed = Reviewed { tx: draft.tx, replaces, ask_others };
     Ok(if note.detached {
-        Value::obj().with("session", wallet.send_reviewed_later(draft.tx, replaces, &note).await?)
+        Value::obj().with("session", wallet.send_reviewed_later(reviewed, &note).await?)
     } else {
-        Value::obj().with("txid", wallet.send_reviewed(draft.tx, replaces, &note).await?)
+        Value::obj().with("txid", wallet.send_reviewed(reviewed, &note).await?)
     })
 }

@@ -20,6 +20,8 @@ pub(crate) enum LockKey {
     RequestedRepair(SessionId),
     /// The mempool test of a transaction that this coordinator has finished.
     FinishedBy(MemberId),
+    /// The signing of a request that this member has delegated here.
+    DelegatedBy(MemberId),
     /// The inquiry after wallets that this member no longer lists.
     UnlistedBy(MemberId),
     /// The maintenance tick.

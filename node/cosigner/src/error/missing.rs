@@ -91,6 +91,14 @@ pub enum Absence {
     MustUpgrade(u32),
     #[error("it does not support imported keys: upgrade Keyless there")]
     NoImportedKeys,
+    #[error("it does not support signed approvals: upgrade Keyless there")]
+    NoSignedApprovals,
+    #[error("its policy needs the approval of {0}")]
+    ApprovalDenied(Box<Missing>),
+    #[error("it has asked the others to sign")]
+    Delegates,
+    #[error("as the coordinator it reports: {reason}")]
+    FailedAsDelegate { reason: String, is_final: bool },
     #[error("derives other addresses")]
     OtherAddresses,
     #[error("it has no share of this epoch")]
@@ -111,6 +119,13 @@ pub enum Absence {
     ChainBehind { theirs: u32, mine: u32 },
     #[error("it is on another chain: its block {height} is {hash}")]
     OtherChain { height: u32, hash: BlockHash },
+}
+
+impl Absence {
+    /// The member was to coordinate a delegated request, and reports this failure.
+    pub fn failed_as_delegate(reason: &str, is_final: bool) -> Self {
+        Self::FailedAsDelegate { reason: reason.chars().take(MAX_WHY).collect(), is_final }
+    }
 }
 
 fn last_seen(seconds_ago: Option<u64>) -> String {

@@ -12,6 +12,7 @@ use tss_wallet::{Epoch, SessionId, WalletId};
 
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
 use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::approval::{Delegated, Provenance, Referral, SignedApproval};
 use crate::wire::consent::Consent;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
@@ -33,6 +34,17 @@ fn contributions() -> Contributions {
     Contributions::from([(member(1), [1; 32]), (member(2), [2; 32])])
 }
 
+fn signed_approval() -> SignedApproval {
+    SignedApproval::new(&identity(2), &WalletId([3; 32]), &[4; 32], 1_700_000_000, Some("ben".into()))
+}
+
+fn referral() -> Box<Referral> {
+    let SignRequest { subject, idempotency_key, coins, approval_seconds, .. } = sign_request();
+    let provenance =
+        Provenance { user: Some("ann".into()), origin: Some(member(1)), approvals: vec![signed_approval()] };
+    Box::new(Referral { subject, idempotency_key, coins, approval_seconds, provenance })
+}
+
 fn sign_request() -> SignRequest {
     SignRequest {
         idempotency_key: Some("invoice".into()),
@@ -44,6 +56,7 @@ fn sign_request() -> SignRequest {
         approval_seconds: 700,
         agreed: vec![2],
         low_r: LowR::Restart,
+        provenance: Default::default(),
     }
 }
 
@@ -154,6 +167,14 @@ fn quorum_messages() {
             "consent" => Consent(Consent::Pending),
             "replicate" => Replicate(crate::wire::replication::Request::AskPayments),
             "replicated" => Replicated(crate::wire::replication::Reply::Block(None)),
+            "ask-approval" => AskApproval(referral()),
+            "approval" => Approval(signed_approval()),
+            "delegate" => Delegate(referral()),
+            "delegated" => Delegated(Delegated::Signed(vec![blob(1)])),
+        });
+        variants!(golden, "delegated", Delegated {
+            "signed" => Signed(vec![blob(1)]),
+            "failed" => Failed { reason: "why".into(), is_final: true },
         });
         variants!(golden, "consent", Consent {
             "not-asked" => NotAsked,
@@ -300,6 +321,12 @@ fn quorum_frames() {
         assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((header, Message::Probe)));
         let sign = Message::Sign(SignRequest { low_r: LowR::Rerandomize, ..sign_request() });
         assert_eq!(wire::open_first(&frame("with-field", &sign), member(2), member(1)), Ok((header, sign)));
+        let sign = Message::Sign(SignRequest {
+            low_r: LowR::Rerandomize,
+            provenance: Box::new(referral().provenance),
+            ..sign_request()
+        });
+        assert_eq!(wire::open_first(&frame("with-provenance", &sign), member(2), member(1)), Ok((header, sign)));
         let keys = vec![public_keys().ecdsa.public_key];
         let imports = ProposedImports { held: Some(blob(7)), keys, records: vec![blob(8)] };
         let import = Message::Reshare(Box::new(Proposal { kind: ReshareKind::Import, imports, ..proposal() }));

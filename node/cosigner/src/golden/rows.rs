@@ -80,6 +80,7 @@ fn approval() -> Approval {
         expires: NOW + 800,
         answer: Some(Answer::Rejected("no".into())),
         membership: None,
+        users: Default::default(),
     }
 }
 
@@ -149,7 +150,7 @@ fn write_every_row(held: &EpochState) {
     assert!(held.payments().remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
     payments::store(held, member(2), vec![GossipedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
     rollback::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
-    held.enforcer().set_policy(policy(), "a policy", NOW).unwrap();
+    held.enforcer().set_policy(policy(), Default::default(), "a policy", NOW).unwrap();
     held.enforcer().adopt(&[6; 32], &approval(), NOW).unwrap();
     blame::accuse(&Unobserved, held, &accusation()).unwrap();
 

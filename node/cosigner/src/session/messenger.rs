@@ -17,9 +17,10 @@ use crate::session::admission::pace::Pacer;
 use crate::session::admission::rate::CountedBytes;
 use crate::session::outages::Outages;
 use crate::timeouts::{MAX_ROUND_TRIP, SUSPICION_TTL};
+use crate::wire::approval::Provenance;
 use crate::wire::refusal::Refusal;
-use crate::wire::version::Negotiated;
-use crate::wire::{self, Message, SessionHeader};
+use crate::wire::version::{Feature, Negotiated};
+use crate::wire::{self, Message, SessionHeader, SignRequest};
 
 pub struct Messenger {
     identity: SigningIdentity,
@@ -130,7 +131,17 @@ impl Messenger {
 
     /// Signs, frames and queues one message. False if the member cannot be reached now.
     pub(crate) fn send(&self, header: &SessionHeader, round: u16, to: MemberId, message: &Message) -> bool {
-        let frame = match wire::seal(&self.identity, header, round, to, message) {
+        let plain = match message {
+            // The signers of one attempt may run different releases.
+            Message::Sign(request)
+                if *request.provenance != Provenance::default()
+                    && !self.negotiated(&to).has(Feature::SignedApprovals) =>
+            {
+                Some(Message::Sign(SignRequest { provenance: Box::default(), ..request.clone() }))
+            }
+            _ => None,
+        };
+        let frame = match wire::seal(&self.identity, header, round, to, plain.as_ref().unwrap_or(message)) {
             Ok(frame) => frame,
             Err(error) => {
                 tracing::warn!(session = %header.session, %to, %error, "message not sent");

@@ -13,7 +13,9 @@ use crate::wire::blob::Blob;
 pub(super) const RERANDOMIZED_R: u16 = 2;
 /// On `Message::Reshare`: the `ProposedImports`.
 pub(super) const IMPORTED_KEYS: u16 = 6;
-const KNOWN_TAGS: [u16; 2] = [RERANDOMIZED_R, IMPORTED_KEYS];
+/// On `Message::Sign`: the `Provenance`.
+pub(super) const PROVENANCE: u16 = 7;
+const KNOWN_TAGS: [u16; 3] = [RERANDOMIZED_R, IMPORTED_KEYS, PROVENANCE];
 
 const TRANSFERRING: u16 = 1;
 

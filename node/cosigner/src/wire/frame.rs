@@ -7,6 +7,7 @@
 use tss_wallet::sign::LowR;
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
+use crate::wire::approval::Provenance;
 use crate::wire::imports::ProposedImports;
 use crate::wire::{Blob, Message, SignRequest, extension};
 
@@ -149,8 +150,16 @@ pub fn head_of(envelope: &[u8], me: MemberId, from: MemberId) -> Result<Vec<u8>,
 pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
     let body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
     match message {
-        Message::Sign(SignRequest { low_r: LowR::Rerandomize, .. }) => {
-            extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))
+        Message::Sign(SignRequest { low_r, provenance, .. }) => {
+            let body = match low_r {
+                LowR::Rerandomize => extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))?,
+                _ => body,
+            };
+            if **provenance == Provenance::default() {
+                return Ok(body);
+            }
+            let value = postcard::to_allocvec(provenance).map_err(|_| WireError::Body)?;
+            extension::append_field(body, extension::PROVENANCE, Blob(value))
         }
         Message::Reshare(proposal) if proposal.imports != ProposedImports::default() => {
             let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
@@ -166,6 +175,9 @@ pub fn decode(body: &[u8]) -> Result<Message, WireError> {
     for (tag, value) in extension::read_fields(rest)? {
         match (&mut message, tag) {
             (Message::Sign(request), extension::RERANDOMIZED_R) => request.low_r = LowR::Rerandomize,
+            (Message::Sign(request), extension::PROVENANCE) => {
+                request.provenance = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+            }
             (Message::Reshare(proposal), extension::IMPORTED_KEYS) => {
                 proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }

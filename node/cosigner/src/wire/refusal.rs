@@ -123,7 +123,8 @@ pub enum Refusal {
     KeyImportDisabled,
     #[error("it cannot accept the imported keys: {}", escape_controls(.0))]
     InvalidImport(String),
-    /// Since protocol 14: a helper has proposed a repair, and these members have asked their operators.
+    /// Since protocol 14: a helper has proposed a repair, and these members have asked their operators. With signed approvals
+    /// also the answer of a signer whose policy requires the approvals of these members.
     #[error("it waits for the approval of {}", names(.0))]
     AwaitsApproval(Vec<MemberId>),
 }

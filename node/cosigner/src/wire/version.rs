@@ -21,6 +21,8 @@ pub enum Feature {
     ImportedKeys = 3,
     /// The member replicates facts.
     Facts = 4,
+    /// The member gives, collects and verifies signed approvals, and coordinates delegated requests.
+    SignedApprovals = 5,
 }
 
 impl Feature {
@@ -35,7 +37,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         | Feature::TransferNotices.mask()
         | Feature::AnyScript.mask()
         | Feature::ImportedKeys.mask()
-        | Feature::Facts.mask(),
+        | Feature::Facts.mask()
+        | Feature::SignedApprovals.mask(),
 };
 
 /// What this member and one peer both speak.

@@ -16,10 +16,13 @@ mod admission {
 }
 
 mod approvals {
+    pub mod delegation;
     pub mod lost_disk;
     pub mod pending_payments;
+    pub mod required;
     pub mod resumed_changes;
     pub mod resumed_payments;
+    pub mod users;
     pub mod waiting_changes;
 }
 

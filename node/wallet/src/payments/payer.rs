@@ -191,7 +191,7 @@ impl Payer {
                 let began = Instant::now();
                 let last_draw = selections >= MAX_SELECTIONS;
                 let (coins, payment) = (CoinChoice::Wallet, note.session);
-                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment, keeper: None };
+                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment, ..Terms::default() };
                 let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
                 let coin = result.as_ref().err().and_then(PaymentError::contested_coin);
                 if coin.is_some() {

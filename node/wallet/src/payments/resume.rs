@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bitcoin::{OutPoint, Transaction, Txid};
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::protocol::signing::coordinator::Terms;
+use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::protocol::{idempotency, requests};
 use keyless_cosigner::schema::approval::OPEN_SECONDS;
 use keyless_cosigner::wire::CoinChoice;
@@ -54,8 +54,14 @@ pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &WaitingPaymen
     let (wallet, session) = (payer.ledger.name(), payment.session);
     tracing::info!(wallet, %session, "a payment that waited for approval goes on");
     let coins = if payment.replaces.is_some() { CoinChoice::Caller } else { CoinChoice::Wallet };
-    let terms =
-        Terms { idempotency_key: payment.idempotency_key.as_deref(), coins, last_draw: true, ..Terms::default() };
+    let delegation = if payment.origin.is_delegated { Delegation::ToOthers } else { Delegation::None };
+    let terms = Terms {
+        idempotency_key: payment.idempotency_key.as_deref(),
+        coins,
+        last_draw: true,
+        delegation,
+        ..Terms::default()
+    };
     let pursue = payer.waiting.resume(payment, terms, async |terms| attempt(payer, sync, payment, terms).await);
     match payer.partially_signed.take_over(payment.inputs().collect(), pursue).await {
         Ok(tx) => {

@@ -1,10 +1,10 @@
 //! Payments whose transaction the caller has drafted and reviewed. It is signed unchanged or not at all.
 
-use bitcoin::{Transaction, Txid};
-use keyless_cosigner::protocol::signing::coordinator::Terms;
+use bitcoin::Txid;
+use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::wire::CoinChoice;
-use keyless_rpc::wallet::backend::SendNote;
+use keyless_rpc::wallet::backend::{Reviewed, SendNote};
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 
 use crate::payments::bump::{BumpError, FeeBumper};
@@ -14,16 +14,16 @@ use crate::payments::payer::Payer;
 /// Signs, records and broadcasts `tx`, as a new payment or in place of `replaces`.
 pub(crate) async fn send(
     payer: &Payer,
-    tx: &Transaction,
-    replaces: Option<Txid>,
+    Reviewed { tx, replaces, ask_others }: &Reviewed,
     note: &SendNote,
 ) -> Result<Txid, BumpError> {
     if payer.background.must_stop(note.session) {
         return Err(PaymentError::Aborted.into());
     }
     let approval_seconds = if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS };
-    let terms = Terms { approval_seconds, payment: note.session, ..Terms::default() };
-    let Some(original) = replaces else {
+    let delegation = if *ask_others { Delegation::ToOthers } else { Delegation::None };
+    let terms = Terms { approval_seconds, payment: note.session, delegation, ..Terms::default() };
+    let Some(original) = *replaces else {
         // The wallet chose the coins, so the other members refuse one that another payment has taken meanwhile.
         let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..terms };
         let note = LedgerNote { comment: note.comment.clone(), ..LedgerNote::default() };

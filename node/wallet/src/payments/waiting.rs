@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use bitcoin::{OutPoint, Transaction, TxOut};
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::env::{Instant, entropy, sleep};
+use keyless_cosigner::env::{Instant, caller, entropy, sleep};
 use keyless_cosigner::error::MissingList;
 use keyless_cosigner::protocol::requests;
-use keyless_cosigner::protocol::signing::coordinator::Terms;
+use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::protocol::signing::course::{Keeper, final_ending};
 use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::idempotency::unsigned_txid;
@@ -28,7 +28,7 @@ use crate::ledger::SharedLedger;
 use crate::payments::background::BackgroundPayments;
 use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::waiting::calls::CutOffCalls;
-use crate::payments::waiting::row::WaitingPayment;
+use crate::payments::waiting::row::{Origin, WaitingPayment};
 use crate::quorum::{Keys, QuorumAccess};
 use crate::signer::SigningError;
 
@@ -86,6 +86,7 @@ impl Keeper for FirstAttempt<'_> {
             is_blocking: terms.payment.is_none(),
             expires: waiting.chain.now().saturating_add(terms.approval_seconds),
             paid: None,
+            origin: Origin { user: caller::user(), is_delegated: terms.delegation == Delegation::ToOthers },
         };
         waiting.calls.announce(&payment, false);
         let stored = payment.store(waiting.ledger.db());

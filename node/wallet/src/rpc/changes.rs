@@ -57,6 +57,7 @@ pub(crate) fn request_course(share_state: &EpochState, ask: Published<Ask>) -> R
     operators.retain(|member| ending.is_none() && answers.iter().all(|answer| answer.author != *member));
     let answer = |answer: Published<OperatorAnswer>| RequestAnswer {
         member: peer_id(&answer.author),
+        user: requests::answering_user(share_state, &id, &answer.author),
         time: answer.time,
         rejection: answer.value.rejection,
     };
@@ -64,6 +65,7 @@ pub(crate) fn request_course(share_state: &EpochState, ask: Published<Ask>) -> R
         id: id.to_lower_hex_string(),
         kind: ApprovalKind::Transaction,
         coordinator: peer_id(&author),
+        user: requests::asking_user(share_state, &id, &author),
         state: RequestState::Waiting,
         reason: None,
         txid: None,

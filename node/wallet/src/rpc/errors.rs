@@ -337,6 +337,7 @@ impl Code for PolicyError {
             Self::NoKeys(_) => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::Request(error) => error.code(),
+            Self::ApproverNotAMember { .. } => code::RPC_INVALID_PARAMETER,
         }
     }
 }
@@ -346,6 +347,7 @@ impl Code for ApprovalError {
         match self {
             Self::UnknownRequest => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Expired | Self::NoKeys(_) | Self::Ended { ending: Ending::Expired, .. } => code::RPC_WALLET_ERROR,
+            Self::OwnRequest(_) => code::RPC_WALLET_ERROR,
             Self::Ended { .. } => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }

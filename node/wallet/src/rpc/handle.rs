@@ -9,8 +9,8 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, T
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
-    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
-    ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
+    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Reviewed,
+    Scanning, ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
     WalletHandle, WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
@@ -185,14 +185,14 @@ impl WalletHandle for Handle {
         self.run(async move |loaded| loaded.payments.send_in_background(request, note)).await
     }
 
-    async fn send_reviewed(&self, tx: Transaction, replaces: Option<Txid>, note: &SendNote) -> Result<Txid> {
+    async fn send_reviewed(&self, reviewed: Reviewed, note: &SendNote) -> Result<Txid> {
         let note = note.clone();
-        self.run(async move |loaded| loaded.payments.send_reviewed(&tx, replaces, &note).await).await
+        self.run(async move |loaded| loaded.payments.send_reviewed(&reviewed, &note).await).await
     }
 
-    async fn send_reviewed_later(&self, tx: Transaction, replaces: Option<Txid>, note: &SendNote) -> Result<String> {
+    async fn send_reviewed_later(&self, reviewed: Reviewed, note: &SendNote) -> Result<String> {
         let note = SendNote { detached: true, ..note.clone() };
-        self.run(async move |loaded| loaded.payments.send_reviewed_in_background(tx, replaces, note)).await
+        self.run(async move |loaded| loaded.payments.send_reviewed_in_background(reviewed, note)).await
     }
 
     async fn bump(&self, request: &BumpRequest, draft: bool) -> Result<Bumped> {

@@ -114,6 +114,12 @@ pub(super) const PAGES: &[Page] = &[
             param("comment", "A note that is kept with the transaction.").default("that of the replaced transaction"),
             param("replaces", "The unconfirmed transaction that this one is to replace."),
             spending::WAIT,
+            param(
+                "ask_others",
+                "Have the other members sign without this one, for example because its policy refuses. The operators of \
+                 as many members as the threshold must approve, and those members' policies apply.",
+            )
+            .default("false"),
         ])
         .returns(&[record(&[
             hex("txid", "The transaction ID, unless there is a session.").optional(),

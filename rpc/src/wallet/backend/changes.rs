@@ -109,6 +109,8 @@ impl RequestState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestAnswer {
     pub member: String,
+    /// The RPC user who answered there.
+    pub user: Option<String>,
     pub time: u64,
     /// The reason, or `None` for an approval.
     pub rejection: Option<String>,
@@ -120,6 +122,8 @@ pub struct RequestCourse {
     pub id: String,
     pub kind: ApprovalKind,
     pub coordinator: String,
+    /// The RPC user who asked there.
+    pub user: Option<String>,
     pub state: RequestState,
     pub reason: Option<String>,
     pub txid: Option<Txid>,

@@ -171,6 +171,16 @@ pub struct Sent {
     pub fee_reason: FeeReason,
 }
 
+/// A transaction of the wallet's own coins that is to be signed unchanged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reviewed {
+    pub tx: Transaction,
+    /// The payment that it replaces.
+    pub replaces: Option<Txid>,
+    /// The other members sign it without this one, once their operators have approved.
+    pub ask_others: bool,
+}
+
 /// A payment to be replaced by one that pays more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BumpRequest {

@@ -374,6 +374,7 @@ fn request(liar: &ScriptedMember, victim: &MemberId) -> Message {
         approval_seconds: 60,
         agreed: Vec::new(),
         low_r: LowR::Rerandomize,
+        provenance: Default::default(),
     })
 }
 

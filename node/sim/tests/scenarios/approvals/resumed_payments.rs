@@ -24,7 +24,7 @@ use crate::policy::enforcement::{strict, wait_for_approval_request};
 use crate::reshare::missed_membership_change::name;
 use crate::rollback::detection::share_state;
 
-const LARGE: Amount = Amount::from_sat(200_000_000);
+pub const LARGE: Amount = Amount::from_sat(200_000_000);
 
 /// Longer than a request stays listed when nobody repeats it.
 const LONG: Duration = Duration::from_secs(90);
@@ -83,7 +83,7 @@ async fn courses(node: &Node) -> Vec<RequestCourse> {
 }
 
 /// Waits until all members give the same list and its newest request is in this state.
-async fn agreed(cluster: &Cluster, state: RequestState) -> RequestCourse {
+pub async fn agreed(cluster: &Cluster, state: RequestState) -> RequestCourse {
     let mut newest = None;
     wait_for(&format!("all list it as {state:?}"), async || {
         let first = courses(&cluster.nodes[0]).await;

@@ -62,6 +62,7 @@ pub fn open(asker: &Requester, text: &str) -> (SessionHeader, Vec<u8>) {
         approval_seconds: 60,
         agreed: Vec::new(),
         low_r: LowR::Rerandomize,
+        provenance: Default::default(),
     };
     asker.raw.send(asker.victim, &header, &Message::Sign(request));
     (header, first_message(asker, header.session, text))

@@ -97,6 +97,7 @@ impl Requester {
             approval_seconds: 60,
             agreed: Vec::new(),
             low_r: LowR::Rerandomize,
+            provenance: Default::default(),
         }
     }
 

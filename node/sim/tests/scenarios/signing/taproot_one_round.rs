@@ -289,6 +289,7 @@ impl ByzantineCoordinator {
             approval_seconds: 60,
             agreed: Vec::new(),
             low_r: LowR::Restart,
+            provenance: Default::default(),
         }
     }
 

@@ -11,6 +11,16 @@ use tss_wallet::{Family, SessionId, WalletDb};
 use crate::database::DatabaseError;
 
 const PREFIX: &[u8] = b"waiting/";
+/// The [`Origin`] of a payment, written and deleted with its row.
+const ORIGIN_PREFIX: &[u8] = b"waiting-origin/";
+
+/// Who has asked for a payment, and of whom.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub user: Option<String>,
+    /// The other members sign it without this one.
+    pub is_delegated: bool,
+}
 
 /// A script, the requested amount, and whether the fee is subtracted from it.
 pub(crate) type Recipient = (ScriptBuf, Amount, bool);
@@ -38,6 +48,8 @@ pub(crate) struct WaitingPayment {
     pub expires: u64,
     /// Set if the payment was made after its call was cut off.
     pub paid: Option<Txid>,
+    #[serde(skip)]
+    pub origin: Origin,
 }
 
 impl WaitingPayment {
@@ -59,7 +71,11 @@ impl WaitingPayment {
 
     pub fn all(db: &WalletDb) -> Result<Vec<Self>, DatabaseError> {
         // Without one of these rows, a retry could pay the same recipients a second time.
-        Ok(rows::all(db, "a payment that waits for approval", PREFIX)?.into_iter().map(|(_, row)| row).collect())
+        let with_origin = |(_, row): (Vec<u8>, Self)| {
+            let origin = rows::get(db, "the origin of a payment that waits for approval", &origin_key(&row.session))?;
+            Ok(Self { origin: origin.unwrap_or_default(), ..row })
+        };
+        rows::all(db, "a payment that waits for approval", PREFIX)?.into_iter().map(with_origin).collect()
     }
 
     pub fn exists(db: &WalletDb, session: &SessionId) -> bool {
@@ -67,16 +83,26 @@ impl WaitingPayment {
     }
 
     pub fn store(&self, db: &WalletDb) -> Result<(), DatabaseError> {
-        Ok(db.write(Batch::new().put(Family::Claims, key(&self.session), postcard::to_allocvec(self)?), Sync::Yes)?)
+        let mut batch = Batch::new();
+        batch.put(Family::Claims, key(&self.session), postcard::to_allocvec(self)?);
+        batch.put(Family::Claims, origin_key(&self.session), postcard::to_allocvec(&self.origin)?);
+        Ok(db.write(&batch, Sync::Yes)?)
     }
 
     pub fn delete(&self, db: &WalletDb) -> Result<(), DatabaseError> {
-        Ok(db.write(Batch::new().delete(Family::Claims, key(&self.session)), Sync::Yes)?)
+        let mut batch = Batch::new();
+        batch.delete(Family::Claims, key(&self.session));
+        batch.delete(Family::Claims, origin_key(&self.session));
+        Ok(db.write(&batch, Sync::Yes)?)
     }
 }
 
 fn key(session: &SessionId) -> Vec<u8> {
     [PREFIX, session.as_bytes()].concat()
+}
+
+fn origin_key(session: &SessionId) -> Vec<u8> {
+    [ORIGIN_PREFIX, session.as_bytes()].concat()
 }
 
 /// The hash of a call's recipients and amounts, in any order.
@@ -121,9 +147,12 @@ mod tests {
                 is_blocking: true,
                 expires: 1_700_000_000,
                 paid: Some(Txid::from_byte_array([10; 32])),
+                origin: Origin { user: Some("ann".to_owned()), is_delegated: true },
             };
             golden.bytes("key", &key(&row.session));
             golden.value("value", &row);
+            golden.bytes("origin-key", &origin_key(&row.session));
+            golden.value("origin", &row.origin);
             golden.bytes("call", &call_id(row.recipients.iter().map(|(script, amount, _)| (script, *amount))));
         });
     }
