@@ -83,7 +83,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
             }
             @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, course)) }
             dl {
-                dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) }
+                dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) (history::user(request)) }
                 @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }
                 @if is_payment {
                     dt { "Fee" }
@@ -123,6 +123,6 @@ pub async fn approve(page: Page) -> Response {
 
 pub async fn reject(page: Page) -> Response {
     let result = page.rpc.call("rejectsigning", json!([page.form.get("id"), page.form.get("reason")])).await;
-    let message = "Rejected. The others can still sign if they reach the threshold without this node.";
+    let message = "Rejected. The others can still sign without this node, unless a rule requires its approval.";
     page.finish("/approvals", result.map(|result| Outcome::done(message, &result)))
 }

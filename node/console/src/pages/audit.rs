@@ -28,7 +28,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         @for entry in entries.items().iter().rev() {
             @let tone = match (entry["kind"].text(), entry["outcome"].text()) {
                 ("blame", _) | (_, "refuse" | "refused" | "rejected") => Tone::Bad,
-                (_, "ask") => Tone::Warn,
+                (_, "ask" | "wait" | "delegate") => Tone::Warn,
                 ("signed", _) | (_, "sign" | "approved") => Tone::Good,
                 _ => Tone::Plain,
             };
@@ -37,6 +37,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 td.muted { (time(entry["time"].int())) }
                 td.nowrap { strong { (capitalized(entry["kind"].text())) } " " (badge(tone, entry["outcome"].text())) }
                 td { @if let Some(member) = entry["peerid"].as_str() { (chip(page, member)) } }
+                td { @if let Some(user) = entry["user"].as_str() { bdi { (user) } } }
                 td {
                     p.detail { (prose(page, entry["detail"].text())) }
                     @if let Some(txid) = entry["txid"].as_str() { p.muted { "Transaction " (abbreviated(txid)) } }
@@ -53,7 +54,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     p { "Requests, approvals and changes of policy will appear here." }
                 }))
             } @else {
-                (table(&["No.", "Time", "Event", "Member", "Detail"], rows))
+                (table(&["No.", "Time", "Event", "Member", "User", "Detail"], rows))
             }
             (pager(page, entries[0]["number"].int() > 0))
         }))

@@ -1,19 +1,23 @@
-//! This member's signing policy: its rules in words, a template, a JSON editor and a dry run.
-//!
-//! A change that loosens the policy is set only after the operator has seen how.
+//! This member's signing policy: its rules in words, the use of its limits, a template, a JSON editor and a dry run.
+
+pub mod change;
+mod fields;
+pub mod limits;
+pub mod rule;
 
 use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use self::change::{Current, propose, question};
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::{btc, duration};
+use crate::page::Page;
+use crate::view::format::btc;
 use crate::view::icon::Icon;
 use crate::view::member::{Name, chip, prose};
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, banner, card, card_with, empty, fee, hidden, layout, table};
+use crate::view::{Tone, badge, banner, card, card_with, empty, fee, layout, table};
 
 const DAY_SECS: u32 = 86_400;
 
@@ -25,12 +29,21 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let current = page.rpc.get("getsigningpolicy").await?;
     let policy = &current["policy"];
-    let editable = if policy.is_null() { json!({"rules": []}) } else { without_exponents(policy) };
+    let editable = Current::of(&current);
     let version = html! { span.muted { "Version " (current["version"].int()) } };
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own." }
         @if page.outcome.result["proposed"].is_string() { (question(page, &page.outcome.result)) }
-        (card_with("Rules in force", version, summary(page, policy)))
+        (card_with("Rules in force", version, html! {
+            (summary(page, &quorum, policy))
+            @if may_change(page) {
+                div.actions {
+                    a.button.primary href=(page.url(rule::PATH)) { "Add a rule" }
+                    a.button href=(page.url(limits::PATH)) { "Change caps and limits" }
+                }
+            }
+        }))
+        (limits::usage(current["limits_used"].items()))
         div.columns {
             (card("Set a simple policy", page.post("/policy/template", "stack", html! {
                 p.muted {
@@ -69,9 +82,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
         details.card open[!page.typed("policy").is_empty()] {
             summary { h2 { "Edit as JSON" } }
             (page.post("/policy", "stack", html! {
-                (hidden("version", &current["version"].to_string()))
+                (editable.version_field())
                 textarea.mono name="policy" rows="20" spellcheck="false" aria-label="The policy as JSON" {
-                    (page.typed_or("policy", &format!("{editable:#}")))
+                    (page.typed_or("policy", &format!("{:#}", editable.policy)))
                 }
                 button.primary { "Save policy" }
             }))
@@ -79,45 +92,68 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-/// Writes small amounts as decimal strings, which the node also accepts, instead of as `1e-6`.
-fn without_exponents(value: &Value) -> Value {
-    match value {
-        Value::Number(number) if number.to_string().contains('e') => json!(number.as_f64().map(|btc| btc.to_string())),
-        Value::Array(items) => items.iter().map(without_exponents).collect(),
-        Value::Object(fields) => fields.iter().map(|(key, value)| (key.clone(), without_exponents(value))).collect(),
-        other => other.clone(),
-    }
+fn may_change(page: &Page) -> bool {
+    page.rpc.may_call("setsigningpolicy")
 }
 
-fn limit(limit: &Value) -> Markup {
-    html! { (btc(limit["amount"].amount())) " in " (duration(limit["seconds"].int())) }
-}
-
-fn summary(page: &Page, policy: &Value) -> Markup {
+fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
     if policy.is_null() {
         return empty(
             Icon::Policy,
             "No policy is set",
-            html! { p { "This node signs nothing until you set one below." } },
+            html! { p { "This node signs nothing until you add a rule, or set a simple policy below." } },
         );
     }
+    let last_tried = policy["rules"].items().iter().position(rule::matches_everything);
     html! {
         (table(&["Rule", "Applies to", ">Action"], html! {
-            @for rule in policy["rules"].items() {
+            @for (place, rule) in policy["rules"].items().iter().enumerate() {
+                @let name = rule["name"].text();
                 tr {
-                    td { strong { bdi { (rule["name"].text()) } } }
-                    td { (conditions(page, rule)) }
-                    td.right { (action(rule["action"].text())) }
+                    td { strong {
+                        @if may_change(page) {
+                            a href=(page.url_with(rule::PATH, &[("name", name)])) title="Change this rule" { bdi { (name) } }
+                        } @else { bdi { (name) } }
+                    } }
+                    td {
+                        (conditions(page, rule))
+                        @if last_tried.is_some_and(|last| place > last) {
+                            p { (badge(Tone::Warn, "Never reached: an earlier rule matches everything")) }
+                        }
+                        (approvers(page, quorum, rule["approvals"].items()))
+                    }
+                    td.right {
+                        @if rule["action"] == "sign" && rule["approvals"].is_array() {
+                            (badge(Tone::Warn, "Sign once approved"))
+                        } @else { (action(rule["action"].text())) }
+                    }
                 }
             }
-            tr.muted { td { "Otherwise" } td { "Requests that match no rule" } td.right { (action("refuse")) } }
+            tr.muted { td.nowrap { "Otherwise" } td { "Requests that match no rule" } td.right { (action("refuse")) } }
         }))
         dl {
             dt { "Highest fee" }
             dd { @if policy["max_fee"].is_null() { "No cap" } @else { (btc(policy["max_fee"].amount())) } }
             dt { "Highest fee rate" }
             dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
-            @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limit(cap)) } }
+            @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limits::describe(cap)) } }
+            @if policy["distinct_approver"].is_true() { dt { "Approver" } dd { "Not the user who asks" } }
+        }
+    }
+}
+
+fn approvers(page: &Page, quorum: &Quorum, approvers: &[Value]) -> Markup {
+    html! {
+        @if !approvers.is_empty() {
+            p {
+                "Needs the approval of "
+                @for id in approvers {
+                    (chip(page, id.text())) " "
+                    @if quorum.members().iter().all(|member| member["peerid"] != *id) {
+                        (badge(Tone::Bad, "No longer a member")) " "
+                    }
+                }
+            }
         }
     }
 }
@@ -135,7 +171,7 @@ fn conditions(page: &Page, rule: &Value) -> Markup {
         @if rule["max_amount"].is_null() { "Payments of any amount" } @else {
             "Payments of up to " (btc(rule["max_amount"].amount()))
         }
-        @if rule["limit"].is_object() { ", within " (limit(&rule["limit"])) }
+        @if rule["limit"].is_object() { ", within " (limits::describe(&rule["limit"])) }
         @if let Some(hours) = rule["hours"].as_str() { ", during " (hours) " UTC" }
         @if rule["coordinators"].is_array() {
             ", requested by " @for id in rule["coordinators"].items() { (chip(page, id.text())) " " }
@@ -151,6 +187,7 @@ pub fn decision(page: &Page, result: &Value) -> Markup {
     let (tone, text) = match result["decision"].text() {
         "sign" => (Tone::Good, "This node would sign"),
         "ask" => (Tone::Warn, "This node would ask you first"),
+        "wait" => (Tone::Warn, "This node would wait for other members"),
         _ => (Tone::Bad, "This node would refuse"),
     };
     banner(
@@ -159,7 +196,10 @@ pub fn decision(page: &Page, result: &Value) -> Markup {
             strong { (text) }
             @if let Some(rule) = result["rule"].as_str() { ", by the rule “" bdi { (rule) } "”" }
             "."
-            @if let Some(reason) = result["reason"].as_str() { p { (prose(page, reason)) } }
+            @if result["approvals"].is_array() {
+                p { "It needs the approval of " @for id in result["approvals"].items() { (chip(page, id.text())) " " } }
+            }
+            @if let Some(reason) = result["reason"].as_str().filter(|_| result["decision"] != "wait") { p { (prose(page, reason)) } }
         },
     )
 }
@@ -200,10 +240,9 @@ pub async fn apply_template(page: Page) -> Response {
                 json!([small, {"name": "rest", "action": "ask"}])
             }
         };
-        let current = page.rpc.get("getsigningpolicy").await?;
-        let mut policy = without_exponents(&current["policy"]);
-        policy["rules"] = rules;
-        propose(&page, &policy.to_string(), current["version"].int()).await
+        let mut current = Current::load(&page).await?;
+        current.policy["rules"] = rules;
+        current.propose(&page).await
     };
     page.finish("/policy", applied.await)
 }
@@ -212,50 +251,4 @@ pub async fn save(page: Page) -> Response {
     // The node gets the text as typed, with every digit and every key.
     let saved = async { propose(&page, page.form.verbatim("policy"), page.form.number("version")?.into()).await };
     page.finish("/policy", saved.await)
-}
-
-/// Sets a policy that loosens nothing. For any other, the outcome is the question whether to set it.
-async fn propose(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
-    let loosens = match page.rpc.call("comparesigningpolicy", json!([policy])).await {
-        Ok(compared) if compared["loosens"].items().is_empty() => return set(page, policy, version).await,
-        Ok(compared) => compared["loosens"].clone(),
-        Err(error) if error.code == CallError::FORBIDDEN => json!([format!("What it loosens is not known: {error}")]),
-        Err(error) => return Err(error),
-    };
-    Ok(page.preview(json!({"wallet": page.rpc.wallet, "proposed": policy, "version": version, "loosens": loosens})))
-}
-
-fn question(page: &Page, proposal: &Value) -> Markup {
-    let answer = html! {
-        (hidden("proposal", page.query.get("outcome")))
-        button.danger { "Loosen the policy" }
-        a.button href=(page.url("/policy")) { "Keep the current policy" }
-    };
-    html! {
-        div #loosens { (card("This change loosens the policy", html! {
-            @for text in proposal["loosens"].items() { (banner(Tone::Warn, html! { (text.text()) })) }
-            p.muted { "Nothing has changed yet." }
-            (page.post("/policy/confirm", "actions", answer))
-        })) }
-    }
-}
-
-pub async fn confirm(page: Page) -> Response {
-    let confirmed = async {
-        let kept = page.session.outcome(page.form.number("proposal")?).unwrap_or_default();
-        let policy = kept.result["proposed"].as_str().filter(|_| kept.result["wallet"] == json!(page.rpc.wallet));
-        let policy = policy.ok_or_else(|| CallError::invalid("This change has expired. Enter it again."))?;
-        set(&page, policy, kept.result["version"].int()).await
-    };
-    page.finish("/policy", confirmed.await)
-}
-
-/// Sets a policy, unless the one in force is no longer `version`.
-async fn set(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
-    if page.rpc.get("getsigningpolicy").await?["version"] != version {
-        return Err(CallError::invalid(
-            "The policy changed while you edited it. Check the rules in force, then save again.",
-        ));
-    }
-    Ok(Outcome::done("The policy is in force.", &page.rpc.call("setsigningpolicy", json!([policy])).await?))
 }

@@ -29,7 +29,7 @@ pub fn table(page: &Page, courses: &[Value]) -> Markup {
         @for course in courses {
             tr {
                 td { (subject(course)) @if page.wallets.len() > 1 { p.muted { bdi { (course["wallet"].text()) } } } }
-                td { (chip(page, course["coordinator"].text())) p.muted { (relative_time(course["asked"].int())) } }
+                td { (chip(page, course["coordinator"].text())) (user(course)) p.muted { (relative_time(course["asked"].int())) } }
                 td { (state(page, course)) (answers(page, course)) }
             }
         }
@@ -74,11 +74,16 @@ fn state(page: &Page, course: &Value) -> Markup {
     }
 }
 
+/// The user who asked or answered, after the member's name. The user of the cookie file is nobody in particular.
+pub fn user(row: &Value) -> Markup {
+    html! { @if let Some(name) = row["user"].as_str().filter(|name| *name != "__cookie__") { " user " bdi { (name) } } }
+}
+
 pub fn answers(page: &Page, course: &Value) -> Markup {
     html! {
         @for answer in course["answers"].items() {
             p {
-                (chip(page, answer["member"].text()))
+                (chip(page, answer["member"].text())) (user(answer))
                 @if answer["approved"].is_true() { " approved" } @else { " " strong { "rejected" } }
                 @if !answer["reason"].text().is_empty() { ": " bdi { (answer["reason"].text()) } }
             }

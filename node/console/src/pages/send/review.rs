@@ -38,9 +38,12 @@ pub struct Draft<'a> {
 pub async fn outcome(page: &Page, draft: Draft<'_>) -> CallResult<Outcome> {
     let review = page.rpc.call("reviewpsbt", json!([draft.psbt])).await?;
     let balances = page.rpc.get("getbalances").await?;
+    let policy = page.rpc.call("testsigningpolicy", json!([draft.psbt])).await.unwrap_or_default();
+    let can_ask_others = policy["decision"] == "refuse" && others_can_sign(page).await;
     Ok(page.preview(json!({
         "wallet": page.rpc.wallet,
-        "policy": page.rpc.call("testsigningpolicy", json!([draft.psbt])).await.ok(),
+        "policy": policy,
+        "can_ask_others": can_ask_others,
         "psbt": draft.psbt,
         "back": draft.back,
         "list": draft.list,
@@ -48,6 +51,12 @@ pub async fn outcome(page: &Page, draft: Draft<'_>) -> CallResult<Outcome> {
         "review": review,
         "height": balances["lastprocessedblock"]["height"],
     })))
+}
+
+/// Whether the other members reach the threshold without this one.
+async fn others_can_sign(page: &Page) -> bool {
+    let quorum = page.rpc.get("getquoruminfo").await.unwrap_or_default();
+    quorum["members"].items().len() as i64 > quorum["threshold"].int()
 }
 
 /// The draft with this outcome ID.
@@ -104,9 +113,14 @@ fn content(page: &Page) -> CallResult<Markup> {
                 }
                 (warnings(draft))
                 @if draft["policy"].is_object() { (decision(page, &draft["policy"])) }
+                @if draft["can_ask_others"].is_true() {
+                    p { "The other members can sign without this node, if their operators approve and their policies allow it." }
+                }
                 (page.post("/send/confirm", "actions", html! {
                     (hidden("draft", id))
-                    button.primary { "Sign and send" }
+                    @if draft["can_ask_others"].is_true() {
+                        button.primary name="ask_others" value="yes" { "Ask the other members" }
+                    } @else { button.primary { "Sign and send" } }
                     a.button href={ (draft["back"].text()) "&outcome=" (id) } { "Edit" }
                 }))
             }))
@@ -204,7 +218,8 @@ async fn send(page: &Page, outcome: &Outcome) -> CallResult<Response> {
     // An imported PSBT names no transaction to replace, but its review has shown the one that it does.
     let is_imported = outcome.fields.find("psbt").is_some();
     let replaces = if is_imported { &draft["review"]["replaces"]["txids"][0] } else { &draft["replaces"] };
-    let options = json!({"comment": outcome.fields.get("comment"), "replaces": replaces, "wait": false});
+    let (comment, ask_others) = (outcome.fields.get("comment"), page.form.find("ask_others").is_some());
+    let options = json!({"comment": comment, "replaces": replaces, "wait": false, "ask_others": ask_others});
     let started = page.rpc.call("sendpsbt", json!([draft["psbt"], options])).await?;
     if let Err(error) = label_recipients(page, draft["list"]["recipients"].items()).await {
         tracing::warn!(target: "http", %error, "the names of a payment's recipients were not saved as labels");

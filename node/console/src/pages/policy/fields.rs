@@ -1,0 +1,118 @@
+//! The fields that the policy's forms share: how a value is shown in them, and how it is read back.
+
+use bitcoin::{Amount, Denomination};
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::{Form, Page};
+
+const UNITS: [(&str, i64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes", 60), ("seconds", 1)];
+
+/// What a form shows at first, as names and values.
+#[derive(Default)]
+pub struct Initial(Vec<(String, String)>);
+
+impl Initial {
+    /// Adds a string or a number. Null leaves the field empty.
+    pub fn set(&mut self, name: &str, value: &Value) {
+        match value {
+            Value::Null => {}
+            Value::String(text) => self.0.push((name.to_owned(), text.clone())),
+            other => self.0.push((name.to_owned(), other.to_string())),
+        }
+    }
+
+    pub fn set_limit(&mut self, prefix: &str, limit: &Value) {
+        let seconds = limit["seconds"].int();
+        let Some((unit, length)) = UNITS.into_iter().find(|(_, length)| seconds > 0 && seconds % length == 0) else {
+            return;
+        };
+        self.set(&format!("{prefix}_amount"), &limit["amount"]);
+        self.set(&format!("{prefix}_length"), &json!(seconds / length));
+        self.set(&format!("{prefix}_unit"), &json!(unit));
+    }
+
+    pub fn into_form(self) -> Form {
+        Form::parse(form_urlencoded::Serializer::new(String::new()).extend_pairs(self.0).finish().as_bytes())
+    }
+
+    /// These values, or what was typed if the form has come back with an error.
+    pub fn or_typed(self, page: &Page) -> Form {
+        if page.outcome.fields.find("version").is_some() { page.outcome.fields.clone() } else { self.into_form() }
+    }
+}
+
+/// A number with a decimal point, from one with a point or a comma. `None` if the field is empty.
+pub fn decimal(form: &Form, name: &str) -> CallResult<Option<String>> {
+    let text = form.get(name);
+    if let Some((whole, decimals)) = text.split_once(',')
+        && decimals.len() == 3
+        && !whole.trim_start_matches('0').is_empty()
+    {
+        let choices = format!("{whole}{decimals} or {whole}.{decimals}");
+        return Err(CallError::invalid(format!("\"{text}\" can be read in two ways. Enter {choices}.")));
+    }
+    Ok((!text.is_empty()).then(|| text.replace(',', ".")))
+}
+
+/// An amount in BTC, as RPC methods take it. `None` if the field is empty.
+pub fn amount(form: &Form, name: &str) -> CallResult<Option<String>> {
+    let Some(text) = decimal(form, name)? else { return Ok(None) };
+    match Amount::from_str_in(&text, Denomination::Bitcoin) {
+        Ok(amount) if amount <= Amount::MAX_MONEY => Ok(Some(amount.to_string_in(Denomination::Bitcoin))),
+        _ => Err(CallError::invalid(format!(
+            "\"{}\" is not an amount. Enter BTC with at most 8 decimals, such as 0.015.",
+            form.get(name)
+        ))),
+    }
+}
+
+pub fn decimal_field(values: &Form, name: &str, label: &str, if_empty: &str) -> Markup {
+    html! { label { (label) input name=(name) inputmode="decimal" value=(values.get(name)) placeholder=(if_empty); } }
+}
+
+/// The amount and the window of one limit.
+pub fn limit_fields(values: &Form, prefix: &str) -> Markup {
+    let (length, unit) = (format!("{prefix}_length"), format!("{prefix}_unit"));
+    html! {
+        div.pair {
+            (decimal_field(values, &format!("{prefix}_amount"), "At most BTC", "No limit"))
+            div.pair {
+                label { "Within" input name=(length) inputmode="numeric" value=(values.find(&length).unwrap_or("1")); }
+                label { "Unit" select name=(unit) {
+                    @for (name, _) in UNITS { option value=(name) selected[values.get(&unit) == name] { (name) } }
+                } }
+            }
+        }
+    }
+}
+
+/// The limit in [`limit_fields`]. `None` if its amount is empty.
+pub fn limit(form: &Form, prefix: &str) -> CallResult<Option<Value>> {
+    let Some(amount) = amount(form, &format!("{prefix}_amount"))? else { return Ok(None) };
+    let length = form.get(&format!("{prefix}_length")).parse::<u32>().ok().filter(|length| *length > 0);
+    let unit = UNITS.into_iter().find(|(name, _)| form.get(&format!("{prefix}_unit")) == *name);
+    let (length, (_, seconds)) = length.zip(unit).ok_or_else(|| {
+        CallError::invalid(format!("Enter the time for the limit of {amount} BTC as a whole number above zero."))
+    })?;
+    Ok(Some(json!({"amount": amount, "seconds": i64::from(length) * seconds})))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_amount_may_have_a_decimal_comma_unless_that_is_ambiguous() {
+        let read = |text: &str| amount(&Form::parse(format!("a={text}").as_bytes()), "a").ok();
+        for (typed, meant) in [("0,125", "0.125"), ("1,5", "1.5"), ("1.250", "1.25"), ("0", "0")] {
+            assert_eq!(read(typed), Some(Some(meant.to_owned())));
+        }
+        assert_eq!(read(""), Some(None));
+        for typed in ["1,250", "1,2,3", "-1", "1e3", "0.000000001", "21000001", "all"] {
+            assert_eq!(read(typed), None, "{typed}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The settings that bind every request, whichever rule matches: their form, and how much of each limit is used.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::change::Current;
+use super::fields::{self, Initial, decimal_field, limit_fields};
+use crate::json::Fields as _;
+use crate::node::CallResult;
+use crate::page::{Outcome, Page};
+use crate::view::format::{btc, duration};
+use crate::view::quorum::Quorum;
+use crate::view::{Tone, badge, card, layout, progress};
+
+pub const PATH: &str = "/policy/limits";
+
+/// The most total limits that a policy can have.
+const MAX_LIMITS: usize = 8;
+
+const SWITCHES: [(&str, &str); 2] = [
+    ("distinct_approver", "The user who asks for a payment cannot also approve it"),
+    ("messages", "Let the rules decide on signing messages too"),
+];
+
+pub fn describe(limit: &Value) -> Markup {
+    html! { (btc(limit["amount"].amount())) " in " (duration(limit["seconds"].int())) }
+}
+
+/// The `limits_used` of `getsigningpolicy`, each with a bar.
+pub fn usage(limits: &[Value]) -> Markup {
+    let bar = |limit: &Value| {
+        let (most, used) = (limit["amount"].amount(), limit["used"].amount());
+        let is_used_up = !limit["remaining"].amount().is_positive();
+        html! {
+            div {
+                p {
+                    strong { @match limit["rule"].as_str() { Some(rule) => { "Rule “" bdi { (rule) } "”" }, None => "Total" } }
+                    ": " (describe(limit)) " " @if is_used_up { (badge(Tone::Warn, "Used up")) }
+                }
+                (progress("Part of the limit that is used", if is_used_up { 1.0 } else { used.to_btc() / most.to_btc() }))
+                p.muted { (btc(used)) " used, " (btc(limit["remaining"].amount())) " left" }
+            }
+        }
+    };
+    html! {
+        @if !limits.is_empty() {
+            div #usage { (card("Use of the limits", html! {
+                @for limit in limits { (bar(limit)) }
+                p.muted { "Each counts all that this node has signed in its time, under any rule and with fees." }
+            })) }
+        }
+    }
+}
+
+pub async fn show(page: Page) -> Response {
+    page.show("Caps and limits", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    if Quorum::load(page).await?.is_none() {
+        return Ok(layout::watch_only());
+    }
+    let current = Current::load(page).await?;
+    let (policy, mut values) = (&current.policy, Initial::default());
+    // A member without a policy starts from the node's defaults.
+    for (name, default) in [("max_fee", json!(0.1)), ("max_feerate", json!(1_000))] {
+        values.set(name, policy.get(name).unwrap_or(&default));
+    }
+    for (number, limit) in policy["limits"].items().iter().enumerate() {
+        values.set_limit(&format!("limit{number}"), limit);
+    }
+    SWITCHES.iter().filter(|(name, _)| policy[name].is_true()).for_each(|(name, _)| values.set(name, &json!("on")));
+    let values = values.or_typed(page);
+    let form = html! {
+        (current.version_field())
+        div.pair {
+            (decimal_field(&values, "max_fee", "Highest fee in BTC", "No cap"))
+            (decimal_field(&values, "max_feerate", "Highest fee rate in sat/vB", "No cap"))
+        }
+        @for number in 0..MAX_LIMITS.min(policy["limits"].items().len() + 2) {
+            fieldset { legend { "Total limit " (number + 1) } (limit_fields(&values, &format!("limit{number}"))) }
+        }
+        p.muted { "This node refuses a payment beyond a cap or a total limit. No approval overrides that." }
+        @for (name, text) in SWITCHES {
+            label.choice { input type="checkbox" name=(name) checked[values.find(name).is_some()]; (text) }
+        }
+        div.actions { button.primary { "Save limits" } a.button href=(page.url("/policy")) { "Cancel" } }
+    };
+    Ok(html! { div.narrow { (card("For every request", page.post(PATH, "stack", form))) } })
+}
+
+async fn apply(page: &Page) -> CallResult<Outcome> {
+    let form = &page.form;
+    let mut current = Current::at(page, form.number("version")?.into()).await?;
+    let limits = (0..MAX_LIMITS).filter_map(|number| fields::limit(form, &format!("limit{number}")).transpose());
+    current.policy["limits"] = limits.collect::<CallResult>()?;
+    current.policy["max_fee"] = json!(fields::amount(form, "max_fee")?);
+    current.policy["max_feerate"] = json!(fields::decimal(form, "max_feerate")?);
+    for (name, _) in SWITCHES {
+        current.policy[name] = json!(form.find(name).is_some());
+    }
+    current.propose(page).await
+}
+
+pub async fn save(page: Page) -> Response {
+    let outcome = apply(&page).await;
+    page.finish(if outcome.is_ok() { "/policy" } else { PATH }, outcome)
+}

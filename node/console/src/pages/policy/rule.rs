@@ -1,0 +1,207 @@
+//! The form that adds, changes, moves or removes one rule.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::change::Current;
+use super::fields::{self, Initial, decimal_field, limit_fields};
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::{Form, Outcome, Page};
+use crate::view::member::chip;
+use crate::view::quorum::Quorum;
+use crate::view::{Tone, badge, card, layout};
+
+pub const PATH: &str = "/policy/rule";
+
+const ACTIONS: [(&str, &str); 3] = [("ask", "Ask me"), ("sign", "Sign"), ("refuse", "Refuse")];
+const CONDITIONS: [&str; 5] = ["max_amount", "limit", "recipients", "hours", "coordinators"];
+
+/// Whether a rule has no condition, so that no later rule is ever tried.
+pub fn matches_everything(rule: &Value) -> bool {
+    CONDITIONS.iter().all(|condition| rule[condition].is_null())
+}
+
+/// Takes the rule that the URL names out of the list, and returns it with its place. Without a name the rule is new, and its
+/// place is the last at which it has an effect.
+fn take(page: &Page, rules: &mut Vec<Value>) -> CallResult<(usize, Value)> {
+    let Some(name) = page.query.find("name") else {
+        return Ok((rules.iter().position(matches_everything).unwrap_or(rules.len()), Value::Null));
+    };
+    let place = rules.iter().position(|rule| rule["name"] == name);
+    let place = place.ok_or_else(|| CallError::invalid(format!("The policy has no rule \"{name}\".")))?;
+    Ok((place, rules.remove(place)))
+}
+
+fn query(page: &Page) -> Vec<(&str, &str)> {
+    Vec::from_iter(page.query.find("name").map(|name| ("name", name)))
+}
+
+pub async fn show(page: Page) -> Response {
+    page.show("Rule", content(&page).await).await
+}
+
+fn initial(rule: &Value, place: usize) -> Initial {
+    let mut values = Initial::default();
+    values.set("place", &json!(place));
+    for name in ["name", "action", "max_amount"] {
+        values.set(name, &rule[name]);
+    }
+    values.set_limit("limit", &rule["limit"]);
+    let recipients: Vec<&str> = rule["recipients"].items().iter().map(Value::text).collect();
+    values.set("recipients", &json!(recipients.join("\n")));
+    if let Some((from, to)) = rule["hours"].text().split_once('-') {
+        values.set("from", &json!(from));
+        // A browser's time field ends at 23:59.
+        values.set("to", &json!(to.replace("24:00", "00:00")));
+    }
+    for name in ["coordinators", "approvals"] {
+        rule[name].items().iter().for_each(|member| values.set(name, member));
+    }
+    values
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
+    let current = Current::load(page).await?;
+    let mut others = current.policy["rules"].items().to_vec();
+    let (place, rule) = take(page, &mut others)?;
+    let values = initial(&rule, place).or_typed(page);
+    let form = html! {
+        (current.version_field())
+        div.pair {
+            label { "Name" input name="name" value=(values.verbatim("name")) required maxlength="64"; }
+            label { "Action" select name="action" {
+                @for (action, text) in ACTIONS { option value=(action) selected[values.get("action") == action] { (text) } }
+            } }
+        }
+        (conditions(page, &quorum, &values))
+        fieldset {
+            legend { "Required approvals" }
+            p.muted {
+                "This node signs only after the operators of all ticked members have approved. Members that sign \
+                 without this node follow their own rules, so give them the same one."
+            }
+            (member_choices(page, &quorum, &values, "approvals"))
+        }
+        label {
+            "Place"
+            small { "The first rule that matches decides." }
+            select name="place" {
+                option value="0" { "First" }
+                @for (number, before) in (1..).zip(&others) {
+                    option value=(number) selected[values.number("place") == Ok(number)] {
+                        "After “" (before["name"].text()) "”"
+                    }
+                }
+            }
+        }
+        div.actions {
+            button.primary { "Save rule" }
+            a.button href=(page.url("/policy")) { "Cancel" }
+            @if rule.is_object() {
+                button.danger name="remove" value="yes" formnovalidate data-confirm="Remove this rule?" { "Remove rule" }
+            }
+        }
+    };
+    let title = if rule.is_object() { "Change a rule" } else { "New rule" };
+    Ok(html! { div.narrow { (card(title, page.post_to(&page.url_with(PATH, &query(page)), "stack", form))) } })
+}
+
+fn conditions(page: &Page, quorum: &Quorum, values: &Form) -> Markup {
+    html! {
+        p.muted { "The rule applies when all that you fill in below holds." }
+        (decimal_field(values, "max_amount", "Payments of up to BTC", "Any amount"))
+        fieldset {
+            legend { "While all that this node has signed, fees included, stays within a limit" }
+            (limit_fields(values, "limit"))
+        }
+        label {
+            "Recipients"
+            small { "One address or descriptor on each line." }
+            textarea.mono name="recipients" rows="3" spellcheck="false" placeholder="Anyone" { (values.get("recipients")) }
+        }
+        div.pair {
+            label { "From (UTC)" input type="time" name="from" value=(values.get("from")); }
+            label { "Until (UTC)" input type="time" name="to" value=(values.get("to")); }
+        }
+        fieldset {
+            legend { "Requested by (any member if none is ticked)" }
+            (member_choices(page, quorum, values, "coordinators"))
+        }
+    }
+}
+
+/// A checkbox for each member, and for each former member that the rule still names.
+fn member_choices(page: &Page, quorum: &Quorum, values: &Form, name: &str) -> Markup {
+    let is_member = |id: &&str| quorum.members().iter().any(|member| member["peerid"] == *id);
+    let choice = |id: &str, note: Markup| {
+        let is_ticked = values.all(name).any(|ticked| ticked == id);
+        html! { label.choice { input type="checkbox" name=(name) value=(id) checked[is_ticked]; (chip(page, id)) (note) } }
+    };
+    html! {
+        @for member in quorum.members() {
+            (choice(member["peerid"].text(), html! { @if member["self"].is_true() { "This node" } }))
+        }
+        @for id in values.all(name).filter(|id| !is_member(id)) { (choice(id, badge(Tone::Bad, "No longer a member"))) }
+    }
+}
+
+/// The rule that a form describes. The node checks its name, its recipients and its hours.
+fn read(form: &Form) -> CallResult<Value> {
+    let hours = match (form.get("from"), form.get("to")) {
+        ("", "") => None,
+        ("", _) | (_, "") => return Err(CallError::invalid("Enter both times, or leave both empty.")),
+        (from, "00:00") => Some(format!("{from}-24:00")),
+        (from, to) => Some(format!("{from}-{to}")),
+    };
+    let list = |items: Vec<&str>| json!((!items.is_empty()).then_some(items));
+    let fields = [
+        ("name", json!(form.get("name"))),
+        ("action", json!(form.get("action"))),
+        ("max_amount", json!(fields::amount(form, "max_amount")?)),
+        ("limit", json!(fields::limit(form, "limit")?)),
+        ("recipients", list(form.get("recipients").split_whitespace().collect())),
+        ("hours", json!(hours)),
+        ("coordinators", list(form.all("coordinators").collect())),
+        ("approvals", list(form.all("approvals").collect())),
+    ];
+    Ok(fields.into_iter().filter(|(_, value)| !value.is_null()).collect())
+}
+
+async fn apply(page: &Page) -> CallResult<Outcome> {
+    let mut current = Current::at(page, page.form.number("version")?.into()).await?;
+    let mut rules = current.policy["rules"].items().to_vec();
+    take(page, &mut rules)?;
+    if page.form.find("remove").is_none() {
+        rules.insert(rules.len().min(page.form.number("place")? as usize), read(&page.form)?);
+    }
+    current.policy["rules"] = rules.into();
+    current.propose(page).await
+}
+
+pub async fn save(page: Page) -> Response {
+    match apply(&page).await {
+        Ok(outcome) => page.finish("/policy", Ok(outcome)),
+        Err(error) => page.finish_with(PATH, &query(&page), Err(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_is_saved_unchanged_stays_the_same() {
+        let full = json!({
+            "name": "a & b", "action": "sign", "max_amount": "0.00000001", "limit": {"amount": "2", "seconds": 5_400},
+            "recipients": ["address", "wpkh(key/*)#sum"], "hours": "22:00-24:00", "coordinators": ["A"], "approvals": ["B", "C"],
+        });
+        for rule in [full, json!({"name": "rest", "action": "refuse"})] {
+            assert_eq!(read(&initial(&rule, 0).into_form()), Ok(rule));
+        }
+        assert!(read(&Form::parse(b"name=a&action=ask&from=08:00")).is_err());
+        assert!(read(&Form::parse(b"name=a&action=ask&limit_amount=1&limit_length=0&limit_unit=days")).is_err());
+    }
+}
