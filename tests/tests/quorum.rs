@@ -17,6 +17,8 @@ mod one_wallet;
 mod operator;
 #[path = "quorum/peer_text.rs"]
 mod peer_text;
+#[path = "quorum/policy_form.rs"]
+mod policy_form;
 #[path = "quorum/reach.rs"]
 mod reach;
 #[path = "quorum/roster.rs"]
