@@ -26,7 +26,7 @@
 //! | [`imports`] | imported descriptors |
 //! | [`engine`] | the interface to Core's descriptor and PSBT code |
 //! | [`adopt`] | history and labels taken over from another wallet program |
-//! | [`requests`] | receive requests |
+//! | [`requests`], [`notes`] | receive requests; notes on transactions and outputs |
 //! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and its rescans |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
@@ -49,6 +49,7 @@ pub mod labels;
 pub mod ledger;
 pub mod locks;
 pub mod message;
+pub mod notes;
 pub mod outbox;
 pub mod pool;
 pub mod psbt;
@@ -176,6 +177,7 @@ pub struct Wallet {
     pool: Pool,
     book: AddressBook,
     requests: BTreeMap<ScriptBuf, ReceiveRequest>,
+    output_notes: BTreeMap<OutPoint, String>,
     locks: Locks,
     /// `None` for a wallet of one node.
     sharing: Option<Sharing>,
@@ -239,6 +241,7 @@ impl Wallet {
             pool: Pool::default(),
             book: AddressBook::default(),
             requests: BTreeMap::new(),
+            output_notes: BTreeMap::new(),
             locks: Locks::default(),
             sharing: None,
             storage,
@@ -292,6 +295,7 @@ impl Wallet {
             pool: Pool::load(&storage.rows(Table::Pool)?)?,
             book: AddressBook::load(storage.rows(Table::Label)?)?,
             requests: requests::load(&rows)?,
+            output_notes: notes::load(&rows)?,
             locks: Locks::load(&storage.rows(Table::Lock)?)?,
             sharing: None,
             storage,

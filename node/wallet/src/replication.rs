@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::feed::Touched;
 use tss_wallet::wallet::keychain::Branch;
+use tss_wallet::wallet::notes::Noted;
 use tss_wallet::wallet::outbox::Origin;
 
 use crate::address_pool::AddressPool;
@@ -302,6 +303,11 @@ impl Replicator {
             None => Ok(None),
         });
         self.report(source)?.0
+    }
+
+    /// Who wrote a note, and when by that member's clock. `None` if there is no note, or if the wallet is not shared.
+    pub(crate) fn note_source(&self, subject: Noted) -> Option<(MemberId, u64)> {
+        self.report(self.step(|step| notes::source(step, subject)))?.0.map(|fact| (fact.author, fact.time))
     }
 
     /// Asks the other members for a transaction that the ledger lacks, and waits until it is there or nobody has it.

@@ -5,6 +5,7 @@
 use super::imports::{Import, ImportFailure};
 use super::keychain::described::DescriptorKeys;
 use super::keychain::imported::Scripts;
+use super::notes::Noted;
 use super::storage::{Durability, Storage, Table, Write};
 use super::{Kind, Wallet, WalletError, WalletParams};
 
@@ -66,6 +67,8 @@ impl Wallet {
                 keys,
             )?;
         }
+        let notes = self.output_notes().map(|(output, text)| (Noted::Output(output), text.to_owned()));
+        copy.write_notes(&notes.collect::<Vec<_>>()).map_err(WalletError::from)?;
         let mut writes = Vec::new();
         for table in [Table::Tx, Table::Label, Table::Lock] {
             let rows = self.storage.rows(table).map_err(WalletError::from)?;

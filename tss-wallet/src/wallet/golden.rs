@@ -224,6 +224,14 @@ fn shared_ledger_rows() {
             "avoid-reuse" => AvoidReuse,
             "descriptor" => Descriptor("d".to_owned()),
             "receive-request" => ReceiveRequest(script()),
+            "output-note" => OutputNote(outpoint()),
         });
+    });
+    wallet.write_notes(&[(super::notes::Noted::Output(outpoint()), "n".to_owned())]).unwrap();
+    let rows = store.rows(Table::Meta).unwrap();
+    assert_eq!(super::notes::load(&rows).unwrap(), [(outpoint(), "n".to_owned())].into());
+    check("output-note-row", |golden| {
+        let notes = rows.iter().filter(|(key, _)| key.starts_with(b"output-note/"));
+        notes.for_each(|(key, value)| golden.row("meta", key, value));
     });
 }

@@ -30,6 +30,7 @@ pub enum Change {
     /// The range or timestamp of this imported descriptor.
     Descriptor(String),
     ReceiveRequest(ScriptBuf),
+    OutputNote(OutPoint),
 }
 
 /// What caused a change.

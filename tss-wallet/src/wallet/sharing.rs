@@ -64,7 +64,8 @@ impl Wallet {
         let transactions =
             self.ledger.ordered().flat_map(|record| notes_of(record).chain([Change::Transaction(record.txid)]));
         let settings = descriptors.chain(labels).chain(requests).chain(self.locks.locked().map(Change::CoinLock));
-        settings.chain([Change::AvoidReuse]).chain(transactions).collect()
+        let notes = self.output_notes().map(|(output, _)| Change::OutputNote(output));
+        settings.chain([Change::AvoidReuse]).chain(transactions).chain(notes).collect()
     }
 
     /// Sets what is called, under the wallet's lock, when a change is queued or a rescan becomes due.

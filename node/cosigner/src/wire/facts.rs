@@ -32,6 +32,7 @@ impl Topic {
     pub const WARNING: Self = Self(0x09);
     /// The author vouches that the subject was a member.
     pub const FORMER_MEMBER: Self = Self(0x0a);
+    pub const OUTPUT_NOTE: Self = Self(0x10);
     pub const TRANSACTION: Self = Self(0x41);
     pub const MERKLE_PROOF: Self = Self(0x42);
     /// The course of a payment request.
@@ -47,7 +48,7 @@ impl Topic {
 
     /// Whether the wallet's ledger follows the facts of this topic. The others are read where they are stored.
     pub const fn changes_ledger(self) -> bool {
-        matches!(self.0, 0x01..=0x08 | 0x41 | 0x42)
+        matches!(self.0, 0x01..=0x08 | 0x10 | 0x41 | 0x42)
     }
 }
 

@@ -1,10 +1,12 @@
-//! What users note about transactions, as facts: comments, replacements and abandonment.
+//! What users note about transactions, as facts: comments, notes on outputs, replacements and abandonment.
 
-use bitcoin::Txid;
+use bitcoin::consensus::{deserialize, serialize};
+use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::share::facts::{FactKey, Precedence};
-use keyless_cosigner::wire::facts::Topic;
+use keyless_cosigner::wire::facts::{Fact, Topic};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote;
+use tss_wallet::wallet::notes::Noted;
 use tss_wallet::wallet::outbox::Origin;
 
 use crate::replication::step::{Outcome, Result, Step};
@@ -76,4 +78,32 @@ pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
         step.publish(key_of(Topic::ABANDONED, txid), Some(&()), Precedence::Default)?;
     }
     Ok(Outcome::postponed_if(is_incomplete))
+}
+
+fn output_key(output: OutPoint) -> FactKey {
+    FactKey::new(Topic::OUTPUT_NOTE, serialize(&output))
+}
+
+pub(super) fn publish_output_note(step: &Step<'_>, output: OutPoint, origin: Origin) -> Result<()> {
+    step.publish_change(output_key(output), step.wallet.note(Noted::Output(output)).as_ref(), origin)
+}
+
+pub(super) fn apply_output_note(step: &mut Step<'_>, key: &FactKey) -> Result<Outcome> {
+    let Ok(output) = deserialize::<OutPoint>(&key.subject) else { return Ok(Outcome::Applied) };
+    let text: String = step.versions(key)?.first().and_then(decode).unwrap_or_default();
+    if !text.is_empty() && step.wallet.output(output).is_none() {
+        return Ok(Outcome::postponed_if(step.wallet.ledger().get(&output.txid).is_none()));
+    }
+    step.wallet.write_notes(&[(Noted::Output(output), text)])?;
+    Ok(Outcome::Applied)
+}
+
+/// The fact that gave a transaction or an output the note that it has here.
+pub(super) fn source(step: &Step<'_>, subject: Noted) -> Result<Option<Fact>> {
+    let Some(note) = step.wallet.note(subject) else { return Ok(None) };
+    let (key, text_of): (FactKey, fn(&Fact) -> Option<String>) = match subject {
+        Noted::Transaction(txid) => (key_of(Topic::NOTES, txid), |fact| decode::<Notes>(fact)?.comment),
+        Noted::Output(output) => (output_key(output), decode),
+    };
+    Ok(step.versions(&key)?.into_iter().find(|fact| text_of(fact).as_deref() == Some(note)))
 }

@@ -21,6 +21,7 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
             Change::AvoidReuse => settings::publish_flag(step, origin)?,
             Change::Descriptor(desc) => settings::publish_descriptor(step, desc, origin)?,
             Change::Notes(txid) => notes::publish_notes(step, *txid, origin)?,
+            Change::OutputNote(output) => notes::publish_output_note(step, *output, origin)?,
             Change::Replacement(txid) => notes::publish_replacement(step, *txid, origin)?,
             Change::Abandoned(txid) => notes::publish_abandonment(step, *txid, origin)?,
             Change::Transaction(txid) => txids.push(*txid),
@@ -42,6 +43,7 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<()> {
     let outcome = match (key.topic, Txid::from_slice(&key.subject)) {
         (Topic::LABEL, _) => labels::apply(step, key)?,
         (Topic::RECEIVE_REQUEST, _) => labels::apply_request(step, key)?,
+        (Topic::OUTPUT_NOTE, _) => notes::apply_output_note(step, key)?,
         (Topic::COIN_LOCK, _) => settings::apply_lock(step, key)?,
         (Topic::FLAG, _) => settings::apply_flag(step, key)?,
         (Topic::DESCRIPTOR, _) => settings::apply_descriptor(step, key)?,

@@ -104,6 +104,7 @@ mod tests {
             golden.value("transaction", &shared);
             let request = ReceiveRequest { amount: Some(Amount::from_sat(1)), message: "a".to_owned(), time: 2 };
             golden.value("receive-request", &request);
+            golden.value("output-note", &"a".to_owned());
         });
     }
 }
