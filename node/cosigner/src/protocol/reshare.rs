@@ -28,6 +28,7 @@ mod poll;
 mod reconcile;
 pub mod remote;
 mod repair;
+pub mod replacement;
 pub mod restore;
 mod schedule;
 pub mod survey;

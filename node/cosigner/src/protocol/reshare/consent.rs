@@ -320,7 +320,12 @@ pub(crate) fn asked(
 }
 
 /// Builds the approval request shown to the operator, and the hash that binds the answer to this change in this epoch.
-fn question(cx: &Context, from: &MemberId, change: &Change<'_>, share_state: &EpochState) -> ([u8; 32], Approval) {
+pub(super) fn question(
+    cx: &Context,
+    from: &MemberId,
+    change: &Change<'_>,
+    share_state: &EpochState,
+) -> ([u8; 32], Approval) {
     let Change { kind, old, roster, left_out } = change;
     let names = |members: &mut dyn Iterator<Item = &MemberId>| members.map(peer_name).collect::<Vec<_>>().join(", ");
     let membership = |purpose| Membership::new(purpose, share_state.name(), Some(&old.roster), roster);
