@@ -35,7 +35,6 @@ mod passphrase;
 mod policy_file;
 mod progress;
 mod quorum;
-mod recovery;
 mod setup;
 mod shortcuts;
 mod stdin;

@@ -14,6 +14,7 @@
 //! | [`args`] | named and positional arguments, type checks, accessors with Core's error texts |
 //! | [`backend`] | the traits a node implements, and the context of a call |
 //! | [`json`], [`amount`], [`error`], [`subnet`] | values with order and digits kept; money; codes; address ranges |
+//! | `recovery_line` | what a member tells the machine that replaces another |
 //! | [`cli`] | `keyless-cli` |
 
 pub mod amount;
@@ -24,6 +25,7 @@ pub mod error;
 mod help;
 pub mod json;
 pub mod methods;
+mod recovery_line;
 pub mod server;
 pub mod subnet;
 pub mod table;

@@ -20,7 +20,7 @@
 //! | `stuck` | cancelpayment, bumpdeposit |
 //! | `recipients`, `reviewed` | decoderecipients; reviewpsbt, sendpsbt |
 //! | `replacements` | what a transaction would replace, for payers and approvers |
-//! | `books` | listhistory, exporthistory, exportlabels, importlabels |
+//! | `books` | the history, coins and address book by pages; notes; statements; labels in and out |
 //! | `loosening` | comparesigningpolicy |
 //! | `pruned` | importprunedfunds, removeprunedfunds |
 //! | `solving` | `solving_data` |
@@ -30,6 +30,7 @@
 //! | `quorum` | co-signers, quorum, sessions |
 //! | `prose` | members' names in errors and other sentences |
 //! | `lifecycle` | refresh, reshare and repair; suspension of members |
+//! | `replacing` | replacemember, recovershare |
 //! | `unavailable` | what this version does not do, said plainly |
 //! | `select`, `params`, `prefix` | which wallet; checks of arguments; IDs given by a prefix |
 //! | `ledger` | [`backend::Ledger`] for the real wallet |
@@ -66,6 +67,7 @@ mod quorum;
 mod received;
 mod recipients;
 mod replacements;
+mod replacing;
 mod rescan;
 mod reviewed;
 mod select;

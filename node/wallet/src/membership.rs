@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use bitcoin::hex::DisplayHex as _;
 use keyless_cosigner::protocol::reshare::change;
+use keyless_cosigner::protocol::reshare::replacement::{self, ReplacementError};
 use keyless_cosigner::protocol::suspension;
 use keyless_cosigner::share::changes::{Completed, Goal};
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, QuorumError};
-use keyless_rpc::wallet::backend::Redealt;
+use keyless_rpc::wallet::backend::{Redealt, ReplacementRequest};
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
 use crate::backup::last_backup;
@@ -39,6 +41,8 @@ pub enum MembershipError {
     NotAMember(String),
     #[error("Error: {0}")]
     Quorum(#[from] QuorumError),
+    #[error("Error: {0}")]
+    Replacement(#[from] ReplacementError),
     #[error(transparent)]
     NoKeys(#[from] NoKeysError),
     #[error(transparent)]
@@ -87,6 +91,15 @@ impl Membership {
             return Err(InvalidQuorum::OwnCosignerMissing.into());
         }
         self.run(&keys, Goal::Reshare(requested_roster(threshold, members, Split::Refused)?)).await
+    }
+
+    /// Opens the request that `replacemember` approves.
+    pub(crate) fn open_replacement(&self, lost: &str, by: &str) -> Result<ReplacementRequest, MembershipError> {
+        let keys = self.quorum.signing_keys()?;
+        let member = |text: &str| parse_member(text).ok_or_else(|| MembershipError::NotAMember(text.to_owned()));
+        let replacement::Request { id, is_approved, warning } =
+            replacement::open(keys.quorum.core(), &keys.share_state, member(lost)?, member(by)?)?;
+        Ok(ReplacementRequest { id: id.to_lower_hex_string(), is_approved, warning })
     }
 
     /// `suspendcosigner`, `resumecosigner`.

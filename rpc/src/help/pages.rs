@@ -12,6 +12,7 @@ mod oversight;
 mod policy;
 mod quorum;
 mod regtest;
+mod replacing;
 mod reviewed;
 mod shared;
 mod signing;
@@ -35,6 +36,7 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Descriptors, backups and passphrases", keys::PAGES),
     ("Co-signers and sessions", quorum::PAGES),
     ("Shares and membership", lifecycle::PAGES),
+    ("Replacing a member", replacing::PAGES),
     ("Signing policy", policy::PAGES),
     ("Changes of policy", loosening::PAGES),
     ("Approvals and audit", oversight::PAGES),

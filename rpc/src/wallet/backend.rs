@@ -24,17 +24,17 @@ use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Trans
 use crate::error::RpcError;
 
 pub use changes::{
-    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet, RequestAnswer,
-    RequestCourse, RequestState, ShareChange,
+    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet,
+    ReplacementRequest, RequestAnswer, RequestCourse, RequestState, ShareChange,
 };
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Movement, Outline, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
-pub use shared::{LabelOrigin, ReceiveRequest, SharedWallet};
+pub use shared::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, SharedWallet};
 pub use spend::{
     BumpRequest, Bumped, ChangeChoice, ChosenInput, DEFAULT_MAX_DEPTH, DEFAULT_TX_VERSION, EstimateMode, FeeChoice,
     FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, SendNote,
@@ -537,6 +537,10 @@ pub trait WalletHandle: Guarded {
     async fn refresh_shares(&self) -> Result<Redealt>;
     /// New shares for these members, by PeerId.
     async fn reshare(&self, threshold: u16, members: &[String]) -> Result<Redealt>;
+    /// Opens the approval request for giving the place of `lost` to `by`, before that node asks for it. Both are PeerIds.
+    async fn open_replacement(&self, _lost: &str, _by: &str) -> Result<ReplacementRequest> {
+        Err(RpcError::wallet("Error: this wallet does not support replacemember"))
+    }
     /// Takes part in nothing the member is in, for a reason; `None` ends that. −5 for one that is no member.
     async fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<()>;
 }

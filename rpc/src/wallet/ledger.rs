@@ -1,6 +1,6 @@
 //! The real wallet's records, as [`Ledger`] shows them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tss_wallet::wallet::labels::Purpose as BookPurpose;
 
 use super::backend::{
     Balances, BlockRef, BookEntry, CoinState, DescriptorView, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Movement, Noted, Outline, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 
 impl Ledger for Wallet {
@@ -59,6 +59,43 @@ impl Ledger for Wallet {
 
     fn newest_first(&self, take: &mut dyn FnMut(Txid) -> ControlFlow<()>) {
         let _ = self.transactions().rev().map(|record| record.txid).try_for_each(take);
+    }
+
+    fn outlines(&self, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
+        let _ = self.transactions().rev().try_for_each(|record| {
+            take(Outline {
+                txid: record.txid,
+                tx: &record.tx,
+                is_confirmed: record.is_confirmed(),
+                time: record.confirmed().map_or_else(|| record.time(), |block| block.time),
+                comment: record.comment.as_deref(),
+                comment_to: record.comment_to.as_deref(),
+            })
+        });
+    }
+
+    fn txids_paying(&self, script: &Script) -> Vec<Txid> {
+        let index = self.keys().scripts();
+        let Some(id) = index.index_of_spk(ScriptBuf::from(script)) else { return Vec::new() };
+        let txids: BTreeSet<Txid> = index.outputs_in_range(*id..=*id).map(|(_, output)| output.txid).collect();
+        txids.into_iter().collect()
+    }
+
+    fn unlocked_amounts(&self) -> Vec<(OutPoint, Amount)> {
+        let ledger = self.ledger();
+        let listed = ledger.open_coins().filter(|(coin, record)| {
+            (record.is_confirmed() || record.in_mempool())
+                && !(ledger.is_immature(record) || self.locks().is_locked(*coin) || ledger.is_spent(*coin))
+        });
+        listed.filter_map(|(coin, record)| Some((coin, record.tx.output.get(coin.vout as usize)?.value))).collect()
+    }
+
+    fn output_note(&self, output: &OutPoint) -> Option<String> {
+        self.note(Noted::Output(*output)).map(str::to_owned)
+    }
+
+    fn output_notes(&self) -> Vec<(OutPoint, String)> {
+        Wallet::output_notes(self).map(|(output, text)| (output, text.to_owned())).collect()
     }
 
     fn confirmations(&self, txid: &Txid) -> Option<i64> {

@@ -11,7 +11,7 @@ use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{RemoteMember, RemoteWallet, Result};
+use super::backend::{Redealt, RemoteMember, RemoteWallet, Result};
 use super::manage::with_warnings;
 use super::select;
 
@@ -121,8 +121,13 @@ async fn repairshare(ctx: Ctx, args: Args) -> RpcResult {
         Some(fingerprint) => ctx.wallets()?.repair_share_of(name, lost, fingerprint).await?,
         None => ctx.wallets()?.repair_share(name, lost).await?,
     };
-    let out = Value::obj().with("epoch", done.epoch).with("helpers", Value::arr(done.helpers));
-    Ok(with_left_out(out.with("seconds", seconds(done.milliseconds)), done.absent, done.warnings))
+    Ok(repair_value(Value::obj(), done))
+}
+
+/// Adds the result of a repair to `out`.
+pub(super) fn repair_value(out: Value, done: Redealt) -> Value {
+    let out = out.with("epoch", done.epoch).with("helpers", Value::arr(done.helpers));
+    with_left_out(out.with("seconds", seconds(done.milliseconds)), done.absent, done.warnings)
 }
 
 async fn listremotewallets(ctx: Ctx, args: Args) -> RpcResult {

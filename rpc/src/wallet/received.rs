@@ -75,7 +75,7 @@ impl Tally {
 
 fn tally(ledger: &dyn Ledger, counted: &Counted, only: Option<&ScriptBuf>) -> BTreeMap<ScriptBuf, Tally> {
     let mut tallies: BTreeMap<ScriptBuf, Tally> = BTreeMap::new();
-    for txid in ledger.txids() {
+    for txid in only.map_or_else(|| ledger.txids(), |script| ledger.txids_paying(script)) {
         if ledger.confirmations(&txid).is_none_or(|confirmations| confirmations < counted.min_depth) {
             continue;
         }

@@ -41,7 +41,7 @@ fn script_argument(ctx: &Ctx, args: &Args) -> Result<ScriptBuf> {
 }
 
 /// An address's label with its origin. `None` if it has no label.
-async fn label_value(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Value>> {
+pub(super) async fn label_value(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Value>> {
     let Some(text) = select::query(wallet, |ledger| ledger.label(script))? else { return Ok(None) };
     let out = Value::obj().with("text", text);
     let Some(shared) = wallet.shared().filter(|shared| shared.has_other_nodes()) else {

@@ -30,6 +30,7 @@ pub const METHODS: &[&[Method]] = &[
     COSIGNERS,
     super::shared::METHODS,
     lifecycle::METHODS,
+    super::replacing::METHODS,
     policy::METHODS,
     oversight::METHODS,
 ];

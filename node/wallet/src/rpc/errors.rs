@@ -357,7 +357,7 @@ impl Code for MembershipError {
         match self {
             Self::InvalidQuorum(_) => code::RPC_INVALID_PARAMETER,
             Self::NotAMember(_) => code::RPC_INVALID_ADDRESS_OR_KEY,
-            Self::NoKeys(_) => code::RPC_WALLET_ERROR,
+            Self::NoKeys(_) | Self::Replacement(_) => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::Quorum(error) => error.code(),
         }

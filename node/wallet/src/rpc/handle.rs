@@ -9,9 +9,9 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, T
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
-    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, Rescanned, Result, Scanning,
-    ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest,
-    WalletHandle, WalletSettings, Warning,
+    Ledger, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, ReplacementRequest, Rescanned,
+    Result, Scanning, ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession,
+    SpendRequest, WalletHandle, WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -341,6 +341,11 @@ impl WalletHandle for Handle {
     async fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<()> {
         let (peerid, reason) = (peerid.to_owned(), reason.map(str::to_owned));
         self.run(async move |loaded| loaded.membership.suspend(&peerid, reason.as_deref())).await
+    }
+
+    async fn open_replacement(&self, lost: &str, by: &str) -> Result<ReplacementRequest> {
+        let (lost, by) = (lost.to_owned(), by.to_owned());
+        self.run(async move |loaded| loaded.membership.open_replacement(&lost, &by)).await
     }
 
     async fn abort_session(&self, id: &str) -> Result<bool> {

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
 use keyless_cosigner::peer_name;
-use keyless_rpc::wallet::backend::{LabelOrigin, ReceiveRequest, Result, SharedWallet};
+use keyless_rpc::wallet::backend::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, Result, SharedWallet};
 
 use crate::database::DatabaseError;
 use crate::replication::LabelSource;
@@ -31,6 +31,15 @@ impl SharedWallet for Handle {
             time,
             confirmed: is_confirmed,
         }))
+    }
+
+    async fn note_origin(&self, subject: Noted) -> Result<Option<NoteOrigin>> {
+        let source = self.query(async move |loaded| loaded.replicator.note_source(subject)).await?;
+        Ok(source.map(|(author, time)| NoteOrigin { author: peer_name(&author), time }))
+    }
+
+    async fn write_notes(&self, notes: Vec<(Noted, String)>) -> Result<()> {
+        self.run(async move |loaded| loaded.wallet().write_notes(&notes).map_err(DatabaseError::from)).await
     }
 
     fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)> {

@@ -3,10 +3,10 @@
 use super::{Answer, answer, locked_wallets};
 use crate::cli::members::{Members, with_fingerprint};
 use crate::cli::node::{Node, POLL, is_set, items, text};
-use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, choose, say};
 use crate::cli::{CliError, passphrase};
 use crate::json::Value;
+use crate::recovery_line::Recovery;
 
 /// Lets the machine connect, waits for the request that makes it a member, and asks about that. Returns whether the
 /// node took the answer.

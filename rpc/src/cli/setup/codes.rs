@@ -4,10 +4,10 @@ use crate::cli::CliError;
 use crate::cli::members::{Members, with_fingerprint};
 use crate::cli::names::names;
 use crate::cli::node::{Node, POLL, is_set, items, text};
-use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
 use crate::cli::words::has_setup_code;
 use crate::json::Value;
+use crate::recovery_line::Recovery;
 
 /// What the other operators need from this one.
 #[derive(Clone, Copy)]

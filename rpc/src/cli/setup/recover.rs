@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use super::{codes, member_wallets};
 use crate::cli::members::Members;
 use crate::cli::node::{Node, POLL, is_set, items, say_warnings, text};
-use crate::cli::recovery::Recovery;
 use crate::cli::terminal::{StatusLine, ask, choose, confirm, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
+use crate::recovery_line::Recovery;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 

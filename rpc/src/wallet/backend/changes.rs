@@ -143,6 +143,15 @@ pub struct ShareChange {
     pub warnings: Vec<String>,
 }
 
+/// The approval request for a member's replacement.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplacementRequest {
+    pub id: String,
+    pub is_approved: bool,
+    /// Set if enough former members could sign together afterwards.
+    pub warning: Option<String>,
+}
+
 /// How this member's share compares with the others', for `getquoruminfo`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {

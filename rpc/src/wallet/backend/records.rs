@@ -160,9 +160,28 @@ impl WalletTx {
         self.tx.compute_txid()
     }
 
+    pub(crate) fn outline(&self, txid: Txid) -> Outline<'_> {
+        let (comment, comment_to) = (self.comment.as_deref(), self.comment_to.as_deref());
+        let time = self.block.map_or(self.time, |block| block.time);
+        Outline { txid, tx: &self.tx, is_confirmed: self.confirmations > 0, time, comment, comment_to }
+    }
+
     pub fn is_from_me(&self) -> bool {
         self.debit > Amount::ZERO
     }
+}
+
+/// The part of a [`WalletTx`] that costs no lookup, for a search through the whole history.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Outline<'a> {
+    pub txid: Txid,
+    pub tx: &'a Transaction,
+    pub is_confirmed: bool,
+    /// Its block's time, or else [`WalletTx::time`].
+    pub time: u64,
+    pub comment: Option<&'a str>,
+    pub comment_to: Option<&'a str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -241,6 +260,27 @@ pub trait Ledger {
     /// Those known last first, until `take` has enough.
     fn newest_first(&self, take: &mut dyn FnMut(Txid) -> ControlFlow<()>) {
         let _ = self.txids().into_iter().rev().try_for_each(take);
+    }
+    /// [`Self::newest_first`], with the outline of each transaction.
+    fn outlines(&self, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
+        self.newest_first(&mut |txid| {
+            self.transaction(&txid, false).map_or(ControlFlow::Continue(()), |found| take(found.outline(txid)))
+        });
+    }
+    /// Transactions among which are all that pay a script of the wallet, each once.
+    fn txids_paying(&self, _script: &Script) -> Vec<Txid> {
+        self.txids()
+    }
+    /// The amounts of the coins that [`Self::unspent`] lists from 0 confirmations on, unsafe ones included.
+    fn unlocked_amounts(&self) -> Vec<(OutPoint, Amount)> {
+        let coins = self.unspent(&UnspentFilter { min_conf: 0, ..UnspentFilter::default() });
+        coins.into_iter().map(|coin| (coin.outpoint, coin.amount)).collect()
+    }
+    fn output_note(&self, _output: &OutPoint) -> Option<String> {
+        None
+    }
+    fn output_notes(&self) -> Vec<(OutPoint, String)> {
+        Vec::new()
     }
     /// Confirmations as [`WalletTx`] has them.
     fn confirmations(&self, txid: &Txid) -> Option<i64> {

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
 
+pub use tss_wallet::wallet::notes::Noted;
 pub use tss_wallet::wallet::requests::ReceiveRequest;
 
 use super::Result;
@@ -18,6 +19,15 @@ pub struct LabelOrigin {
     pub confirmed: bool,
 }
 
+/// Who wrote a note.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoteOrigin {
+    /// The member's PeerId.
+    pub author: String,
+    /// By that member's clock, in seconds since 1970.
+    pub time: u64,
+}
+
 #[async_trait]
 pub trait SharedWallet: Send + Sync {
     /// Whether other nodes keep this wallet too.
@@ -28,6 +38,10 @@ pub trait SharedWallet: Send + Sync {
     async fn find_block(&self, hash: BlockHash) -> Result<Option<Block>>;
     /// `None` where no member is known to have set the address's label.
     async fn label_origin(&self, script: &Script) -> Result<Option<LabelOrigin>>;
+    /// `None` where no member is known to have written the note.
+    async fn note_origin(&self, subject: Noted) -> Result<Option<NoteOrigin>>;
+    /// Sets notes on transactions that the wallet has, and on their outputs. An empty text removes a note.
+    async fn write_notes(&self, notes: Vec<(Noted, String)>) -> Result<()>;
     /// Oldest first.
     fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)>;
     /// Sets or removes the request of one of the wallet's addresses. Its time is set to now.

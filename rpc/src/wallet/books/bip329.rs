@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bitcoin::{Network, OutPoint, ScriptBuf};
 
+use super::notes::{self, MAX_NOTE_BYTES};
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::RpcError;
 use crate::json::{self, Value};
 use crate::table::RpcResult;
-use crate::wallet::backend::{CoinState, Result};
+use crate::wallet::backend::{CoinState, Noted, Result};
 use crate::wallet::{params, select};
 
 pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
@@ -23,17 +24,22 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
         let comments = ledger.txids().into_iter().filter_map(|txid| {
             Some(record("tx", txid.to_string()).with("label", ledger.transaction(&txid, false)?.comment?))
         });
-        let locked = ledger.locked_coins().into_iter();
-        let locks = locked.map(|coin| record("output", coin.to_string()).with("spendable", false));
-        addresses.chain(comments).chain(locks).collect::<Vec<Value>>()
+        let mut outputs: BTreeMap<OutPoint, Value> = BTreeMap::new();
+        let notes = ledger.output_notes().into_iter().map(|(output, text)| (output, "label", Value::from(text)));
+        let locks = ledger.locked_coins().into_iter().map(|coin| (coin, "spendable", Value::from(false)));
+        for (output, key, value) in notes.chain(locks) {
+            outputs.entry(output).or_insert_with(|| record("output", output.to_string())).push(key, value);
+        }
+        addresses.chain(comments).chain(outputs.into_values()).collect::<Vec<Value>>()
     })?;
     Ok(records.iter().map(|record| record.compact() + "\n").collect::<String>().into())
 }
 
-/// What a file asks for. Of several records for one address or coin, the last counts.
+/// What a file asks for. Of several records for one subject, the last counts.
 #[derive(Debug, Default)]
 struct Import {
     labels: BTreeMap<ScriptBuf, String>,
+    notes: BTreeMap<Noted, String>,
     spendable: BTreeMap<OutPoint, bool>,
     /// How many records were passed over, by reason.
     skipped: BTreeMap<&'static str, u64>,
@@ -57,6 +63,14 @@ impl Import {
 
     fn skip(&mut self, reason: &'static str) {
         *self.skipped.entry(reason).or_default() += 1;
+    }
+
+    fn note(&mut self, subject: Noted, label: &str) -> std::result::Result<(), String> {
+        if label.len() > MAX_NOTE_BYTES {
+            return Err(format!("the label has more than {MAX_NOTE_BYTES} bytes"));
+        }
+        self.notes.insert(subject, label.to_owned());
+        Ok(())
     }
 
     fn add(&mut self, line: &str, network: Network) -> std::result::Result<(), String> {
@@ -86,11 +100,13 @@ impl Import {
                             .insert(coin, flag.parse().map_err(|_| "\"spendable\" must be true or false")?)
                     }
                 }
-                if label.is_some_and(|label| !label.is_empty()) {
-                    self.skip("labels of coins are not stored");
-                }
+                label.map(|label| self.note(Noted::Output(coin), label)).transpose()?;
             }
-            ("tx", _) => self.skip("labels of transactions are not imported"),
+            ("tx", Some(label)) => {
+                let txid = reference.parse().map_err(|_| format!("\"{reference}\" is not a transaction ID"))?;
+                self.note(Noted::Transaction(txid), label)?;
+            }
+            ("tx", None) => self.skip("a transaction without a label"),
             _ => self.skip("a type of record that this wallet does not store"),
         }
         Ok(())
@@ -110,6 +126,12 @@ pub(super) async fn importlabels(ctx: Ctx, args: Args) -> RpcResult {
             _ => import.skip("not an unspent coin of this wallet"),
         }
     }
+    let (known, unknown): (Vec<_>, Vec<_>) = select::query(wallet.as_ref(), |ledger| {
+        std::mem::take(&mut import.notes).into_iter().partition(|(subject, _)| notes::exists(ledger, *subject))
+    })?;
+    unknown.iter().for_each(|_| import.skip("not a transaction of this wallet, or not an output of it"));
+    let noted = known.len();
+    notes::write(wallet.as_ref(), known).await?;
     for (script, label) in &import.labels {
         if select::query(wallet.as_ref(), |ledger| ledger.label(script))?.as_ref() != Some(label) {
             wallet.set_label(script, label).await?;
@@ -119,7 +141,7 @@ pub(super) async fn importlabels(ctx: Ctx, args: Args) -> RpcResult {
     wallet.unlock_coins(Some(&unlock)).await?;
     let skipped =
         import.skipped.iter().map(|(reason, count)| Value::obj().with("reason", *reason).with("count", *count));
-    let out = Value::obj().with("labels", import.labels.len()).with("locked", lock.len());
+    let out = Value::obj().with("labels", import.labels.len()).with("notes", noted).with("locked", lock.len());
     Ok(out.with("unlocked", unlock.len()).with("skipped", Value::arr(skipped)))
 }
 
@@ -144,12 +166,19 @@ mod tests {
         let import = Import::read(&lines.join("\r\n\r\n"), Network::Regtest).unwrap();
         assert_eq!(import.labels.into_values().collect::<Vec<_>>(), ["Zoë"]);
         assert_eq!(import.spendable.into_values().collect::<Vec<_>>(), [false, true]);
-        assert_eq!(import.skipped.into_values().collect::<Vec<_>>(), [1; 4]);
+        assert_eq!(import.notes.into_values().collect::<Vec<_>>(), ["Rent", "x"]);
+        assert_eq!(import.skipped.into_values().collect::<Vec<_>>(), [1; 2]);
     }
 
     #[test]
     fn a_malformed_line_refuses_the_file() {
-        for line in ["[]", "{", r#"{"type":"addr"}"#, r#"{"type":"addr","ref":"x","label":7}"#] {
+        for line in [
+            "[]",
+            "{",
+            r#"{"type":"addr"}"#,
+            r#"{"type":"tx","ref":"1","label":""}"#,
+            r#"{"type":"addr","ref":"x","label":7}"#,
+        ] {
             let error = Import::read(&format!("\n{line}"), Network::Regtest).unwrap_err();
             assert!(error.message.contains("on line 2"), "{}", error.message);
         }

@@ -1,112 +1,97 @@
 //! `listhistory`: one row for each transaction, also for those that pay only change.
 
+use std::collections::HashSet;
 use std::ops::{ControlFlow, Range};
 
-use bitcoin::{Network, Txid};
+use bitcoin::{Network, OutPoint, ScriptBuf, TxOut, Txid};
 
 use super::dates;
-use super::summary::{CATEGORIES, Flow, STATUSES, Summary};
-use crate::amount;
-use crate::args::{self, Args};
+use super::paging::{Paging, one_of};
+use super::search::Word;
+use super::summary::{self, CATEGORIES, Flow, STATUSES, Summary};
+use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::RpcError;
 use crate::json::Value;
 use crate::table::RpcResult;
-use crate::wallet::backend::{Ledger, Result};
+use crate::wallet::backend::{Ledger, Outline};
 use crate::wallet::{params, select};
 
-const DEFAULT_COUNT: u32 = 20;
-const MAX_COUNT: u32 = 10_000;
+/// A word, with the addresses whose labels and the transactions whose outputs' notes contain it.
+struct Sought {
+    word: Word,
+    labelled: HashSet<ScriptBuf>,
+    noted: HashSet<Txid>,
+}
+
+impl Sought {
+    fn all(ledger: &dyn Ledger, words: Vec<Word>) -> Vec<Self> {
+        if words.is_empty() {
+            return Vec::new();
+        }
+        let (book, notes) = (ledger.address_book(), ledger.output_notes());
+        let sought = |word: Word| Self {
+            labelled: book.iter().filter(|entry| word.is_in(&entry.label)).map(|entry| entry.script.clone()).collect(),
+            noted: notes.iter().filter(|(_, text)| word.is_in(text)).map(|(output, _)| output.txid).collect(),
+            word,
+        };
+        words.into_iter().map(sought).collect()
+    }
+
+    fn is_in(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
+        let Self { word, labelled, noted } = self;
+        // The other outputs of a deposit are its sender's business.
+        let is_found = |TxOut { value, script_pubkey: script }: &TxOut| {
+            (word.is_amount(*value) || labelled.contains(script) || word.starts_address(script))
+                && (ledger.is_mine(script) || summary::is_from_me(ledger, outline.tx))
+        };
+        [outline.comment, outline.comment_to].into_iter().flatten().any(|text| word.is_in(text))
+            || word.is_in_id(&outline.txid)
+            || noted.contains(&outline.txid)
+            || outline.tx.output.iter().any(is_found)
+    }
+}
 
 struct Filter<'a> {
-    /// In lower case. A transaction must contain each.
-    words: Vec<String>,
+    /// A transaction must contain each.
+    words: Vec<Sought>,
     category: Option<&'a str>,
     status: Option<&'a str>,
     times: Range<u64>,
-    network: Network,
 }
 
 impl Filter<'_> {
-    fn is_empty(&self) -> bool {
-        self.words.is_empty() && self.category.is_none() && self.status.is_none() && self.times == (0..u64::MAX)
-    }
-
-    fn admits(&self, ledger: &dyn Ledger, summary: &Summary) -> bool {
-        self.category.is_none_or(|category| category == summary.category)
-            && self.status.is_none_or(|status| status == summary.status)
-            && self.times.contains(&summary.time())
-            && (self.words.is_empty() || self.finds(ledger, summary))
-    }
-
-    fn finds(&self, ledger: &dyn Ledger, summary: &Summary) -> bool {
-        let mut texts = vec![summary.txid.to_string()];
-        texts.extend([&summary.tx.comment, &summary.tx.comment_to].into_iter().flatten().cloned());
-        for Flow { script, amount } in &summary.flows {
-            texts.push(amount::signed_to_value(*amount).compact());
-            texts.extend(script.as_ref().and_then(|script| ledger.label(script)));
-            texts
-                .extend(script.as_ref().and_then(|script| Some(params::address_of(script, self.network)?.to_string())));
-        }
-        let text = texts.join("\n").to_lowercase();
-        self.words.iter().all(|word| text.contains(word))
-    }
-}
-
-fn one_of<'a>(options: &'a Value, name: &str, known: &[&str]) -> Result<Option<&'a str>> {
-    match options.member(name).as_str().filter(|given| !given.is_empty()) {
-        Some(given) if !known.contains(&given) => Err(RpcError::invalid_parameter(format!(
-            "Invalid {name} \"{given}\", must be one of: {}",
-            known.join(", ")
-        ))),
-        given => Ok(given),
+    /// The cheapest checks come first. Only a transaction outside a block needs its summary.
+    fn admits(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
+        let has_status = |status: &str| match (outline.is_confirmed, status == "confirmed") {
+            (false, false) => Summary::of(ledger, outline.txid).is_some_and(|summary| summary.status == status),
+            (is_confirmed, wants_confirmed) => is_confirmed && wants_confirmed,
+        };
+        self.times.contains(&outline.time)
+            && self.status.is_none_or(has_status)
+            && self.words.iter().all(|word| word.is_in(ledger, outline))
+            && self.category.is_none_or(|category| category == summary::category(ledger, outline.txid, outline.tx))
     }
 }
 
 pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let (options, network) = (args.get(0), ctx.wallets()?.network());
-    let (text, number) = (Some("string"), Some("number"));
-    let known = [
-        ("category", text),
-        ("count", number),
-        ("from", text),
-        ("search", text),
-        ("skip", number),
-        ("status", text),
-        ("to", text),
-        ("txid", text),
-    ];
-    params::check_options(options, &known)?;
-    let count = params::optional(options, "count", args::int_of::<u32>)?.unwrap_or(DEFAULT_COUNT);
-    if count > MAX_COUNT {
-        return Err(RpcError::invalid_parameter(format!("Invalid count, must be at most {MAX_COUNT}")));
-    }
-    let mut skip = params::optional(options, "skip", args::int_of::<u32>)?.unwrap_or(0);
+    let texts = ["category", "from", "search", "status", "to", "txid"].map(|name| (name, Some("string")));
+    let Paging { count, mut skip } = Paging::read(options, &texts)?;
     let only = params::optional(options, "txid", params::txid_of)?;
-    let filter = Filter {
-        words: options
-            .member("search")
-            .as_str()
-            .unwrap_or_default()
-            .split_whitespace()
-            .map(str::to_lowercase)
-            .collect(),
-        category: one_of(options, "category", CATEGORIES)?,
-        status: one_of(options, "status", STATUSES)?,
-        times: dates::range(options.member("from").as_str(), options.member("to").as_str())?,
-        network,
-    };
+    let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
+    let times = dates::range(options.member("from").as_str(), options.member("to").as_str())?;
     select::query(wallet.as_ref(), |ledger| {
+        let filter = Filter { words: Sought::all(ledger, Word::all(options, network)), category, status, times };
         let (mut rows, mut more) = (Vec::new(), false);
-        let mut take = |txid: Txid| {
-            if !filter.is_empty() && !Summary::of(ledger, txid).is_some_and(|found| filter.admits(ledger, &found)) {
+        let mut take = |outline: Outline<'_>| {
+            if !filter.admits(ledger, &outline) {
                 return ControlFlow::Continue(());
             }
             if skip > 0 {
                 skip -= 1;
-            } else if rows.len() < count as usize {
-                rows.extend(Summary::of(ledger, txid).map(|summary| row(ledger, summary, network)));
+            } else if rows.len() < count {
+                rows.extend(Summary::of(ledger, outline.txid).map(|summary| row(ledger, summary, network)));
             } else {
                 more = true;
                 return ControlFlow::Break(());
@@ -114,18 +99,20 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
             ControlFlow::Continue(())
         };
         match only {
-            Some(txid) => _ = take(txid),
-            None => ledger.newest_first(&mut take),
+            Some(txid) => _ = ledger.transaction(&txid, false).map(|found| take(found.outline(txid))),
+            None => ledger.outlines(&mut take),
         }
         Value::obj().with("transactions", rows).with("more", more)
     })
 }
 
 fn row(ledger: &dyn Ledger, summary: Summary, network: Network) -> Value {
-    let flows = summary.flows.iter().map(|Flow { script, amount }| {
+    let flows = summary.flows.iter().map(|Flow { script, vout, amount }| {
         Value::obj()
+            .with_opt("vout", *vout)
             .with_opt("address", script.as_ref().and_then(|script| params::address_of(script, network)))
             .with_opt("label", script.as_ref().and_then(|script| ledger.label(script)))
+            .with_opt("note", vout.and_then(|vout| ledger.output_note(&OutPoint::new(summary.txid, vout))))
             .with("amount", *amount)
     });
     Value::obj()

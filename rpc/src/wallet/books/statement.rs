@@ -1,6 +1,6 @@
 //! `exporthistory`: a statement whose rows add up to the change in the confirmed balance.
 
-use bitcoin::SignedAmount;
+use bitcoin::{OutPoint, SignedAmount};
 
 use super::dates;
 use super::summary::{Flow, Summary};
@@ -40,7 +40,8 @@ pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> RpcResult {
                 Some(block) if block.time < times.start => opening += summary.net(),
                 Some(block) if times.contains(&block.time) => {
                     let label = |flow: &Flow| flow.script.as_ref().and_then(|script| ledger.label(script));
-                    let labels: Vec<Option<String>> = summary.flows.iter().map(label).collect();
+                    let note = |flow: &Flow| ledger.output_note(&OutPoint::new(summary.txid, flow.vout?));
+                    let labels: Vec<_> = summary.flows.iter().map(|flow| (label(flow), note(flow))).collect();
                     listed.push(((block.height, block.index), summary, labels));
                 }
                 _ => unconfirmed += u64::from(summary.status == "unconfirmed"),
@@ -51,20 +52,21 @@ pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> RpcResult {
     let (mut csv, mut balance) = (HEADER.to_owned(), opening);
     for (_, summary, labels) in listed {
         let (date, txid) = (dates::text(summary.time()), summary.txid);
-        let note = text_cell(summary.tx.comment.as_deref().unwrap_or_default());
-        let mut write = |kind: &str, address: &str, label: &str, change: SignedAmount| {
+        let mut write = |kind: &str, address: &str, label: &str, of_output: Option<&str>, change: SignedAmount| {
+            let note =
+                text_cell(&Vec::from_iter(summary.tx.comment.as_deref().into_iter().chain(of_output)).join(" / "));
             balance += change;
             let [change, balance] = [change, balance].map(|amount| amount::signed_to_value(amount).compact());
             csv += &format!("{date},{txid},{kind},{address},{},{note},{change},{balance}\r\n", text_cell(label));
         };
-        for (flow, label) in summary.flows.iter().zip(labels) {
+        for (flow, (label, note)) in summary.flows.iter().zip(labels) {
             let address = flow.script.as_ref().and_then(|script| params::address_of(script, network));
             let address = address.map(|address| address.to_string()).unwrap_or_default();
-            write(summary.category, &address, &label.unwrap_or_default(), flow.amount);
+            write(summary.category, &address, &label.unwrap_or_default(), note.as_deref(), flow.amount);
         }
         if let Some(fee) = summary.fee {
             let kind = if summary.flows.is_empty() { format!("{} fee", summary.category) } else { "fee".to_owned() };
-            write(&kind, "", "", minus(fee));
+            write(&kind, "", "", None, minus(fee));
         }
     }
     let out = Value::obj().with("opening_balance", opening).with("closing_balance", balance);

@@ -1,6 +1,6 @@
 //! What one transaction means for the wallet's balance.
 
-use bitcoin::{Amount, ScriptBuf, SignedAmount, Txid};
+use bitcoin::{Amount, ScriptBuf, SignedAmount, Transaction, Txid};
 
 use crate::wallet::backend::{Ledger, WalletTx};
 use crate::wallet::entries::{self, minus, plus};
@@ -12,6 +12,7 @@ pub(super) const STATUSES: &[&str] = &["confirmed", "unconfirmed", "replaced", "
 pub(super) struct Flow {
     /// `None` for the wallet's net part in a joint transaction.
     pub script: Option<ScriptBuf>,
+    pub vout: Option<u32>,
     pub amount: SignedAmount,
 }
 
@@ -28,8 +29,34 @@ pub(super) struct Summary {
     pub replaced_by: Option<Txid>,
 }
 
-fn pays_others(ledger: &dyn Ledger, tx: &WalletTx) -> bool {
-    tx.tx.output.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
+fn pays_others(ledger: &dyn Ledger, tx: &Transaction) -> bool {
+    tx.output.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
+}
+
+/// Whether a transaction spends any of the wallet's money.
+pub(super) fn is_from_me(ledger: &dyn Ledger, tx: &Transaction) -> bool {
+    tx.input.iter().filter_map(|input| ledger.own_output(&input.previous_output)).any(|coin| coin.value > Amount::ZERO)
+}
+
+/// One of [`CATEGORIES`].
+pub(super) fn category(ledger: &dyn Ledger, txid: Txid, tx: &Transaction) -> &'static str {
+    let coins = || tx.input.iter().map(|input| &input.previous_output);
+    let is_rival_payment = |other: Txid| {
+        other != txid && ledger.transaction(&other, false).is_some_and(|rival| pays_others(ledger, &rival.tx))
+    };
+    if tx.is_coinbase() {
+        "mined"
+    } else if !is_from_me(ledger, tx) {
+        "receive"
+    } else if coins().any(|coin| ledger.own_output(coin).is_none()) {
+        "joint"
+    } else if pays_others(ledger, tx) {
+        "send"
+    } else if coins().flat_map(|coin| ledger.spenders(coin)).any(is_rival_payment) {
+        "cancellation"
+    } else {
+        "transfer"
+    }
 }
 
 fn can_confirm(tx: &WalletTx) -> bool {
@@ -46,30 +73,27 @@ impl Summary {
         let winner = rivals.iter().find(|rival| !is_live && can_confirm(rival));
         let last_rival =
             rivals.iter().filter(|rival| is_live && !can_confirm(rival)).max_by_key(|rival| rival.time_received);
-        let is_funded_here = tx.tx.input.iter().all(|input| ledger.own_output(&input.previous_output).is_some());
-        let category = match (tx.is_from_me(), is_funded_here) {
-            (false, _) if tx.tx.is_coinbase() => "mined",
-            (false, _) => "receive",
-            (true, false) => "joint",
-            _ if pays_others(ledger, &tx) => "send",
-            _ if rivals.iter().any(|rival| pays_others(ledger, rival)) => "cancellation",
-            _ => "transfer",
-        };
+        let category = category(ledger, txid, &tx.tx);
         let status = match winner {
             _ if tx.confirmations > 0 => "confirmed",
             _ if is_live => "unconfirmed",
-            Some(winner) if category == "send" && !pays_others(ledger, winner) => "cancelled",
+            Some(winner) if category == "send" && !pays_others(ledger, &winner.tx) => "cancelled",
             Some(_) => "replaced",
             None if tx.abandoned => "abandoned",
             None => "conflicted",
         };
-        let outputs = tx.tx.output.iter().filter(|output| ledger.is_mine(&output.script_pubkey) != tx.is_from_me());
+        let outputs =
+            (0..).zip(&tx.tx.output).filter(|(_, output)| ledger.is_mine(&output.script_pubkey) != tx.is_from_me());
         let signed = if tx.is_from_me() { minus } else { plus };
         let flows = if category == "joint" {
-            vec![Flow { script: None, amount: plus(tx.credit) - plus(tx.debit) }]
+            vec![Flow { script: None, vout: None, amount: plus(tx.credit) - plus(tx.debit) }]
         } else {
             outputs
-                .map(|output| Flow { script: Some(output.script_pubkey.clone()), amount: signed(output.value) })
+                .map(|(vout, output)| Flow {
+                    script: Some(output.script_pubkey.clone()),
+                    vout: Some(vout),
+                    amount: signed(output.value),
+                })
                 .collect()
         };
         Some(Self {
@@ -77,7 +101,7 @@ impl Summary {
             category,
             status,
             flows,
-            fee: entries::fee(&tx).filter(|_| is_funded_here).map(SignedAmount::unsigned_abs),
+            fee: entries::fee(&tx).filter(|_| category != "joint").map(SignedAmount::unsigned_abs),
             replaces: tx.replaces.or(last_rival.map(WalletTx::txid)),
             replaced_by: winner.map(WalletTx::txid),
             tx,

@@ -1,4 +1,5 @@
-//! The recovery line, which `-approve <setup code>` prints on a healthy member and `-setup` reads on the new machine.
+//! The recovery line, which a healthy member makes (`replacemember`, `-approve <setup code>`) and the new machine reads
+//! (`recovershare`, `-setup`).
 //!
 //! Members tell a new identity nothing about their wallets, so the line carries what `repairshare` needs:
 //! `<the helper's setup code>/<wallet fingerprint>/<peer ID of the lost member>/<wallet name>`.

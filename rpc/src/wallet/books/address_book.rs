@@ -1,0 +1,33 @@
+//! `listaddressbook`: the labelled addresses, a page at a time, with the authors of their labels.
+
+use super::paging::{Paging, one_of};
+use super::search::Word;
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::json::Value;
+use crate::table::RpcResult;
+use crate::wallet::backend::{BookEntry, Purpose};
+use crate::wallet::{params, select, shared};
+
+pub(super) async fn listaddressbook(ctx: Ctx, args: Args) -> RpcResult {
+    let (wallet, network, options) = (select::wallet(&ctx)?, ctx.wallets()?.network(), args.get(0));
+    let paging = Paging::read(options, &[("purpose", Some("string")), ("search", Some("string"))])?;
+    let (wanted, words) = (one_of(options, "purpose", &["receive", "send"])?, Word::all(options, network));
+    let purpose = |entry: &BookEntry| entry.purpose.unwrap_or(Purpose::Send).as_str();
+    let is_listed = |entry: &BookEntry| {
+        !entry.label.is_empty()
+            && wanted.is_none_or(|wanted| wanted == purpose(entry))
+            && words.iter().all(|word| word.is_in(&entry.label) || word.starts_address(&entry.script))
+    };
+    let book = select::query(wallet.as_ref(), |ledger| ledger.address_book())?.into_iter().filter(is_listed);
+    let (entries, more) =
+        paging.select(book.map(|entry| (entry.label.to_lowercase(), purpose(&entry), entry.script)).collect());
+    let mut rows = Vec::new();
+    for (_, purpose, script) in entries {
+        let label = shared::label_value(wallet.as_ref(), &script).await?;
+        if let Some((address, label)) = params::address_of(&script, network).zip(label) {
+            rows.push(Value::obj().with("address", address).with("purpose", purpose).with("label", label));
+        }
+    }
+    Ok(Value::obj().with("addresses", rows).with("more", more))
+}

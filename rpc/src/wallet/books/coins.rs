@@ -1,0 +1,37 @@
+//! `listcoins`: the wallet's coins, a page at a time. Unlike `listunspent`, it describes only the coins that it returns.
+
+use std::cmp::Reverse;
+
+use bitcoin::{Amount, OutPoint};
+
+use super::paging::Paging;
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::json::Value;
+use crate::table::RpcResult;
+use crate::wallet::backend::CoinState;
+use crate::wallet::{params, select};
+
+pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
+    let (wallet, network, options) = (select::synced(&ctx).await?, ctx.wallets()?.network(), args.get(0));
+    let paging = Paging::read(options, &[("locked", Some("bool"))])?;
+    let wants_locked = options.member("locked").as_bool().unwrap_or(false);
+    select::query(wallet.as_ref(), |ledger| {
+        let coins: Vec<(Reverse<Amount>, OutPoint)> = if wants_locked {
+            let unspent = ledger.locked_coins().into_iter().filter(|coin| ledger.coin(coin) != CoinState::Spent);
+            unspent.filter_map(|coin| Some((Reverse(ledger.own_output(&coin)?.value), coin))).collect()
+        } else {
+            ledger.unlocked_amounts().into_iter().map(|(coin, amount)| (Reverse(amount), coin)).collect()
+        };
+        let (count, total) = (coins.len(), coins.iter().map(|(Reverse(amount), _)| *amount).sum::<Amount>());
+        let (coins, more) = paging.select(coins);
+        let rows = coins.into_iter().filter_map(|(Reverse(amount), coin)| {
+            let script = ledger.own_output(&coin)?.script_pubkey;
+            let out = Value::obj().with("txid", coin.txid).with("vout", coin.vout).with("amount", amount);
+            let out = out.with("confirmations", ledger.confirmations(&coin.txid)?);
+            let out = out.with_opt("address", params::address_of(&script, network));
+            Some(out.with_opt("label", ledger.label(&script)).with_opt("note", ledger.output_note(&coin)))
+        });
+        Value::obj().with("coins", Value::arr(rows)).with("more", more).with("count", count).with("total", total)
+    })
+}

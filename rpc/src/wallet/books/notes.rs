@@ -1,0 +1,77 @@
+//! `setnote` and `getnotes`: notes on transactions and their outputs, with their authors.
+
+use bitcoin::OutPoint;
+
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::error::RpcError;
+use crate::json::Value;
+use crate::table::RpcResult;
+use crate::wallet::backend::{Ledger, Noted, Result, WalletHandle};
+use crate::wallet::select;
+
+pub(super) const MAX_NOTE_BYTES: usize = 10_000;
+
+/// Whether the wallet has the transaction, and that has the output.
+pub(super) fn exists(ledger: &dyn Ledger, subject: Noted) -> bool {
+    match subject {
+        Noted::Transaction(txid) => ledger.confirmations(&txid).is_some(),
+        Noted::Output(OutPoint { txid, vout }) => {
+            ledger.transaction(&txid, false).is_some_and(|found| (vout as usize) < found.tx.output.len())
+        }
+    }
+}
+
+pub(super) async fn write(wallet: &dyn WalletHandle, notes: Vec<(Noted, String)>) -> Result<()> {
+    match wallet.shared() {
+        _ if notes.is_empty() => Ok(()),
+        Some(shared) => shared.write_notes(notes).await,
+        None => Err(RpcError::wallet("Error: this wallet keeps no notes")),
+    }
+}
+
+fn unknown_transaction() -> RpcError {
+    RpcError::invalid_address_or_key("Invalid or non-wallet transaction id")
+}
+
+pub(super) async fn setnote(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let (txid, text) = (args.txid(0, "txid")?, args.str(1)?);
+    if text.len() > MAX_NOTE_BYTES {
+        return Err(RpcError::invalid_parameter(format!("A note may have at most {MAX_NOTE_BYTES} bytes")));
+    }
+    let whole = Noted::Transaction(txid);
+    let subject = args.opt_int(2)?.map_or(whole, |vout| Noted::Output(OutPoint { txid, vout }));
+    match select::query(wallet.as_ref(), |ledger| [whole, subject].map(|noted| exists(ledger, noted)))? {
+        [false, _] => Err(unknown_transaction()),
+        [_, false] => Err(RpcError::invalid_parameter("Invalid parameter, vout index out of bounds")),
+        _ => write(wallet.as_ref(), vec![(subject, text.to_owned())]).await.map(|()| Value::Null),
+    }
+}
+
+pub(super) async fn getnotes(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    let txid = args.txid(0, "txid")?;
+    let notes = select::query(wallet.as_ref(), |ledger| {
+        let found = ledger.transaction(&txid, false)?;
+        let outputs = (0..).take(found.tx.output.len()).filter_map(|vout| {
+            let output = OutPoint { txid, vout };
+            Some((Noted::Output(output), Some(vout), ledger.output_note(&output)?))
+        });
+        Some(Vec::from_iter(
+            found.comment.map(|text| (Noted::Transaction(txid), None, text)).into_iter().chain(outputs),
+        ))
+    })?;
+    let mut rows = Vec::new();
+    for (subject, vout, text) in notes.ok_or_else(unknown_transaction)? {
+        let origin = match wallet.shared() {
+            Some(shared) => shared.note_origin(subject).await?,
+            None => None,
+        };
+        let (author, time) = origin.map(|origin| (origin.author, origin.time)).unzip();
+        rows.push(
+            Value::obj().with_opt("vout", vout).with("text", text).with_opt("author", author).with_opt("time", time),
+        );
+    }
+    Ok(Value::Arr(rows))
+}
