@@ -172,6 +172,23 @@
     }
   });
 
+  /**
+   * Submits a form with a backup file: its fields, a line feed, and the file.
+   * @param {HTMLFormElement} form
+   * @param {File} file
+   */
+  async function upload(form, file) {
+    const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+    try {
+      const response = await fetch(form.action, { method: "POST", body: new Blob([`${fields}\n`, file]) });
+      // Without a redirect the login has ended, which the page then says.
+      location.assign(response.redirected ? response.url : location.href);
+    } catch {
+      form.ariaBusy = null;
+      alert(`${file.name} could not be sent to the node. Try again.`);
+    }
+  }
+
   function switchTheme() {
     const dark = getComputedStyle(root).colorScheme === "dark";
     localStorage.setItem("theme", (root.dataset.theme = dark ? "light" : "dark"));
@@ -195,7 +212,10 @@
   document.addEventListener("submit", (event) => {
     const form = event.target;
     if (!(form instanceof HTMLFormElement) || event.submitter?.hasAttribute("data-download")) return;
-    if (form.ariaBusy === "true") event.preventDefault();
+    const chooser = form.querySelector("[data-upload]");
+    const file = chooser instanceof HTMLInputElement ? chooser.files?.[0] : undefined;
+    if (file || form.ariaBusy === "true") event.preventDefault();
+    if (file && form.ariaBusy !== "true") void upload(form, file);
     form.ariaBusy = "true";
   });
 

@@ -11,6 +11,7 @@
 //! | `sessions`, `login` | sessions, one-time links and the login page |
 //! | `socket`, `subscriptions` | `/ws` |
 //! | `page` | the context of a page request: session, wallet, form and CSRF check |
+//! | `upload` | forms with a backup file |
 //! | `pages` | the routes, one module for each part of the console |
 //! | `view` | the layout and shared components |
 //! | `json` | accessors for RPC results |
@@ -27,6 +28,7 @@ mod server;
 mod sessions;
 mod socket;
 mod subscriptions;
+mod upload;
 mod view;
 
 pub use feed::Feed;

@@ -58,6 +58,11 @@ impl CallError {
         }
     }
 
+    /// What waits, if the call has only ended because its change goes on in the background.
+    pub(crate) fn waits_for_approval(&self) -> Option<&str> {
+        Some(self.message.split_once(". It continues by itself")?.0.trim_start_matches("Error: "))
+    }
+
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self { code: Self::INVALID_INPUT, message: message.into() }
     }

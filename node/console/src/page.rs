@@ -190,6 +190,11 @@ impl Page {
         self.outcome.fields.find(name).unwrap_or(default)
     }
 
+    /// For a form that several pages have: the one among `paths` that its field `back` names, or else the first.
+    pub fn back<'a>(&self, paths: &[&'a str]) -> &'a str {
+        paths.iter().find(|path| **path == self.form.get("back")).or(paths.first()).unwrap_or(&"/")
+    }
+
     /// The page number in the URL, from 0.
     pub fn page_number(&self) -> usize {
         self.query.get("page").parse::<u16>().map_or(0, usize::from)
@@ -231,11 +236,8 @@ pub fn download(name: &str, bytes: Vec<u8>) -> Response {
 
 /// A change that waits for approval ends its call with an error, although nothing has gone wrong.
 fn notice(error: CallError) -> (Tone, String) {
-    match error.message.split_once(". It continues by itself") {
-        Some((waits, _)) => {
-            let waits = capitalized(waits.trim_start_matches("Error: "));
-            (Tone::Plain, format!("{waits}. It continues by itself once the operators have approved it."))
-        }
+    match error.waits_for_approval().map(capitalized) {
+        Some(waits) => (Tone::Plain, format!("{waits}. It continues by itself once the operators have approved it.")),
         None => (Tone::Bad, error.message),
     }
 }

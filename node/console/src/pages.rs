@@ -1,5 +1,6 @@
 //! The routes. Each module shows one part of the console and handles its forms.
 
+mod address_book;
 mod approvals;
 mod audit;
 mod coins;
@@ -7,9 +8,11 @@ mod explorer;
 mod exports;
 mod faucet;
 mod members;
+mod notes;
 mod overview;
 mod policy;
 mod receive;
+mod recovery;
 mod send;
 mod setup;
 mod share;
@@ -43,6 +46,8 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/", get(overview::show))
         .route("/wallet", get(wallet::show))
         .route("/wallet/transaction", get(transaction::show).post(transaction::draft))
+        .route("/wallet/note", post(notes::save))
+        .route("/addresses", get(address_book::show).post(address_book::act))
         .route("/coins", get(coins::show).post(coins::act))
         .route("/export", get(exports::show))
         .route("/export/history", post(exports::history))
@@ -77,12 +82,19 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/share/encrypt", post(share::encrypt))
         .route("/share/unlock", post(share::unlock))
         .route("/share/lock", post(share::lock))
+        .route("/recovery", get(recovery::show))
+        .route("/recovery/verify", post(recovery::backup::verify))
+        .route("/recovery/restore", get(recovery::backup::show).post(recovery::backup::restore))
+        .route("/recovery/replace", get(recovery::replace::show).post(recovery::replace::submit))
+        .route("/recovery/withdraw", post(recovery::replace::withdraw))
+        .route("/recovery/takeover", get(recovery::takeover::show).post(recovery::takeover::submit))
+        .route("/recovery/share", get(recovery::takeover::show_own))
         .route("/setup", get(setup::show))
         .route("/setup/name", post(setup::name))
         .route("/setup/add", post(setup::add))
         .route("/setup/remove", post(setup::remove))
         .route("/setup/create", post(setup::create))
-        .route("/setup/recover", post(setup::recover));
+        .route("/setup/recover", post(recovery::takeover::recover_own));
     if app.config.network == Network::Regtest {
         router = router
             .route("/faucet", get(faucet::show).post(faucet::pay))

@@ -62,7 +62,10 @@ impl Node for ScriptedNode {
             "getquoruminfo" => json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warnings": [MARKUP]}),
             "listtransactions" => json!([{"category": "receive", "label": MARKUP}, {"comment": MARKUP}]),
             "listhistory" => json!({"transactions": [{"details": [{"label": MARKUP}]}, {"comment": MARKUP}]}),
-            "listunspent" => json!([{"label": MARKUP}]),
+            "listcoins" => json!({"coins": [{"label": MARKUP}, {"note": MARKUP}]}),
+            "listaddressbook" => json!({"addresses": [{"label": {"text": MARKUP, "author": MARKUP}}]}),
+            "getnotes" => json!([{"vout": 1, "text": MARKUP}]),
+            "listremotewallets" => json!([{"wallet": MARKUP}]),
             "gettransaction" => json!({"comment": MARKUP, "details": [{"label": MARKUP}]}),
             "getaddressinfo" => json!({"ismine": true, "labels": [MARKUP]}),
             "listpendingapprovals" => json!([{"id": "01", "message": MARKUP, "rule": MARKUP}]),
@@ -302,6 +305,9 @@ async fn labels_names_comments_and_reasons_stay_text() {
         "/wallet",
         "/wallet/transaction",
         "/coins",
+        "/addresses",
+        "/recovery",
+        "/recovery/share",
         "/receive?address=a",
         "/approvals",
         "/audit",
@@ -317,6 +323,23 @@ async fn labels_names_comments_and_reasons_stay_text() {
         assert!(content.contains("&quot;&gt;&lt;script&gt;alert(1)&lt;/script&gt;\\u202e"), "{content}");
         assert!(!reply.text.contains("<script>") && !reply.text.contains('\u{202e}'), "{}", reply.text);
     }
+}
+
+#[tokio::test]
+async fn an_upload_needs_a_login_its_token_the_permission_and_a_file() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let (admin, viewer) = (fixture.log_in("admin").await, fixture.log_in("viewer").await);
+    for (cookie, status) in [("", 401), (admin.cookie.as_str(), 403)] {
+        let headers = [("Cookie", cookie), ("Origin", &fixture.origin)];
+        assert_eq!(fixture.request("POST /recovery/verify", &headers, "csrf=0\nfile").await.status, status);
+    }
+    assert!(fixture.submit(&viewer, "/recovery/restore", "\nfile").await.text.contains("to call restorewallet"));
+    assert!(fixture.submit(&admin, "/recovery/verify", "\n").await.text.contains("No file arrived"));
+    let checks = || fixture.node.calls.lock().iter().filter(|(method, _)| method == "verifysharebackup").count();
+    assert_eq!(checks(), 0);
+    // Larger than any other form may be.
+    fixture.submit(&admin, "/recovery/verify", &format!("\n{}", "x".repeat(2 << 20))).await;
+    assert_eq!(checks(), 1);
 }
 
 #[tokio::test]

@@ -105,6 +105,11 @@ pub fn table(headings: &[&str], rows: Markup) -> Markup {
 
 /// Links to the newer and older pages of a list.
 pub fn pager(page: &Page, has_older: bool) -> Markup {
+    pager_with(page, has_older, ["Newer", "Older"])
+}
+
+/// The same for a list in another order.
+pub fn pager_with(page: &Page, has_more: bool, [back, on]: [&str; 2]) -> Markup {
     let number = page.page_number();
     let url = |number: usize| {
         let number = number.to_string();
@@ -112,10 +117,10 @@ pub fn pager(page: &Page, has_older: bool) -> Markup {
         page.url_with(&page.path, &filters.chain([("page", number.as_str())]).collect::<Vec<_>>())
     };
     html! {
-        @if number > 0 || has_older {
+        @if number > 0 || has_more {
             nav.actions.pager aria-label="Pages" {
-                @if number > 0 { a.button href=(url(number - 1)) { "Newer" } }
-                @if has_older { a.button href=(url(number + 1)) { "Older" } }
+                @if number > 0 { a.button href=(url(number - 1)) { (back) } }
+                @if has_more { a.button href=(url(number + 1)) { (on) } }
             }
         }
     }

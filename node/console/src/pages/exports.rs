@@ -34,7 +34,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 button.primary data-download { "Download CSV" }
             })))
             (card("Labels", html! {
-                p.muted { "In the BIP329 format of other wallets. An import replaces labels of addresses, and freezes or unfreezes coins." }
+                p.muted { "In the BIP329 format of other wallets. An import replaces labels and notes on every member, and freezes or unfreezes coins." }
                 (page.post("/export/labels", "stack", html! { button data-download { "Download labels" } }))
                 (page.post("/export/import", "stack", html! {
                     label {
@@ -91,8 +91,11 @@ pub async fn descriptors(page: Page) -> Response {
 pub async fn import(page: Page) -> Response {
     let imported = page.rpc.call("importlabels", json!([page.form.verbatim("labels")])).await.map(|result| {
         let (labels, frozen) = (count(result["labels"].int(), "label"), count(result["locked"].int(), "coin"));
-        let mut outcome =
-            Outcome::done(format!("Imported {labels}, froze {frozen} and unfroze {}.", result["unlocked"]), &result);
+        let notes = count(result["notes"].int(), "note");
+        let mut outcome = Outcome::done(
+            format!("Imported {labels} and {notes}, froze {frozen} and unfroze {}.", result["unlocked"]),
+            &result,
+        );
         outcome.notices.extend(result["skipped"].items().iter().map(|skipped| {
             (Tone::Warn, format!("Skipped {}: {}.", count(skipped["count"].int(), "record"), skipped["reason"].text()))
         }));

@@ -111,7 +111,7 @@ fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
     page.post("/members/reshare", "stack", html! {
         p.muted {
             "Addresses stay the same. To offer a new member here, first " a href=(page.url("/setup")) { "add its code" }
-            "."
+            ". To give one member's place to another, " a href=(page.url("/recovery/replace")) { "replace it" } "."
         }
         fieldset {
             legend { "Members from now on" }

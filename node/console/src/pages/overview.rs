@@ -4,6 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::recovery::steps;
 use super::share::backup_state;
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
@@ -21,7 +22,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let chain = page.rpc.get("getblockchaininfo").await?;
     let (network, mempool) = (page.rpc.get("getnetworkinfo").await?, page.rpc.get("getmempoolinfo").await?);
     let quorum = Quorum::load(page).await;
-    let wallet_warnings = quorum.as_ref().ok().and_then(Option::as_ref).map(|quorum| quorum.warning_banners(page));
+    let wallet_warnings = quorum
+        .as_ref()
+        .ok()
+        .and_then(Option::as_ref)
+        .map(|quorum| html! { (quorum.warning_banners(page)) (steps::pointer(page, quorum)) });
     let (quorum, balances) = match quorum {
         Ok(Some(quorum)) => (quorum_section(page, &quorum).await, page.rpc.get("getbalances").await.ok()),
         Ok(None) => (layout::watch_only(), page.rpc.get("getbalances").await.ok()),

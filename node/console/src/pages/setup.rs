@@ -1,10 +1,9 @@
-//! Setting up a quorum: exchange codes, compare fingerprints, create the wallet. Also the recovery of a lost share.
+//! Setting up a quorum: exchange codes, compare fingerprints, create the wallet.
 
 use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::members::new_epoch;
 use crate::json::Fields as _;
 use crate::node::CallResult;
 use crate::page::{Outcome, Page};
@@ -56,29 +55,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (card(title, create_form(page, cosigners, !listening)))
         }
         (quorum::sessions(page).await)
-        details #recover .card open[!page.typed("recovered").is_empty()] {
-            summary { h2 { "Recover a lost share" } }
-            (page.post("/setup/recover", "stack", html! {
-                p.muted {
-                    "After exchanging codes, the other members can deal this node a new share. If their operators \
-                     must approve, the repair goes on by itself once they have."
-                }
-                label { "Wallet name" input name="recovered" value=(page.typed("recovered")) required; }
-                label {
-                    "Peer ID of the lost member" input.mono name="lost" value=(page.typed("lost"));
-                    small { "Only if this node has a new identity." }
-                }
-                label {
-                    "Wallet fingerprint" input.mono name="fingerprint" value=(page.typed("fingerprint"));
-                    small { "As another member shows it. Without it, this node asks you before it takes the share." }
-                }
-                button { "Ask for a new share" }
-            }))
-        }
+        p.muted { "Does this machine stand in for a lost one? Go to " a href=(page.url("/recovery")) { "Recovery" } "." }
     })
 }
 
-fn own_code(page: &Page, info: &Value) -> Markup {
+pub fn own_code(page: &Page, info: &Value) -> Markup {
     if !info["listening"].is_true() {
         return html! {
             p.muted { "Choose the name that the other members will see. This also opens the port that they connect to." }
@@ -101,8 +82,21 @@ fn own_code(page: &Page, info: &Value) -> Markup {
 }
 
 fn name_form(page: &Page, info: &Value) -> Markup {
+    page.post(
+        "/setup/name",
+        "stack",
+        html! {
+            (hidden("back", &page.path))
+            (name_fields(page, info))
+            @if info["listening"].is_true() { button { "Save" } } @else { button.primary { "Get a setup code" } }
+        },
+    )
+}
+
+/// The fields that [`save_name`] reads.
+pub fn name_fields(page: &Page, info: &Value) -> Markup {
     let listening = info["listening"].is_true();
-    page.post("/setup/name", "stack", html! {
+    html! {
         label {
             "This node's name"
             input name="own_name" value=(page.typed_or("own_name", info["name"].text())) maxlength="32" required;
@@ -119,8 +113,7 @@ fn name_form(page: &Page, info: &Value) -> Markup {
                 }
             }
         }
-        @if listening { button { "Save" } } @else { button.primary { "Get a setup code" } }
-    })
+    }
 }
 
 fn cosigner_row(page: &Page, peer: &Value) -> Markup {
@@ -181,10 +174,14 @@ fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
     })
 }
 
+pub async fn save_name(page: &Page) -> CallResult {
+    page.rpc.call("setupcosigner", json!(["own_name", "bind", "address"].map(|field| page.form.get(field)))).await
+}
+
 pub async fn name(page: Page) -> Response {
-    let params = ["own_name", "bind", "address"].map(|field| page.form.get(field));
-    let result = page.rpc.call("setupcosigner", json!(params)).await;
-    page.finish("/setup", result.map(|result| Outcome::done("Saved. Give the code below to the others.", &result)))
+    let saved =
+        save_name(&page).await.map(|result| Outcome::done("Saved. Give the code below to the others.", &result));
+    page.finish(page.back(&["/setup", "/recovery/takeover"]), saved)
 }
 
 pub async fn add(page: Page) -> Response {
@@ -201,7 +198,7 @@ pub async fn add(page: Page) -> Response {
 
 pub async fn remove(page: Page) -> Response {
     let result = page.rpc.call("removecosigner", json!([page.form.get("peerid")])).await;
-    page.finish("/setup", result.map(|result| Outcome::done("Removed.", &result)))
+    page.finish(page.back(&["/setup", "/recovery"]), result.map(|result| Outcome::done("Removed.", &result)))
 }
 
 pub async fn create(mut page: Page) -> Response {
@@ -221,11 +218,4 @@ pub async fn create(mut page: Page) -> Response {
         }
         Err(error) => page.finish("/setup", Err(error)),
     }
-}
-
-pub async fn recover(page: Page) -> Response {
-    let lost = Some(page.form.get("lost")).filter(|id| !id.is_empty());
-    let params = json!([page.form.get("recovered"), lost, page.form.get("fingerprint")]);
-    let result = page.rpc.for_wallet(None).call("repairshare", params).await;
-    page.finish("/setup", result.map(|result| new_epoch(&result)))
 }

@@ -1,15 +1,16 @@
 //! This member's share: its passphrase and its backup.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::PermissionsExt as _;
 
 use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::json;
 
+use super::recovery::backup::verify_form;
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
 use crate::page::{Outcome, Page};
+use crate::upload::PrivateFile;
 use crate::view::format::{duration, relative_time};
 use crate::view::quorum::Quorum;
 use crate::view::{Tone, badge, banner, card, card_with, layout};
@@ -34,6 +35,7 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let (tone, state) = backup_state(&quorum);
+    let verified = html! { @if quorum.info["backup_verified"].is_true() { (badge(Tone::Good, "Verified")) } };
     Ok(html! {
         p.lead { "This node holds one share of the wallet's keys. There is no seed phrase." }
         div.columns {
@@ -48,6 +50,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 }
                 (page.post("/share/backup", "stack", html! { button.primary data-download { "Download a backup" } }))
             }))
+            (card_with("Verify a backup", verified, verify_form(page)))
         }
     })
 }
@@ -144,13 +147,9 @@ pub async fn download(page: Page) -> Response {
 async fn backup(page: &Page) -> CallResult<Response> {
     let failed = |error: std::io::Error| CallError::internal(format!("The backup could not be written: {error}"));
     let quorum = page.rpc.get("getquoruminfo").await?;
-    let private = std::fs::Permissions::from_mode(0o700);
-    let folder =
-        tempfile::Builder::new().prefix("console-download-").permissions(private).tempdir_in(&page.app.config.data_dir);
-    let folder = folder.map_err(failed)?;
-    let file = folder.path().join("backup");
-    page.rpc.call("backupwallet", json!([file.to_string_lossy()])).await?;
-    let bytes = tokio::fs::read(&file).await.map_err(failed)?;
+    let file = PrivateFile::new(&page.app).map_err(failed)?;
+    page.rpc.call("backupwallet", json!([file.path()])).await?;
+    let bytes = tokio::fs::read(file.path()).await.map_err(failed)?;
     let wallet = quorum["wallet"].text().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
     let member =
         quorum["members"].items().iter().find(|member| member["self"].is_true()).map_or(0, |own| own["index"].int());

@@ -6,6 +6,7 @@ use bitcoin::consensus::encode::deserialize_hex;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use super::notes::Notes;
 use super::send::review::{self, Draft};
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
@@ -13,7 +14,7 @@ use crate::page::Page;
 use crate::view::format::{abbreviated, address, btc, btc_change, grouped, time};
 use crate::view::{card, card_with, copyable, fee, history, table};
 
-const PATH: &str = "/wallet/transaction";
+pub const PATH: &str = "/wallet/transaction";
 
 pub async fn show(page: Page) -> Response {
     page.show("Transaction", content(&page).await).await
@@ -28,7 +29,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         history::from_core_entry(&tx)
     };
     let title = if row["category"].is_null() { "Summary" } else { history::category(&row).1 };
-    let fee = row["fee"].amount().abs();
+    let (fee, notes) = (row["fee"].amount().abs(), Notes::load(page, txid).await);
     Ok(html! {
         div #summary { (card_with(title, history::status(&row), html! {
             p.value.large { (btc_change(row["amount"].amount())) }
@@ -45,7 +46,6 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     }
                 }
                 @if let Some(height) = tx["blockheight"].as_i64() { dt { "Block" } dd { (grouped(height)) } }
-                @if let Some(comment) = row["comment"].as_str() { dt { "Note" } dd { bdi { (comment) } } }
                 @for (key, name) in [("replaces_txid", "Replaces"), ("replaced_by_txid", "Replaced by")] {
                     @if let Some(other) = row[key].as_str() {
                         dt { (name) } dd { a href=(page.url_with(PATH, &[("txid", other)])) { (abbreviated(other)) } }
@@ -57,12 +57,14 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }
         })) }
         @if row["status"] == "unconfirmed" { (remedies(page, &tx, &row)) }
+        (notes.card(page, row["comment"].text(), row["details"].items()))
         @if !row["details"].items().is_empty() {
-            (card("Payments", table(&["Address", "Label", ">Amount"], html! {
+            (card("Payments", table(&["Address", "Label", "Note", ">Amount"], html! {
                 @for detail in row["details"].items() {
                     tr {
                         td { (address(detail["address"].text())) }
                         td { bdi { (detail["label"].text()) } }
+                        td { (notes.of_output(page, &detail["vout"])) }
                         td.right { (btc_change(detail["amount"].amount())) }
                     }
                 }

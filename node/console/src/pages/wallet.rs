@@ -14,7 +14,7 @@ use crate::view::{Tone, banner, card_with, chart, empty, hidden, pager, table};
 
 const PAGE_SIZE: usize = 20;
 /// How many of the newest transactions the chart covers.
-const CHART_ROWS: usize = 1000;
+const CHART_ROWS: usize = 250;
 /// The query parameters that are options of `listhistory`.
 const FILTERS: [&str; 5] = ["search", "category", "status", "from", "to"];
 
@@ -120,7 +120,7 @@ fn row(page: &Page, entry: &Value) -> Markup {
                 }
             }
             td {
-                @if let Some(comment) = entry["comment"].as_str() { bdi { (comment) } } @else {
+                @if let Some(comment) = entry["comment"].as_str().or(first["note"].as_str()) { bdi { (comment) } } @else {
                     @match first["label"].text() { "" => (abbreviated(first["address"].text())), label => bdi { (label) } }
                     @if others > 0 { span.muted { " and " (others) " more" } }
                 }

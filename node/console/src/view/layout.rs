@@ -24,6 +24,7 @@ const WALLET: &[Entry] = &[
     ("/receive", Icon::Receive, "Receive"),
     ("/send", Icon::Send, "Send"),
     ("/coins", Icon::Coins, "Coins"),
+    ("/addresses", Icon::Book, "Address book"),
     ("/export", Icon::Export, "Export and import"),
 ];
 const QUORUM: &[Entry] = &[
@@ -31,6 +32,7 @@ const QUORUM: &[Entry] = &[
     ("/members", Icon::Members, "Members"),
     ("/policy", Icon::Policy, "Policy"),
     ("/share", Icon::Backup, "Share and backup"),
+    ("/recovery", Icon::Recovery, "Recovery"),
     ("/audit", Icon::Audit, "Audit log"),
     ("/setup", Icon::Setup, "Set up"),
 ];
@@ -185,6 +187,7 @@ pub fn no_wallet() -> Markup {
     let explanation = html! {
         p { "Exchange codes with the other members, then create a wallet together." }
         a.button.primary href="/setup" { "Set up a quorum" }
+        a href="/recovery" { "Restore or replace a member" }
     };
     empty(Icon::Members, "No wallet yet", explanation)
 }

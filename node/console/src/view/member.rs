@@ -1,7 +1,10 @@
 //! How a member is shown: by its name, if it has one, and the start of its fingerprint.
 
 use maud::{Markup, html};
+use serde_json::Value;
 
+use super::format::time;
+use crate::json::Fields as _;
 use crate::page::Page;
 
 /// The number of member colours in the style sheet.
@@ -60,6 +63,15 @@ impl Name {
 
 pub fn chip(page: &Page, peer_id: &str) -> Markup {
     Name::of(page, peer_id).chip()
+}
+
+/// Who wrote a label or a note, and when. Empty if the wallet is not shared.
+pub fn authorship(page: &Page, written: &Value) -> Markup {
+    html! {
+        @if let Some(author) = written["author"].as_str() {
+            span.author { (chip(page, author)) " " small { (time(written["time"].int())) } }
+        }
+    }
 }
 
 /// A message from the node, with fingerprints in place of its peer IDs.

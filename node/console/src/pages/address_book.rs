@@ -1,0 +1,87 @@
+//! The address book that all members share, and who wrote each name.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::json::Fields as _;
+use crate::node::{CallError, CallResult};
+use crate::page::{Outcome, Page};
+use crate::view::format::address;
+use crate::view::icon::Icon;
+use crate::view::member::authorship;
+use crate::view::{Tone, badge, card, empty, hidden, pager_with, table};
+
+const PATH: &str = "/addresses";
+const PAGE_SIZE: usize = 50;
+
+pub async fn show(page: Page) -> Response {
+    page.show("Address book", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let wallet = page.require_wallet().await?;
+    let (search, lists_own) = (page.query.get("search"), page.query.get("purpose") == "receive");
+    let purpose = if lists_own { "receive" } else { "send" };
+    let options =
+        json!({"purpose": purpose, "search": search, "count": PAGE_SIZE, "skip": page.page_number() * PAGE_SIZE});
+    let book = page.rpc.call("listaddressbook", json!([options])).await?;
+    Ok(html! {
+        p.lead {
+            "All members share these names, and any of them can change one. Confirm another member's entry once you have \
+             checked the address yourself."
+        }
+        div #book { (card("Entries", html! {
+            form.filters action=(PATH) role="search" {
+                (hidden("wallet", wallet))
+                label { "Search" input type="search" name="search" value=(search) placeholder="Name or address"; }
+                label { "Show" select name="purpose" {
+                    option value="send" { "Recipients" }
+                    option value="receive" selected[lists_own] { "This wallet's addresses" }
+                } }
+                button { "Filter" }
+            }
+            @if book["addresses"].items().is_empty() { (empty(Icon::Book, "No entries", html! {})) } @else {
+                (table(&["Name", "Address", "Named by", ">Action"], html! {
+                    @for entry in book["addresses"].items() { (row(page, entry)) }
+                }))
+            }
+            (pager_with(page, book["more"].is_true(), ["Previous", "Next"]))
+        })) }
+        div #entry .narrow { (card("Add or rename", page.post(PATH, "stack", html! {
+            label { "Name" input name="name" value=(page.typed("name")) required; }
+            label { "Address" input.mono name="address" value=(page.typed("address")) required spellcheck="false"; }
+            button.primary { "Save entry" }
+        }))) }
+    })
+}
+
+fn row(page: &Page, entry: &Value) -> Markup {
+    let (text, label, is_recipient) = (entry["address"].text(), &entry["label"], entry["purpose"] == "send");
+    let needs_check = is_recipient && !label["confirmed"].is_true();
+    html! {
+        tr id={ "entry-" (text) } {
+            td { strong { bdi { (label["text"].text()) } } }
+            td { (address(text)) }
+            td { (authorship(page, label)) @if needs_check { " " (badge(Tone::Warn, "Not confirmed by you")) } }
+            td.right { (page.post(PATH, "inline", html! {
+                (hidden("address", text)) (hidden("name", label["text"].text()))
+                @if needs_check { button.small { "Confirm" } }
+                @if is_recipient { button.small name="action" value="pay" { "Pay" } }
+                button.small name="action" value="remove" data-confirm="Remove this name on every member?" { "Remove" }
+            })) }
+        }
+    }
+}
+
+pub async fn act(page: Page) -> Response {
+    let (name, said) = match page.form.get("action") {
+        "pay" => return page.finish("/send", Ok(page.preview(Value::Null))),
+        "remove" => ("", "Removed."),
+        _ if page.form.get("name").is_empty() => return page.finish(PATH, Err(CallError::invalid("Enter a name."))),
+        // To confirm a name, it must be set exactly as it is.
+        _ => (page.form.verbatim("name"), "Saved."),
+    };
+    let result = page.rpc.call("setlabel", json!([page.form.get("address"), name])).await;
+    page.finish(PATH, result.map(|result| Outcome::done(said, &result)))
+}

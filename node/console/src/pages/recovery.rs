@@ -1,0 +1,103 @@
+//! Bad days: what this member must do next, and which recovery fits what has happened.
+
+pub mod backup;
+pub mod replace;
+pub mod steps;
+pub mod takeover;
+
+use axum::response::Response;
+use maud::{Markup, html};
+
+use crate::json::Fields as _;
+use crate::node::CallResult;
+use crate::page::Page;
+use crate::view::member::Name;
+use crate::view::quorum::{self, Quorum};
+use crate::view::{card, copyable};
+
+const PATH: &str = "/recovery";
+/// How long a recovery unlocks a share for, so that its ceremony can run.
+const UNLOCK_SECS: u32 = 3_600;
+
+pub async fn show(page: Page) -> Response {
+    page.show("Recovery", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    let own = page.rpc.get("getcosignerinfo").await?;
+    let quorum = if page.rpc.wallet.is_some() { Quorum::load(page).await? } else { None };
+    let quorum = quorum.filter(|quorum| !quorum.is_embedded());
+    let link = |path: &str, text: &str| html! { a.button href=(page.url(path)) { (text) } };
+    Ok(html! {
+        p.lead { "No recovery changes an address or moves a coin. Have the other operators on a call while you do one." }
+        div #steps { (steps::card(page, quorum.as_ref()).await) }
+        (quorum::sessions(page).await)
+        div #choices .columns {
+            (card("A machine is lost, and there is a backup", html! {
+                p.muted {
+                    "Restore the backup on a new machine. It needs the other members' setup codes. If someone else may \
+                     have the old disk or the backup, replace the member instead."
+                }
+                @if quorum.is_some() {
+                    p { "Send this code of " (Name::of(page, own["peerid"].text()).full_chip()) " to its operator:" }
+                    div #code { (copyable(own["setupcode"].text())) }
+                }
+                div.actions { (link(backup::RESTORE, "Restore a backup here")) }
+            }))
+            (card("A disk is dead or stolen, or a person leaves", html! {
+                p.muted {
+                    "A new machine takes the member's place, and the old share becomes useless. This needs no backup. \
+                     The new machine starts; then each member that stays lets it in."
+                }
+                div.actions {
+                    @if quorum.is_some() { (link(replace::PATH, "Replace a member")) }
+                    (link(takeover::PATH, "This is the new machine"))
+                }
+            }))
+            (card("This machine has lost only its wallet", html! {
+                p.muted { "The others still know this node, and can deal it a new share." }
+                div.actions { (link(takeover::OWN_SHARE, "Get the share back")) }
+            }))
+            (card("Nothing has happened yet", html! {
+                p.muted { "Check that a backup opens and is current, without restoring it." }
+                (backup::verify_form(page))
+            }))
+        }
+    })
+}
+
+/// The setup codes or recovery lines in pasted text. Mail programs may have wrapped and quoted them.
+fn pasted_lines(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for piece in text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']).trim_end()) {
+        match lines.last_mut() {
+            Some(last) if !piece.to_lowercase().starts_with("keyless1") => last.push_str(piece),
+            _ if piece.is_empty() => {}
+            _ => lines.push(piece.to_owned()),
+        }
+    }
+    lines
+}
+
+/// The field for a fingerprint that the operator hears from another. The node compares it.
+fn fingerprint_field(page: &Page, label: &str) -> Markup {
+    html! {
+        label {
+            (label)
+            small { "Type the 16 digits as they are read out to you, in person or by voice. Never take them from a message." }
+            input.mono name="fingerprint" value=(page.typed("fingerprint")) placeholder="0000 0000 0000 0000" required
+                spellcheck="false" autocapitalize="none";
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrapped_and_quoted_lines_are_joined() {
+        let pasted = "\n> keyless1ab\r\n> cd/1/2/my vault \r\n\r\n  KEYLESS1EF\n";
+        assert_eq!(pasted_lines(pasted), ["keyless1abcd/1/2/my vault", "KEYLESS1EF"]);
+    }
+}

@@ -1,0 +1,97 @@
+//! A form with a backup file, which may be far larger than any other form.
+//!
+//! The script sends the form's encoded fields, a line feed, and then the file. The fields pass the checks of every form before
+//! any of the file is stored.
+
+use std::future::poll_fn;
+use std::os::unix::fs::PermissionsExt as _;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes, HttpBody as _};
+use axum::extract::{FromRequest, Request};
+use axum::response::Response;
+use tempfile::TempDir;
+use tokio::io::AsyncWriteExt as _;
+
+use crate::node::{CallError, CallResult};
+use crate::page::Page;
+use crate::server::App;
+
+const MAX_FIELD_BYTES: usize = 64 << 10;
+const MAX_FILE_BYTES: u64 = 4 << 30;
+
+pub struct Upload {
+    pub page: Page,
+    /// The part of the file that came with the fields.
+    start: Bytes,
+    rest: Body,
+}
+
+/// A file in a private directory of the data directory. Both are deleted when this is dropped.
+pub struct PrivateFile(TempDir);
+
+impl PrivateFile {
+    pub fn new(app: &App) -> std::io::Result<Self> {
+        let private = std::fs::Permissions::from_mode(0o700);
+        tempfile::Builder::new()
+            .prefix("console-download-")
+            .permissions(private)
+            .tempdir_in(&app.config.data_dir)
+            .map(Self)
+    }
+
+    pub fn path(&self) -> String {
+        self.0.path().join("backup").to_string_lossy().into_owned()
+    }
+}
+
+async fn next_chunk(body: &mut Body) -> Option<Result<Bytes, axum::Error>> {
+    let frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await?;
+    Some(frame.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+impl FromRequest<Arc<App>> for Upload {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, Response> {
+        let (head, mut rest) = request.into_parts();
+        let (mut fields, mut start) = (Vec::new(), Bytes::new());
+        while fields.len() < MAX_FIELD_BYTES
+            && let Some(Ok(chunk)) = next_chunk(&mut rest).await
+        {
+            let end = chunk.iter().position(|byte| *byte == b'\n');
+            fields.extend_from_slice(&chunk[..end.unwrap_or(chunk.len())]);
+            if let Some(end) = end {
+                start = chunk.slice(end + 1..);
+                break;
+            }
+        }
+        let page = Page::from_request(Request::from_parts(head, Body::from(fields)), app).await?;
+        Ok(Self { page, start, rest })
+    }
+}
+
+impl Upload {
+    /// Stores the file, if the user may call the method that is to read it.
+    pub async fn store(&mut self, method: &str) -> CallResult<PrivateFile> {
+        if !self.page.rpc.may_call(method) {
+            return Err(CallError::forbidden(&self.page.rpc.user, method));
+        }
+        let failed = |error| CallError::internal(format!("The file could not be stored on the node: {error}"));
+        let stored = PrivateFile::new(&self.page.app).map_err(failed)?;
+        let mut file = tokio::fs::File::create(stored.path()).await.map_err(failed)?;
+        let (mut next, mut size) = (Some(Ok(std::mem::take(&mut self.start))), 0);
+        while let Some(chunk) = next {
+            let chunk = chunk.map_err(|_| CallError::invalid("The upload was cut off. Try again."))?;
+            size += chunk.len() as u64;
+            if size > MAX_FILE_BYTES {
+                return Err(CallError::invalid("The file is larger than 4 GiB. Choose the backup file."));
+            }
+            file.write_all(&chunk).await.map_err(failed)?;
+            next = next_chunk(&mut self.rest).await;
+        }
+        file.flush().await.map_err(failed)?;
+        if size == 0 { Err(CallError::invalid("No file arrived. Choose the backup file.")) } else { Ok(stored) }
+    }
+}
