@@ -7,11 +7,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const DEADLINE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(25);
 /// The browser resolves no name and reaches nothing but loopback.
 const FLAGS: &[&str] = &[
     "--headless",
@@ -39,6 +41,8 @@ pub struct Browser {
     profile: TempDir,
     /// Uncaught exceptions and violations of the content security policy, in any tab.
     pub problems: Vec<Value>,
+    /// How many buttons have been clicked, in any tab.
+    pub submissions: usize,
 }
 
 /// The DevTools session of one tab.
@@ -66,7 +70,7 @@ impl Browser {
             let mut parsed = output.split(0).map_while(|message| serde_json::from_slice(&message.ok()?).ok());
             parsed.try_for_each(|message| sender.send(message))
         });
-        Self { process, messages, last_id: 0, profile, problems: Vec::new() }
+        Self { process, messages, last_id: 0, profile, problems: Vec::new(), submissions: 0 }
     }
 
     /// Sends a command and returns its reply, which has a `result` or an `error`.
@@ -144,23 +148,47 @@ impl Browser {
         self.until(tab, &format!("{set}(document.getElementsByName({})[0])", json!(name)));
     }
 
-    /// Picks a file with these bytes in the chooser for the field of this name, and waits until the field is filled.
-    pub fn choose_file(&mut self, tab: &Tab, name: &str, bytes: &[u8]) {
-        let file = format!("new File([new Uint8Array({})], 'file')", json!(bytes));
+    /// Selects the option that starts with this text, in the list of this name.
+    pub fn select(&mut self, tab: &Tab, name: &str, text: &str) {
+        let options = format!("[...document.getElementsByName({})[0].options]", json!(name));
+        self.until(tab, &format!("{options}.find(option => option.text.startsWith({})).selected = true", json!(text)));
+    }
+
+    fn pick(&mut self, tab: &Tab, chooser: &str, bytes: &[u8]) {
+        let file = format!(
+            "new File([Uint8Array.from(atob('{}'), byte => byte.charCodeAt())], 'file')",
+            STANDARD.encode(bytes)
+        );
         let choose = format!(
             "(chooser => {{ const picked = new DataTransfer(); picked.items.add({file}); chooser.files = picked.files; \
              return chooser.dispatchEvent(new Event('change', {{bubbles: true}})); }})"
         );
-        self.until(tab, &format!("{choose}(document.querySelector('[data-into={name}]'))"));
+        self.until(tab, &format!("{choose}(document.querySelector('{chooser}'))"));
+    }
+
+    /// Picks a file with these bytes in the chooser for the field of this name, and waits until the field is filled.
+    pub fn choose_file(&mut self, tab: &Tab, name: &str, bytes: &[u8]) {
+        self.pick(tab, &format!("[data-into={name}]"), bytes);
         self.until(tab, &format!("document.getElementsByName('{name}')[0].value"));
     }
 
-    /// Submits the form that posts to this path, and returns the text of the response.
-    pub fn download(&mut self, tab: &Tab, path: &str) -> String {
+    /// Picks a file with these bytes for the page's upload.
+    pub fn attach(&mut self, tab: &Tab, bytes: &[u8]) {
+        self.pick(tab, "[data-upload]", bytes);
+    }
+
+    /// Submits the form that posts to this path, and returns the response.
+    pub fn download_bytes(&mut self, tab: &Tab, path: &str) -> Vec<u8> {
         let post = "(form => fetch(form.action, {method: 'POST', body: new URLSearchParams(new FormData(form))}))";
         let form = format!("document.querySelector('form[action^=\"{path}\"]')");
-        let text = self.until(tab, &format!("{post}({form}).then(response => response.text())"));
-        text.as_str().expect("text").to_owned()
+        let encode = "buffer => btoa(Array.from(new Uint8Array(buffer), byte => String.fromCharCode(byte)).join(''))";
+        let text = self.until(tab, &format!("{post}({form}).then(response => response.arrayBuffer()).then({encode})"));
+        STANDARD.decode(text.as_str().expect("text")).expect("base64")
+    }
+
+    /// The same for a text file.
+    pub fn download(&mut self, tab: &Tab, path: &str) -> String {
+        String::from_utf8(self.download_bytes(tab, path)).expect("UTF-8")
     }
 
     /// Clicks the link or button with this text. Later steps wait for the page that it leads to.
@@ -168,8 +196,9 @@ impl Browser {
         let controls = "[...document.querySelectorAll('a, button')]";
         let control = format!("{controls}.find(control => control.textContent.startsWith({}))", json!(text));
         // The click comes after the reply, which a navigation could otherwise cut off.
-        let click = "(control => control && (window.leaving = true) && setTimeout(() => control.click()))";
-        self.until(tab, &format!("{click}({control})"));
+        let click =
+            "(control => control && (window.leaving = true) && setTimeout(() => control.click()) && control.tagName)";
+        self.submissions += usize::from(self.until(tab, &format!("{click}({control})")) == "BUTTON");
     }
 }
 

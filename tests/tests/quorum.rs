@@ -1,6 +1,8 @@
 //! Three `keylessd` processes that are one wallet, beside a bitcoind that knows nothing of quorums.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "quorum/bad_days.rs"]
+mod bad_days;
 #[path = "quorum/console.rs"]
 mod console;
 #[path = "quorum/devnet.rs"]
@@ -11,6 +13,8 @@ mod guided;
 mod kills;
 #[path = "quorum/names.rs"]
 mod names;
+#[path = "quorum/office.rs"]
+mod office;
 #[path = "quorum/one_wallet.rs"]
 mod one_wallet;
 #[path = "quorum/operator.rs"]

@@ -1,48 +1,32 @@
 //! A company's payments in the web console, on three processes and in headless Chromium.
 
-use keyless_tests::browser::{Browser, Tab};
-use keyless_tests::daemon::free_port;
-use keyless_tests::quorum::Discovery;
-use keyless_tests::wait::until_true;
-use keyless_tests::{Quorum, sat};
+use bitcoin::consensus::encode::{deserialize_hex, serialize_hex};
+use bitcoin::{Address, Amount, Block, OutPoint, Psbt, Transaction, TxIn, TxOut, Witness};
+use keyless_tests::sat;
 use serde_json::{Value, json};
 
+use super::mine;
+use super::office::{Office, anyone};
 use super::stuck::{payee, sum_of};
-use super::{DEADLINE, INSTANT_RELAY, address, mine};
 
-/// Three members that must all sign, each with a tab. No node has a fee estimate.
-struct Office {
-    quorum: Quorum,
-    browser: Browser,
-    tabs: Vec<Tab>,
-}
+/// Would run as a formula in a spreadsheet, and as a script in a page.
+const HOSTILE: &str = "=1+1<img src=x onerror=window.injected=true>";
 
 impl Office {
-    fn open() -> Self {
-        let mut quorum = Quorum::configured(3, 3, Discovery::Static);
-        for member in &mut quorum.members {
-            member.options.conf.push(format!("uibind=127.0.0.1:{}", free_port()));
-            member.options.args.push("-fallbackfee=0".to_owned());
-        }
-        let quorum = quorum.conf(INSTANT_RELAY).conf("keypool=20").started();
-        quorum.create_wallet("w");
-        mine(&quorum, 0, 3, &address(&quorum.wallet(0, "w"), "bech32"));
-        mine(&quorum, 0, 100, &payee(0));
-        let mut browser = Browser::start();
-        let tabs = quorum.members.iter().map(|member| browser.open(&super::console::login_link(member))).collect();
-        Self { quorum, browser, tabs }
-    }
-
-    /// Fills in fields, clicks, and returns the text of the next page, which must contain `expected`.
-    fn submit(&mut self, member: usize, fields: &[(&str, &str)], control: &str, expected: &str) -> String {
-        let tab = &self.tabs[member];
-        fields.iter().for_each(|(name, text)| self.browser.fill(tab, name, text));
-        self.browser.click(tab, control);
-        self.browser.wait_for(tab, "main", expected)
-    }
-
-    fn click(&mut self, member: usize, control: &str, expected: &str) -> String {
-        self.submit(member, &[], control, expected)
+    /// A customer pays 10 BTC to the address, with a low fee. Returns the txid.
+    fn deposit(&self, address: &str) -> String {
+        let node = &self.quorum.members[0];
+        let block = node.call("getblock", json!([node.call("getblockhash", json!([4])), 0]));
+        let reward = &deserialize_hex::<Block>(block.as_str().unwrap()).unwrap().txdata[0];
+        let (previous_output, witness) = (OutPoint::new(reward.compute_txid(), 0), Witness::from_slice(&[anyone()]));
+        let script_pubkey = address.parse::<Address<_>>().unwrap().assume_checked().script_pubkey();
+        let change = TxOut { value: Amount::from_sat(3_999_999_700), script_pubkey: anyone().to_p2wsh() };
+        let output = vec![TxOut { value: Amount::from_int_btc(10), script_pubkey }, change];
+        let tx =
+            Transaction { input: vec![TxIn { previous_output, witness, ..TxIn::default() }], output, ..reward.clone() };
+        let txid = node.call("sendrawtransaction", json!([serialize_hex(&tx)])).as_str().unwrap().to_owned();
+        self.await_relay(&txid);
+        txid
     }
 
     /// Confirms a review, has the operators of members 1 and 2 approve, and returns the txid.
@@ -60,16 +44,14 @@ impl Office {
         let txid = self.browser.wait_for(&status, "#status code", "");
         self.browser.close(status);
         assert_eq!(self.quorum.wallet(member, "w").call("reviewpsbt", json!([psbt]))["txid"], txid);
-        until_true("every member has the transaction", DEADLINE, || {
-            self.quorum.members.iter().all(|member| member.rpc().try_call("getmempoolentry", json!([txid])).is_ok())
-        });
+        self.await_relay(&txid);
         txid
     }
 }
 
 #[test]
 fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books() {
-    let mut office = Office::open();
+    let mut office = Office::open(3);
     let wallets = [0, 1, 2].map(|member| office.quorum.wallet(member, "w"));
 
     // The simple form keeps caps and limits, and asks before it loosens the rules.
@@ -133,10 +115,56 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     assert!(history.contains("Cancelled") && history.contains("Replaced"), "{history}");
     office.submit(0, &[("search", "landlord")], "Filter", "History");
     assert_eq!(office.browser.evaluate(&office.tabs[0], "document.querySelectorAll('#history tbody tr').length"), 1);
+
+    // A stuck deposit is sped up, and the members keep its books together.
+    let invoice = office.new_address(0, "Customer");
+    let deposit = office.deposit(&invoice);
+    office.click(1, "Balance", "Unconfirmed");
+    office.click(1, "Received", &deposit);
+    office.submit(1, &[("note", HOSTILE)], "Save note", "The note is saved");
+    office.submit(1, &[("rate", "15")], "Speed up", "Every output returns to this wallet");
+    let child = office.sign(1, "Every output returns to this wallet");
+    let entry = wallets[0].call("getmempoolentry", json!([child]));
+    assert_eq!(sat(&entry["fees"]["ancestor"]) / entry["ancestorsize"].as_i64().unwrap(), 15);
+    mine(&office.quorum, 0, 1, &payee(0));
+    let records = [
+        json!({"type": "output", "ref": format!("{deposit}:0"), "label": "Order 7"}),
+        json!({"type": "tx", "ref": child, "label": "Faster"}),
+        json!({"type": "addr", "ref": payee(61), "label": HOSTILE}),
+    ];
+    office.click(2, "Export and import", "Statement");
+    office.browser.choose_file(
+        &office.tabs[2],
+        "labels",
+        records.each_ref().map(Value::to_string).join("\r\n").as_bytes(),
+    );
+    office.click(2, "Import labels", "Imported 1 label and 2 notes");
+    office.click(0, "Balance", "History");
+    office.submit(0, &[("search", "order")], "Filter", HOSTILE);
+    office.click(0, "Received", "Order 7");
+    office.read(0, "#notes p", &format!("{HOSTILE} bob ("));
+    office.read(0, "tbody", "Order 7 carol (");
+    assert_eq!(office.browser.evaluate(&office.tabs[0], "document.querySelectorAll('main img').length"), 0);
+    office.click(0, "Address book", "Entries");
+    office.submit(0, &[("search", &payee(61))], "Filter", "Not confirmed by you");
+    assert!(office.read(0, "tbody", HOSTILE).contains("carol ("));
+    office.click(0, "Confirm", "Saved");
+    assert_eq!(wallets[0].call("getlabelinfo", json!([payee(61)]))["confirmed"], true);
+
+    // The quarter's rows add up to the change in balance. The first coin is older.
     office.click(0, "Export and import", "Statement");
+    for (field, days) in [("from", -89), ("to", 1)] {
+        let date =
+            office.browser.evaluate(&office.tabs[0], &format!("new Date(Date.now() + {days} * 864e5).toISOString()"));
+        office.browser.fill(&office.tabs[0], field, &date.as_str().unwrap()[..10]);
+    }
     let csv = office.browser.download(&office.tabs[0], "/export/history");
-    assert_eq!(sum_of(&csv), sat(&wallets[0].call("getbalance", json!([]))));
+    assert_eq!(sum_of(&csv), sat(&wallets[0].call("getbalance", json!([]))) - 50 * 100_000_000);
     assert_eq!(csv.matches("\"'=Person ").count(), 50, "{csv}");
+    assert!(csv.contains(&format!("\"'{HOSTILE} / Order 7\"")), "{csv}");
+    let exported = office.browser.download(&office.tabs[0], "/export/labels");
+    let exported: Vec<Value> = exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(records.iter().all(|record| exported.contains(record)), "{exported:?}");
 
     // A PSBT that was drafted from a chosen coin on one member is reviewed on another.
     office.click(0, "Coins", "Frozen");
@@ -144,11 +172,11 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     office.click(0, "Pay with these coins", "Spends exactly the 1 coin");
     let fields = [("address", &*payee(61)), ("amount", "70 000"), ("unit", "sat"), ("rate", "1")];
     office.submit(0, &fields, "Review payment", "0.0007 BTC");
-    let psbt: bitcoin::Psbt = office.browser.wait_for(&office.tabs[0], "#psbt code", "").parse().unwrap();
+    let file = office.browser.download_bytes(&office.tabs[0], "/send/download");
     office.click(1, "Send", "New payment");
     office.click(1, "From a PSBT", "PSBT file");
-    office.browser.choose_file(&office.tabs[1], "psbt", &psbt.serialize());
+    office.browser.choose_file(&office.tabs[1], "psbt", &file);
     office.click(1, "Review payment", "0.0007 BTC");
-    assert_eq!(office.sign(1, &payee(61)), psbt.unsigned_tx.compute_txid().to_string());
+    assert_eq!(office.sign(1, &payee(61)), Psbt::deserialize(&file).unwrap().unsigned_tx.compute_txid().to_string());
     assert_eq!(office.browser.problems, Vec::<Value>::new());
 }

@@ -4,12 +4,13 @@
 //! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
-//! `keyless-bench replication [--short]`,
+//! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
 //! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
 mod compare;
+mod console;
 mod cpu;
 mod crowd;
 mod floor;
@@ -35,6 +36,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench wallet [--short]\n       \
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
                      keyless-bench replication [--short]\n       \
+                     keyless-bench console [--unspent] [COUNT]\n       \
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
                      keyless-bench payments [COUNT] [bech32|bech32m]\n       \
@@ -64,6 +66,8 @@ fn main() -> ExitCode {
         Some((&"ceremonies", rest)) => ceremonies_command(rest),
         Some((&"compare", rest)) => compare_command(rest),
         Some((&"payments", rest)) => payments_command(rest),
+        Some((&"console", ["--unspent", rest @ ..])) => console_command(rest, true),
+        Some((&"console", rest)) => console_command(rest, false),
         Some((&"losses", [])) => losses_command(FULL.losses),
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
         Some((&"wallet", [])) => wallet_command(&wallet::FULL),
@@ -82,6 +86,17 @@ fn wallet_command(runs: &wallet::Runs) -> ExitCode {
     println!("{}", machine());
     wallet::run(runs);
     ExitCode::SUCCESS
+}
+
+fn console_command(args: &[&str], keeps_coins: bool) -> ExitCode {
+    let size = match args {
+        [] => Some(console::DEFAULT_SIZE),
+        [count] => count.parse().ok().filter(|size| *size >= console::MIN_SIZE),
+        _ => None,
+    };
+    let Some(size) = size else { return usage() };
+    println!("{}", machine());
+    if console::run(size, keeps_coins) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn many_wallets_command(count: usize) -> ExitCode {

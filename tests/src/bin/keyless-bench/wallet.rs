@@ -108,27 +108,32 @@ fn grow(live: &mut Live, runs: &Runs) {
     let (name, wallet) = live.next_wallet();
     let mut crowd = Crowd::new(&live.quorum.members[0].rpc());
     let (mut growth, mut memory) = (Growth { rows: Vec::new() }, vec![memory_mib(live)]);
-    let count = || {
-        let info = wallet.call("getwalletinfo", json!([]));
-        usize::try_from(info["txcount"].as_u64().expect("a count")).expect("it fits")
-    };
     for size in runs.sizes {
-        let start = Instant::now();
-        let missing = size - count();
-        let sends = missing / PER_SEND;
-        let coins = crowd.pay(&wallet, type_name(GROWN), missing - sends);
-        live.quorum.sync_blocks();
-        send_all(live, &wallet, &coins, sends);
-        until_true("the wallet has them all", FOLLOW_DEADLINE, || count() == *size);
-        let coins = wallet.call("listunspent", json!([])).as_array().expect("a list").len();
-        let seconds = start.elapsed().as_secs_f64();
-        eprintln!("{size} transactions, {coins} coins; the last {missing} took {seconds:.0} s");
+        grow_to(live, &wallet, &mut crowd, *size, false);
         measure(live, &name, &wallet, runs, &mut growth);
         memory.push(memory_mib(live));
     }
     growth.print(runs.sizes);
     println!("\nMemory of the coordinator, before and at each size: {memory:?} MiB (aim: 500).");
     rescan(live, &wallet, runs.empty_blocks);
+}
+
+/// Brings the wallet to so many transactions. With `keeps_coins`, all of them are receipts.
+pub fn grow_to(live: &Live, wallet: &RpcClient, crowd: &mut Crowd, size: usize, keeps_coins: bool) {
+    let count = || {
+        let info = wallet.call("getwalletinfo", json!([]));
+        usize::try_from(info["txcount"].as_u64().expect("a count")).expect("it fits")
+    };
+    let start = Instant::now();
+    let missing = size - count();
+    let sends = if keeps_coins { 0 } else { missing / PER_SEND };
+    let coins = crowd.pay(wallet, type_name(GROWN), missing - sends);
+    live.quorum.sync_blocks();
+    send_all(live, wallet, &coins, sends);
+    until_true("the wallet has them all", FOLLOW_DEADLINE, || count() == size);
+    let coins = &wallet.call("listcoins", json!([]))["count"];
+    let seconds = start.elapsed().as_secs_f64();
+    eprintln!("{size} transactions, {coins} coins; the last {missing} took {seconds:.0} s");
 }
 
 /// Payments of the quorum that spend nearly all of the coins.
