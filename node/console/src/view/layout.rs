@@ -146,7 +146,7 @@ fn navigation(page: &Page, pending: usize) -> Markup {
                 }
             }
             div.account {
-                button.small type="button" data-switch-theme aria-label="Switch between light and dark" {
+                button.small type="button" data-switch-theme title="Switch between light and dark" {
                     (Icon::Theme) "Theme"
                 }
                 (page.post_to("/logout", "", html! {
