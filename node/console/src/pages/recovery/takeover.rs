@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{fingerprint_field, pasted_lines};
 use crate::json::Fields as _;
-use crate::node::CallResult;
+use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
@@ -86,6 +86,12 @@ async fn own_places(page: &Page) -> CallResult<Markup> {
 pub async fn recover_own(page: Page) -> Response {
     let wallet = page.form.verbatim("recovered").to_owned();
     let params = json!([wallet, page.form.get("lost"), page.form.get("fingerprint")]);
-    let repaired = page.rpc.for_wallet(None).call("repairshare", params).await;
+    let repaired = page.rpc.for_wallet(None).call("repairshare", params).await.map_err(|error| {
+        // The node's message shows the reported fingerprint, which would invite copying it.
+        if !error.message.contains("report the fingerprint") {
+            return error;
+        }
+        CallError::invalid("The members report another fingerprint. Have an operator read out all 16 digits again.")
+    });
     finish(page, OWN_SHARE, &wallet, repaired).await
 }
