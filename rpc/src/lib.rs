@@ -15,6 +15,7 @@
 //! | [`backend`] | the traits a node implements, and the context of a call |
 //! | [`caller`] | the user of the current call, for a backend's records |
 //! | [`json`], [`amount`], [`error`], [`subnet`] | values with order and digits kept; money; codes; address ranges |
+//! | `recovery_line` | what a member tells the machine that replaces another |
 //! | [`cli`] | `keyless-cli` |
 
 pub mod amount;
@@ -26,6 +27,7 @@ pub mod error;
 mod help;
 pub mod json;
 pub mod methods;
+mod recovery_line;
 pub mod server;
 pub mod subnet;
 pub mod table;

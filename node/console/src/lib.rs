@@ -13,6 +13,7 @@
 //! | `socket`, `subscriptions` | `/ws` |
 //! | `offers` | which pages and forms a role is offered |
 //! | `page` | the context of a page request: session, wallet, form and CSRF check |
+//! | `upload` | forms with a backup file |
 //! | `pages` | the routes, one module for each part of the console |
 //! | `view` | the layout and shared components |
 //! | `json` | accessors for RPC results |
@@ -32,6 +33,7 @@ mod sessions;
 mod socket;
 mod subscriptions;
 mod tls;
+mod upload;
 mod view;
 
 pub use feed::Feed;

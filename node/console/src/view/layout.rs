@@ -24,6 +24,7 @@ const WALLET: &[Entry] = &[
     ("/receive", Icon::Receive, "Receive"),
     ("/send", Icon::Send, "Send"),
     ("/coins", Icon::Coins, "Coins"),
+    ("/addresses", Icon::Book, "Address book"),
     ("/export", Icon::Export, "Export and import"),
 ];
 const QUORUM: &[Entry] = &[
@@ -31,6 +32,7 @@ const QUORUM: &[Entry] = &[
     ("/members", Icon::Members, "Members"),
     ("/policy", Icon::Policy, "Policy"),
     ("/share", Icon::Backup, "Share and backup"),
+    ("/recovery", Icon::Recovery, "Recovery"),
     ("/audit", Icon::Audit, "Audit log"),
     ("/setup", Icon::Setup, "Set up"),
 ];
@@ -148,7 +150,7 @@ fn navigation(page: &Page, pending: usize) -> Markup {
                 @if let Some(roles) = page.app.node.limiting_roles(&page.session.user) {
                     p #role .muted { bdi { (page.session.user) } " · " (roles) }
                 }
-                button.small type="button" data-switch-theme aria-label="Switch between light and dark" {
+                button.small type="button" data-switch-theme title="Switch between light and dark" {
                     (Icon::Theme) "Theme"
                 }
                 (page.post_to("/logout", "", html! {
@@ -190,6 +192,7 @@ pub fn no_wallet(page: &Page) -> Markup {
         @if page.rpc.is_offered_page("/setup") {
             p { "Exchange codes with the other members, then create a wallet together." }
             a.button.primary href="/setup" { "Set up a quorum" }
+            a href="/recovery" { "Restore or replace a member" }
         } @else {
             p { "The node's administrator creates it together with the other members." }
         }
