@@ -84,7 +84,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     addresses.extend(
         ["legacy", "p2sh-segwit", "bech32", "bech32m"].map(|kind| wallet.call("getnewaddress", json!(["", kind]))),
     );
-    addresses.extend((0..=FAR_INDEX).map(|_| wallet.call("getnewaddress", json!([]))).last());
+    addresses.extend(Vec::from_iter((0..=FAR_INDEX).map(|_| wallet.call("getnewaddress", json!([])))).pop());
     let balance = fund(node, &wallet, &addresses);
     let blocks = Heir::blocks_of(node);
     quorum.wallet(2, "w").call("encryptwallet", json!([PASSPHRASE]));
