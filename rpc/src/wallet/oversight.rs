@@ -112,11 +112,10 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 }
 
 async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
-    let (wallets, network) = (ctx.wallets()?, ctx.wallets()?.network());
+    let network = ctx.wallets()?.network();
     let rows = Value::arr(pending(&ctx)?.into_iter().map(|row| {
         let replaces = super::replacements::of_request(&ctx, &row, network);
-        let user = row.wallet.as_ref().and_then(|name| wallets.get(name)?.asking_user(&row.approval.id));
-        pending_value(row, network).with_opt("user", user).with_opt("replaces", replaces)
+        pending_value(row, network).with_opt("replaces", replaces)
     }));
     super::shared::with_labels(&ctx, rows).await
 }

@@ -45,6 +45,7 @@ fn label(page: &Page, label: &Value) -> Markup {
 fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
     let (id, wallet) = (request["id"].text(), request["wallet"].as_str());
     let (is_payment, is_message) = (request["txid"].is_string(), request["address"].is_string());
+    let asker = history.iter().find(|course| course["id"] == id && course["coordinator"] == request["coordinator"]);
     let title = match wallet {
         None => "Invitation to a wallet",
         Some(_) if is_payment => replacement::title(&request["replaces"]),
@@ -83,7 +84,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
             }
             @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, course)) }
             dl {
-                dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) (history::user(request)) }
+                dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) (asker.map(history::user).unwrap_or_default()) }
                 @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }
                 @if is_payment {
                     dt { "Fee" }

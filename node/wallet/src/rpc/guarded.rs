@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bitcoin::Psbt;
-use bitcoin::hex::{DisplayHex, FromHex};
+use bitcoin::hex::DisplayHex;
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::schema::approval::Answer;
@@ -86,11 +86,6 @@ impl Guarded for Handle {
         }
         rows.sort_by_cached_key(|row| (row.approval.asked, row.approval.id.clone()));
         Ok(rows)
-    }
-
-    fn asking_user(&self, id: &str) -> Option<String> {
-        let (keys, request) = (self.wallet.keys()?, <[u8; 32]>::from_hex(id).ok()?);
-        local_cosigners(&keys).iter().find_map(|(_, share_state)| share_state.enforcer().asking_users(&request).pop())
     }
 
     async fn request_courses(&self, of_changes: bool, count: u64, skip: u64) -> Result<Vec<RequestCourse>> {

@@ -26,7 +26,6 @@ pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
     } else {
         (wish(text(request, "kind")), change(request, members))
     };
-    facts.push(("User", text(request, "user").to_owned()));
     facts.push(("Agreed", members.list(request.member("agreed"))));
     // Only signatures are asked about because of the operator's own policy.
     if matches!(text(request, "kind"), "transaction" | "message") {

@@ -47,8 +47,6 @@ const PENDING: &[Field] = &[
     PAYMENTS,
     PROVEN_CHANGE,
     amount("fee", "The fee in BTC, if known.").or("null"),
-    string("user", "The RPC user who made the request. For another member's request, as that member claims.")
-        .optional(),
     reviewed::REPLACES,
     strings("agreed", "The members that have already agreed, as the coordinator claims."),
     string("rule", "The policy rule, or other reason, that requires approval."),

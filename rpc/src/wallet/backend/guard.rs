@@ -145,10 +145,6 @@ pub trait Guarded: Send + Sync {
         Ok((self.test_signing_policy(psbt, coordinator).await?, Vec::new()))
     }
     fn pending_approvals(&self) -> Result<Vec<PendingApproval>>;
-    /// The RPC user who has made a pending request, if that is known.
-    fn asking_user(&self, _id: &str) -> Option<String> {
-        None
-    }
     /// [`Self::pending_approvals`] with their subjects.
     fn approval_requests(&self) -> Result<Vec<ApprovalRequest>> {
         Ok(self.pending_approvals()?.into_iter().map(ApprovalRequest::from).collect())

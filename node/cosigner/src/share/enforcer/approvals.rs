@@ -53,11 +53,6 @@ impl PolicyEnforcer {
         self.state().approvals.consent(request, now)
     }
 
-    /// The users who have asked for a request, the latest last.
-    pub fn asking_users(&self, request: &[u8; 32]) -> Vec<String> {
-        self.state().approvals.all.get(request).map(|row| row.users.asked.clone()).unwrap_or_default()
-    }
-
     /// The approval requests that are open at `now`.
     pub fn pending_approvals(&self, now: u64) -> Vec<([u8; 32], Approval)> {
         self.state().approvals.unanswered(now)

@@ -47,7 +47,6 @@ async fn the_user_who_asks_approves_on_no_member_and_every_log_names_the_users()
     crash_and_start(&mut cluster, 0).await;
     for (index, user) in [(0, "ben"), (1, "cem")] {
         let wallet = cluster.nodes[index].wallet("w");
-        assert_eq!(wallet.asking_user(&wait_for_approval_request(&wallet).await.id).as_deref(), Some("ann"));
         assert!(!approve_as("ann", &wallet).await);
         assert!(approve_as(user, &wallet).await);
     }
