@@ -1,7 +1,6 @@
 //! Reads every input, and sorts the shares by epoch.
 
 use std::fs;
-use std::io::{BufRead as _, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use keyless_text::encoding;
@@ -11,8 +10,8 @@ use crate::epoch::{Epoch, Share};
 use crate::options::Options;
 use crate::output::Failure;
 use crate::passphrase::Passphrases;
-use crate::words::{self, Words};
-use crate::{backup, sheet};
+use crate::words::Words;
+use crate::{backup, sheet, typing};
 
 /// Anything larger is no text that a person has typed.
 const MAX_TEXT_BYTES: usize = 100_000;
@@ -75,19 +74,6 @@ fn read_file(path: &Path) -> Result<File, Failure> {
     }
 }
 
-/// Reads lines from standard input until they hold both lists, or the input ends.
-fn ask_for_words(source: &str) -> Result<Words, Failure> {
-    let stdin = std::io::stdin();
-    if stdin.is_terminal() {
-        eprintln!("For {source}, type the 25 words of list A and then the 25 of list B. Ctrl-D ends the input early.");
-    }
-    let mut text = Zeroizing::new(String::new());
-    while !words::is_complete(&text)
-        && stdin.lock().read_line(&mut text).map_err(|error| Failure::new(source, error))? > 0
-    {}
-    Words::parse(&text).map_err(|error| Failure::new(source, error))
-}
-
 pub struct Inputs {
     pub groups: Vec<Group>,
 }
@@ -109,16 +95,21 @@ impl Inputs {
                 File::Words(words) => papers.push((source, words)),
             }
         }
-        for source in (1..=options.typed_papers).map(|number| format!("typed paper {number}")) {
-            papers.push((source.clone(), ask_for_words(&source)?));
-        }
         inputs.add_members(&members)?;
         for (source, words) in papers {
-            let epochs: Vec<&Epoch> = inputs.groups.iter().map(|group| &group.epoch).collect();
-            let (position, share) = words.find_share(&epochs, &source).map_err(|error| Failure::new(&source, error))?;
+            let (position, share) =
+                words.find_share(&inputs.epochs(), &source).map_err(|error| Failure::new(&source, error))?;
+            inputs.groups[position].add(share)?;
+        }
+        for number in 1..=options.typed_papers {
+            let (position, share) = typing::read_paper(&inputs.epochs(), &format!("typed paper {number}"))?;
             inputs.groups[position].add(share)?;
         }
         Ok(inputs)
+    }
+
+    fn epochs(&self) -> Vec<&Epoch> {
+        self.groups.iter().map(|group| &group.epoch).collect()
     }
 
     /// Adds one share of each member: of the latest certified epoch that all have, or else its active one.

@@ -14,6 +14,7 @@ mod reconstruct;
 mod report;
 mod seal;
 mod sheet;
+mod typing;
 mod words;
 
 use std::alloc::System;

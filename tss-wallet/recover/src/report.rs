@@ -55,8 +55,7 @@ fn describe_group(group: &Group) -> Vec<String> {
     });
     if shares.iter().any(Share::is_paper) {
         lines.extend(imported_note(epoch).map(|note| format!("  {note}")));
-        lines
-            .push(format!("  To record a new paper, run on its member: keyless-cli recordpapershare {}", epoch.number));
+        lines.push(format!("  If this paper is new, run on its member: keyless-cli recordpapershare {}", epoch.number));
     }
     lines
 }

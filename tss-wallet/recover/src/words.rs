@@ -10,15 +10,15 @@ use bitcoin::secp256k1::SecretKey;
 
 use crate::epoch::{Epoch, MAX_MEMBERS, Share, ShareKind, public_key, tagged_hash};
 
-const LISTS: [char; 2] = ['A', 'B'];
-const WORDS: usize = 25;
+pub const LISTS: [char; 2] = ['A', 'B'];
+pub const WORDS: usize = 25;
 const WORDS_PER_LINE: usize = 5;
 const WORD_BITS: usize = 11;
 /// BIP39's words differ within this many letters.
 const PREFIX_LETTERS: usize = 4;
 
 /// The positions of a list's words in BIP39's list.
-type List = [u16; WORDS];
+pub type List = [u16; WORDS];
 
 /// No variant quotes a word, because an error may end up in a log.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,6 +138,11 @@ fn look_up(typed: &str) -> Option<u16> {
     Language::English.word_list().iter().position(fits)?.try_into().ok()
 }
 
+/// The words of one line, or the position of the first that is unknown.
+pub fn parse_line(line: &str) -> Result<Vec<u16>, usize> {
+    typed_words(line).iter().enumerate().map(|(position, typed)| look_up(&typed.word).ok_or(position)).collect()
+}
+
 fn parse_list(name: char, mut words: Vec<&Typed>) -> Result<List, WordsError> {
     // Words that were copied column by column are put in order by their numbers.
     let place = |word: &Typed| Some(word.number?.checked_sub(1)? % WORDS);
@@ -157,6 +162,10 @@ fn parse_list(name: char, mut words: Vec<&Typed>) -> Result<List, WordsError> {
 pub struct Words([List; 2]);
 
 impl Words {
+    pub fn of(lists: [List; 2]) -> Self {
+        Self(lists)
+    }
+
     /// Forgives case, spacing, punctuation, numbering, headings and prefixes of four letters.
     pub fn parse(text: &str) -> Result<Self, WordsError> {
         let words = typed_words(text);
