@@ -107,12 +107,14 @@ pub fn export_advice(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> St
         format!("  tr -d '\\n' < '{file}' | {cli} -rpcwallet=recovered -rpcclienttimeout=0 -stdin importdescriptors"),
         format!("  {cli} -rpcwallet=recovered getbalances"),
         format!("  {cli} -rpcwallet=recovered sendall '[\"<address of the new wallet>\"]'"),
+        "If bitcoind has no fee estimate, add to the last command: null unset <fee rate in sat/vB>".to_owned(),
         String::new(),
         format!(
             "Each descriptor covers {} addresses beyond the last lease that the inputs know.",
             scan.extra_addresses
         ),
-        "If coins are missing, export again with more --extra-addresses, or with --timestamp 0.".to_owned(),
+        "If coins are missing, destroy the file and export again with more --extra-addresses, or with --timestamp 0."
+            .to_owned(),
     ];
     if epoch.leased.as_flattened().iter().any(|end| end.saturating_add(scan.extra_addresses) >= MAX_RANGE) {
         lines.push(format!("Warning: bitcoind imports at most {MAX_RANGE} addresses of a descriptor. Start it with a large -keypool to find later ones."));
