@@ -67,7 +67,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bdk_chain::BlockId;
-use bitcoin::{BlockHash, Network, ScriptBuf, Txid};
+use bitcoin::{BlockHash, Network, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
