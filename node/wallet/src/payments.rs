@@ -72,7 +72,13 @@ impl Payments {
         let background = Arc::new(BackgroundPayments::new(ledger.clone(), quorum.clone(), chain.clone()));
         let payer = Payer {
             funder: Funder::new(ledger.clone(), pool.clone(), chain.clone(), options.clone()),
-            waiting: WaitingPayments::new(ledger.clone(), quorum.clone(), chain.clone(), background.clone()),
+            waiting: WaitingPayments::new(
+                ledger.clone(),
+                quorum.clone(),
+                chain.clone(),
+                background.clone(),
+                broadcaster.clone(),
+            ),
             background,
             partially_signed: PartiallySignedPayments::new(ledger.clone(), chain.clone()),
             in_progress: Arc::default(),

@@ -23,6 +23,7 @@ use tss_wallet::wallet::feed::SendNote;
 use tss_wallet::wallet::record::TxRecord;
 use tss_wallet::wallet::spend::Recipient;
 
+use crate::broadcast::Broadcaster;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
 use crate::payments::background::BackgroundPayments;
@@ -56,6 +57,7 @@ pub(crate) struct WaitingPayments {
     quorum: Arc<QuorumAccess>,
     chain: Arc<dyn ChainView>,
     background: Arc<BackgroundPayments>,
+    broadcaster: Arc<Broadcaster>,
     pub calls: CutOffCalls,
 }
 
@@ -131,9 +133,10 @@ impl WaitingPayments {
         quorum: Arc<QuorumAccess>,
         chain: Arc<dyn ChainView>,
         background: Arc<BackgroundPayments>,
+        broadcaster: Arc<Broadcaster>,
     ) -> Self {
         let calls = CutOffCalls::new(ledger.clone(), quorum.clone(), chain.clone());
-        Self { ledger, quorum, chain, background, calls }
+        Self { ledger, quorum, chain, background, broadcaster, calls }
     }
 
     /// Runs `attempt`, which signs and records the payment. If it has waited for an operator, repeats it as needed.
@@ -256,6 +259,10 @@ impl WaitingPayments {
             }
             error => error,
         });
+        // A client that sees the payment as done expects it in the mempool.
+        if let Ok(tx) = &result {
+            self.broadcaster.broadcast(tx);
+        }
         requests::end_payment(keys.quorum.core(), &keys.share_state, &payment.request, ending);
         let paid = result.as_ref().ok().map(Transaction::compute_txid);
         // A background payment that has failed here may still select other coins, and reports its own end.
