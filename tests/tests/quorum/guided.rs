@@ -210,7 +210,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.answer("Backup file", backup.to_str().unwrap());
     setup.answer("Its passphrase", "secret of bob");
     setup.answer("Passphrase (Enter leaves it locked)", "secret of bob");
-    back_up(&mut setup, backups.path());
+    // The restore has verified that file, so no new backup is due.
     completes(setup);
     until_true("bob is back", DEADLINE, || printed(&nodes[0], &["-quorum"]).contains("3 ready: it can sign"));
 

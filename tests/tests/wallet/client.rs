@@ -26,16 +26,20 @@ fn a_link_named_bitcoin_cli_works_and_quorum_shows_who_is_there() {
     assert_eq!((code, errors.lines().next()), (Some(18), Some("error code: -18")));
 
     let mut seen = String::new();
-    // Addresses are still being set aside for a moment after a wallet was made.
-    keyless_tests::wait::until_true("nothing is under way", std::time::Duration::from_secs(20), || {
-        let (code, text, errors) = run(&quorum.members[0], &client, &["-quorum"]);
-        assert_eq!(code, Some(0), "{errors}");
-        seen = text;
-        seen.ends_with("Sessions under way: none\n")
-    });
+    // Addresses are still being set aside for a moment after a wallet was made, and the others report their links later.
+    keyless_tests::wait::until_true(
+        "nothing is under way, and all links are known",
+        std::time::Duration::from_secs(20),
+        || {
+            let (code, text, errors) = run(&quorum.members[0], &client, &["-quorum"]);
+            assert_eq!(code, Some(0), "{errors}");
+            seen = text;
+            seen.ends_with("Sessions under way: none\n") && !seen.contains("No link")
+        },
+    );
     assert!(seen.starts_with("Wallet w: 2 of 3 members sign, 3 ready: it can sign\n"), "{seen}");
     assert!(quorum.peer_ids.iter().all(|id| seen.contains(id)) && seen.contains("this node"), "{seen}");
-    assert!(seen.matches(" direct ").count() == 2 && !seen.contains("No link"), "{seen}");
+    assert!(seen.matches(" direct ").count() == 2, "{seen}");
 
     for lost in [1, 2] {
         quorum.members[lost].kill9();

@@ -93,3 +93,17 @@ fn a_request_is_compared_only_with_the_payments_that_it_conflicts_with() {
     let limit = Limit { amount: Amount::ZERO, window_seconds: 10 };
     assert_eq!(book.total_with(&facts, &spend, &limit), Ok(Amount::from_sat(999 * 10 + 25)));
 }
+
+#[test]
+fn held_requests_are_counted_and_forgotten_like_released_ones() {
+    let mut book = SpendBook::default();
+    for (number, block_time) in [(1, 99), (2, 100), (3, 101)] {
+        let (facts, _) = request(number, vec![coin(number)], 10, block_time);
+        book.hold(facts.request, Reservation::of(&facts).unwrap(), facts.coordinator);
+    }
+    let (facts, _) = request(4, vec![coin(4)], 10, 99);
+    book.insert(facts.request, Reservation::of(&facts).unwrap());
+    assert_eq!(book.len(), 4);
+    assert_eq!(book.forget_before(100), [id(1), id(4)]);
+    assert_eq!([1, 2, 3, 4].map(|number| book.get(&id(number)).is_some()), [false, true, true, false]);
+}
