@@ -71,10 +71,10 @@ fn set_passphrase(setup: &mut Terminal, passphrase: &str) {
 /// Backs up to a new folder below `parent`.
 fn back_up(setup: &mut Terminal, parent: &Path) {
     setup.answer(FOLDER, tempfile::tempdir_in(parent).unwrap().keep().to_str().unwrap());
+    setup.expect("The backup is verified.");
 }
 
 fn completes(mut setup: Terminal) {
-    setup.expect("The backup is verified.");
     assert_eq!(setup.expect("Set-up is complete.").matches("[x]").count(), 5, "{}", setup.screen());
     assert_eq!(setup.exit_code(), Some(0));
     assert!(!setup.screen().contains("secret of"), "a passphrase was echoed: {}", setup.screen());
