@@ -6,6 +6,7 @@ pub mod format;
 pub mod graph;
 pub mod history;
 pub mod icon;
+pub mod label;
 pub mod layout;
 pub mod member;
 pub mod qr;

@@ -80,7 +80,8 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
 
     office.click(1, "Balance", "Unconfirmed");
     office.click(1, "Sent", "Not confirming?");
-    office.submit(1, &[("rate", "10")], "Speed up", "Nobody is paid twice");
+    let review = office.submit(1, &[("rate", "10")], "Speed up", "Nobody is paid twice");
+    assert!(review.contains("Person 50") && review.contains("Not confirmed by you"), "{review}");
     office.sign(1, "at an extra fee of");
     mine(&office.quorum, 0, 1, &payee(0));
 

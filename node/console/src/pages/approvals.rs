@@ -10,6 +10,7 @@ use crate::json::Fields as _;
 use crate::page::{Outcome, Page, url};
 use crate::view::format::{address, btc, relative_time};
 use crate::view::icon::Icon;
+use crate::view::label::label;
 use crate::view::member::{Name, chip, prose};
 use crate::view::{Tone, badge, banner, empty, hidden, replacement};
 
@@ -27,19 +28,6 @@ pub async fn show(page: Page) -> Response {
         }
     });
     page.show("Approvals", content).await
-}
-
-/// A recipient's label. Any member can set one, so it is shown with its author.
-fn label(page: &Page, label: &Value) -> Markup {
-    html! {
-        @if let Some(text) = label["text"].as_str() {
-            p {
-                "Labelled " q { bdi { (text) } }
-                @if let Some(author) = label["author"].as_str() { " by " (chip(page, author)) }
-                @if !label["confirmed"].is_true() { " " (badge(Tone::Bad, "Not confirmed by you")) }
-            }
-        }
-    }
 }
 
 fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {

@@ -42,7 +42,14 @@ async fn status(page: &Page) -> CallResult<Markup> {
         div #status .narrow { (card_with("Progress", html! { div role="status" { (badge(tone, state)) } }, html! {
             @if let Some(error) = payment["error"].as_str() {
                 (banner(Tone::Bad, prose(page, error)))
-                div.actions { a.button href=(page.url("/send")) { "New payment" } }
+                p {
+                    "Look at the history before you pay again. If this was to speed up or cancel a payment, the original \
+                     still stands, and may have confirmed."
+                }
+                div.actions {
+                    a.button.primary href=(page.url("/wallet")) { "History" }
+                    a.button href=(page.url("/send")) { "New payment" }
+                }
             } @else {
                 ol.steps {
                     @for (index, name) in steps.into_iter().enumerate() {

@@ -76,7 +76,7 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
                 "/share/unlock",
                 "stack",
                 html! {
-                    p.muted { "A locked share does not sign, and its operator is not asked to approve." }
+                    p.muted { "A locked share does not sign." }
                     label { "Passphrase" input name="passphrase" type="password" required; }
                     label {
                         "Unlock for"

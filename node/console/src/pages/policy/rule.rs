@@ -87,7 +87,10 @@ async fn content(page: &Page) -> CallResult<Markup> {
         }
         label {
             "Place"
-            small { "The first rule that matches decides." }
+            small {
+                "The first rule that matches decides. For a rule about large amounts, give an earlier rule a highest amount, \
+                 and place this one after it."
+            }
             select name="place" {
                 option value="0" { "First" }
                 @for (number, before) in (1..).zip(&others) {

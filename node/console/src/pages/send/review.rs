@@ -16,6 +16,7 @@ use crate::node::{CallError, CallResult};
 use crate::page::{Outcome, Page, download};
 use crate::pages::policy::decision;
 use crate::view::format::{abbreviated, btc, count, grouped, time};
+use crate::view::label::label;
 use crate::view::replacement::{self, payee};
 use crate::view::{Tone, banner, card, copyable, hidden, table};
 
@@ -36,7 +37,10 @@ pub struct Draft<'a> {
 
 /// The outcome that the review page shows.
 pub async fn outcome(page: &Page, draft: Draft<'_>) -> CallResult<Outcome> {
-    let review = page.rpc.call("reviewpsbt", json!([draft.psbt])).await?;
+    let mut review = page.rpc.call("reviewpsbt", json!([draft.psbt])).await?;
+    for payment in review["payments"].as_array_mut().into_iter().flatten() {
+        payment["label"] = page.rpc.call("getlabelinfo", json!([payment["address"]])).await.unwrap_or_default();
+    }
     let balances = page.rpc.get("getbalances").await?;
     let policy = page.rpc.call("testsigningpolicy", json!([draft.psbt])).await.unwrap_or_default();
     let can_ask_others = policy["decision"] == "refuse" && others_can_sign(page).await;
@@ -83,7 +87,10 @@ fn content(page: &Page) -> CallResult<Markup> {
     let (payments, paid, fee) = (review["payments"].items(), sum(&review["payments"]), review["fee"].amount());
     let name = |payment: &Value| {
         let listed = draft["list"]["recipients"].items().iter().find(|listed| listed["address"] == payment["address"]);
-        listed.map_or("", |listed| listed["label"].text())
+        html! {
+            bdi { (listed.map_or("", |listed| listed["label"].text())) }
+            @if !payment["label"]["text"].text().is_empty() { (label(page, &payment["label"])) }
+        }
     };
     Ok(html! {
         div.narrow.stack {
@@ -94,7 +101,7 @@ fn content(page: &Page) -> CallResult<Markup> {
                 (replacement::notice(page.rpc.wallet.as_deref(), &review["replaces"]))
                 dl {
                     @if let [payment] = payments {
-                        dt { "To" } dd { (payee(payment)) " " bdi { (name(payment)) } }
+                        dt { "To" } dd { (payee(payment)) " " (name(payment)) }
                     } @else if !payments.is_empty() {
                         dt { "To" } dd { (count(payments.len() as i64, "recipient")) ", listed below" }
                     }
@@ -127,7 +134,7 @@ fn content(page: &Page) -> CallResult<Markup> {
             @if payments.len() > 1 {
                 (card("Recipients", table(&["Address", "Name", ">Amount"], html! {
                     @for payment in payments {
-                        tr { td { (payee(payment)) } td { bdi { (name(payment)) } } td.right { (btc(payment["amount"].amount())) } }
+                        tr { td { (payee(payment)) } td { (name(payment)) } td.right { (btc(payment["amount"].amount())) } }
                     }
                 })))
             }
