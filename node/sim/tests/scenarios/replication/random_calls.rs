@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bitcoin::{Amount, ScriptBuf};
+use bitcoin::{Amount, ScriptBuf, Txid};
 use keyless_cosigner::wire::facts::Class;
 use keyless_rpc::wallet::backend::{ReceiveRequest, Wallets};
 use keyless_sim::chain::FakeChain;
@@ -131,35 +131,62 @@ async fn repair_and_change_of_members(seed: u64) -> BTreeSet<&'static str> {
     let (spare, mut workload) = (cluster.nodes.pop().unwrap(), Workload::new(seed));
     fund_twice(&cluster).await;
     workload.calls_with_faults(&mut cluster).await;
-    let before = settle_all(&cluster).await;
+    let before = Snapshot::of(&cluster).await;
 
     cluster.nodes.push(spare);
     configure_cosigners(&cluster, &[0, 1, 2, 3]);
     cluster.nodes[0].wallet("w").reshare(2, &[0, 1, 3].map(|index| name(&cluster, index))).await.unwrap();
     until("the new member has the wallet", || cluster.nodes[3].manager.list() == ["w"]).await;
     cluster.nodes.remove(2).stop(Some(&cluster.hub)).await;
-    assert_same_but_for_temporary_locks(before, settle_all(&cluster).await);
+    before.assert_kept_in(Snapshot::of(&cluster).await);
     workload.calls_with_faults(&mut cluster).await;
-    let before = settle_all(&cluster).await;
+    let before = Snapshot::of(&cluster).await;
 
     // The repaired member has never seen the departed one, and still gets its facts.
     let node = lose(cluster.nodes.remove(workload.random.gen_range(0..3)), &cluster.chain, &cluster.hub).await;
     node.manager.repair_share("w", None).await.unwrap();
     until("the repaired member has the wallet", || node.manager.list() == ["w"]).await;
     cluster.nodes.push(node);
-    assert_same_but_for_temporary_locks(before, settle_all(&cluster).await);
+    before.assert_kept_in(Snapshot::of(&cluster).await);
     workload.calls_with_faults(&mut cluster).await;
     settle_all(&cluster).await;
     cluster.shutdown().await;
     workload.made
 }
 
-/// A load ends a member's temporary locks, and so changes which coins are listed.
-fn assert_same_but_for_temporary_locks(mut before: Vec<String>, mut after: Vec<String>) {
-    let is_record = |line: &String| line.contains('{');
-    before.retain(is_record);
-    after.retain(is_record);
-    assert_eq!(before, after);
+/// What all members answer, and the mempool at that time.
+struct Snapshot {
+    records: Vec<String>,
+    mempool: BTreeSet<Txid>,
+}
+
+impl Snapshot {
+    async fn of(cluster: &Cluster) -> Self {
+        let mut records = settle_all(cluster).await;
+        // A load ends a member's temporary locks, and so changes which coins are listed.
+        records.retain(|line| line.contains('{'));
+        Self {
+            records,
+            mempool: cluster.chain.mempool().iter().map(|entry| entry.transaction.compute_txid()).collect(),
+        }
+    }
+
+    /// A member that loads the wallet resubmits payments that had left the mempool. Only what follows from that may change.
+    fn assert_kept_in(self, later: Self) {
+        if self.mempool == later.mempool {
+            return assert_eq!(self.records, later.records);
+        }
+        let without = |line: String, (field, next): (&str, &str)| match (line.find(field), line.find(next)) {
+            (Some(start), Some(end)) => format!("{}{}", &line[..start], &line[end..]),
+            _ => line,
+        };
+        let fields = [(" trusted:", " abandoned:"), (" mempool_conflicts:", " replaces:")];
+        let [earlier, later] = [self, later].map(|snapshot| {
+            let records = snapshot.records.into_iter().filter(|line| !line.starts_with("Balances"));
+            Vec::from_iter(records.map(|line| fields.into_iter().fold(line, without)))
+        });
+        assert_eq!(earlier, later);
+    }
 }
 
 #[test]
