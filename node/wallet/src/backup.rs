@@ -79,7 +79,7 @@ impl Backup {
 
     /// Writes a backup of the wallet, replacing the destination file. Logs a failure.
     pub(crate) fn write(&self, destination: &Path) -> Result<(), BackupError> {
-        self.write_unlogged(destination)
+        self.try_write(destination)
             .inspect_err(|error| tracing::error!(wallet = self.ledger.name(), %error, "the wallet could not be copied"))
     }
 
@@ -88,7 +88,7 @@ impl Backup {
         self.quorum.keys().map(|keys| last_backup::status(&keys.share_state))
     }
 
-    fn write_unlogged(&self, destination: &Path) -> Result<(), BackupError> {
+    fn try_write(&self, destination: &Path) -> Result<(), BackupError> {
         let location = self.options.location(self.ledger.name());
         if is_same(destination, &location.file) {
             return Err(BackupError::WalletFile);

@@ -60,7 +60,7 @@ pub struct LoadedWallet {
     pub(crate) passphrase: Arc<Passphrase>,
     pub(crate) policy: PolicyControl,
     pub(crate) membership: Membership,
-    pub(crate) backup: Backup,
+    pub(crate) backup: Arc<Backup>,
     pub(crate) automatic_backup: Arc<AutomaticBackup>,
 }
 
@@ -102,6 +102,7 @@ impl LoadedWallet {
             chain: chain.clone(),
             env: env.clone(),
         });
+        let backup = Arc::new(Backup::new(ledger.clone(), quorum.clone(), options, env.clone()));
         Self {
             rescanner,
             coverage,
@@ -111,13 +112,8 @@ impl LoadedWallet {
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone(), chain),
             membership: Membership::new(ledger.clone(), quorum.clone()),
-            automatic_backup: Arc::new(AutomaticBackup::new(
-                ledger.clone(),
-                quorum.clone(),
-                options.clone(),
-                env.clone(),
-            )),
-            backup: Backup::new(ledger.clone(), quorum.clone(), options, env),
+            automatic_backup: Arc::new(AutomaticBackup::new(backup.clone())),
+            backup,
             ledger,
             quorum,
             gossip,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::hex::DisplayHex as _;
 use keyless_cosigner::EpochState;
-use keyless_cosigner::env::{Environment, Instant};
+use keyless_cosigner::env::Instant;
 use keyless_cosigner::error::state::StateError;
 use parking_lot::Mutex;
 
@@ -19,9 +19,7 @@ use crate::backup::{Backup, BackupError};
 use crate::disk::archive::{self, ArchiveError};
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::durable;
-use crate::ledger::SharedLedger;
-use crate::options::WalletOptions;
-use crate::quorum::{Keys, QuorumAccess};
+use crate::quorum::Keys;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -47,37 +45,19 @@ struct Progress {
 }
 
 pub(crate) struct AutomaticBackup {
-    backup: Backup,
-    ledger: Arc<SharedLedger>,
-    quorum: Arc<QuorumAccess>,
-    options: Arc<WalletOptions>,
-    env: Environment,
+    backup: Arc<Backup>,
     running: tokio::sync::Mutex<()>,
     progress: Mutex<Progress>,
 }
 
 impl AutomaticBackup {
-    pub(crate) fn new(
-        ledger: Arc<SharedLedger>,
-        quorum: Arc<QuorumAccess>,
-        options: Arc<WalletOptions>,
-        env: Environment,
-    ) -> Self {
-        let backup = Backup::new(ledger.clone(), quorum.clone(), options.clone(), env.clone());
-        Self {
-            backup,
-            ledger,
-            quorum,
-            options,
-            env,
-            running: tokio::sync::Mutex::default(),
-            progress: Mutex::default(),
-        }
+    pub(crate) fn new(backup: Arc<Backup>) -> Self {
+        Self { backup, running: tokio::sync::Mutex::default(), progress: Mutex::default() }
     }
 
     /// Why the directory gets no backup, if that is so.
     pub(crate) fn problem(&self) -> Option<String> {
-        let (dir, keys) = (self.options.backup_dir.as_ref()?.display(), self.quorum.keys()?);
+        let (dir, keys) = (self.backup.options.backup_dir.as_ref()?.display(), self.backup.quorum.keys()?);
         if !keys.share_state.secret().is_encrypted() {
             return Some(format!(
                 "-backupdir takes only encrypted backups, so {dir} gets none of this share. Run encryptwallet"
@@ -91,9 +71,9 @@ impl AutomaticBackup {
 
     /// The keys and their file, if it is yet to be written or can be verified now.
     fn due(&self, has_passphrase: bool) -> Option<(Keys, PathBuf)> {
-        let dir = self.options.backup_dir.as_ref().filter(|_| !self.ledger.is_closed())?;
-        let keys = self.quorum.keys().filter(|keys| keys.share_state.secret().is_encrypted())?;
-        let file = dir.join(file_name(self.ledger.name(), &keys).ok()?);
+        let dir = self.backup.options.backup_dir.as_ref().filter(|_| !self.backup.ledger.is_closed())?;
+        let keys = self.backup.quorum.keys().filter(|keys| keys.share_state.secret().is_encrypted())?;
+        let file = dir.join(file_name(self.backup.ledger.name(), &keys).ok()?);
         let can_unseal = has_passphrase || keys.share_state.share().is_some();
         let is_done = |(latest, is_verified): &(PathBuf, bool)| *latest == file && (*is_verified || !can_unseal);
         let is_done = self.progress.lock().latest.as_ref().is_some_and(is_done) && file.is_file();
@@ -106,7 +86,7 @@ impl AutomaticBackup {
             self.progress.lock().failure.as_ref().is_some_and(|(at, _)| at.elapsed() < RETRY_INTERVAL);
         if !has_just_failed && self.running.try_lock().is_ok() && self.due(false).is_some() {
             let this = Arc::clone(self);
-            self.env.spawn(async move || this.run(None).await);
+            self.backup.env.spawn(async move || this.run(None).await);
         }
     }
 
@@ -114,7 +94,7 @@ impl AutomaticBackup {
     pub(crate) async fn run(&self, passphrase: Option<&str>) {
         let _running = self.running.lock().await;
         let Some((keys, file)) = self.due(passphrase.is_some()) else { return };
-        let (wallet, outcome) = (self.ledger.name(), self.ensure(&keys.share_state, &file, passphrase).await);
+        let (wallet, outcome) = (self.backup.ledger.name(), self.ensure(&keys.share_state, &file, passphrase).await);
         let mut progress = self.progress.lock();
         match outcome {
             Ok(is_verified) => {
@@ -157,7 +137,7 @@ impl AutomaticBackup {
             // Only the last component is created: a missing parent may be a disk that is not mounted.
             std::fs::DirBuilder::new().mode(0o700).create(dir).map_err(archive::io(dir))?;
         }
-        self.backup.write_unlogged(file)?;
+        self.backup.try_write(file)?;
         self.read_back(share_state, file, passphrase).await
     }
 
@@ -185,7 +165,7 @@ impl AutomaticBackup {
             }
             Ok(is_verified)
         };
-        with_unpacked(&self.options.files, file, check).await?
+        with_unpacked(&self.backup.options.files, file, check).await?
     }
 }
 

@@ -52,7 +52,7 @@ impl BackupStamp {
         Ok(())
     }
 
-    /// The same in a database that was unpacked from that backup.
+    /// Records that a backup with this stamp was verified, in any of the wallet's databases, such as one being restored.
     pub(crate) fn record_verified_in(&self, db: &WalletDb) -> Result<(), StateError> {
         Ok(db.write(Batch::new().put(Family::Claims, VERIFIED_KEY, self.value()), Sync::Yes)?)
     }
