@@ -307,6 +307,12 @@ impl Daemon {
         self.call("getblockcount", json!([])).as_i64().expect("a height")
     }
 
+    /// The blocks of the active chain after the genesis block, in hex.
+    pub fn blocks(&self) -> Vec<Value> {
+        let block = |height: i64| self.call("getblock", json!([self.call("getblockhash", json!([height])), 0]));
+        (1..=self.height()).map(block).collect()
+    }
+
     pub fn best(&self) -> String {
         self.call("getbestblockhash", json!([])).as_str().expect("a hash").to_owned()
     }

@@ -21,16 +21,16 @@ pub struct Printed {
 }
 
 /// An offline machine: a directory, and the passphrase that its user knows.
-pub struct Desk {
+pub struct OfflineMachine {
     dir: TempDir,
     passphrase: String,
 }
 
-impl Desk {
+impl OfflineMachine {
     pub fn new(passphrase: &str) -> Self {
-        let desk = Self { dir: tempfile::tempdir().expect("a directory"), passphrase: passphrase.to_owned() };
-        desk.write("passphrase", format!("{passphrase}\n"));
-        desk
+        let offline = Self { dir: tempfile::tempdir().expect("a directory"), passphrase: passphrase.to_owned() };
+        offline.write("passphrase", format!("{passphrase}\n"));
+        offline
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -99,18 +99,12 @@ impl Desk {
 }
 
 /// A node with a copy of a chain, and a wallet of imported descriptors.
-pub struct Heir {
+pub struct RecoveredWallet {
     pub node: Daemon,
     pub wallet: RpcClient,
 }
 
-impl Heir {
-    /// The blocks of a node's chain, in hex.
-    pub fn blocks_of(node: &Daemon) -> Vec<Value> {
-        let block = |height: i64| node.call("getblock", json!([node.call("getblockhash", json!([height])), 0]));
-        (1..=node.height()).map(block).collect()
-    }
-
+impl RecoveredWallet {
     /// The node is the bitcoind that `KEYLESS_WALLET_BITCOIND` names. Without one it is a new keylessd, which reads descriptors
     /// with Core's code; its ranges are cut to `max_index`, to save time.
     pub fn import(blocks: &[Value], requests: &Value, max_index: u64) -> Self {

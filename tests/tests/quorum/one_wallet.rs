@@ -1,7 +1,6 @@
 //! Three processes answer as one wallet: what needs Core's real mempool and block index, or a clock of its own.
 
 use keyless_tests::quorum::Discovery;
-use keyless_tests::recovery::Heir;
 use keyless_tests::wait::until_true;
 use keyless_tests::{Quorum, sat};
 use serde_json::{Value, json};
@@ -82,7 +81,7 @@ fn a_wrong_clock_or_import_timestamp_hides_no_deposit() {
     quorum.members[1].call("setmocktime", json!([0]));
     quorum.members[1].call("generatetoaddress", json!([20, STRANGER]));
     // The Bitcoin peers may connect only now, and a new node asks just one of them for headers.
-    for block in Heir::blocks_of(&quorum.members[1]) {
+    for block in quorum.members[1].blocks() {
         [0, 2].into_iter().for_each(|m| drop(quorum.members[m].call("submitblock", json!([block]))));
     }
     quorum.members[0].call("setmocktime", json!([now + 86_400]));

@@ -7,7 +7,7 @@ use bitcoin::hashes::{Hash, sha256};
 use keyless_tests::daemon::built;
 use keyless_tests::fixture::{Fixture, PASSPHRASE};
 use keyless_tests::quorum::Discovery;
-use keyless_tests::recovery::{Desk, Heir};
+use keyless_tests::recovery::{OfflineMachine, RecoveredWallet};
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, RpcClient, sat};
 use serde_json::{Value, json};
@@ -51,33 +51,33 @@ fn fund(node: &Daemon, wallet: &RpcClient, addresses: &[Value]) -> i64 {
 
 #[track_caller]
 fn assert_sweeps(blocks: &[Value], requests: &Value, balance: i64, coins: usize) {
-    let heir = Heir::import(blocks, requests, FAR_INDEX + 500);
-    assert_eq!(sat(&heir.wallet.call("getbalance", json!([]))), balance);
-    assert_eq!(heir.sweep(STRANGER), coins);
+    let recovered = RecoveredWallet::import(blocks, requests, FAR_INDEX + 500);
+    assert_eq!(sat(&recovered.wallet.call("getbalance", json!([]))), balance);
+    assert_eq!(recovered.sweep(STRANGER), coins);
 }
 
 /// Backs up every member as `<prefix><member>`, once all are in this epoch.
-fn back_up(quorum: &Quorum, desk: &Desk, prefix: &str, epoch: u32) {
+fn back_up(quorum: &Quorum, offline: &OfflineMachine, prefix: &str, epoch: u32) {
     for member in 0..quorum.members.len() {
         let wallet = quorum.wallet(member, "w");
         let is_ready = || wallet.try_call("getquoruminfo", json!([])).is_ok_and(|info| info["epoch"] == epoch);
         until_true("the member has its share", DEADLINE, is_ready);
-        wallet.call("backupwallet", json!([desk.path(&format!("{prefix}{member}"))]));
+        wallet.call("backupwallet", json!([offline.path(&format!("{prefix}{member}"))]));
     }
 }
 
-fn make_papers(desk: &Desk, prefix: &str, members: &[usize]) {
+fn make_papers(offline: &OfflineMachine, prefix: &str, members: &[usize]) {
     for member in members {
-        desk.write(
+        offline.write(
             &format!("{prefix}{member}.words"),
-            desk.recover(&format!("--paper {prefix}{member}.sheet {prefix}{member}")),
+            offline.recover(&format!("--paper {prefix}{member}.sheet {prefix}{member}")),
         );
     }
 }
 
 #[test]
 fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare() {
-    let (mut quorum, desk) = (Quorum::start(2, 3, Discovery::Static), Desk::new(PASSPHRASE));
+    let (mut quorum, offline) = (Quorum::start(2, 3, Discovery::Static), OfflineMachine::new(PASSPHRASE));
     quorum.create_wallet("w");
     let (node, wallet) = (&quorum.members[0], quorum.wallet(0, "w"));
     let mut addresses = vec![import(node, &wallet, &format!("pkh({WIF})"))];
@@ -86,10 +86,10 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     );
     addresses.extend(Vec::from_iter((0..=FAR_INDEX).map(|_| wallet.call("getnewaddress", json!([])))).pop());
     let balance = fund(node, &wallet, &addresses);
-    let blocks = Heir::blocks_of(node);
+    let blocks = node.blocks();
     quorum.wallet(2, "w").call("encryptwallet", json!([PASSPHRASE]));
     quorum.wallet(2, "w").call("walletpassphrase", json!([PASSPHRASE, 3600]));
-    back_up(&quorum, &desk, "old", 1);
+    back_up(&quorum, &offline, "old", 1);
     let fingerprint = wallet.call("getquoruminfo", json!([]))["fingerprint"].clone();
     let listed = wallet.call("listdescriptors", json!([]));
     wallet.call("recordpapershare", json!([1]));
@@ -102,7 +102,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     }
     (0..5).for_each(|member| quorum.wait_connected(member));
     wallet.call("resharequorum", json!([3, quorum.peer_ids]));
-    back_up(&quorum, &desk, "new", 2);
+    back_up(&quorum, &offline, "new", 2);
     let info = wallet.call("getquoruminfo", json!([]));
     assert_eq!((&info["paper_epoch"], &info["paper_outdated"]), (&json!(1), &json!(true)));
     assert!(info["warning_details"].to_string().contains("paper_outdated"));
@@ -112,33 +112,33 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     assert_eq!(wallet.call("getquoruminfo", json!([]))["paper_outdated"], false);
     drop(quorum);
 
-    let report = desk.recover("old2");
+    let report = offline.recover("old2");
     let descriptors = listed["descriptors"].as_array().unwrap().iter().map(|row| row["desc"].as_str().unwrap());
     for part in descriptors.chain([fingerprint.as_str().unwrap(), "\"w\"", "epoch 1", "is good", "needs 1 more"]) {
         assert!(report.contains(part), "{part}: {report}");
     }
-    let keys = desk.export("old0 old2");
+    let keys = offline.export("old0 old2");
     assert_sweeps(&blocks, &keys, balance, addresses.len() + 1);
-    assert_sweeps(&blocks, &desk.export_by_script("new4 new2 new1").unwrap(), balance, addresses.len() + 1);
-    make_papers(&desk, "old", &[0, 1]);
-    make_papers(&desk, "new", &[1, 3, 4]);
-    let from_paper = desk.export("old0.sheet old0.words old1.words");
+    assert_sweeps(&blocks, &offline.export_by_script("new4 new2 new1").unwrap(), balance, addresses.len() + 1);
+    make_papers(&offline, "old", &[0, 1]);
+    make_papers(&offline, "new", &[1, 3, 4]);
+    let from_paper = offline.export("old0.sheet old0.words old1.words");
     assert_sweeps(&blocks, &from_paper, balance - COIN, addresses.len());
 
     // The other combinations give the same descriptors.
     let descriptors = |keys: &Value| Vec::from_iter(keys.as_array().unwrap().iter().map(|row| row["desc"].clone()));
     for files in ["old0 old1", "old1 old2", "new0 new1 new2", "new4 new3 new2"] {
-        assert_eq!(descriptors(&desk.export(files)), descriptors(&keys), "{files}");
+        assert_eq!(descriptors(&offline.export(files)), descriptors(&keys), "{files}");
     }
     for files in ["old1.words old2", "new1.words new3.words new4.words new4.sheet", "new1.words new2 new4"] {
-        assert_eq!(descriptors(&desk.export(files)), descriptors(&from_paper), "{files}");
+        assert_eq!(descriptors(&offline.export(files)), descriptors(&from_paper), "{files}");
     }
-    assert!(desk.recover("--export-keys some.json old1.words old2").contains("lacks the imported keys"));
-    assert!(desk.refused("new0 new1").contains("Add 1 more"));
-    assert!(desk.refused("old0 new1 new2 new3").contains("new1, new2, new3: of epoch 2"));
-    assert!(desk.refused("old0.words new1 new2").contains("old0.words: the words are well formed, but no sheet"));
-    assert!(desk.export_by_script("old0 new1").unwrap_err().contains("new1: it is of another wallet or epoch"));
-    let mixed = desk.typing("old0 new1 old1", "");
+    assert!(offline.recover("--export-keys some.json old1.words old2").contains("lacks the imported keys"));
+    assert!(offline.refused("new0 new1").contains("Add 1 more"));
+    assert!(offline.refused("old0 new1 new2 new3").contains("new1, new2, new3: of epoch 2"));
+    assert!(offline.refused("old0.words new1 new2").contains("old0.words: the words are well formed, but no sheet"));
+    assert!(offline.export_by_script("old0 new1").unwrap_err().contains("new1: it is of another wallet or epoch"));
+    let mixed = offline.typing("old0 new1 old1", "");
     assert!(
         !mixed.is_success && mixed.stdout.contains("are enough") && mixed.stdout.contains("needs 2 more"),
         "{}",
@@ -148,7 +148,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
 
 #[test]
 fn every_form_of_imported_key_is_recovered() {
-    let (node, desk) = (Daemon::start_new(Options::keyless().conf("keypool=10")), Desk::new(PASSPHRASE));
+    let (node, offline) = (Daemon::start_new(Options::keyless().conf("keypool=10")), OfflineMachine::new(PASSPHRASE));
     node.call("createwallet", json!(["w"]));
     let forms = [
         format!("pkh({UNCOMPRESSED_WIF})"),
@@ -160,8 +160,8 @@ fn every_form_of_imported_key_is_recovered() {
     ];
     let addresses = forms.map(|descriptor| import(&node, &node.rpc(), &descriptor));
     let balance = fund(&node, &node.rpc(), &addresses);
-    node.call("backupwallet", json!([desk.path("w.bak")]));
-    for mut keys in [desk.export("w.bak"), desk.export_by_script("w.bak").unwrap()] {
+    node.call("backupwallet", json!([offline.path("w.bak")]));
+    for mut keys in [offline.export("w.bak"), offline.export_by_script("w.bak").unwrap()] {
         // Each import is a ceremony, so of the 200 hardened children only the one with a coin is kept.
         let has_coin = |row: &Value| {
             let range = row.get("range").map(|_| [3, 3]);
@@ -170,18 +170,18 @@ fn every_form_of_imported_key_is_recovered() {
             row["internal"] == true || derived.as_array().unwrap().iter().any(|address| addresses.contains(address))
         };
         keys.as_array_mut().unwrap().retain(has_coin);
-        let heir = Heir::import(&Heir::blocks_of(&node), &keys, 100);
-        assert_eq!(sat(&heir.wallet.call("getbalance", json!([]))), balance);
-        assert_eq!(heir.sweep(STRANGER), addresses.len() + 1);
+        let recovered = RecoveredWallet::import(&node.blocks(), &keys, 100);
+        assert_eq!(sat(&recovered.wallet.call("getbalance", json!([]))), balance);
+        assert_eq!(recovered.sweep(STRANGER), addresses.len() + 1);
     }
 }
 
-fn desk_with(release: &str) -> (Desk, Fixture) {
-    let (desk, fixture) = (Desk::new(PASSPHRASE), Fixture::unpack(release));
+fn machine_with_backups_of(release: &str) -> (OfflineMachine, Fixture) {
+    let (offline, fixture) = (OfflineMachine::new(PASSPHRASE), Fixture::unpack(release));
     for name in ["member0", "member1", "member2", "embedded", "watch"] {
-        fs::copy(fixture.path(&format!("{name}.bak")), desk.path(name)).unwrap();
+        fs::copy(fixture.path(&format!("{name}.bak")), offline.path(name)).unwrap();
     }
-    (desk, fixture)
+    (offline, fixture)
 }
 
 #[test]
@@ -191,14 +191,14 @@ fn the_backups_of_every_release_give_the_recorded_descriptors() {
     let address = |row: &Value| node.call("deriveaddresses", json!([row["desc"], [5, 5]]))[0].to_string();
     let addresses = |list: &Value| std::collections::BTreeSet::from_iter(rows(list).iter().map(address));
     for release in ["c0e13f9", "f185abe"] {
-        let (desk, fixture) = desk_with(release);
+        let (offline, fixture) = machine_with_backups_of(release);
         let (quorum, solo) = (&fixture.recorded["member0"]["w"], &fixture.recorded["solo"]["embedded"]);
         for (files, recorded) in [("member0 member1", quorum), ("member2 member0", quorum), ("embedded", solo)] {
             let recorded = &recorded["listdescriptors"]["descriptors"];
             let public: Value =
-                serde_json::from_str(&desk.typing(&format!("--descriptors {files}"), "").stdout).unwrap();
+                serde_json::from_str(&offline.typing(&format!("--descriptors {files}"), "").stdout).unwrap();
             assert!(rows(recorded).iter().all(|row| public.to_string().contains(row["desc"].as_str().unwrap())));
-            for keys in [desk.export(files), desk.export_by_script(files).unwrap()] {
+            for keys in [offline.export(files), offline.export_by_script(files).unwrap()] {
                 assert_eq!(addresses(&keys), addresses(recorded), "{release}: {files}");
                 for row in rows(&keys) {
                     assert_eq!(node.call("getdescriptorinfo", json!([row["desc"]]))["hasprivatekeys"], true);
@@ -211,13 +211,14 @@ fn the_backups_of_every_release_give_the_recorded_descriptors() {
 
 #[test]
 fn bad_inputs_are_named_and_nothing_is_written() {
-    let (desk, _) = desk_with("f185abe");
-    make_papers(&desk, "member", &[0, 1]);
+    let (offline, _) = machine_with_backups_of("f185abe");
+    make_papers(&offline, "member", &[0, 1]);
     let (backup, words) =
-        (fs::read(desk.path("member1")).unwrap(), fs::read_to_string(desk.path("member1.words")).unwrap());
-    desk.write("copy", &backup);
-    desk.write("cut", &backup[..backup.len() / 2]);
-    desk.write("swapped.words", words.replacen(" 1.", " 26.", 1).replacen(" 2.", " 1.", 1).replacen(" 26.", " 2.", 1));
+        (fs::read(offline.path("member1")).unwrap(), fs::read_to_string(offline.path("member1.words")).unwrap());
+    offline.write("copy", &backup);
+    offline.write("cut", &backup[..backup.len() / 2]);
+    offline
+        .write("swapped.words", words.replacen(" 1.", " 26.", 1).replacen(" 2.", " 1.", 1).replacen(" 26.", " 2.", 1));
     for (files, error) in [
         ("member0", "member0: the keys need the shares of 2 members"),
         ("member0 member0.words", "Add 1 more"),
@@ -229,18 +230,18 @@ fn bad_inputs_are_named_and_nothing_is_written() {
         ("member0 swapped.words", "swapped.words: list A has a mistake"),
         ("member0.words member1.words", "member0.words: the words are well formed, but no sheet"),
     ] {
-        assert!(desk.refused(files).contains(error), "{}", desk.refused(files));
+        assert!(offline.refused(files).contains(error), "{}", offline.refused(files));
     }
     for at in (0..48).chain((48..backup.len()).step_by(backup.len() / 40)) {
         let mut changed = backup.clone();
         changed[at] ^= 1;
-        desk.write("changed", changed);
-        assert!(desk.refused("member0 changed").contains("changed: "), "byte {at}");
+        offline.write("changed", changed);
+        assert!(offline.refused("member0 changed").contains("changed: "), "byte {at}");
     }
-    assert!(desk.export_by_script("member0 changed").is_err() && desk.export_by_script("member1 copy").is_err());
+    assert!(offline.export_by_script("member0 changed").is_err() && offline.export_by_script("member1 copy").is_err());
 
     // A chain code that was changed before the checksum was made would give valid keys of another wallet.
-    let sheet = fs::read_to_string(desk.path("member1.sheet")).unwrap();
+    let sheet = fs::read_to_string(offline.path("member1.sheet")).unwrap();
     let code: String = sheet.split_once("ecdsa chain code:").unwrap().1.split_whitespace().take(8).collect();
     let code: Vec<u8> = bitcoin::hex::FromHex::from_hex(&code).unwrap();
     let mut forged = backup.clone();
@@ -248,15 +249,17 @@ fn bad_inputs_are_named_and_nothing_is_written() {
     places.into_iter().for_each(|at| forged[at] ^= 1);
     let checksum = sha256::Hash::hash(&forged[40..]);
     forged[8..40].copy_from_slice(checksum.as_byte_array());
-    desk.write("forged", forged);
-    assert!(desk.refused("forged member0.words").contains("forged: it is damaged: its public keys are not those"));
+    offline.write("forged", forged);
+    assert!(offline.refused("forged member0.words").contains("forged: it is damaged: its public keys are not those"));
 
-    desk.write("other", "not the passphrase");
-    assert!(desk.typing("--passphrase-file other member2", "").stderr.contains("member2: no --passphrase-file holds"));
-    assert!(desk.typing("member2", PASSPHRASE).stderr.contains("member2: it is encrypted"));
-    assert!(desk.typing("--export-keys member0 member1 member2", "").stderr.contains("member0: it exists"));
+    offline.write("other", "not the passphrase");
+    assert!(
+        offline.typing("--passphrase-file other member2", "").stderr.contains("member2: no --passphrase-file holds")
+    );
+    assert!(offline.typing("member2", PASSPHRASE).stderr.contains("member2: it is encrypted"));
+    assert!(offline.typing("--export-keys member0 member1 member2", "").stderr.contains("member0: it exists"));
     let typed =
-        desk.typing("--type-words --type-words member0.sheet", &(words + &desk.recover("--paper again member0")));
+        offline.typing("--type-words --type-words member0.sheet", &(words + &offline.recover("--paper again member0")));
     assert!(typed.stdout.contains("typed paper 2: member") && typed.stdout.contains("are enough"), "{}", typed.stderr);
 }
 
