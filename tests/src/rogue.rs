@@ -28,7 +28,7 @@ use keyless_cosigner::wire::{
 };
 use keyless_p2p::cosigners::{self, Carrier, Event, Events, Hello, Identity, Network, PeerId, public_key_of};
 use tokio::runtime::Runtime;
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::sign::NoncePool;
 use tss_wallet::{Epoch, MemberId, PartyIndex, SessionId, Signature, SigningIdentity, SigningSession, WalletDb};
 
@@ -206,7 +206,7 @@ impl Rogue {
             patience_ms: 5_000,
             approval_seconds: 60,
             agreed: Vec::new(),
-            low_r: LowR::Rerandomize,
+            mode: EcdsaMode::V2,
             provenance: Default::default(),
         }
     }
@@ -226,8 +226,13 @@ impl Rogue {
     ) -> Outcome {
         self.send(to, topic, 0, &Message::Sign(request.clone()));
         let share = self.holding.share().expect("an open share");
-        let mut machine =
-            SigningSession::start_with(share, &params_of(topic.session, request), &rand::random(), request.low_r).ok();
+        let mut machine = SigningSession::start_in(
+            request.mode,
+            share,
+            &(&params_of(topic.session, request)).into(),
+            &rand::random(),
+        )
+        .ok();
         let mut began = false;
         let deadline = Instant::now() + ANSWER;
         while let Some(left) = deadline.checked_duration_since(Instant::now()) {

@@ -41,7 +41,7 @@ pub use error::DkgError;
 
 use crate::identity::{SIGNATURE_BYTES, SigningIdentity};
 use crate::ids::{Epoch, Outgoing, PartyIndex, SessionId, WalletId, tagged_hash};
-use crate::keys::{Certificate, KeyShare, PublicKeys};
+use crate::keys::{Certificate, EcdsaModes, KeyShare, PublicKeys};
 use crate::pair_setup::{Answered, Committed, Opened, PairMessages, PairSetup};
 use crate::roster::Roster;
 use rounds::{Dealing, Dealt, NO_RESULT, Round, Rounds, Rules, Run};
@@ -106,6 +106,7 @@ enum State {
 /// One member's part in a key generation. Feed it what arrives; send what it returns.
 pub struct Dkg {
     params: DkgParams,
+    modes: EcdsaModes,
     params_hash: [u8; 32],
     me: PartyIndex,
     identity: SigningIdentity,
@@ -127,7 +128,7 @@ impl Drop for Dkg {
 }
 
 impl Dkg {
-    /// Starts this member's part, with fresh randomness in `seed`.
+    /// [`Self::start_for`] with [`EcdsaModes::All`].
     ///
     /// # Errors
     /// Fails when the identity is not a member.
@@ -136,8 +137,21 @@ impl Dkg {
         identity: SigningIdentity,
         seed: [u8; 32],
     ) -> Result<(Self, Vec<Outgoing>), DkgError> {
+        Self::start_for(EcdsaModes::All, params, identity, seed)
+    }
+
+    /// Starts this member's part, with fresh randomness in `seed`. All members must choose the same modes.
+    ///
+    /// # Errors
+    /// Fails when the identity is not a member.
+    pub fn start_for(
+        modes: EcdsaModes,
+        params: DkgParams,
+        identity: SigningIdentity,
+        seed: [u8; 32],
+    ) -> Result<(Self, Vec<Outgoing>), DkgError> {
         let me = params.roster.index_of(&identity.member_id()).ok_or(DkgError::NotAMember)?;
-        let params_hash = params.hash();
+        let params_hash = modes.bind(params.hash());
         let (ecdsa, points_commitment, fragments) = ecdsa::deal(&params.roster, me, &params_hash, &seed)?;
         let (schnorr, frost_package, chain_commitment) = schnorr::deal(&params.roster, me, &seed)?;
         let broadcast = encode(&wire::Round1 { frost_package, chain_commitment, points_commitment })?;
@@ -148,7 +162,7 @@ impl Dkg {
             rounds.deal(&ECDSA, to, fragment, |fragment| ecdsa.fits(to, fragment))
         })?;
         let state = State::Round1 { ecdsa: Box::new(ecdsa), schnorr, pairs };
-        let mut dkg = Self { params, params_hash, me, identity, seed, state, rounds };
+        let mut dkg = Self { params, modes, params_hash, me, identity, seed, state, rounds };
         let out = dkg.rounds.send(1, Round { broadcast: Some(broadcast), private });
         Ok((dkg, out))
     }
@@ -334,7 +348,7 @@ impl Dkg {
 
     fn after_echo(&mut self, share: &KeyShare, pairs: PairSetup<Answered>) -> Result<Vec<Outgoing>, DkgError> {
         self.rounds.compare()?;
-        let share = Arc::new(share.with_pairs(pairs.finish(&self.rounds.private()?)?));
+        let share = Arc::new(share.with_pairs(pairs.finish(&self.rounds.private()?)?, self.modes));
         let (trial, private) = trial::Trial::start(&share, &self.params_hash, &self.seed)?;
         self.state = State::Trial { share, trial };
         Ok(self.rounds.send(FIRST_TRIAL_ROUND, Round::private(private)))

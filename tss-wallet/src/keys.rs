@@ -24,10 +24,10 @@ pub use certificate::{Certificate, CertificateError};
 pub(crate) use certificate::{Halves, affine, interpolate, lagrange, point};
 pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
-pub use share::KeyShare;
 pub(crate) use share::{
     DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier, scalar_from_bytes, times_generator,
 };
+pub use share::{EcdsaModes, KeyShare};
 pub(crate) use tree::{Child, KeyTree, SharedKey};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};

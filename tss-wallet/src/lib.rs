@@ -25,8 +25,8 @@
 //! | `entropy` | fresh entropy for the DKLs23 library's generator and for ceremonies |
 //! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
 //!
-//! The two threshold schemes live each in one module, behind a trait: DKLs23 in `sign::ecdsa`, FROST in
-//! `sign::schnorr`; nothing of their types shows in this crate's API.
+//! Each signing protocol is one module behind a trait: ECDSA in `sign::ecdsa_v2`, the DKLs23 library for members of earlier
+//! releases in `sign::ecdsa`, and FROST in `sign::schnorr`. None of their types shows in this crate's API.
 #![cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the store serializes shares"))]
 
 pub mod audit;
@@ -58,9 +58,9 @@ pub use envelope::{Envelope, EnvelopeError, Expected, Verified};
 pub use identity::{SigningIdentity, verify as verify_signature};
 pub use ids::{Epoch, MemberId, Outgoing, PartyIndex, Recipient, SessionId, WalletId};
 pub use keyless_text as text;
-pub use keys::{GroupKey, KeyShare, PublicKeys};
+pub use keys::{EcdsaModes, GroupKey, KeyShare, PublicKeys};
 pub use redeal::{Redeal, RedealParams, RedealRefusal};
 pub use roster::{Roster, RosterError, Split};
-pub use sign::{SignError, SignItem, SignParams, Signature, SigningSession};
+pub use sign::{EcdsaMode, SignError, SignItem, SignParams, Signature, SigningSession};
 #[cfg(feature = "store")]
 pub use store::{Family, ShareStore, WalletDb};

@@ -47,7 +47,7 @@ use crate::dkg::trial::Trial;
 use crate::dkg::wire::Kind;
 use crate::identity::SigningIdentity;
 use crate::ids::{MemberId, Outgoing, PartyIndex};
-use crate::keys::{Certificate, KeyShare, PrivateKeyToDeal, PublicKeys};
+use crate::keys::{Certificate, EcdsaModes, KeyShare, PrivateKeyToDeal, PublicKeys};
 use crate::pair_setup::{Answered, Committed, Opened, PairSetup};
 use crate::stack;
 
@@ -93,6 +93,7 @@ enum State {
 pub struct Redeal {
     params: RedealParams,
     imports: RedealImports,
+    modes: EcdsaModes,
     params_hash: [u8; 32],
     members: Vec<MemberId>,
     me: PartyIndex,
@@ -133,7 +134,7 @@ fn position_index(position: usize) -> Option<PartyIndex> {
 }
 
 impl Redeal {
-    /// Starts this member's part, with fresh randomness in `seed`. A dealer brings its share of the present epoch.
+    /// [`Self::start_for`] with [`EcdsaModes::All`].
     /// The imported keys of that share are dealt again; a member without it needs [`Self::start_with_imports`] to get them.
     ///
     /// # Errors
@@ -145,10 +146,7 @@ impl Redeal {
         share: Option<&KeyShare>,
         seed: [u8; 32],
     ) -> Result<(Self, Vec<Outgoing>), DkgError> {
-        let present = share.filter(|share| share.public().statement() == params.old.statement());
-        let held = present.map(|share| Arc::clone(share.imported())).unwrap_or_default();
-        let imports = RedealImports::new(&params, held, None).map_err(|refusal| DkgError::Own(refusal.to_string()))?;
-        Self::start_with_imports(params, imports, identity, share, &[], seed)
+        Self::start_for(EcdsaModes::All, params, None, identity, share, seed)
     }
 
     /// Like [`Self::start`], with the imported keys that all participants have agreed on. The importer brings the private
@@ -164,8 +162,36 @@ impl Redeal {
         secrets: &[PrivateKeyToDeal],
         seed: [u8; 32],
     ) -> Result<(Self, Vec<Outgoing>), DkgError> {
+        Self::start_for(EcdsaModes::All, params, Some((imports, secrets)), identity, share, seed)
+    }
+
+    /// Starts this member's part, with fresh randomness in `seed`. All members must choose the same modes for the next epoch.
+    /// A dealer brings its share of the present one. `imports` is as in [`Self::start_with_imports`]; without it, the imported
+    /// keys are those of the share.
+    ///
+    /// # Errors
+    /// As [`Self::start_with_imports`].
+    pub fn start_for(
+        modes: EcdsaModes,
+        params: RedealParams,
+        imports: Option<(RedealImports, &[PrivateKeyToDeal])>,
+        identity: SigningIdentity,
+        share: Option<&KeyShare>,
+        seed: [u8; 32],
+    ) -> Result<(Self, Vec<Outgoing>), DkgError> {
+        let (imports, secrets) = match imports {
+            Some(agreed) => agreed,
+            None => {
+                let present = share.filter(|share| share.public().statement() == params.old.statement());
+                let held = present.map(|share| Arc::clone(share.imported())).unwrap_or_default();
+                (
+                    RedealImports::new(&params, held, None).map_err(|refusal| DkgError::Own(refusal.to_string()))?,
+                    &[][..],
+                )
+            }
+        };
         params.check().map_err(|refusal| DkgError::Own(refusal.to_string()))?;
-        let params_hash = imports.bind(params.hash());
+        let params_hash = modes.bind(imports.bind(params.hash()));
         let members = params.participants();
         let member = identity.member_id();
         let position = members.binary_search(&member).map_err(|_| DkgError::NotAMember)?;
@@ -185,7 +211,7 @@ impl Redeal {
         let run = Run { hash: params_hash, identity: identity.clone(), members: members.clone() };
         let rounds = Rounds::new(me, run, &RULES).with_extra_bytes(imported_dealing::extra_bytes(&params, &imports));
         let mut redeal =
-            Self { params, imports, params_hash, members, me, identity, seed, state: State::Failed, rounds };
+            Self { params, imports, modes, params_hash, members, me, identity, seed, state: State::Failed, rounds };
         let out = redeal.commit(dealing)?;
         Ok((redeal, out))
     }

@@ -2,7 +2,8 @@
 //!
 //! [`SigningSession`] runs DKLs23 for the inputs of ECDSA addresses and FROST for taproot inputs side by side, all
 //! inputs in the same messages: two messages to each peer for taproot inputs, three when there is an ECDSA input (more
-//! with [`LowR::Restart`]). The inputs are spread over the cores. Every signer ends with all signatures, each verified by
+//! with [`LowR::Restart`]). Start it with [`SigningSession::start_in`] and [`EcdsaMode::V2`], unless a signer runs an
+//! earlier release. The inputs are spread over the cores. Every signer ends with all signatures, each verified by
 //! libsecp256k1 against the child key it is for.
 //!
 //! Where all inputs are taproot's, [`Roast`] and [`answer`] do the same in one round, over commitments that members told
@@ -18,8 +19,10 @@
 
 pub mod any_key;
 mod ecdsa;
+mod ecdsa_v2;
 mod error;
 mod frost;
+mod mode;
 pub mod nonces;
 mod one_round;
 mod parallel;
@@ -32,7 +35,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa};
+use error::Stop;
 pub use error::{SignError, Verdict};
+pub use mode::{EcdsaMode, LowR};
 pub use nonces::{Commitment, NonceError, NoncePool};
 pub use one_round::Commitments;
 use parallel::Cost;
@@ -40,10 +45,10 @@ pub use parallel::keep_on_this_thread;
 pub use roast::{Roast, Started};
 
 use crate::ids::{Outgoing, PartyIndex, Recipient, SessionId, tagged_hash};
-use crate::keys::{KeyShare, KeyTree, Scheme};
+use crate::keys::{EcdsaModes, KeyShare, KeyTree, Scheme};
 use crate::wallet::keychain::KeyId;
 
-/// The most items of one ceremony. A DKLs23 item costs about 82 KB to each peer: see [`MAX_ECDSA_ITEMS`].
+/// The most items of one ceremony. An ECDSA item costs 66 to 82 kB to each peer: see [`MAX_ECDSA_ITEMS`].
 pub const MAX_ITEMS: usize = 1000;
 
 /// The most ECDSA items of one ceremony, so that its largest message stays below 8 MB. The caller splits larger
@@ -62,16 +67,6 @@ const BINDING_BYTES: usize = 32;
 /// A message begins with its round and the binding; each scheme's part of it begins with its length.
 const HEADER_BYTES: usize = 1 + BINDING_BYTES;
 const LENGTH_BYTES: usize = 4;
-
-/// How the signers get a low R for each ECDSA signature. All signers of a session must use the same mode: each drops the
-/// messages of the other mode as [`SignError::OtherSession`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LowR {
-    /// Items with a high R start again with fresh nonces, which doubles the average cost. Protocol 13 members know only this.
-    Restart,
-    /// A high R is multiplied by a public factor. A session always takes three messages.
-    Rerandomize,
-}
 
 /// One signature to make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,7 +109,7 @@ pub(crate) trait Batch: Send {
     /// The messages of the first round.
     fn start(&mut self) -> Result<PerPeer, SignError>;
     /// Takes the messages of the round just gone from all peers.
-    fn step(&mut self, received: &Received<'_>) -> Result<Step, SignError>;
+    fn step(&mut self, received: &Received<'_>) -> Result<Step, Stop>;
     /// Whether the next step tests the peers' messages against long-lived pair secrets.
     fn checks_pair_secret_next(&self) -> bool {
         false
@@ -166,6 +161,7 @@ pub struct SigningSession {
     items: usize,
     signatures: BTreeMap<usize, Signature>,
     gives_share: bool,
+    bans: BTreeSet<PartyIndex>,
     state: State,
 }
 
@@ -196,16 +192,7 @@ impl SigningSession {
         Self::start_with(share, params, seed, LowR::Restart)
     }
 
-    /// The session of a ceremony's trial signatures, which always takes three rounds.
-    pub(crate) fn start_any_r(
-        share: Arc<KeyShare>,
-        params: &SignParams,
-        seed: &[u8; 32],
-    ) -> Result<(Self, Vec<Outgoing>), SignError> {
-        Self::start_with(share, params, seed, LowR::Rerandomize)
-    }
-
-    /// Starts this member's part, with fresh randomness in `seed`.
+    /// [`Self::start_in`] in a mode of the DKLs23 library.
     ///
     /// # Errors
     /// Fails for parameters that cannot make a session, all of them the caller's own.
@@ -228,13 +215,33 @@ impl SigningSession {
         seed: &[u8; 32],
         low_r: LowR,
     ) -> Result<(Self, Vec<Outgoing>), SignError> {
+        Self::start_in(EcdsaMode::Library(low_r), share, params, seed)
+    }
+
+    /// Starts this member's part, with fresh randomness in `seed`.
+    ///
+    /// # Errors
+    /// Fails for parameters that cannot make a session, all of them the caller's own, and for ECDSA items in a mode that
+    /// the share's epoch refuses ([`KeyShare::ecdsa_modes`]).
+    pub fn start_in(
+        mode: EcdsaMode,
+        share: Arc<KeyShare>,
+        params: &AnyKeyParams,
+        seed: &[u8; 32],
+    ) -> Result<(Self, Vec<Outgoing>), SignError> {
         check_params(&share, params)?;
+        if mode != EcdsaMode::V2 && share.ecdsa_modes() == EcdsaModes::V2Only && count_ecdsa(&params.items) > 0 {
+            return Err(SignError::own("its epoch refuses the ECDSA modes of earlier releases"));
+        }
         let me = share.me();
         let peers: BTreeSet<PartyIndex> = params.signers.iter().copied().filter(|party| *party != me).collect();
         let binding = binding(&share, params);
-        let (binding, last_round) = match low_r {
-            LowR::Restart => (binding, protocol13::MAX_ROUNDS),
-            LowR::Rerandomize => (tagged_hash("keyless/signing/rerandomize", &[&binding]), ecdsa::ROUNDS),
+        let (binding, last_round) = match mode {
+            EcdsaMode::Library(LowR::Restart) => (binding, protocol13::MAX_ROUNDS),
+            EcdsaMode::Library(LowR::Rerandomize) => {
+                (tagged_hash("keyless/signing/rerandomize", &[&binding]), ecdsa::ROUNDS)
+            }
+            EcdsaMode::V2 => (tagged_hash("keyless/signing/ecdsa-v2", &[&binding]), ecdsa::ROUNDS),
         };
         let mut of_scheme: BTreeMap<Scheme, Vec<Task>> = BTreeMap::new();
         for task in tasks(&share, &params.items)? {
@@ -242,8 +249,11 @@ impl SigningSession {
         }
         let mut parts = Vec::new();
         for (scheme, tasks) in of_scheme {
-            let batch: Box<dyn Batch> = match scheme {
-                Scheme::Ecdsa => {
+            let batch: Box<dyn Batch> = match (scheme, mode) {
+                (Scheme::Ecdsa, EcdsaMode::V2) => {
+                    Box::new(ecdsa_v2::V2Batch::new(&share, &peers, tasks, &binding, seed))
+                }
+                (Scheme::Ecdsa, EcdsaMode::Library(low_r)) => {
                     let signer = ecdsa::Signer::new(&share, &peers)?;
                     let items = tasks.iter().map(|task| signer.item(&share, task, &binding));
                     let items = items.collect::<Result<_, _>>()?;
@@ -252,7 +262,7 @@ impl SigningSession {
                         LowR::Rerandomize => Box::new(ecdsa::EcdsaBatch::new(signer, items)),
                     }
                 }
-                Scheme::Schnorr => Box::new(schnorr::SchnorrBatch::new(&share, &peers, tasks, seed)?),
+                (Scheme::Schnorr, _) => Box::new(schnorr::SchnorrBatch::new(&share, &peers, tasks, seed)?),
             };
             parts.push(Part { scheme, batch });
         }
@@ -268,6 +278,7 @@ impl SigningSession {
             items: params.items.len(),
             signatures: BTreeMap::new(),
             gives_share: false,
+            bans: BTreeSet::new(),
             state: State::Running,
         };
         let first = session.parts.iter_mut().map(|part| part.batch.start()).collect::<Result<Vec<_>, _>>()?;
@@ -300,6 +311,13 @@ impl SigningSession {
         let two_rounds = self.inbox.contains_key(&(self.round + 1, from));
         let checks = |part: &Part| part.batch.checks_pair_secret_next() || (two_rounds && part.scheme == Scheme::Ecdsa);
         self.waiting_for() == [from] && self.parts.iter().any(checks)
+    }
+
+    /// After a [`SignError::Ban`], every peer that has failed a check in the same round. The error names only one, and the
+    /// caller must ban them all.
+    #[must_use]
+    pub fn bans(&self) -> &BTreeSet<PartyIndex> {
+        &self.bans
     }
 
     /// The signatures in the order of the items, once all are made.
@@ -382,7 +400,10 @@ impl SigningSession {
         }
         let mut next = Vec::new();
         for mut part in std::mem::take(&mut self.parts) {
-            let step = part.batch.step(&received.remove(&part.scheme).unwrap_or_default())?;
+            let step = part.batch.step(&received.remove(&part.scheme).unwrap_or_default()).map_err(|stop| {
+                self.bans = stop.bans;
+                stop.error
+            })?;
             self.gives_share |= matches!(step, Step::Share(_));
             match step {
                 Step::Send(messages) | Step::Share(messages) => {

@@ -24,6 +24,8 @@ mod sign;
 mod sign_faults;
 #[path = "quorum/sign_low_r.rs"]
 mod sign_low_r;
+#[path = "quorum/sign_modes.rs"]
+mod sign_modes;
 #[path = "quorum/snapshots.rs"]
 mod snapshots;
 #[path = "quorum/store.rs"]

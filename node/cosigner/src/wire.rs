@@ -12,6 +12,7 @@ pub mod facts;
 mod frame;
 pub mod idempotency;
 pub mod imports;
+pub mod older_ceremonies;
 pub mod protocol13;
 pub mod refusal;
 pub mod replication;
@@ -22,7 +23,7 @@ pub mod warnings;
 use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::ImportedKeyRef;
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Epoch, MemberId, SessionId, WalletId};
 
@@ -171,9 +172,9 @@ pub struct SignRequest {
     pub approval_seconds: u32,
     /// The roster indexes of the members whose operators have approved so far, according to the coordinator.
     pub agreed: Vec<u8>,
-    /// How ECDSA signatures reach a low R. It travels as a field after the message.
-    #[serde(skip, default = "protocol13::low_r")]
-    pub low_r: LowR,
+    /// The protocol for ECDSA signatures. It travels as a field after the message.
+    #[serde(skip, default = "protocol13::mode")]
+    pub mode: EcdsaMode,
     /// It travels as a field after the message, unless it is empty.
     #[serde(skip)]
     pub provenance: Box<Provenance>,

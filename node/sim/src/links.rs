@@ -51,7 +51,8 @@ struct Network {
     of_member: BTreeMap<PeerId, Link>,
     /// Links, by sender and receiver, that differ from the sender's others.
     of_pair: BTreeMap<(PeerId, PeerId), Link>,
-    outdated: BTreeSet<PeerId>,
+    /// The newest protocol version of members that do not speak this build's.
+    protocols: BTreeMap<PeerId, u16>,
     featureless: BTreeSet<PeerId>,
     arrived: BTreeMap<(PeerId, PeerId), Arrived>,
 }
@@ -83,10 +84,12 @@ pub fn set_between(one: PeerId, other: PeerId, link: Link) {
 
 /// Makes a member negotiate the oldest protocol version and no features, or again the newest.
 pub fn set_outdated(member: PeerId, is_outdated: bool) {
-    NETWORK.with(|network| {
-        let outdated = &mut network.lock().outdated;
-        if is_outdated { outdated.insert(member) } else { outdated.remove(&member) }
-    });
+    set_protocol(member, if is_outdated { OLDEST_PROTOCOL } else { CAPABILITIES.highest_protocol });
+}
+
+/// Makes a member negotiate at most this protocol version.
+pub fn set_protocol(member: PeerId, protocol: u16) {
+    NETWORK.with(|network| network.lock().protocols.insert(member, protocol));
 }
 
 /// Makes a member negotiate no features with the newest protocol version, or again all of them.
@@ -188,14 +191,17 @@ impl Carrier for Shaped {
         let (me, is_online) = (self.me(), self.hub.is_online(peer));
         let network = self.network.lock();
         let (out, back) = (network.link(me, *peer), network.link(*peer, me));
-        let is_outdated = network.outdated.contains(&me) || network.outdated.contains(peer);
+        let limits = [me, *peer].into_iter().filter_map(|member| network.protocols.get(&member).copied());
+        let protocol = limits.fold(CAPABILITIES.highest_protocol, u16::min);
+        let is_outdated = protocol == OLDEST_PROTOCOL;
         let is_featureless = is_outdated || network.featureless.contains(&me) || network.featureless.contains(peer);
-        if !is_online || !is_featureless && [out, back] == [Link::default(); 2] {
+        let is_current = !is_featureless && protocol == CAPABILITIES.highest_protocol;
+        if !is_online || is_current && [out, back] == [Link::default(); 2] {
             return None;
         }
         let arrived = |from, to| network.arrived.get(&(from, to)).copied().unwrap_or_default();
         let mut status = LinkStatus::default();
-        status.protocol = if is_outdated { OLDEST_PROTOCOL } else { CAPABILITIES.highest_protocol };
+        status.protocol = protocol;
         status.features = if is_featureless { 0 } else { CAPABILITIES.features };
         status.round_trip = out.latency + back.latency;
         (status.send_rate, status.receive_rate) = (out.bytes_per_second, back.bytes_per_second);

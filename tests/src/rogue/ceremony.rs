@@ -14,7 +14,7 @@ use keyless_cosigner::wire::{
     self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, SessionHeader, Status, WalletStatus,
 };
 use tss_wallet::{
-    Dkg, DkgParams, MemberId, Outgoing, PartyIndex, Recipient, Redeal, RedealParams, Roster, SessionId,
+    Dkg, DkgParams, EcdsaModes, MemberId, Outgoing, PartyIndex, Recipient, Redeal, RedealParams, Roster, SessionId,
     SignedBroadcast, Split,
 };
 
@@ -180,7 +180,8 @@ impl Rogue {
             session: topic.session,
             context: context_of(&postcard::to_allocvec(invitation).expect("an invitation"), names),
         };
-        let (machine, first) = Dkg::start(params, self.identity.clone(), rand::random()).expect("it is a member");
+        let (machine, first) =
+            Dkg::start_for(EcdsaModes::V2Only, params, self.identity.clone(), rand::random()).expect("it is a member");
         (Running { machine: Machine::Generation(Box::new(machine)), members }, first)
     }
 
@@ -196,7 +197,14 @@ impl Rogue {
             old,
         };
         let (members, share) = (params.participants(), self.holding.share());
-        let started = Redeal::start(params, self.identity.clone(), share.as_deref(), rand::random());
+        let started = Redeal::start_for(
+            EcdsaModes::V2Only,
+            params,
+            None,
+            self.identity.clone(),
+            share.as_deref(),
+            rand::random(),
+        );
         let (machine, first) = started.expect("it deals its share");
         (Running { machine: Machine::Dealing(Box::new(machine)), members }, first)
     }

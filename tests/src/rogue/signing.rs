@@ -175,7 +175,8 @@ impl Rogue {
             let (_, request) = group.first()?;
             let params = params_of(session, request);
             let (session, outgoing) =
-                SigningSession::start_with(self.holding.share()?, &params, &rand::random(), request.low_r).ok()?;
+                SigningSession::start_in(request.mode, self.holding.share()?, &(&params).into(), &rand::random())
+                    .ok()?;
             let hears = group.iter().map(|(party, _)| *party).collect();
             self.say(behaviour, topic, &hears, outgoing);
             Some(Face { session, hears })

@@ -12,8 +12,8 @@ use zeroize::Zeroizing;
 use super::DkgError;
 use super::wire::{decode, encode};
 use crate::ids::{Outgoing, PartyIndex, Recipient, SessionId, tagged_hash};
-use crate::keys::KeyShare;
-use crate::sign::{SignError, SignItem, SignParams, SigningSession};
+use crate::keys::{EcdsaModes, KeyShare};
+use crate::sign::{EcdsaMode, LowR, SignError, SignItem, SignParams, SigningSession};
 use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
 type Bundle = Vec<(u8, Vec<u8>)>;
@@ -39,6 +39,11 @@ impl Trial {
         let statement = share.public().statement();
         let holders: Vec<u8> = share.public().holders().map(PartyIndex::get).collect();
         let quorums = covering_quorums(&holders, share.public().roster.threshold());
+        // Both take three rounds.
+        let mode = match share.ecdsa_modes() {
+            EcdsaModes::All => EcdsaMode::Library(LowR::Rerandomize),
+            EcdsaModes::V2Only => EcdsaMode::V2,
+        };
         let mut trial = Self { me, quorums, sessions: BTreeMap::new(), round: 0 };
         let mut bundles: BTreeMap<PartyIndex, Bundle> = BTreeMap::new();
         for (number, quorum) in (0_u8..).zip(&trial.quorums) {
@@ -57,7 +62,8 @@ impl Trial {
                 banned: BTreeSet::new(),
             };
             let seed = tagged_hash("keyless/dkg/test-signature-seed", &[seed, &[number]]);
-            let (session, out) = SigningSession::start_any_r(share.clone(), &params, &seed).map_err(DkgError::Trial)?;
+            let (session, out) =
+                SigningSession::start_in(mode, share.clone(), &(&params).into(), &seed).map_err(DkgError::Trial)?;
             bundle(&mut bundles, number, out);
             trial.sessions.insert(number, session);
         }

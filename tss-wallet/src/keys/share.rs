@@ -22,7 +22,7 @@ use super::certificate::{affine, point};
 use super::{Certificate, CertificateError, ImportedKeys, PublicKeys, Scheme};
 use crate::dkg::wire::to_bytes;
 use crate::format::Format;
-use crate::ids::PartyIndex;
+use crate::ids::{PartyIndex, tagged_hash};
 
 pub(crate) type DklsParty = dkls23_secp256k1::protocols::Party<Secp256k1>;
 pub(crate) type FrostPackage = frost::keys::KeyPackage;
@@ -32,6 +32,25 @@ pub(crate) struct PairStates {
     pub zero_seeds: Vec<SeedPair>,
     pub senders: BTreeMap<DklsIndex, MulSender<Secp256k1>>,
     pub receivers: BTreeMap<DklsIndex, MulReceiver<Secp256k1>>,
+}
+
+/// The ECDSA protocols that the shares of an epoch run. The ceremony that makes them decides it for good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EcdsaModes {
+    /// Every [`EcdsaMode`](crate::sign::EcdsaMode), so a coordinator can choose a weaker one.
+    All,
+    /// Only [`EcdsaMode::V2`](crate::sign::EcdsaMode::V2). Such a share lacks the gadget vectors that the other modes need.
+    V2Only,
+}
+
+impl EcdsaModes {
+    /// The hash of a ceremony's parameters with this choice, so that members that differ in it cannot finish.
+    pub(crate) fn bind(self, params_hash: [u8; 32]) -> [u8; 32] {
+        match self {
+            Self::All => params_hash,
+            Self::V2Only => tagged_hash("keyless/ceremony/ecdsa-v2-only", &[&params_hash]),
+        }
+    }
 }
 
 /// The first byte of a serialized share.
@@ -139,11 +158,15 @@ impl KeyShare {
     }
 
     /// The same share with the result of the pair set-up.
-    pub(crate) fn with_pairs(&self, pairs: PairStates) -> Self {
+    pub(crate) fn with_pairs(&self, pairs: PairStates, modes: EcdsaModes) -> Self {
         let mut party = (*self.ecdsa).clone();
         party.zero_share = ZeroShare::initialize(pairs.zero_seeds);
         party.mul_senders = pairs.senders;
         party.mul_receivers = pairs.receivers;
+        if modes == EcdsaModes::V2Only {
+            party.mul_senders.values_mut().for_each(|sender| sender.public_gadget = Vec::new());
+            party.mul_receivers.values_mut().for_each(|receiver| receiver.public_gadget = Vec::new());
+        }
         Self { ecdsa: Arc::new(party), ..self.duplicate() }
     }
 
@@ -178,6 +201,13 @@ impl KeyShare {
     #[must_use]
     pub fn public(&self) -> &Arc<PublicKeys> {
         &self.public
+    }
+
+    /// The ECDSA protocols that this share runs.
+    #[must_use]
+    pub fn ecdsa_modes(&self) -> EcdsaModes {
+        let lacks_gadget = self.ecdsa.mul_senders.values().any(|sender| sender.public_gadget.is_empty());
+        if lacks_gadget { EcdsaModes::V2Only } else { EcdsaModes::All }
     }
 
     /// This member's index.

@@ -54,6 +54,13 @@ pub(crate) struct Child {
     pub parent_fingerprint: [u8; 4],
 }
 
+impl Child {
+    /// This member's share of the child's private key.
+    pub fn secret_share(&self, share: &KeyShare) -> Option<Zeroizing<k256::Scalar>> {
+        Some(Zeroizing::new(*self.root.secret_share(share)? + scalar_from_bytes(&self.tweak.to_be_bytes())?))
+    }
+}
+
 /// A key on the path from a shared key to its children.
 #[derive(Clone)]
 pub(crate) struct Node {

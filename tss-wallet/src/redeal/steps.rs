@@ -274,7 +274,8 @@ impl Redeal {
         self.rounds.compare()?;
         let received = self.take_pair_messages()?;
         if let (Some(share), Some(pairs)) = (&mut made.share, pairs) {
-            *share = Arc::new(share.with_pairs(pairs.finish(&received).map_err(|error| self.rename(error))?));
+            *share =
+                Arc::new(share.with_pairs(pairs.finish(&received).map_err(|error| self.rename(error))?, self.modes));
         }
         let (trial, bundles) = match &made.share {
             Some(share) => {

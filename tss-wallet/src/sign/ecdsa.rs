@@ -1,4 +1,4 @@
-//! The ECDSA part of a session: DKLs23 in three messages, all items side by side.
+//! The ECDSA part of a session with a protocol 14 signer: the DKLs23 library in three messages, all items side by side.
 //!
 //! Core signs again until R is low, which keeps a signature within 71 bytes. A quorum's payments should cost and look the
 //! same, so the signers re-randomize a high R before they release their shares ([`low_r`]). The shares carry a hash of the
@@ -15,6 +15,7 @@ pub(super) use messages::{View, bytes_per_peer, same_view, with_view};
 pub(super) use phases::{Item, Kept, Kept1, Kept2, Signer};
 pub(super) use shares::{Partial, combine, release, view_of};
 
+use super::error::Stop;
 use super::parallel::{self, Cost};
 use super::{Batch, PerPeer, Received, SignError, Step};
 
@@ -52,7 +53,7 @@ impl Batch for EcdsaBatch {
         Ok(messages)
     }
 
-    fn step(&mut self, received: &Received<'_>) -> Result<Step, SignError> {
+    fn step(&mut self, received: &Received<'_>) -> Result<Step, Stop> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Phase1(kept) => {
                 let (kept, messages) = self.signer.phase2(&self.items, kept, received)?;
@@ -69,9 +70,9 @@ impl Batch for EcdsaBatch {
                 Ok(Step::Share(messages))
             }
             State::Phase3(partials, view) => {
-                combine(&self.items, &partials, &same_view(received, &view)?).map(Step::Done)
+                Ok(Step::Done(combine(&self.items, &partials, &same_view(received, &view)?)?))
             }
-            State::New | State::Over => Err(SignError::own("a round out of order")),
+            State::New | State::Over => Err(SignError::own("a round out of order").into()),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Why a signing session refused a message or ended. Who is to blame, and what may be done next, are data.
 
+use std::collections::BTreeSet;
+
 use thiserror::Error;
 
 use crate::ids::PartyIndex;
@@ -109,7 +111,8 @@ pub enum SignError {
     /// A library returned a signature that libsecp256k1 does not accept.
     #[error("the signature does not verify")]
     InvalidResult,
-    /// A failed check of oblivious transfer or multiplication: retrying with this member would leak key bits.
+    /// A failed check of oblivious transfer or multiplication: retrying with this member would leak key bits. Others may
+    /// have failed beside it: see [`SigningSession::bans`](super::SigningSession::bans).
     #[error("member {culprit} failed a check that bans it: {what}")]
     Ban {
         /// The other end of the banned edge. An accusation: it rests on this member's private state.
@@ -117,6 +120,18 @@ pub enum SignError {
         /// What was checked.
         what: String,
     },
+}
+
+/// Why a round ended its session, with every peer that has failed a check in it.
+pub(crate) struct Stop {
+    pub error: SignError,
+    pub bans: BTreeSet<PartyIndex>,
+}
+
+impl From<SignError> for Stop {
+    fn from(error: SignError) -> Self {
+        Self { error, bans: BTreeSet::new() }
+    }
 }
 
 impl SignError {

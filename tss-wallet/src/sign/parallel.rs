@@ -27,7 +27,7 @@ pub fn keep_on_this_thread() {
 pub(super) enum Cost {
     /// A few curve multiplications: about 0.1 ms.
     Curve,
-    /// A DKLs23 phase: a millisecond or more.
+    /// A round of ECDSA signing: up to a millisecond, or several in the DKLs23 library.
     ObliviousTransfer,
 }
 

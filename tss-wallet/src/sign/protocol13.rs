@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::ecdsa::{self, Item, Kept, Kept1, Kept2, Partial, Signer, View};
+use super::error::Stop;
 use super::{Batch, PerPeer, Received, SignError, Step};
 
 /// An item needs more restarts with probability 2⁻⁶¹.
@@ -49,13 +50,13 @@ impl RestartBatch {
         Ok(messages)
     }
 
-    fn phase2(&mut self, kept: Kept<Kept1>, received: &Received<'_>) -> Result<Step, SignError> {
+    fn phase2(&mut self, kept: Kept<Kept1>, received: &Received<'_>) -> Result<Step, Stop> {
         let (kept, messages) = self.signer.phase2(&self.open, kept, received)?;
         self.state = State::Phase2(kept);
         Ok(Step::Send(messages))
     }
 
-    fn phase3(&mut self, kept: Kept<Kept2>, received: &Received<'_>) -> Result<Step, SignError> {
+    fn phase3(&mut self, kept: Kept<Kept2>, received: &Received<'_>) -> Result<Step, Stop> {
         let partials = self.signer.phase3(&self.open, kept, received)?;
         let view = ecdsa::view_of(&partials);
         for (item, partial) in std::mem::take(&mut self.open).into_iter().zip(partials) {
@@ -89,15 +90,15 @@ impl Batch for RestartBatch {
         self.phase1(None)
     }
 
-    fn step(&mut self, received: &Received<'_>) -> Result<Step, SignError> {
+    fn step(&mut self, received: &Received<'_>) -> Result<Step, Stop> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Phase1(kept, None) => self.phase2(kept, received),
             State::Phase1(kept, Some(view)) => self.phase2(kept, &ecdsa::same_view(received, &view)?),
             State::Phase2(kept) => self.phase3(kept, received),
             State::Phase3(items, partials, view) => {
-                ecdsa::combine(&items, &partials, &ecdsa::same_view(received, &view)?).map(Step::Done)
+                Ok(Step::Done(ecdsa::combine(&items, &partials, &ecdsa::same_view(received, &view)?)?))
             }
-            State::New | State::Over => Err(SignError::own("a round out of order")),
+            State::New | State::Over => Err(SignError::own("a round out of order").into()),
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
+use super::error::Stop;
 use super::frost::{self, SHARE_BYTES, Shares, Transcript};
 use super::nonces::{self, COMMITMENT_BYTES, Commitment, Nonce};
 use super::{Batch, Commitments, PerPeer, Received, SignError, Step, Task};
@@ -101,12 +102,13 @@ impl Batch for SchnorrBatch {
         Ok(self.to_all(&Commitment::concat(&self.commitments)))
     }
 
-    fn step(&mut self, received: &Received<'_>) -> Result<Step, SignError> {
-        match std::mem::replace(&mut self.state, State::Over) {
+    fn step(&mut self, received: &Received<'_>) -> Result<Step, Stop> {
+        let step = match std::mem::replace(&mut self.state, State::Over) {
             State::Committed(nonces) => self.sign(nonces, received),
             State::Signed { transcript, own, view } => self.aggregate(&transcript, &own, &view, received),
             State::Over => Err(SignError::own("a round out of order")),
-        }
+        };
+        Ok(step?)
     }
 
     #[cfg(test)]

@@ -13,7 +13,9 @@ use super::stage::Started;
 use crate::ids::{Epoch, PartyIndex, SessionId};
 use crate::sign::{SignItem, SignParams, SigningSession};
 use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
-use crate::{Dkg, DkgParams, KeyShare, MemberId, Redeal, RedealParams, Roster, SigningIdentity, Split};
+use crate::{
+    Dkg, DkgParams, EcdsaMode, EcdsaModes, KeyShare, MemberId, Redeal, RedealParams, Roster, SigningIdentity, Split,
+};
 
 /// Identities that there are: seven members, and one that joins.
 const MOST: u8 = 8;
@@ -68,13 +70,17 @@ pub fn generation(session: u8) -> Started<Dkg> {
     generation_of(3, session)
 }
 
-/// The shares of a 2-of-3 key generation, with their pair state.
+/// The shares of a 2-of-3 key generation, with the pair state for every ECDSA mode.
 pub fn generated_shares() -> Vec<Arc<KeyShare>> {
-    super::stage::Stage::run(generation(1)).unwrap().shares
+    super::stage::Stage::run(generation_for(EcdsaModes::All, 3, 1)).unwrap().shares
 }
 
 /// Everyone's machine of a key generation.
 pub fn generation_of(members: u8, session: u8) -> Started<Dkg> {
+    generation_for(EcdsaModes::V2Only, members, session)
+}
+
+fn generation_for(modes: EcdsaModes, members: u8, session: u8) -> Started<Dkg> {
     let seeds: Vec<u8> = (1..=members).collect();
     let (session, roster) = (SessionId([session; 32]), roster(&seeds));
     let wallet = DkgParams::wallet_id("w", Network::Regtest, &roster, &session);
@@ -82,7 +88,8 @@ pub fn generation_of(members: u8, session: u8) -> Started<Dkg> {
     seeds
         .into_iter()
         .map(|seed| {
-            let (machine, out) = Dkg::start(params.clone(), identity(seed), rand::thread_rng().r#gen()).unwrap();
+            let (machine, out) =
+                Dkg::start_for(modes, params.clone(), identity(seed), rand::thread_rng().r#gen()).unwrap();
             (machine.me(), machine, out)
         })
         .collect()
@@ -118,7 +125,14 @@ pub fn dealing_again(
         .filter(|seed| takes_part.contains(&identity(*seed).member_id()))
         .map(|seed| {
             let share = old.get(&seed).filter(|_| dealers.contains(&seed)).map(Arc::as_ref);
-            let started = Redeal::start(params.clone(), identity(seed), share, rand::thread_rng().r#gen());
+            let started = Redeal::start_for(
+                EcdsaModes::V2Only,
+                params.clone(),
+                None,
+                identity(seed),
+                share,
+                rand::thread_rng().r#gen(),
+            );
             let (machine, out) = started.unwrap();
             (machine.me(), machine, out)
         })
@@ -151,7 +165,8 @@ pub fn sign(shares: [&Arc<KeyShare>; 2]) {
     let mut queue = Vec::new();
     let mut sessions = BTreeMap::new();
     for share in shares {
-        let started = SigningSession::start(Arc::clone(share), &params, &rand::thread_rng().r#gen());
+        let started =
+            SigningSession::start_in(EcdsaMode::V2, Arc::clone(share), &(&params).into(), &rand::thread_rng().r#gen());
         let (session, out) = started.unwrap();
         queue.extend(super::stage::packets(&all, share.me(), out));
         sessions.insert(share.me(), session);

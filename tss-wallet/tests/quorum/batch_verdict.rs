@@ -7,10 +7,11 @@ use std::time::Duration;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use tss_wallet::sign::{LowR, Verdict};
 use tss_wallet::wallet::keychain::{AddressType, Branch};
-use tss_wallet::{KeyShare, SignError, SignItem, SignParams, SigningSession};
+use tss_wallet::{EcdsaMode, KeyShare, SignError, SignItem, SignParams, SigningSession};
 
 use crate::cluster::{Packet, key, party, quorum, sign_params};
 use crate::sign_low_r::net_with;
+use crate::sign_modes::MODES;
 
 /// More than one group of checks.
 const ITEMS: usize = 20;
@@ -54,7 +55,8 @@ fn forged(items: impl IntoIterator<Item = usize>) -> Vec<Change> {
 
 /// Member 1's verdict on the changed messages of `round`, and the CPU time that it takes on `pool`.
 fn verdict(shares: &[Arc<KeyShare>], pool: &ThreadPool, round: u8, changes: &[Change]) -> (SignError, Duration) {
-    let mut net = net_with(shares, &params(shares, AddressType::Bech32, ITEMS), 1, LowR::Rerandomize);
+    let mut net =
+        net_with(shares, &params(shares, AddressType::Bech32, ITEMS), 1, EcdsaMode::Library(LowR::Rerandomize));
     let mut held = Vec::new();
     net.run(|packet| {
         if packet.body[0] < round {
@@ -132,13 +134,13 @@ fn is_ot_round(round: u8) -> bool {
 #[test]
 fn every_step_that_checks_the_pair_secret_is_announced() {
     let shares = quorum(3, 3);
-    for low_r in [LowR::Restart, LowR::Rerandomize] {
-        assert_checks_are_announced(&shares, low_r);
+    for mode in MODES {
+        assert_checks_are_announced(&shares, mode);
     }
 }
 
-fn assert_checks_are_announced(shares: &[Arc<KeyShare>], low_r: LowR) {
-    let mut net = net_with(shares, &params(shares, AddressType::Bech32, 4), 1, low_r);
+fn assert_checks_are_announced(shares: &[Arc<KeyShare>], mode: EcdsaMode) {
+    let mut net = net_with(shares, &params(shares, AddressType::Bech32, 4), 1, mode);
     let mut checks = 0;
     // Newest first: some messages arrive a round early, and one `receive` then runs two phases.
     while let Some(Packet { from, to, body, .. }) = net.queue.pop_back() {
@@ -153,7 +155,7 @@ fn assert_checks_are_announced(shares: &[Arc<KeyShare>], low_r: LowR) {
     }
     assert!(checks >= 3 && net.nodes.values().all(|session| session.finished().is_some()));
 
-    let mut taproot = net_with(shares, &params(shares, AddressType::Bech32m, 1), 1, low_r);
+    let mut taproot = net_with(shares, &params(shares, AddressType::Bech32m, 1), 1, mode);
     while let Some(Packet { from, to, body, .. }) = taproot.queue.pop_front() {
         let session = taproot.nodes.get_mut(&to).unwrap();
         assert!(!session.may_check_pair_secret(from));

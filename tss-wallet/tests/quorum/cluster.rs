@@ -9,8 +9,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{
-    Dkg, DkgError, DkgParams, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster, SessionId, SignError,
-    SignItem, SignParams, Signature, SignedBroadcast, SigningIdentity, SigningSession, Split,
+    Dkg, DkgError, DkgParams, EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster,
+    SessionId, SignError, SignItem, SignParams, Signature, SignedBroadcast, SigningIdentity, SigningSession, Split,
 };
 
 /// What both protocol machines can do.
@@ -139,12 +139,16 @@ pub fn dkg_params(threshold: u8, count: u8) -> DkgParams {
 }
 
 pub fn dkg_net(threshold: u8, count: u8, order: u64) -> Net<Dkg> {
+    dkg_net_for(EcdsaModes::All, threshold, count, order)
+}
+
+pub fn dkg_net_for(modes: EcdsaModes, threshold: u8, count: u8, order: u64) -> Net<Dkg> {
     let params = dkg_params(threshold, count);
     let started = identities(count)
         .into_iter()
         .map(|identity| {
             let seed = rand::random();
-            let (dkg, out) = Dkg::start(params.clone(), identity, seed).unwrap();
+            let (dkg, out) = Dkg::start_for(modes, params.clone(), identity, seed).unwrap();
             (dkg.me(), dkg, out)
         })
         .collect();
@@ -153,7 +157,11 @@ pub fn dkg_net(threshold: u8, count: u8, order: u64) -> Net<Dkg> {
 
 /// A quorum made by an undisturbed key generation.
 pub fn quorum(threshold: u8, count: u8) -> Vec<Arc<KeyShare>> {
-    let mut net = dkg_net(threshold, count, 7);
+    quorum_for(EcdsaModes::All, threshold, count)
+}
+
+pub fn quorum_for(modes: EcdsaModes, threshold: u8, count: u8) -> Vec<Arc<KeyShare>> {
+    let mut net = dkg_net_for(modes, threshold, count, 7);
     net.run_honestly();
     assert!(net.errors.is_empty(), "{:?}", net.errors);
     net.nodes.values().map(|dkg| dkg.finished().unwrap().clone()).collect()
@@ -172,13 +180,29 @@ pub fn sign_params(signers: &[u8], items: Vec<SignItem>, session: u8) -> SignPar
     }
 }
 
+pub fn is_v2(shares: &[Arc<KeyShare>]) -> bool {
+    shares[0].ecdsa_modes() == EcdsaModes::V2Only
+}
+
+/// Starts a session in the oldest mode that the share runs.
+pub fn start(
+    share: Arc<KeyShare>,
+    params: &SignParams,
+    seed: &[u8; 32],
+) -> Result<(SigningSession, Vec<Outgoing>), SignError> {
+    match share.ecdsa_modes() {
+        EcdsaModes::All => SigningSession::start(share, params, seed),
+        EcdsaModes::V2Only => SigningSession::start_in(EcdsaMode::V2, share, &params.into(), seed),
+    }
+}
+
 pub fn sign_net(shares: &[Arc<KeyShare>], params: &SignParams, order: u64) -> Net<SigningSession> {
     let started = params
         .signers
         .iter()
         .map(|signer| {
             let share = shares[signer.position()].clone();
-            let (session, out) = SigningSession::start(share, params, &rand::random()).unwrap();
+            let (session, out) = start(share, params, &rand::random()).unwrap();
             (*signer, session, out)
         })
         .collect();

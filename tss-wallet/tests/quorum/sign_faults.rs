@@ -13,10 +13,10 @@ use tss_wallet::sign::{MAX_ECDSA_ITEMS, Verdict};
 use tss_wallet::store::Ban;
 use tss_wallet::wallet::keychain::{AddressType, Branch};
 use tss_wallet::{
-    KeyShare, PartyIndex, SessionId, ShareStore, SignError, SignItem, SignParams, SigningSession, WalletDb,
+    EcdsaModes, KeyShare, PartyIndex, SessionId, ShareStore, SignError, SignItem, SignParams, SigningSession, WalletDb,
 };
 
-use crate::cluster::{Net, Packet, check, key, party, quorum, sign_net, sign_params};
+use crate::cluster::{Net, Packet, check, is_v2, key, party, quorum_for, sign_net, sign_params, start};
 
 fn both_schemes() -> Vec<SignItem> {
     [AddressType::Bech32, AddressType::Bech32m]
@@ -28,10 +28,29 @@ fn taproot() -> Vec<SignItem> {
     vec![SignItem { key: key(AddressType::Bech32m, Branch::External, 3), message: [3; 32] }]
 }
 
-/// One key generation serves all of these: each test runs in a process of its own.
 #[test]
 fn faults_in_signing_two_of_three() {
-    let shares = quorum(2, 3);
+    faults_of_two(EcdsaModes::V2Only);
+}
+
+#[test]
+fn faults_in_signing_two_of_three_with_the_library() {
+    faults_of_two(EcdsaModes::All);
+}
+
+#[test]
+fn faults_in_signing_three_of_five() {
+    faults_of_three(EcdsaModes::V2Only);
+}
+
+#[test]
+fn faults_in_signing_three_of_five_with_the_library() {
+    faults_of_three(EcdsaModes::All);
+}
+
+/// One key generation serves all of these: each test runs in a process of its own.
+fn faults_of_two(modes: EcdsaModes) {
+    let shares = quorum_for(modes, 2, 3);
     parameters_that_cannot_be_are_refused(&shares);
     a_banned_partner_is_refused_for_ecdsa_alone(&shares);
     a_bad_frost_share_names_its_maker(&shares);
@@ -46,9 +65,8 @@ fn faults_in_signing_two_of_three() {
     sign_mutants::no_mutant_makes_a_wrong_signature(&shares);
 }
 
-#[test]
-fn faults_in_signing_three_of_five() {
-    let shares = quorum(3, 5);
+fn faults_of_three(modes: EcdsaModes) {
+    let shares = quorum_for(modes, 3, 5);
     a_lie_about_commitments_blames_nobody_honest(&shares);
     other_points_frame_nobody(&shares);
     a_bad_frost_share_is_named_by_every_honest_signer(&shares);
@@ -56,7 +74,7 @@ fn faults_in_signing_three_of_five() {
 }
 
 fn start_error(share: &Arc<KeyShare>, params: &SignParams) -> SignError {
-    SigningSession::start(share.clone(), params, &[0; 32]).unwrap_err()
+    start(share.clone(), params, &[0; 32]).unwrap_err()
 }
 
 fn parameters_that_cannot_be_are_refused(shares: &[Arc<KeyShare>]) {
@@ -83,7 +101,7 @@ fn a_banned_partner_is_refused_for_ecdsa_alone(shares: &[Arc<KeyShare>]) {
     let params = SignParams { banned: banned.clone(), ..sign_params(&[1, 2], both_schemes(), 1) };
     assert_eq!(start_error(&shares[0], &params), SignError::Banned(party(2)));
     let params = SignParams { banned, ..sign_params(&[1, 2], taproot(), 1) };
-    assert!(SigningSession::start(shares[0].clone(), &params, &[0; 32]).is_ok());
+    assert!(start(shares[0].clone(), &params, &[0; 32]).is_ok());
 }
 
 fn a_bad_frost_share_names_its_maker(shares: &[Arc<KeyShare>]) {
@@ -104,7 +122,7 @@ fn a_bad_frost_share_names_its_maker(shares: &[Arc<KeyShare>]) {
 
 fn what_is_no_message_is_malformed(shares: &[Arc<KeyShare>]) {
     let params = sign_params(&[1, 2], both_schemes(), 9);
-    let (_, out) = SigningSession::start(shares[1].clone(), &params, &[2; 32]).unwrap();
+    let (_, out) = start(shares[1].clone(), &params, &[2; 32]).unwrap();
     let good = &out[0].body;
     let changed = |at: usize, to: u8| {
         let mut body = good.clone();
@@ -125,7 +143,7 @@ fn what_is_no_message_is_malformed(shares: &[Arc<KeyShare>]) {
         long,
     ];
     for body in garbage {
-        let (mut session, _) = SigningSession::start(shares[0].clone(), &params, &[1; 32]).unwrap();
+        let (mut session, _) = start(shares[0].clone(), &params, &[1; 32]).unwrap();
         let error = session.receive(party(2), &body).unwrap_err();
         assert_eq!((error.clone(), error.verdict()), (SignError::Malformed { culprit: party(2) }, Verdict::Retry));
         assert!(session.waiting_for().is_empty(), "the session is over");
@@ -147,8 +165,8 @@ fn duplicates_strangers_and_late_messages_are_dropped(shares: &[Arc<KeyShare>]) 
     assert!(net.errors.iter().all(|(.., error)| error.verdict() == Verdict::Dropped));
     assert!(net.errors.iter().any(|(.., error)| matches!(error, SignError::Stranger { .. })));
     assert!(net.errors.iter().any(|(.., error)| matches!(error, SignError::Late { .. })));
-    let (mut session, _) = SigningSession::start(shares[0].clone(), &params, &[1; 32]).unwrap();
-    let (_, out) = SigningSession::start(shares[2].clone(), &params, &[2; 32]).unwrap();
+    let (mut session, _) = start(shares[0].clone(), &params, &[1; 32]).unwrap();
+    let (_, out) = start(shares[2].clone(), &params, &[2; 32]).unwrap();
     // A message of the next round comes early, and is taken once.
     let early = [&[2][..], &out[0].body[1..]].concat();
     session.receive(party(3), &early).unwrap();
@@ -166,8 +184,8 @@ fn a_message_of_another_session_is_dropped(shares: &[Arc<KeyShare>]) {
         SignParams { items: other_items, ..params.clone() },
         SignParams { items: other_index, ..params.clone() },
     ] {
-        let (mut session, _) = SigningSession::start(shares[0].clone(), &params, &[1; 32]).unwrap();
-        let (_, out) = SigningSession::start(shares[1].clone(), &other, &[2; 32]).unwrap();
+        let (mut session, _) = start(shares[0].clone(), &params, &[1; 32]).unwrap();
+        let (_, out) = start(shares[1].clone(), &other, &[2; 32]).unwrap();
         let error = session.receive(party(2), &out[0].body).unwrap_err();
         assert_eq!((error.clone(), error.verdict()), (SignError::OtherSession { from: party(2) }, Verdict::Dropped));
         assert_eq!(session.waiting_for(), [party(2)]);
@@ -180,7 +198,7 @@ fn every_recorded_message_is_refused_elsewhere(shares: &[Arc<KeyShare>]) {
     net.run_honestly();
     let other = sign_params(&[1, 2], both_schemes(), 7);
     for packet in &net.log {
-        let (mut session, _) = SigningSession::start(shares[packet.to.position()].clone(), &other, &[1; 32]).unwrap();
+        let (mut session, _) = start(shares[packet.to.position()].clone(), &other, &[1; 32]).unwrap();
         assert!(session.receive(packet.from, &packet.body).is_err());
         assert!(!session.waiting_for().is_empty());
     }
@@ -226,7 +244,7 @@ fn a_cheater_gets_one_failed_check_out_of_a_thousand_aborts(shares: &[Arc<KeySha
         let params = sign_params(&[1, 2], items.clone(), (number % 251) as u8);
         let banned = store.banned_parties(public).unwrap();
         let own = SignParams { banned, ..params.clone() };
-        let (mut honest, first) = match SigningSession::start(shares[0].clone(), &own, &rand::random()) {
+        let (mut honest, first) = match start(shares[0].clone(), &own, &rand::random()) {
             Ok(started) => started,
             Err(error) => {
                 assert_eq!(error, SignError::Banned(party(2)));
@@ -235,7 +253,7 @@ fn a_cheater_gets_one_failed_check_out_of_a_thousand_aborts(shares: &[Arc<KeySha
             }
         };
         assert_eq!(failed, 0, "a session after the ban");
-        let (mut cheater, to_honest) = SigningSession::start(shares[1].clone(), &params, &rand::random()).unwrap();
+        let (mut cheater, to_honest) = start(shares[1].clone(), &params, &rand::random()).unwrap();
         honest.receive(party(2), &to_honest[0].body).unwrap();
         let mut second = cheater.receive(party(1), &first[0].body).unwrap();
         // Inside the oblivious transfer; now and then it only goes away.
@@ -264,15 +282,15 @@ fn silence_is_not_blamed(shares: &[Arc<KeyShare>]) {
     assert_eq!(net.nodes[&party(1)].waiting_for(), [party(2)]);
 }
 
-/// ECDSA items are begun anew until R is low: no message before the last one holds a share.
+/// The library begins ECDSA items anew until R is low: no message before the last one holds a share.
 fn a_share_is_announced_when_it_leaves_and_never_before(shares: &[Arc<KeyShare>]) {
     let all = both_schemes();
     let mut longest = 0;
     for (number, items) in [all[..1].to_vec(), all[1..].to_vec(), all].into_iter().cycle().take(18).enumerate() {
         let schemes = items.len();
         let params = sign_params(&[1, 2], items, 150 + number as u8);
-        let start = |share: &Arc<KeyShare>| SigningSession::start(share.clone(), &params, &rand::random()).unwrap();
-        let ((mut one, mut to_two), (mut two, mut to_one)) = (start(&shares[0]), start(&shares[1]));
+        let begin = |share: &Arc<KeyShare>| start(share.clone(), &params, &rand::random()).unwrap();
+        let ((mut one, mut to_two), (mut two, mut to_one)) = (begin(&shares[0]), begin(&shares[1]));
         let (mut shared, mut rounds) = (Vec::new(), 1);
         assert!(!one.gives_share() && !two.gives_share());
         while one.finished().is_none() || two.finished().is_none() {
@@ -291,7 +309,7 @@ fn a_share_is_announced_when_it_leaves_and_never_before(shares: &[Arc<KeyShare>]
         assert!(schemes == 1 || shared[0] == 2, "taproot's shares leave with the second message");
         longest = longest.max(rounds);
     }
-    assert!(longest > 4, "no R was high");
+    assert_eq!(longest > 4, !is_v2(shares), "{longest} rounds");
 }
 
 /// What a signer sends about its ECDSA items. While R is high, nonces and products are made anew.
@@ -304,7 +322,12 @@ enum Said {
 }
 
 impl Said {
-    const ALL: [Self; 4] = [Self::Nonces, Self::Products, Self::NoncesAnew, Self::Share];
+    /// All that these shares send.
+    fn all(shares: &[Arc<KeyShare>]) -> Vec<Self> {
+        let mut all = vec![Self::Nonces, Self::Products, Self::NoncesAnew, Self::Share];
+        all.retain(|said| *said != Self::NoncesAnew || !is_v2(shares));
+        all
+    }
 
     fn of(packet: &Packet) -> Self {
         match packet.body[0] {
@@ -326,7 +349,7 @@ impl Said {
 fn a_lie_about_commitments_blames_nobody_honest(shares: &[Arc<KeyShare>]) {
     let params = sign_params(&[1, 2, 3], taproot(), 1);
     // Member 3 shows member 2 the commitments of another run than member 1.
-    let (_, other) = SigningSession::start(shares[2].clone(), &params, &[77; 32]).unwrap();
+    let (_, other) = start(shares[2].clone(), &params, &[77; 32]).unwrap();
     let mut net = sign_net(shares, &params, 6);
     net.run(|mut packet| {
         if packet.from == party(3) && packet.to == party(2) && packet.body[0] == 1 {
@@ -397,13 +420,13 @@ fn wrong_messages_of_ecdsa_frame_nobody(shares: &[Arc<KeyShare>]) {
     let each: usize = std::env::var("KEYLESS_CELLS").ok().map_or(1, |count| count.parse().unwrap());
     let mut elsewhere = Elsewhere::new();
     // Nonces are made anew in every second session.
-    while !elsewhere.keys().any(|(said, ..)| *said == Said::NoncesAnew) {
+    while !Said::all(shares).iter().all(|kind| elsewhere.keys().any(|(said, ..)| said == kind)) {
         let mut net = sign_net(shares, &ecdsa_of_three(1), 8);
         net.run_honestly();
         elsewhere.extend(net.log.into_iter().map(|packet| ((Said::of(&packet), packet.from, packet.to), packet.body)));
     }
     let mut random = StdRng::seed_from_u64(each as u64);
-    for said in Said::ALL {
+    for said in Said::all(shares) {
         for fault in [Fault::Garbage, Fault::AnotherSessions, Fault::AnotherSigners, Fault::Late, Fault::Twice] {
             let (mut runs, mut named) = (0, 0);
             while runs < each {

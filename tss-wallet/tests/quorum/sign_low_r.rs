@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use tss_wallet::sign::{LowR, Verdict, bytes_per_peer};
 use tss_wallet::wallet::keychain::{AddressType, Branch};
-use tss_wallet::{KeyShare, SignError, SignItem, SignParams, SigningSession};
+use tss_wallet::{EcdsaMode, KeyShare, SignError, SignItem, SignParams, SigningSession};
 
 use crate::cluster::{Net, check, key, party, quorum, sign_params};
 
 /// Like `cluster::sign_net`, in the given mode.
-pub fn net_with(shares: &[Arc<KeyShare>], params: &SignParams, order: u64, low_r: LowR) -> Net<SigningSession> {
+pub fn net_with(shares: &[Arc<KeyShare>], params: &SignParams, order: u64, mode: EcdsaMode) -> Net<SigningSession> {
     let started = params.signers.iter().map(|signer| {
         let share = shares[signer.position()].clone();
-        let (session, out) = SigningSession::start_with(share, params, &rand::random(), low_r).unwrap();
+        let (session, out) = SigningSession::start_in(mode, share, &params.into(), &rand::random()).unwrap();
         (*signer, session, out)
     });
     Net::new(started.collect(), order)
 }
 
-fn items(ecdsa: usize, taproot: usize) -> Vec<SignItem> {
+pub fn items(ecdsa: usize, taproot: usize) -> Vec<SignItem> {
     let types = [vec![AddressType::Bech32; ecdsa], vec![AddressType::Bech32m; taproot]].concat();
     let item = |(kind, index)| SignItem { key: key(kind, Branch::External, index), message: [index as u8; 32] };
     types.into_iter().zip(0..).map(item).collect()
@@ -27,7 +27,7 @@ fn items(ecdsa: usize, taproot: usize) -> Vec<SignItem> {
 /// `check` requires a low R, a low S and the right recovery id.
 fn signs_in_fixed_rounds_and_bytes(shares: &[Arc<KeyShare>], signers: &[u8], ecdsa: usize, taproot: usize) {
     let params = sign_params(signers, items(ecdsa, taproot), 1);
-    let mut net = net_with(shares, &params, 1, LowR::Rerandomize);
+    let mut net = net_with(shares, &params, 1, EcdsaMode::Library(LowR::Rerandomize));
     net.run_honestly();
     assert!(net.errors.is_empty(), "{:?}", net.errors);
     let signatures = net.nodes[&party(1)].finished().unwrap();
@@ -76,7 +76,7 @@ fn a_changed_share_yields_no_signature_and_no_ban() {
     let shares = quorum(2, 2);
     let params = sign_params(&[1, 2], items(4, 0), 1);
     let error_after = |change: fn(&mut Vec<u8>)| {
-        let mut net = net_with(&shares, &params, 1, LowR::Rerandomize);
+        let mut net = net_with(&shares, &params, 1, EcdsaMode::Library(LowR::Rerandomize));
         net.run(|mut packet| {
             if packet.from == party(2) && packet.body[0] == 3 {
                 change(&mut packet.body);
@@ -95,7 +95,7 @@ fn a_changed_share_yields_no_signature_and_no_ban() {
 #[test]
 fn ecdsa_shares_are_announced_with_the_third_message() {
     let shares = quorum(2, 2);
-    let mut net = net_with(&shares, &sign_params(&[1, 2], items(4, 0), 1), 1, LowR::Rerandomize);
+    let mut net = net_with(&shares, &sign_params(&[1, 2], items(4, 0), 1), 1, EcdsaMode::Library(LowR::Rerandomize));
     let mut announced = 0;
     while let Some(packet) = net.queue.pop_front() {
         let session = net.nodes.get_mut(&packet.to).unwrap();

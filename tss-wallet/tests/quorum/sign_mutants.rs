@@ -16,7 +16,7 @@ use tss_wallet::sign::Verdict;
 use tss_wallet::{KeyShare, SignError, SigningSession};
 
 use super::{Said, both_schemes};
-use crate::cluster::{check, party, products, sign_net, sign_params, values};
+use crate::cluster::{check, is_v2, party, products, sign_net, sign_params, values};
 
 const POINT_BYTES: usize = 33;
 const SCALAR_BYTES: usize = 32;
@@ -60,8 +60,10 @@ impl Change {
     ];
 
     /// Whether such a message has what is changed.
-    fn suits(self, said: Said) -> bool {
+    fn suits(self, said: Said, is_v2: bool) -> bool {
         match self {
+            // Its messages have fixed lengths, and name neither items nor members.
+            Self::Count | Self::Index | Self::Identity if is_v2 => false,
             Self::Index => said != Said::Share,
             Self::Identity => said == Said::Products,
             Self::Value => said != Said::NoncesAnew,
@@ -74,7 +76,7 @@ impl Change {
         matches!(self, Self::Bit | Self::Zeros | Self::Ones | Self::Noise)
     }
 
-    fn make(self, said: Said, body: &mut Vec<u8>, random: &mut StdRng) {
+    fn make(self, said: Said, is_v2: bool, body: &mut Vec<u8>, random: &mut StdRng) {
         let at = random.gen_range(1..body.len());
         match self {
             Self::Bit => body[at] ^= 1 << random.gen_range(0..8),
@@ -103,7 +105,7 @@ impl Change {
                 body[LENGTH].copy_from_slice(&length.to_be_bytes());
             }
             Self::Value => {
-                let value = all_values(said, body).choose(random).unwrap().clone();
+                let value = all_values(said, is_v2, body).choose(random).unwrap().clone();
                 spoil(&mut body[value], random);
             }
         }
@@ -111,11 +113,26 @@ impl Change {
 }
 
 /// Where points and scalars stand in a message about one item of each scheme.
-fn all_values(said: Said, body: &[u8]) -> Vec<Range<usize>> {
+fn all_values(said: Said, is_v2: bool, body: &[u8]) -> Vec<Range<usize>> {
     let end = body.len();
     match said {
         // The taproot item's commitment.
         Said::Nonces => vec![end - 2 * POINT_BYTES..end - POINT_BYTES, end - POINT_BYTES..end],
+        Said::Products if is_v2 => {
+            // After salt and opening: the corrections, eta, mu, R, psi, pk and both gammas. Then the taproot item's share.
+            let lengths = [[SCALAR_BYTES; 3 * 512 + 2].as_slice(), &[33, 32, 33, 33, 33]].concat();
+            let mut at = said.header() + 64;
+            let mut all = Vec::from_iter(lengths.iter().map(|length| {
+                at += length;
+                at - length..at
+            }));
+            // Mu is a hash, and a few corrections stand for all.
+            all.remove(3 * 512 + 1);
+            all.drain(1..3 * 512 - 2);
+            all.push(end - SCALAR_BYTES..end);
+            all
+        }
+        Said::Share if is_v2 => vec![end - 2 * SCALAR_BYTES..end - SCALAR_BYTES, end - SCALAR_BYTES..end],
         Said::Products => {
             let mut all = products(body);
             // The taproot item's share.
@@ -143,13 +160,13 @@ fn spoil(value: &mut [u8], random: &mut StdRng) {
 pub fn no_mutant_makes_a_wrong_signature(shares: &[Arc<KeyShare>]) {
     let each: usize = std::env::var("KEYLESS_MUTANTS").ok().map_or(40, |count| count.parse().unwrap());
     let mut random = StdRng::seed_from_u64(each as u64);
-    let mut kinds = Said::ALL.to_vec();
+    let mut kinds = Said::all(shares);
     if let Ok(only) = std::env::var("KEYLESS_MUTANTS_OF") {
         kinds.retain(|said| format!("{said:?}") == only);
-        assert!(!kinds.is_empty(), "{only} is none of {:?}", Said::ALL);
+        assert!(!kinds.is_empty(), "{only} is none of {:?}", Said::all(shares));
     }
     for said in kinds {
-        let changes: Vec<Change> = Change::ALL.into_iter().filter(|change| change.suits(said)).collect();
+        let changes: Vec<Change> = Change::ALL.into_iter().filter(|change| change.suits(said, is_v2(shares))).collect();
         let (mut tried, mut named) = (0, 0);
         while tried < each {
             // Where R was low at once there are no nonces anew.
@@ -178,7 +195,7 @@ fn names_the_sender(
     net.run(|mut packet| {
         if packet.from == party(2) && Said::of(&packet) == said {
             let genuine = packet.body.clone();
-            change.make(said, &mut packet.body, random);
+            change.make(said, is_v2(shares), &mut packet.body, random);
             is_changed |= packet.body != genuine;
         }
         vec![packet]

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use dkls23_secp256k1::utilities::rng::get_rng;
 use dkls23_secp256k1::utilities::zero_shares::ZeroShare;
 use tss_wallet::wallet::keychain::{AddressType, Branch};
-use tss_wallet::{Dkg, Outgoing, Redeal, SignItem, SigningIdentity, SigningSession};
+use tss_wallet::{Dkg, EcdsaMode, Outgoing, Redeal, SignItem, SigningIdentity, SigningSession};
 
 use crate::cluster::{dkg_net, dkg_params, identities, key, party, quorum, sign_params};
 use crate::redeal;
@@ -67,6 +67,13 @@ fn resumed_snapshots_draw_different_randomness() {
     assert!(!repeats(|| bytes(start(0).1)), "signing, phase 1");
     let (mut session, message) = (start(0).0, bytes(start(1).1));
     assert!(!repeats(|| bytes(session.receive(party(2), &message).unwrap())), "signing, phase 2");
+
+    let params = (&params).into();
+    let start =
+        |member: usize| SigningSession::start_in(EcdsaMode::V2, shares[member].clone(), &params, &[1; 32]).unwrap();
+    assert!(!repeats(|| bytes(start(0).1)), "signing in mode V2, round 1");
+    let (mut session, message) = (start(0).0, bytes(start(1).1));
+    assert!(!repeats(|| bytes(session.receive(party(2), &message).unwrap())), "signing in mode V2, round 2");
 
     let public = shares[0].public();
     let share = &shares[public.roster.index_of(&redeal::id(1)).unwrap().position()];

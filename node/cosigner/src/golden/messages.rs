@@ -6,7 +6,7 @@ use bitcoin::hashes::Hash;
 use keyless_golden::{check, variants};
 use tss_wallet::keys::{ChildStep, ImportedKeyRef, KeyRef};
 use tss_wallet::policy::Denial;
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::{EcdsaMode, LowR};
 use tss_wallet::wallet::keychain::KeyId;
 use tss_wallet::{Epoch, SessionId, WalletId};
 
@@ -55,7 +55,7 @@ fn sign_request() -> SignRequest {
         patience_ms: 6_000,
         approval_seconds: 700,
         agreed: vec![2],
-        low_r: LowR::Restart,
+        mode: EcdsaMode::Library(LowR::Restart),
         provenance: Default::default(),
     }
 }
@@ -319,14 +319,17 @@ fn quorum_frames() {
         };
         let first = frame("opens-session", &Message::Probe);
         assert_eq!(wire::open_first(&first, member(2), member(1)), Ok((header, Message::Probe)));
-        let sign = Message::Sign(SignRequest { low_r: LowR::Rerandomize, ..sign_request() });
+        let sign = Message::Sign(SignRequest { mode: EcdsaMode::Library(LowR::Rerandomize), ..sign_request() });
         assert_eq!(wire::open_first(&frame("with-field", &sign), member(2), member(1)), Ok((header, sign)));
         let sign = Message::Sign(SignRequest {
-            low_r: LowR::Rerandomize,
+            mode: EcdsaMode::Library(LowR::Rerandomize),
             provenance: Box::new(referral().provenance),
             ..sign_request()
         });
         assert_eq!(wire::open_first(&frame("with-provenance", &sign), member(2), member(1)), Ok((header, sign)));
+        let provenance = Box::new(referral().provenance);
+        let sign = Message::Sign(SignRequest { mode: EcdsaMode::V2, provenance, ..sign_request() });
+        assert_eq!(wire::open_first(&frame("with-ecdsa-v2", &sign), member(2), member(1)), Ok((header, sign)));
         let keys = vec![public_keys().ecdsa.public_key];
         let imports = ProposedImports { held: Some(blob(7)), keys, records: vec![blob(8)] };
         let import = Message::Reshare(Box::new(Proposal { kind: ReshareKind::Import, imports, ..proposal() }));

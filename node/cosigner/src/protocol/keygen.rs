@@ -22,7 +22,7 @@ use std::time::Duration;
 use bitcoin::hashes::{Hash, sha256};
 use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::seal::SealKey;
-use tss_wallet::{Dkg, DkgError, DkgParams, Epoch, KeyShare, MemberId, Roster, ShareStore};
+use tss_wallet::{Dkg, DkgError, DkgParams, EcdsaModes, Epoch, KeyShare, MemberId, Roster, ShareStore};
 
 use crate::context::Context;
 use crate::context::locks::LockKey;
@@ -260,7 +260,7 @@ async fn generate(
     written: &mut Option<Arc<Pending>>,
 ) -> Result<EarlyAcks, QuorumError> {
     let params = params_of(cx, channel.header(), roster, invitation, &parts)?;
-    let started = Dkg::start(params, cx.identity().clone(), entropy::bytes());
+    let started = Dkg::start_for(EcdsaModes::V2Only, params, cx.identity().clone(), entropy::bytes());
     let (mut dkg, outgoing) = started.map_err(ceremony_failed)?;
     channel.post_to_all(&outgoing, |member| roster.index_of(member)).await;
     let pause = CEREMONY_SILENCE.plus(CEREMONY_SILENCE_PER_MEMBER * u32::from(roster.count()));

@@ -15,7 +15,9 @@ pub(super) const RERANDOMIZED_R: u16 = 2;
 pub(super) const IMPORTED_KEYS: u16 = 6;
 /// On `Message::Sign`: the `Provenance`.
 pub(super) const PROVENANCE: u16 = 7;
-const KNOWN_TAGS: [u16; 3] = [RERANDOMIZED_R, IMPORTED_KEYS, PROVENANCE];
+/// On `Message::Sign`, without a value: the signers run `EcdsaMode::V2`.
+pub(super) const ECDSA_V2: u16 = 8;
+const KNOWN_TAGS: [u16; 4] = [RERANDOMIZED_R, IMPORTED_KEYS, PROVENANCE, ECDSA_V2];
 
 const TRANSFERRING: u16 = 1;
 

@@ -4,7 +4,7 @@
 //! The first two are used only for routing. The envelope repeats the session id under its signature, and a frame whose
 //! ids differ is dropped. A body is one message, followed by optional fields (`extension`).
 
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::{EcdsaMode, LowR};
 use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
 use crate::wire::approval::Provenance;
@@ -148,18 +148,20 @@ pub fn head_of(envelope: &[u8], me: MemberId, from: MemberId) -> Result<Vec<u8>,
 
 /// The body of an envelope that carries this message.
 pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
-    let body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
+    let mut body = postcard::to_allocvec(message).map_err(|_| WireError::Body)?;
     match message {
-        Message::Sign(SignRequest { low_r, provenance, .. }) => {
-            let body = match low_r {
-                LowR::Rerandomize => extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))?,
-                _ => body,
-            };
-            if **provenance == Provenance::default() {
-                return Ok(body);
+        Message::Sign(SignRequest { mode, provenance, .. }) => {
+            if *mode == EcdsaMode::Library(LowR::Rerandomize) {
+                body = extension::append_field(body, extension::RERANDOMIZED_R, Blob(Vec::new()))?;
             }
-            let value = postcard::to_allocvec(provenance).map_err(|_| WireError::Body)?;
-            extension::append_field(body, extension::PROVENANCE, Blob(value))
+            if **provenance != Provenance::default() {
+                let value = postcard::to_allocvec(provenance).map_err(|_| WireError::Body)?;
+                body = extension::append_field(body, extension::PROVENANCE, Blob(value))?;
+            }
+            if *mode == EcdsaMode::V2 {
+                body = extension::append_field(body, extension::ECDSA_V2, Blob(Vec::new()))?;
+            }
+            Ok(body)
         }
         Message::Reshare(proposal) if proposal.imports != ProposedImports::default() => {
             let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
@@ -174,7 +176,8 @@ pub fn decode(body: &[u8]) -> Result<Message, WireError> {
     let (mut message, rest) = postcard::take_from_bytes(body).map_err(|_| WireError::Body)?;
     for (tag, value) in extension::read_fields(rest)? {
         match (&mut message, tag) {
-            (Message::Sign(request), extension::RERANDOMIZED_R) => request.low_r = LowR::Rerandomize,
+            (Message::Sign(request), extension::RERANDOMIZED_R) => request.mode = EcdsaMode::Library(LowR::Rerandomize),
+            (Message::Sign(request), extension::ECDSA_V2) => request.mode = EcdsaMode::V2,
             (Message::Sign(request), extension::PROVENANCE) => {
                 request.provenance = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }

@@ -78,7 +78,7 @@ fn a_message_of_very_many_pieces_is_refused() {
             patience_ms: 0,
             approval_seconds: 0,
             agreed: Vec::new(),
-            low_r: LowR::Restart,
+            mode: EcdsaMode::Library(LowR::Restart),
             provenance: Default::default(),
         });
         assert_eq!(decode(&postcard::to_allocvec(&request).unwrap()).is_ok(), is_read);

@@ -4,9 +4,12 @@
 //! common. A member sends a peer only what that peer has offered to understand.
 
 use keyless_p2p::cosigners::{Capabilities, LinkStatus};
+use tss_wallet::sign::{EcdsaMode, LowR};
 
 pub const OLDEST_PROTOCOL: u16 = 13;
-pub const NEWEST_PROTOCOL: u16 = 14;
+pub const NEWEST_PROTOCOL: u16 = 15;
+/// The first version that signs in `EcdsaMode::V2`.
+const ECDSA_V2_PROTOCOL: u16 = 15;
 
 /// An optional ability of a member. The value is its bit in the hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,5 +60,14 @@ impl Negotiated {
 
     pub const fn has(self, feature: Feature) -> bool {
         self.features & feature.mask() != 0
+    }
+
+    /// Whether the member can sign in this mode.
+    pub const fn runs(self, mode: EcdsaMode) -> bool {
+        match mode {
+            EcdsaMode::Library(LowR::Restart) => true,
+            EcdsaMode::Library(LowR::Rerandomize) => self.has(Feature::RerandomizedR),
+            _ => self.protocol >= ECDSA_V2_PROTOCOL,
+        }
     }
 }

@@ -50,6 +50,7 @@ mod keygen {
 }
 
 mod links {
+    pub mod ecdsa_modes;
     pub mod short_gaps;
     pub mod slow_links;
     pub mod versions;

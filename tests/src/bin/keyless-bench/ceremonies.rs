@@ -15,8 +15,8 @@ use keyless_tests::quorum::{Discovery, Quorum};
 use keyless_tests::wait::until_true;
 use serde_json::{Value, json};
 use tss_wallet::{
-    Dkg, DkgParams, Epoch, KeyShare, MemberId, Outgoing, PartyIndex, Redeal, RedealParams, Roster, SessionId,
-    SigningIdentity, Split,
+    Dkg, DkgParams, EcdsaModes, Epoch, KeyShare, MemberId, Outgoing, PartyIndex, Redeal, RedealParams, Roster,
+    SessionId, SigningIdentity, Split,
 };
 
 use crate::cpu;
@@ -62,7 +62,8 @@ fn generation(threshold: u8, count: u8) -> (Parties, Floor) {
         let mut machines = BTreeMap::new();
         let mut first = Vec::new();
         for identity in &identities {
-            let (machine, out) = Dkg::start(params.clone(), identity.clone(), random()).expect("it starts");
+            let (machine, out) =
+                Dkg::start_for(EcdsaModes::V2Only, params.clone(), identity.clone(), random()).expect("it starts");
             first.push((machine.me(), out));
             machines.insert(machine.me(), machine);
         }
@@ -88,7 +89,8 @@ fn redealing(parties: &Parties, dealers: usize) -> Floor {
         context: [0; 32],
     };
     let start = |identity: &SigningIdentity, share: Option<&KeyShare>| -> (Redeal, Vec<Outgoing>) {
-        Redeal::start(params.clone(), identity.clone(), share, random()).expect("it starts")
+        Redeal::start_for(EcdsaModes::V2Only, params.clone(), None, identity.clone(), share, random())
+            .expect("it starts")
     };
     let (traffic, cpu) = cpu::timed(|| {
         let mut machines: BTreeMap<PartyIndex, Redeal> = BTreeMap::new();

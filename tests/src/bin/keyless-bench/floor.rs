@@ -11,8 +11,8 @@ use bitcoin::secp256k1::rand::{self, random};
 use bitcoin::secp256k1::{Message, SECP256K1};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{
-    Dkg, DkgParams, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster, SessionId, SignItem, SignParams,
-    SigningIdentity, SigningSession, Split,
+    Dkg, DkgParams, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster, SessionId, SignItem,
+    SignParams, SigningIdentity, SigningSession, Split,
 };
 
 use crate::cpu;
@@ -77,7 +77,8 @@ pub fn generate(threshold: u8, count: u8) -> Vec<Arc<KeyShare>> {
     let mut machines = BTreeMap::new();
     let mut first = Vec::new();
     for identity in identities {
-        let (machine, out) = Dkg::start(params.clone(), identity, random()).expect("key generation starts");
+        let (machine, out) =
+            Dkg::start_for(EcdsaModes::V2Only, params.clone(), identity, random()).expect("key generation starts");
         first.push((machine.me(), out));
         machines.insert(machine.me(), machine);
     }

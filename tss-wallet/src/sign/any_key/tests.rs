@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::keys::{ChildStep, ImportedKeyRef, ImportedKeys};
-use crate::sign::{LowR, NoncePool, Roast, SigningSession, frost};
+use crate::sign::{EcdsaMode, LowR, NoncePool, Roast, SigningSession, frost};
 use crate::simulator::{generated_shares, packets};
 use crate::wallet::keychain::{AddressType, Branch, ChainId};
 
@@ -82,12 +82,16 @@ fn check(items: &[AnyKeyItem], signatures: &[Signature]) {
 
 #[test]
 fn every_key_signs_by_every_method_in_one_session() {
+    [EcdsaMode::V2, EcdsaMode::Library(LowR::Rerandomize)].into_iter().for_each(sign_all_items);
+}
+
+fn sign_all_items(mode: EcdsaMode) {
     let [even, odd] = IMPORTED.map(|key| public(key.into()).x_only_public_key().1);
     assert_ne!(even, odd);
     let params = params(items());
     let (mut sessions, mut queue) = (BTreeMap::new(), Vec::new());
     for share in SIGNERS.iter() {
-        let started = SigningSession::start_any_key(Arc::clone(share), &params, &rand::random(), LowR::Rerandomize);
+        let started = SigningSession::start_in(mode, Arc::clone(share), &params, &rand::random());
         let (session, out) = started.unwrap();
         queue.extend(packets(&params.signers, share.me(), out));
         sessions.insert(share.me(), session);

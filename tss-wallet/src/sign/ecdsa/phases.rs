@@ -15,7 +15,7 @@ use dkls23_secp256k1::protocols::signing::{
 };
 use dkls23_secp256k1::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, PartyIndex as DklsIndex};
 use k256::elliptic_curve::group::GroupEncoding;
-use k256::{AffinePoint, ProjectivePoint, Scalar, Secp256k1};
+use k256::{AffinePoint, ProjectivePoint, Secp256k1};
 use secp256k1::PublicKey;
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -25,7 +25,8 @@ use super::messages::{Encoded, PHASE1_BYTES, PHASE2_BYTES, by_item, decode, enco
 use super::shares::Partial;
 use crate::entropy;
 use crate::ids::{PartyIndex, tagged_hash};
-use crate::keys::{DklsParty, KeyShare, scalar_from_bytes};
+use crate::keys::{DklsParty, KeyShare};
+use crate::sign::error::Stop;
 use crate::sign::parallel::{self, Cost};
 use crate::sign::{PerPeer, Received, SignError, Task, Verdict};
 
@@ -88,13 +89,12 @@ impl Signer {
 
     pub fn item(&self, share: &KeyShare, task: &Task, binding: &[u8; 32]) -> Result<Item, SignError> {
         let unusable = || SignError::own("a child key cannot be made");
-        let tweak: Scalar = scalar_from_bytes(&task.child.tweak.to_be_bytes()).ok_or_else(unusable)?;
-        let secret = task.child.root.secret_share(share).ok_or_else(SignError::no_share)?;
+        let secret = task.child.secret_share(share).ok_or_else(SignError::no_share)?;
         let derived = DerivData {
             depth: task.child.depth,
             child_number: task.child.child_number,
             parent_fingerprint: task.child.parent_fingerprint,
-            poly_point: *secret + tweak,
+            poly_point: *secret,
             pk: crate::keys::affine(&task.child.public_key).ok_or_else(unusable)?,
             chain_code: task.child.chain_code,
         };
@@ -120,7 +120,7 @@ impl Signer {
         items: &[Item],
         kept: Kept<Kept1>,
         received: &Received<'_>,
-    ) -> Result<(Kept<Kept2>, PerPeer), SignError> {
+    ) -> Result<(Kept<Kept2>, PerPeer), Stop> {
         let entries = by_item(items.len(), received)?;
         let decoy = LazyLock::new(|| Decoy::new(&self.party, items.first()?));
         let mut jobs = items.iter().zip(kept.0).zip(entries);
@@ -148,16 +148,11 @@ impl Signer {
             }
             outputs.extend(one_verdict(results)?);
         }
-        collect_outputs(outputs)
+        Ok(collect_outputs(outputs)?)
     }
 
     /// Checks the multiplications, and computes R and this member's share of each signature.
-    pub fn phase3(
-        &self,
-        items: &[Item],
-        kept: Kept<Kept2>,
-        received: &Received<'_>,
-    ) -> Result<Vec<Partial>, SignError> {
+    pub fn phase3(&self, items: &[Item], kept: Kept<Kept2>, received: &Received<'_>) -> Result<Vec<Partial>, Stop> {
         let is_valid = |message: &TransmitPhase2to3<Secp256k1>, from| {
             let points = [message.instance_point, message.public_share, message.gamma_u, message.gamma_v];
             self.is_routed(&message.parties, from) && !points.contains(&AffinePoint::IDENTITY)
@@ -225,10 +220,12 @@ fn collect_outputs<T>(outputs: Vec<(T, Encoded)>) -> Result<(Kept<T>, PerPeer), 
 }
 
 /// All outputs, or the first error. A ban outranks other errors, so that a harmless one cannot hide a failed check.
-fn one_verdict<T>(results: Vec<Result<T, SignError>>) -> Result<Vec<T>, SignError> {
-    match results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_ban(error)) {
-        Some(ban) => Err(ban.clone()),
-        None => results.into_iter().collect(),
+fn one_verdict<T>(results: Vec<Result<T, SignError>>) -> Result<Vec<T>, Stop> {
+    let bans: Vec<&SignError> =
+        results.iter().filter_map(|result| result.as_ref().err()).filter(|error| is_ban(error)).collect();
+    match bans.first() {
+        Some(&first) => Err(Stop { error: first.clone(), bans: bans.iter().filter_map(|ban| ban.culprit()).collect() }),
+        None => Ok(results.into_iter().collect::<Result<_, _>>()?),
     }
 }
 

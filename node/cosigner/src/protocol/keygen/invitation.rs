@@ -11,7 +11,7 @@ use crate::protocol::reshare;
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::share::approvals::latest::LatestRequest;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, protocol13};
+use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, older_ceremonies};
 
 pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {
     let split = if invitation.split { Split::Accepted } else { Split::Refused };
@@ -28,7 +28,7 @@ pub(crate) fn validate(
     invitation: &Invitation,
 ) -> Result<Roster, Refusal> {
     if invitation.version != PROTOCOL_VERSION {
-        return Err(protocol13::refuse_invitation(invitation.version));
+        return Err(older_ceremonies::refuse_invitation(invitation.version));
     }
     if invitation.network != cx.network().magic().to_bytes() || invitation.genesis != cx.genesis() {
         return Err(Refusal::OtherNetwork);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tss_wallet::keys::PrivateKeyToDeal;
 use tss_wallet::redeal::RedealImports;
 use tss_wallet::seal::SealKey;
-use tss_wallet::{DkgError, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
+use tss_wallet::{DkgError, EcdsaModes, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
 
 use crate::context::Context;
 use crate::env::{Instant, entropy};
@@ -146,8 +146,14 @@ impl Ceremony<'_> {
         let share = self.share_state.and_then(|share_state| share_state.share());
         let identity = self.cx.identity().clone();
         let (params, imports) = (self.params.clone(), self.imports.clone());
-        let started =
-            Redeal::start_with_imports(params, imports, identity, share.as_deref(), self.secrets, entropy::bytes());
+        let started = Redeal::start_for(
+            EcdsaModes::V2Only,
+            params,
+            Some((imports, self.secrets)),
+            identity,
+            share.as_deref(),
+            entropy::bytes(),
+        );
         let (mut machine, outgoing) = started.map_err(failed)?;
         drop(share);
         self.post(&machine, &outgoing).await;

@@ -18,7 +18,7 @@ use crate::share::approvals::OperatorReply;
 use crate::share::approvals::latest::LatestRequest;
 use crate::share::epoch::EpochState;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, protocol13};
+use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, older_ceremonies};
 
 /// How far a proposed epoch may exceed the highest that this member has held or signed for. Gaps arise from attempts
 /// that failed late. A larger jump needs operator approval, so that a malicious member cannot exhaust the epoch
@@ -108,7 +108,7 @@ pub(crate) async fn validate(
 ) -> Result<(RedealParams, RedealImports), Refusal> {
     let malformed = |why: &str| Refusal::Malformed(why.to_owned());
     if proposal.version != PROTOCOL_VERSION {
-        return Err(protocol13::refuse_proposal(cx.me(), proposal));
+        return Err(older_ceremonies::refuse_proposal(cx.me(), proposal));
     }
     if proposal.facts.network != cx.network().magic().to_bytes() || proposal.facts.genesis != cx.genesis() {
         return Err(Refusal::OtherNetwork);

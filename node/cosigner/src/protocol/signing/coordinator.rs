@@ -11,6 +11,7 @@
 //! ECDSA signatures.
 
 mod approvals;
+mod chunks;
 mod coins;
 mod delegation;
 mod gaps;
@@ -26,9 +27,9 @@ use std::time::Duration;
 
 use bitcoin::OutPoint;
 use keyless_p2p::cosigners::peer_id_of;
+use tss_wallet::sign::LowR;
 use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
-use tss_wallet::sign::{LowR, MAX_ECDSA_ITEMS};
-use tss_wallet::{KeyShare, MemberId, PartyIndex, SessionId, Signature};
+use tss_wallet::{EcdsaMode, EcdsaModes, KeyShare, MemberId, PartyIndex, SessionId, Signature};
 
 use crate::context::Context;
 use crate::env::{Instant, caller, sleep};
@@ -36,6 +37,7 @@ use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
 use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
 use crate::protocol::signing::course::{Course, Keeper};
@@ -52,13 +54,9 @@ use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
 use crate::wire::approval::{Provenance, SignedApproval};
 use crate::wire::refusal::Refusal;
-use crate::wire::version::Feature;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
 pub use self::delegation::Delegation;
-
-/// The maximum number of ECDSA inputs in one signing chunk, which keeps the largest message below a few megabytes.
-const CHUNK: usize = if MAX_ECDSA_ITEMS < 100 { MAX_ECDSA_ITEMS } else { 100 };
 
 /// The state shown for a session that is waiting for operator approval.
 pub const FOR_APPROVAL: &str = "waiting for approval";
@@ -133,12 +131,12 @@ async fn coordinate(
         return Err(QuorumError::OwnRefusal(refusal));
     }
     let started = Instant::now();
-    let mut signatures = Vec::new();
     // A delegate splits the transaction itself.
-    let parts = chunks(subject, if terms.delegation == Delegation::ToOthers { usize::MAX } else { CHUNK });
-    let several = parts.len() > 1;
+    let (count, chunk) =
+        chunks::split(subject, if terms.delegation == Delegation::ToOthers { usize::MAX } else { CHUNK });
     let opened = RefCell::new(None);
-    for part in parts {
+    let sign_chunk = async |number: usize| {
+        let part = chunk(number);
         let marks = share_state.leases().high_water_marks();
         let checked = request::check(facts::own(cx, share_state, &marks), &part, terms.idempotency_key);
         let checked = checked.map_err(|refusal| {
@@ -162,40 +160,41 @@ async fn coordinate(
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
-        signatures.extend(
-            epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
-                let items = &checked.items;
-                let round_trips = cx.peers.round_trip(share_state.members()) * SIGNING_ROUND_TRIPS;
-                let time = cx.signing_timeout + rounds::extra_time(items, share_state.threshold()) + round_trips;
-                let expected = cx.peers.expect_bytes(attempt_bytes(&part, items, share_state.threshold()));
-                let request = Request {
-                    cx,
-                    share_state,
-                    opened: &opened,
-                    subject: part.clone(),
-                    checked: checked.clone(),
-                    terms,
-                    time,
-                    deadline: Cell::new(began + time),
-                    answers_by: started + Duration::from_secs(terms.approval_seconds),
-                    agreed: RefCell::default(),
-                    approvals: RefCell::new(approvals.to_vec()),
-                    last_taken: Cell::new(None),
-                    later: Cell::new(false),
-                    lost: Cell::new(Duration::ZERO),
-                    expected,
-                    transferred: Cell::new(Duration::ZERO),
-                    waited,
-                    released,
-                    other_epoch,
-                    course,
-                };
-                request.run().await
-            })
-            .await?,
-        );
-    }
-    if several
+        epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
+            let items = &checked.items;
+            let round_trips = cx.peers.round_trip(share_state.members()) * SIGNING_ROUND_TRIPS;
+            let time = cx.signing_timeout + rounds::extra_time(items, share_state.threshold()) + round_trips;
+            let expected = cx.peers.expect_bytes(attempt_bytes(&part, items, share_state.threshold()));
+            let request = Request {
+                cx,
+                share_state,
+                opened: &opened,
+                subject: part.clone(),
+                checked: checked.clone(),
+                terms,
+                time,
+                deadline: Cell::new(began + time),
+                answers_by: started + Duration::from_secs(terms.approval_seconds),
+                agreed: RefCell::default(),
+                approvals: RefCell::new(approvals.to_vec()),
+                last_taken: Cell::new(None),
+                later: Cell::new(false),
+                lost: Cell::new(Duration::ZERO),
+                expected,
+                transferred: Cell::new(Duration::ZERO),
+                waited,
+                released,
+                other_epoch,
+                course,
+            };
+            request.run().await
+        })
+        .await
+    };
+    // Earlier releases compute too slowly to run two chunks within the deadlines of one.
+    let overlap = share_state.others().all(|member| cx.peers.negotiated(&member).runs(EcdsaMode::V2));
+    let signatures = chunks::sign_all(count, overlap, sign_chunk).await?;
+    if count > 1
         && let Ok(whole) = request::check(
             facts::own(cx, share_state, &share_state.leases().high_water_marks()),
             subject,
@@ -218,25 +217,6 @@ fn attempt_bytes(subject: &Subject, items: &[AnyKeyItem], threshold: u8) -> u64 
     // A one-round request carries every signer's nonce commitments.
     let directions = if needs_ecdsa(items) { 2 } else { 2 + usize::from(threshold) };
     (request + directions * bytes_per_peer(items)) as u64 * u64::from(threshold.saturating_sub(1))
-}
-
-/// Splits a transaction with very many signatures into chunks that are signed separately.
-fn chunks(subject: &Subject, size: usize) -> impl ExactSizeIterator<Item = Subject> {
-    let all = match subject {
-        Subject::Transaction { inputs, .. } => inputs.len(),
-        Subject::Scripts { inputs, .. } => inputs.len(),
-        Subject::Message { .. } | Subject::ImportedKeyMessage { .. } => 1,
-    };
-    (0..all.max(1)).step_by(size).map(move |start| {
-        let mut chunk = subject.clone();
-        if all > size
-            && let Subject::Transaction { first, count, .. } | Subject::Scripts { first, count, .. } = &mut chunk
-        {
-            // The first chunk of a request with more than `request::MAX_ITEMS` signatures is refused.
-            (*first, *count) = (start as u32, size.min(all - start) as u32);
-        }
-        chunk
-    })
 }
 
 struct Request<'a> {
@@ -387,11 +367,18 @@ impl Request<'_> {
         self.deadline.set(self.deadline.get() + more);
     }
 
-    /// How these signers reach a low R: in three rounds if they all can.
-    fn low_r(&self, signers: &[PartyIndex]) -> LowR {
-        let can = |member: &MemberId| self.cx.peers.negotiated(member).has(Feature::RerandomizedR);
-        let all_can = needs_ecdsa(&self.checked.items) && members_of(self.share_state, signers).iter().all(can);
-        if all_can { LowR::Rerandomize } else { protocol13::low_r() }
+    /// The newest ECDSA mode that all these signers run. A request without ECDSA signatures names none.
+    fn mode(&self, signers: &[PartyIndex]) -> EcdsaMode {
+        let members = members_of(self.share_state, signers);
+        let all_run = |mode: &EcdsaMode| members.iter().all(|member| self.cx.peers.negotiated(member).runs(*mode));
+        let mut newer = [EcdsaMode::V2, EcdsaMode::Library(LowR::Rerandomize)].into_iter();
+        let chosen = if self.needs_v2() { Some(EcdsaMode::V2) } else { newer.find(all_run) };
+        chosen.filter(|_| needs_ecdsa(&self.checked.items)).unwrap_or(protocol13::mode())
+    }
+
+    /// Whether the request has ECDSA signatures, and its epoch refuses the modes of earlier releases.
+    fn needs_v2(&self) -> bool {
+        needs_ecdsa(&self.checked.items) && self.share().is_ok_and(|share| share.ecdsa_modes() == EcdsaModes::V2Only)
     }
 
     fn asking(&self, session: Option<SessionId>) -> Requester {
@@ -450,7 +437,8 @@ impl Request<'_> {
                 continue;
             }
             let speaks = self.cx.peers.negotiated(&member);
-            if self.subject.required_feature().is_some_and(|feature| !speaks.has(feature)) {
+            let lacks_feature = self.subject.required_feature().is_some_and(|feature| !speaks.has(feature));
+            if lacks_feature || !speaks.runs(EcdsaMode::V2) && self.needs_v2() {
                 missing.push(Missing { member, why: Absence::MustUpgrade(speaks.protocol.into()) });
                 continue;
             }
@@ -502,7 +490,7 @@ impl Request<'_> {
             coins: self.terms.coins,
             signers: signers.iter().map(|party| party.get()).collect(),
             nonces: Vec::new(),
-            low_r: self.low_r(signers),
+            mode: self.mode(signers),
             provenance: Box::new(asking.provenance),
             subject: self.subject.clone(),
             patience_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),

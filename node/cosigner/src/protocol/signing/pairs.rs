@@ -86,18 +86,25 @@ impl<B: BanList> Pairs<B> {
         found.map_or(Ok(()), |(party, _)| Err(SignError::Banned(*party)))
     }
 
-    /// Feeds a message to the session. If a check fails, the ban is stored before this returns.
+    /// Feeds a message to the session. If checks fail, every ban is stored before this returns.
     pub fn receive(
         &self,
         session: &mut SigningSession,
         from: PartyIndex,
         body: &[u8],
     ) -> Result<Vec<Outgoing>, SignError> {
-        if session.may_check_pair_secret(from) {
-            self.run_locked(|| session.receive(from, body))
-        } else {
-            self.run(|| session.receive(from, body))
-        }
+        let needs_locks = session.may_check_pair_secret(from);
+        let mut step = || {
+            let result = session.receive(from, body);
+            // The error names one culprit, which `run` bans.
+            if let Err(SignError::Ban { culprit, what }) = &result {
+                for &other in session.bans().iter().filter(|party| *party != culprit) {
+                    self.bans.ban(other, &SignError::Ban { culprit: other, what: what.clone() });
+                }
+            }
+            result
+        };
+        if needs_locks { self.run_locked(&mut step) } else { self.run(&mut step) }
     }
 
     fn run_locked<T>(&self, step: impl FnOnce() -> Result<T, SignError>) -> Result<T, SignError> {

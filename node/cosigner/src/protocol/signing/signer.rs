@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tss_wallet::roster::MAX_MEMBERS;
+use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa, largest_message};
-use tss_wallet::sign::{LowR, Verdict};
-use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SigningSession};
+use tss_wallet::{
+    EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SigningSession,
+};
 
 use crate::context::Context;
 use crate::env::entropy;
@@ -35,7 +37,7 @@ use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{CoinChoice, Message, SessionHeader, SignRequest};
+use crate::wire::{CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
 /// retry.
@@ -149,7 +151,7 @@ async fn take_part(
     let Incoming { request, envelope, slot } = asked;
     in_epoch(share_state, &header)?;
     let signers = signers_of(share_state, &from, &request.signers)?;
-    ready_share(share_state, &members_of(share_state, &signers))?;
+    let modes = ready_share(share_state, &members_of(share_state, &signers))?.ecdsa_modes();
     if request.agreed.len() > MAX_MEMBERS {
         return Err(Refusal::Malformed("more have agreed than there can be members".to_owned()));
     }
@@ -162,6 +164,9 @@ async fn take_part(
         request::check(facts::own(cx, share_state, &marks), &request.subject, key)?
     };
     let (items, kind) = (checked.items.clone(), session_kind(&checked));
+    if modes == EcdsaModes::V2Only && request.mode != EcdsaMode::V2 && needs_ecdsa(&items) {
+        return Err(Refusal::OtherVersion(PROTOCOL_VERSION));
+    }
     // Free the PSBT: it can be many times the size of its transaction, and the session may last a minute. Keep a
     // one-round request's envelope until its nonces are consumed, because it may be needed as evidence.
     drop(request.subject);
@@ -211,7 +216,7 @@ async fn take_part(
     let part =
         Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked, is_reserved };
     let signed = match envelope {
-        None => run(part, &params, request.low_r, deadline).await,
+        None => run(part, &params, request.mode, deadline).await,
         Some(envelope) => one_round::sign(part, &params, &request.nonces, envelope, deadline).await,
     };
     if signed == Ok(false) {
@@ -255,7 +260,7 @@ impl Part<'_> {
 }
 
 /// Runs the signing protocol. Returns true if this member completed its part.
-async fn run(part: Part<'_>, params: &AnyKeyParams, low_r: LowR, deadline: Deadline) -> Result<bool, Refusal> {
+async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: Deadline) -> Result<bool, Refusal> {
     let Part { cx, share_state, channel, asking, allowed, checked, .. } = part;
     let coordinator = asking.coordinator;
     let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
@@ -263,7 +268,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, low_r: LowR, deadline: Deadl
         SIGNER_STUCK.plus(SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions());
     let share = share_state.share().ok_or(Refusal::Locked)?;
     let pairs = Pairs::of(cx, share_state, channel, params);
-    let started = pairs.check().and_then(|()| SigningSession::start_any_key(share, params, &entropy::bytes(), low_r));
+    let started = pairs.check().and_then(|()| SigningSession::start_in(mode, share, params, &entropy::bytes()));
     let (mut session, outgoing) = started.map_err(|error| failed(cx, share_state, channel, &error))?;
     post(channel, share_state, outgoing);
     authorize::sync(share_state)?;

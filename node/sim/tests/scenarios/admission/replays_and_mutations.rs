@@ -27,7 +27,7 @@ use keyless_sim::cluster::{Cluster, Node, fund, send};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::Handle;
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{Envelope, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
@@ -373,7 +373,7 @@ fn request(liar: &ScriptedMember, victim: &MemberId) -> Message {
         patience_ms: 2_000,
         approval_seconds: 60,
         agreed: Vec::new(),
-        low_r: LowR::Rerandomize,
+        mode: EcdsaMode::V2,
         provenance: Default::default(),
     })
 }

@@ -13,7 +13,7 @@ use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SessionHead
 use keyless_p2p::cosigners::Event;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{PartyIndex, SessionId, SignItem, SignParams, SigningSession};
 
@@ -46,13 +46,12 @@ fn first_message(asker: &Requester, session: SessionId, text: &str) -> Vec<u8> {
     let items = vec![SignItem { key: asker.key, message }];
     let params = SignParams { session, signers: signers(asker), items, banned: Default::default() };
     let share = asker.raw.share_state.share().unwrap();
-    SigningSession::start_with(share, &params, &rand::random(), LowR::Rerandomize).unwrap().1.remove(0).body
+    SigningSession::start_in(EcdsaMode::V2, share, &(&params).into(), &rand::random()).unwrap().1.remove(0).body
 }
 
-/// Sends a signing request. Returns the Byzantine member's first protocol message without sending it.
-pub fn open(asker: &Requester, text: &str) -> (SessionHeader, Vec<u8>) {
-    let header = asker.raw.header();
-    let request = SignRequest {
+/// A request to sign `text`.
+pub fn request(asker: &Requester, text: &str) -> SignRequest {
+    SignRequest {
         idempotency_key: None,
         signers: signers(asker).iter().map(|party| party.get()).collect(),
         nonces: Vec::new(),
@@ -61,16 +60,21 @@ pub fn open(asker: &Requester, text: &str) -> (SessionHeader, Vec<u8>) {
         patience_ms: 30_000,
         approval_seconds: 60,
         agreed: Vec::new(),
-        low_r: LowR::Rerandomize,
+        mode: EcdsaMode::V2,
         provenance: Default::default(),
-    };
-    asker.raw.send(asker.victim, &header, &Message::Sign(request));
+    }
+}
+
+/// Sends a signing request. Returns the Byzantine member's first protocol message without sending it.
+pub fn open(asker: &Requester, text: &str) -> (SessionHeader, Vec<u8>) {
+    let header = asker.raw.header();
+    asker.raw.send(asker.victim, &header, &Message::Sign(request(asker, text)));
     (header, first_message(asker, header.session, text))
 }
 
-/// Flips one bit in the last row of the oblivious transfer.
+/// Flips one bit in the columns of the oblivious transfer extension.
 fn corrupt_ot_message(mut body: Vec<u8>) -> Message {
-    *body.last_mut().unwrap() ^= 1;
+    body[1_000] ^= 1;
     Message::Protocol(vec![Blob(body)])
 }
 

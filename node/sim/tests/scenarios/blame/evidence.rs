@@ -17,8 +17,8 @@ use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::until;
 use tss_wallet::{
-    Envelope, Expected, Head, MemberId, Outgoing, Recipient, Redeal, RedealParams, SessionId, SignedBroadcast,
-    SigningIdentity,
+    EcdsaModes, Envelope, Expected, Head, MemberId, Outgoing, Recipient, Redeal, RedealParams, SessionId,
+    SignedBroadcast, SigningIdentity,
 };
 
 use crate::blame::concurrent_ot_checks::{asker, open};
@@ -103,7 +103,7 @@ fn part(one: &Proposer, header: &SessionHeader, told: &Proposal, parts: &Contrib
         old: Arc::new(keys),
     };
     let share = raw.share_state.share();
-    Redeal::start(params, raw.identity.clone(), share.as_deref(), rand::random()).unwrap()
+    Redeal::start_for(EcdsaModes::V2Only, params, None, raw.identity.clone(), share.as_deref(), rand::random()).unwrap()
 }
 
 /// Builds the message that member `by` receives from the outgoing messages.

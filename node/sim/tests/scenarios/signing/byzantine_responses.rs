@@ -200,7 +200,8 @@ fn signature(
         banned: Default::default(),
     };
     let (machine, out) =
-        SigningSession::start_with(raw.share_state.share().unwrap(), &params, &rand::random(), request.low_r).unwrap();
+        SigningSession::start_in(request.mode, raw.share_state.share().unwrap(), &(&params).into(), &rand::random())
+            .unwrap();
     (machine, out, psbt.unsigned_tx.input.iter().map(|input| input.previous_output).collect())
 }
 

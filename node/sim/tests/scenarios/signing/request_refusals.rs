@@ -18,7 +18,7 @@ use keyless_rpc::wallet::backend::{WalletHandle, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
 use tss_wallet::policy::{Action, Conditions, Denial, Limit, Policy, Rule};
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{Epoch, Family, MemberId, WalletId};
@@ -96,7 +96,7 @@ impl Requester {
             patience_ms: 2_000,
             approval_seconds: 60,
             agreed: Vec::new(),
-            low_r: LowR::Rerandomize,
+            mode: EcdsaMode::V2,
             provenance: Default::default(),
         }
     }

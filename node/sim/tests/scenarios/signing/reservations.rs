@@ -16,7 +16,7 @@ use keyless_rpc::wallet::backend::UnspentFilter;
 use keyless_sim::cluster::{send, until, wait_for};
 use tokio::time::Instant;
 use tss_wallet::policy::{Action, Policy};
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{Family, Outgoing, PartyIndex, SignItem, SignParams, SigningSession, audit};
 
@@ -246,7 +246,7 @@ fn begun(asker: &Requester, header: &SessionHeader, text: &str) -> (PartyIndex, 
     let items = vec![SignItem { key: asker.key, message }];
     let params = SignParams { session: header.session, signers, items, banned: Default::default() };
     let share = asker.raw.share_state.share().unwrap();
-    let (machine, out) = SigningSession::start_with(share, &params, &rand::random(), LowR::Rerandomize).unwrap();
+    let (machine, out) = SigningSession::start_in(EcdsaMode::V2, share, &(&params).into(), &rand::random()).unwrap();
     (party, machine, out)
 }
 

@@ -20,7 +20,7 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{PsbtOptions, WalletHandle, Wallets};
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT, until};
 use tokio::time::Instant;
-use tss_wallet::sign::LowR;
+use tss_wallet::sign::EcdsaMode;
 use tss_wallet::sign::nonces::POOL_TARGET;
 use tss_wallet::sign::{Commitment, NoncePool, Roast, Started};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
@@ -288,7 +288,7 @@ impl ByzantineCoordinator {
             patience_ms: 300,
             approval_seconds: 60,
             agreed: Vec::new(),
-            low_r: LowR::Restart,
+            mode: EcdsaMode::V2,
             provenance: Default::default(),
         }
     }

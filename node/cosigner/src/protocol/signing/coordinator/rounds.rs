@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams};
-use tss_wallet::sign::{LowR, Verdict};
 use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature, SigningSession};
 
 use crate::context::Context;
@@ -147,14 +147,13 @@ impl Request<'_> {
         let asking = self.asking(Some(header.session));
         let request_ends = channel.now() + timeout;
         let request = self.sign_request(header.session, &signers, timeout);
-        let low_r = request.low_r;
+        let mode = request.mode;
         gone(cx, channel.send_all(0, &Message::Sign(request)))?;
         let mut pace = Pace::of(items.len(), channel.others().len());
         let params = AnyKeyParams { session: header.session, signers, items, banned: share_state.bans() };
         let share = self.share().map_err(Failure::Final)?;
         let pairs = Pairs::of(cx, share_state, channel, &params);
-        let start =
-            || pairs.check().and_then(|()| SigningSession::start_any_key(share, &params, &entropy::bytes(), low_r));
+        let start = || pairs.check().and_then(|()| SigningSession::start_in(mode, share, &params, &entropy::bytes()));
         let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
         channel.progressed();
         gone(cx, post(channel, share_state, outgoing))?;
@@ -164,7 +163,7 @@ impl Request<'_> {
         let (silence, attempt) = (SIGNING_SILENCE.within(cx.signing_timeout), ECDSA_ATTEMPT.within(cx.signing_timeout));
         // Starting again for a low R takes an unknown number of further rounds, and about as many bytes once more.
         let (attempt, passes) =
-            if low_r == LowR::Rerandomize { (attempt, 1) } else { (protocol13::attempt(attempt), 2) };
+            if mode == protocol13::mode() { (protocol13::attempt(attempt), 2) } else { (attempt, 1) };
         let mut stuck: BTreeMap<MemberId, Vec<MemberId>> = BTreeMap::new();
         let mut moved = true;
         loop {

@@ -2,8 +2,13 @@
 
 use crate::share::bans::PairLocks;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+use tss_wallet::{
+    Dkg, DkgParams, EcdsaMode, KeyShare, Recipient, Roster, SessionId, SignItem, SigningIdentity, Split, WalletId,
+};
 
 use super::*;
 
@@ -112,4 +117,44 @@ fn sessions_with_overlapping_signers_do_not_deadlock() {
         }
     });
     assert_eq!(steps.into_inner(), 4_000);
+}
+
+/// The shares of a 3-of-3, in the order of their indexes.
+fn shares() -> Vec<Arc<KeyShare>> {
+    let identities = [1, 2, 3].map(|seed| SigningIdentity::from_seed(&[seed; 32]));
+    let roster = Roster::new(3, identities.iter().map(SigningIdentity::member_id).collect(), Split::Refused).unwrap();
+    let (wallet, session) = (WalletId([1; 32]), SessionId([2; 32]));
+    let params = DkgParams { wallet, network: bitcoin::Network::Regtest, roster, session, context: [0; 32] };
+    let (mut machines, mut queue) = (BTreeMap::new(), std::collections::VecDeque::new());
+    for (seed, identity) in (1..).zip(identities) {
+        let (machine, out) = Dkg::start(params.clone(), identity, [seed; 32]).unwrap();
+        queue.extend(out.into_iter().map(|message| (machine.me(), message)));
+        machines.insert(machine.me(), machine);
+    }
+    while let Some((from, message)) = queue.pop_front() {
+        for (&to, machine) in &mut machines {
+            if to != from && [Recipient::All, Recipient::One(to)].contains(&message.to) {
+                queue.extend(machine.receive(from, &message.body).unwrap().into_iter().map(|message| (to, message)));
+            }
+        }
+    }
+    machines.values().map(|machine| Arc::clone(machine.finished().unwrap())).collect()
+}
+
+#[test]
+fn two_cheaters_in_one_round_are_both_banned_under_their_locks() {
+    let key = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
+    let (signers, items) = ([1, 2, 3].map(party).to_vec(), vec![SignItem { key, message: [1; 32] }.into()]);
+    let params = AnyKeyParams { session: SessionId([3; 32]), signers, items, banned: BTreeSet::new() };
+    let mut started =
+        shares().into_iter().map(|share| SigningSession::start_in(EcdsaMode::V2, share, &params, &[0; 32]).unwrap());
+    let (member, mut session) = (Member::default(), started.next().unwrap().0);
+    let mut results = (2..).zip(started).map(|(from, (_, mut outgoing))| {
+        // Inside the columns of the extension.
+        outgoing[0].body[1_000] ^= 1;
+        member.session(&[2, 3]).receive(&mut session, party(from), &outgoing[0].body).map_err(|error| error.verdict())
+    });
+    assert_eq!([results.next(), results.next()], [Some(Ok(Vec::new())), Some(Err(Verdict::Ban))]);
+    assert_eq!((&member).banned(), BTreeSet::from([party(2), party(3)]));
+    assert_eq!(*member.locked_at_ban.lock(), [true, true]);
 }

@@ -1,0 +1,99 @@
+//! H, Hq and PRG of the specification, with every name that H is called by.
+
+use std::sync::OnceLock;
+
+use chacha20::ChaCha20;
+use chacha20::cipher::{KeyIvInit, StreamCipher};
+use k256::Scalar;
+use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
+
+use crate::encoding::reduce;
+
+pub(crate) type Hash = [u8; 32];
+
+/// H under one name.
+pub(crate) struct Oracle {
+    name: &'static str,
+    /// The state after the tag's block.
+    prefix: OnceLock<Sha256>,
+}
+
+pub(crate) static BINDING: Oracle = Oracle::new("binding");
+pub(crate) static RANDOM1: Oracle = Oracle::new("random1");
+pub(crate) static NONCE: Oracle = Oracle::new("nonce");
+pub(crate) static MASK: Oracle = Oracle::new("mask");
+pub(crate) static RECEIVER: Oracle = Oracle::new("receiver");
+pub(crate) static SID: Oracle = Oracle::new("sid");
+pub(crate) static GADGET: Oracle = Oracle::new("gadget");
+pub(crate) static PRG: Oracle = Oracle::new("prg");
+pub(crate) static CHALLENGE: Oracle = Oracle::new("challenge");
+pub(crate) static COMMIT: Oracle = Oracle::new("commit");
+pub(crate) static MESSAGE: Oracle = Oracle::new("message");
+pub(crate) static RANDOM2: Oracle = Oracle::new("random2");
+pub(crate) static ZERO: Oracle = Oracle::new("zero");
+pub(crate) static SALT: Oracle = Oracle::new("salt");
+pub(crate) static TRANSCRIPT: Oracle = Oracle::new("transcript");
+pub(crate) static BLIND: Oracle = Oracle::new("blind");
+pub(crate) static CORRECTIONS: Oracle = Oracle::new("rows");
+pub(crate) static THETA: Oracle = Oracle::new("theta");
+pub(crate) static MU: Oracle = Oracle::new("mu");
+pub(crate) static LOW_R: Oracle = Oracle::new("low-r");
+pub(crate) static VIEW: Oracle = Oracle::new("view");
+
+impl Oracle {
+    const fn new(name: &'static str) -> Self {
+        Self { name, prefix: OnceLock::new() }
+    }
+
+    /// H.
+    pub fn hash(&self, parts: &[&[u8]]) -> Hash {
+        #[cfg(test)]
+        let parts = omission::apply(self.name, parts);
+        let prefix = self.prefix.get_or_init(|| {
+            let tag = Sha256::new().chain_update("keyless/ecdsa/v2/").chain_update(self.name).finalize();
+            Sha256::new().chain_update(tag).chain_update(tag)
+        });
+        let mut engine = prefix.clone();
+        for part in parts {
+            engine.update((part.len() as u64).to_be_bytes());
+            engine.update(part);
+        }
+        engine.finalize().into()
+    }
+
+    /// H, where the result is a secret.
+    pub fn secret(&self, parts: &[&[u8]]) -> Zeroizing<Hash> {
+        Zeroizing::new(self.hash(parts))
+    }
+
+    /// Hq.
+    pub fn scalar(&self, parts: &[&[u8]]) -> Scalar {
+        reduce(&self.secret(parts))
+    }
+
+    /// XORs PRG(H(parts)) into a buffer.
+    pub fn xor_stream(&self, parts: &[&[u8]], buffer: &mut [u8]) {
+        let key = self.secret(parts);
+        ChaCha20::new((&*key).into(), &[0; 12].into()).apply_keystream(buffer);
+    }
+}
+
+/// Lets a test leave out one input of one hash.
+#[cfg(test)]
+pub(crate) mod omission {
+    use std::cell::{Cell, RefCell};
+    use std::collections::BTreeMap;
+
+    thread_local! {
+        /// The number of parts of each hash that has been called.
+        pub static SEEN: RefCell<BTreeMap<&'static str, usize>> = RefCell::default();
+        pub static OMITTED: Cell<Option<(&'static str, usize)>> = const { Cell::new(None) };
+    }
+
+    pub fn apply<'a>(name: &'static str, parts: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        SEEN.with_borrow_mut(|seen| seen.insert(name, parts.len()));
+        let kept = parts.iter().enumerate().filter(|(position, _)| OMITTED.get() != Some((name, *position)));
+        kept.map(|(_, part)| *part).collect()
+    }
+}
