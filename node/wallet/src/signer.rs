@@ -7,8 +7,8 @@ mod slots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bitcoin::secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
-use bitcoin::sign_message::MessageSignature;
+use bitcoin::hashes::Hash as _;
+use bitcoin::sign_message::signed_msg_hash;
 use bitcoin::{Amount, Script, Transaction, TxOut};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
@@ -21,7 +21,7 @@ use tss_wallet::wallet::engine::satisfy::{
     InputSurvey, PsbtJob, PsbtOutline, TransactionJob, UpdatedPsbt, WalletInput,
 };
 use tss_wallet::wallet::engine::{EngineError, ScriptEngine};
-use tss_wallet::wallet::message::{MessageError, encode_message_signature};
+use tss_wallet::wallet::message::{MessageError, encode_message_signature, encode_recoverable};
 use tss_wallet::wallet::signing::{GroupSignature, RawSigned, SighashChoice, SighashKind, SigningItem, UnknownSighash};
 
 use crate::chain_view::ChainView;
@@ -266,17 +266,16 @@ impl Signer {
         let found = {
             let wallet = self.ledger.lock();
             let public = wallet.keys().imported_script(script).and_then(|script| script.key);
-            public.and_then(|key| Some((wallet.keys().signing_key(&key.to_bytes(), None)?, key.compressed)))
+            public.and_then(|key| Some((wallet.keys().signing_key(&key.to_bytes(), None)?, key)))
         };
-        let Some((KeyRef::Imported(key), compressed)) = found else { return Err(MessageError::NotOurs.into()) };
-        let subject = Subject::ImportedKeyMessage { text: text.to_owned(), key, compressed };
-        let recoverable = match self.sign(&subject, Terms::default()).await?.first() {
-            Some(Signature::Ecdsa { signature, recovery_id }) => RecoveryId::from_i32(i32::from(*recovery_id))
-                .and_then(|id| RecoverableSignature::from_compact(&signature.serialize_compact(), id))
-                .ok(),
-            _ => None,
-        };
-        Ok(MessageSignature::new(recoverable.ok_or(MessageError::Invalid)?, compressed).to_base64())
+        let Some((KeyRef::Imported(key), public)) = found else { return Err(MessageError::NotOurs.into()) };
+        let subject = Subject::ImportedKeyMessage { text: text.to_owned(), key, compressed: public.compressed };
+        match self.sign(&subject, Terms::default()).await?.first() {
+            Some(Signature::Ecdsa { signature, .. }) => {
+                Ok(encode_recoverable(&public, signed_msg_hash(text).to_byte_array(), signature)?)
+            }
+            _ => Err(MessageError::Invalid.into()),
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Only legacy addresses sign messages, as in Core. Source: Core's `common/signmessage.cpp`.
 
+use bitcoin::PublicKey;
 use bitcoin::hashes::Hash as _;
 use bitcoin::script::Script;
 use bitcoin::secp256k1::Message;
@@ -42,15 +43,23 @@ impl Wallet {
     }
 }
 
-/// The base64 text of a signed message. The recovery id is found by trying the four there are.
+/// The base64 text of a message that a generated key has signed.
 pub fn encode_message_signature(item: &SigningItem, signature: &Signature) -> Result<String, MessageError> {
-    let message = Message::from_digest(item.message);
+    encode_recoverable(&PublicKey::new(item.key.public_key), item.message, signature)
+}
+
+/// The base64 text of any key's signature of a message hash.
+///
+/// The recovery id is found by trying all four. The one that a signing session reports cannot be trusted: the last signer can
+/// negate s, which leaves the signature valid and flips the id.
+pub fn encode_recoverable(key: &PublicKey, hash: [u8; 32], signature: &Signature) -> Result<String, MessageError> {
+    let message = Message::from_digest(hash);
     let compact = signature.serialize_compact();
     for id in 0..4 {
         let Ok(recovery) = RecoveryId::from_i32(id) else { continue };
         let Ok(candidate) = RecoverableSignature::from_compact(&compact, recovery) else { continue };
-        if SECP256K1.recover_ecdsa(&message, &candidate).is_ok_and(|key| key == item.key.public_key) {
-            return Ok(MessageSignature::new(candidate, true).to_base64());
+        if SECP256K1.recover_ecdsa(&message, &candidate).is_ok_and(|recovered| recovered == key.inner) {
+            return Ok(MessageSignature::new(candidate, key.compressed).to_base64());
         }
     }
     Err(MessageError::Invalid)

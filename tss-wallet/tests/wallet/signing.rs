@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bitcoin::sign_message::{MessageSignature, signed_msg_hash};
 use bitcoin::{OutPoint, Transaction, TxOut};
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::wallet::message::{MessageError, encode_message_signature};
+use tss_wallet::wallet::message::{MessageError, encode_message_signature, encode_recoverable};
 use tss_wallet::wallet::signing::{
     GroupSignature, PrevCoin, RawSigned, SighashChoice, SignatureError, apply_signatures,
 };
@@ -151,4 +151,21 @@ fn a_message_is_signed_for_a_legacy_address_and_no_other() {
     assert_eq!(scene.wallet.message_item(&segwit, "x"), Err(MessageError::NotAKey));
     let stranger = bitcoin::ScriptBuf::new_p2pkh(&bitcoin::hashes::Hash::hash(&[9]));
     assert_eq!(scene.wallet.message_item(&stranger, "x"), Err(MessageError::NotOurs));
+}
+
+#[test]
+fn the_recovery_id_is_found_for_either_form_of_the_signing_key_and_for_no_other_key() {
+    use bitcoin::hashes::Hash as _;
+    use bitcoin::secp256k1::{Message, SECP256K1, SecretKey};
+
+    let [secret, other] = [1, 2].map(|byte| SecretKey::from_slice(&[byte; 32]).unwrap());
+    for number in 0..16 {
+        let hash = signed_msg_hash(&number.to_string()).to_byte_array();
+        let made = SECP256K1.sign_ecdsa_recoverable(&Message::from_digest(hash), &secret);
+        let key = bitcoin::PublicKey { compressed: number % 2 == 0, inner: secret.public_key(SECP256K1) };
+        let expected = MessageSignature::new(made, key.compressed).to_base64();
+        assert_eq!(encode_recoverable(&key, hash, &made.to_standard()), Ok(expected));
+        let stranger = bitcoin::PublicKey::new(other.public_key(SECP256K1));
+        assert_eq!(encode_recoverable(&stranger, hash, &made.to_standard()), Err(MessageError::Invalid));
+    }
 }

@@ -106,6 +106,7 @@ mod signing {
     pub mod any_script;
     pub mod byzantine_responses;
     pub mod member_faults;
+    pub mod negated_s;
     pub mod request_refusals;
     pub mod reservations;
     pub mod roast;

@@ -35,7 +35,7 @@ use crate::reshare::missed_membership_change::name;
 use crate::reshare::proposal_refusals::Proposer;
 use crate::rollback::detection::share_state;
 
-fn secret(number: u16) -> PrivateKeyToDeal {
+pub fn secret(number: u16) -> PrivateKeyToDeal {
     PrivateKeyToDeal::from_slice(&number.to_be_bytes().repeat(16)).unwrap()
 }
 
@@ -45,9 +45,14 @@ pub fn public_key(number: u16) -> PublicKey {
 
 /// What the wallet service sends along with a key.
 fn record(number: u16) -> ImportRecord {
+    record_in("wpkh", number)
+}
+
+/// The record of a key in a descriptor with this script function.
+pub fn record_in(function: &str, number: u16) -> ImportRecord {
     let key = public_key(number);
     let keys = DescriptorKeys { dealt: vec![DealtKey { key, chain_code: None }], ..DescriptorKeys::default() };
-    let desc = with_checksum(format!("wpkh({key})"));
+    let desc = with_checksum(format!("{function}({key})"));
     DescriptorRecord { desc, range: None, timestamp: 0, internal: false, dormant: false, keys }.encode().unwrap()
 }
 
