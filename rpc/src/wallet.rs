@@ -86,6 +86,6 @@ mod tests;
 mod twin;
 
 pub use oversight::{announced, announced_request};
-pub use policy::{parse_policy_document, policy_text, policy_text_with_approvals};
+pub use policy::{parse_policy_document, policy_text, restricted_policy_text};
 pub(crate) use prose::with_names;
 pub use table::METHODS;

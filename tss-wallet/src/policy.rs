@@ -8,6 +8,7 @@
 mod approvals;
 mod book;
 mod recipient;
+mod restrictions;
 mod rule;
 
 use bitcoin::{Amount, Network, OutPoint, ScriptBuf, Txid};
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
 pub use recipient::{DestinationError, Recipient};
+pub use restrictions::{CrossScheme, Restrictions};
 pub use rule::{Action, Conditions, Destination, Hours, Rule};
 
 use self::rule::Fit;
@@ -211,6 +213,7 @@ const SIZE: &str = "the size of the transaction";
 const BLOCK_TIME: &str = "the time of the last block";
 const TIME_OF_DAY: &str = "the time of day";
 const APPROVAL_OF: &str = "the approval of ";
+const CROSS_SCHEME_FOR: &str = "the permission cross_scheme for input ";
 
 impl Denial {
     /// The policy requires an approval that cannot be had. `whose` names the member and the obstacle.
@@ -218,11 +221,23 @@ impl Denial {
     pub fn approval(whose: &str) -> Self {
         Self::Missing { what: format!("{APPROVAL_OF}{whose}") }
     }
+
+    /// The policy refuses to sign this input with a generated key of the other scheme. Released members decode no new variant,
+    /// and their text for this one names the setting too.
+    #[must_use]
+    pub fn cross_scheme(input: u32) -> Self {
+        Self::Missing { what: format!("{CROSS_SCHEME_FOR}{input}") }
+    }
 }
 
 fn missing_text(what: &str) -> String {
     if what.starts_with(APPROVAL_OF) {
         format!("its policy needs {what}; to allow it, change the rule's approvals")
+    } else if let Some(input) = what.strip_prefix(CROSS_SCHEME_FOR) {
+        format!(
+            "input {input} needs an ECDSA signature by the wallet's taproot key, or a Schnorr signature by its ECDSA key; \
+             to allow it, set cross_scheme to true"
+        )
     } else {
         format!("{what} is not known to it, and its policy needs it; to allow it, {}", remedy(what))
     }

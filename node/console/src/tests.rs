@@ -1,5 +1,7 @@
 //! The listener against a scripted node: access rules, escaping and subscribers.
 
+mod policy_forms;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +35,8 @@ const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 struct ScriptedNode {
     calls: Mutex<Vec<(String, Option<String>)>>,
     refuses_clients: AtomicBool,
+    /// Replaces the scripted signing policy.
+    policy: Mutex<Option<Value>>,
 }
 
 #[async_trait]
@@ -55,7 +59,7 @@ impl Node for ScriptedNode {
         vec!["listwallets", "approvesigning"]
     }
 
-    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, _: &str) -> Result<String, CallError> {
+    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError> {
         if !self.may_call(user, method) {
             return Err(CallError::forbidden(user, method));
         }
@@ -74,7 +78,14 @@ impl Node for ScriptedNode {
             "getaddressinfo" => json!({"ismine": true, "labels": [MARKUP]}),
             "listpendingapprovals" => json!([{"id": "01", "message": MARKUP, "rule": MARKUP}]),
             "getauditlog" => json!([{"detail": MARKUP}]),
-            "getsigningpolicy" => json!({"policy": {"rules": [{"name": MARKUP}]}}),
+            "getsigningpolicy" => {
+                json!({"policy": self.policy.lock().clone().unwrap_or_else(|| json!({"rules": [{"name": MARKUP}]}))})
+            }
+            "setsigningpolicy" => {
+                let params: Value = serde_json::from_str(params).unwrap();
+                *self.policy.lock() = params[0].as_str().and_then(|text| serde_json::from_str(text).ok());
+                Value::Null
+            }
             "addcosigner" => return Err(CallError::invalid(MARKUP)),
             _ => Value::Null,
         };

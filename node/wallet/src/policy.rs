@@ -19,9 +19,9 @@ use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
-use keyless_rpc::wallet::{audit, policy_text_with_approvals};
+use keyless_rpc::wallet::{audit, restricted_policy_text};
 use tss_wallet::audit::{Exported, Head};
-use tss_wallet::policy::{ApprovalRules, Policy, Verdict};
+use tss_wallet::policy::{Policy, Restrictions, Verdict};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::chain_view::ChainView;
@@ -99,20 +99,20 @@ impl PolicyControl {
     }
 
     /// Sets the policy and returns its version.
-    pub(crate) fn set_policy(&self, policy: &Policy, approvals: &ApprovalRules) -> Result<u64, PolicyError> {
+    pub(crate) fn set_policy(&self, policy: &Policy, restrictions: &Restrictions) -> Result<u64, PolicyError> {
         let keys = self.quorum.signing_keys()?;
-        for (rule, members) in &approvals.approvers {
+        for (rule, members) in &restrictions.approvals.approvers {
             if let Some(&member) = members.iter().find(|member| keys.share_state.index_of(member).is_none()) {
                 return Err(PolicyError::ApproverNotAMember { rule: rule.clone(), member });
             }
         }
         let now = self.chain.now();
-        let description = policy_text_with_approvals(policy, approvals, &peer_name);
+        let description = restricted_policy_text(policy, restrictions, &peer_name);
         let mut version = 0;
         for (cosigner, share_state) in local_cosigners(&keys) {
             version = share_state
                 .enforcer()
-                .set_policy(policy.clone(), approvals.clone(), &description, now)
+                .set_policy(policy.clone(), restrictions.clone(), &description, now)
                 .map_err(DatabaseError::from)?;
             rollback::announce(&cosigner, &share_state);
         }

@@ -47,7 +47,8 @@ fn pending_count(node: &Node<'_>) -> Result<i64, CliError> {
 
 fn wallet_lines(wallet: &Node<'_>, quorum: &Value, members: &Members, chain: &Value) -> Result<Vec<String>, CliError> {
     let info = wallet.get("getwalletinfo")?;
-    let checklist = Checklist::new(quorum, &info, &wallet.get("getsigningpolicy")?);
+    let policy = wallet.get("getsigningpolicy")?;
+    let checklist = Checklist::new(quorum, &info, &policy);
     let mut sessions = wallet.sessions()?;
     sessions.retain(|session| !matches!(text(session, "state"), "done" | "failed"));
     let view = View {
@@ -58,6 +59,7 @@ fn wallet_lines(wallet: &Node<'_>, quorum: &Value, members: &Members, chain: &Va
         locked: is_locked(&info),
         approvals: pending_count(wallet)?,
         checklist: (!is_set(quorum, "devquorum")).then_some(checklist),
+        advises_on_cross_scheme: advises_on_cross_scheme(policy.member("policy"), text(chain, "chain")),
         sync: progress::sync(chain),
         height: chain.member("blocks").as_i64().unwrap_or(0),
         now: now(),
@@ -65,6 +67,11 @@ fn wallet_lines(wallet: &Node<'_>, quorum: &Value, members: &Members, chain: &Va
     let option = wallet.wallet.as_ref().filter(|_| wallet.options.wallet().is_none());
     let option = option.map(|name| format!("{} ", shell_word(&format!("-rpcwallet={name}")))).unwrap_or_default();
     Ok(view.lines(&|words| wallet.command(&format!("{option}{words}"))))
+}
+
+/// Whether a policy allows `cross_scheme` on a chain where that matters. A policy without the field allows it.
+fn advises_on_cross_scheme(policy: &Value, chain: &str) -> bool {
+    chain != "regtest" && !policy.is_null() && policy.member("cross_scheme").as_bool() != Some(false)
 }
 
 fn without_wallet(node: &Node<'_>, members: &Members, chain: &Value) -> Result<Vec<String>, CliError> {

@@ -112,6 +112,7 @@ fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
     // Setting a policy is the first step after the comparison, so it also records that.
     if policy.member("version").as_i64() == Some(0) {
         compare_fingerprint(wallet)?;
+        // Only regtest has a policy before one is set.
         policy::choose_template(wallet, !policy.member("policy").is_null())?;
     }
     let mut known_passphrase = None;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use tss_wallet::MemberId;
-use tss_wallet::policy::{Action, ApprovalRules, Conditions, Hours, Limit, Policy, Rule};
+use tss_wallet::policy::{Action, ApprovalRules, Conditions, CrossScheme, Hours, Limit, Policy, Restrictions, Rule};
 use tss_wallet::wallet::spend::fees::{FeeRate, money};
 
 use crate::args::Args;
@@ -27,15 +27,15 @@ async fn comparesigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let new = policy::given_policy(&ctx, wallet.as_ref(), &args).await?;
     let current = wallet.policy_status()?;
-    let old = (current.info.policy.unwrap_or_else(Policy::strict), current.approvals);
+    let old = (current.info.policy.unwrap_or_else(Policy::strict), current.restrictions);
     let loosens = loosened_with(&old, &new, &|member| wallet.peerid_of(member));
     Ok(Value::obj().with("version", current.info.version).with("loosens", Value::arr(loosens)))
 }
 
 /// One sentence for each safeguard that `new` weakens.
 fn loosened_with(
-    (old, old_approvals): &(Policy, ApprovalRules),
-    (new, new_approvals): &(Policy, ApprovalRules),
+    (old, Restrictions { approvals: old_approvals, cross_scheme: old_schemes }): &(Policy, Restrictions),
+    (new, Restrictions { approvals: new_approvals, cross_scheme: new_schemes }): &(Policy, Restrictions),
     peerid_of: &dyn Fn(&MemberId) -> String,
 ) -> Vec<String> {
     let mut found: Vec<String> = [
@@ -60,6 +60,11 @@ fn loosened_with(
         (!old.test_acceptance, !new.test_acceptance, "Transactions that the mempool would reject become allowed."),
         (old.resign, new.resign, "A signed coin can be signed for other recipients without asking."),
         (old.messages, new.messages, "Signing messages becomes allowed."),
+        (
+            *old_schemes == CrossScheme::Allowed,
+            *new_schemes == CrossScheme::Allowed,
+            "The taproot key can sign by ECDSA, and the ECDSA key in taproot scripts (cross_scheme).",
+        ),
         (!old_approvals.distinct_approver, !new_approvals.distinct_approver, "Users can approve their own requests."),
     ];
     found.extend(switches.into_iter().filter(|(was, is, _)| *is && !was).map(|(.., text)| text.to_owned()));
@@ -209,7 +214,7 @@ mod tests {
     const SUPPLIER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
 
     fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
-        let [old, new] = [old, new].map(|policy| (policy.clone(), ApprovalRules::default()));
+        let [old, new] = [old, new].map(|policy| (policy.clone(), Restrictions::default()));
         loosened_with(&old, &new, &ToString::to_string)
     }
 
@@ -218,7 +223,7 @@ mod tests {
         let needs = |members: &[u8], distinct_approver| {
             let approvers = [("Sign".to_owned(), members.iter().map(|id| MemberId([*id; 32])).collect())].into();
             let rules = vec![rule(Action::Sign, &Conditions::default())];
-            (Policy { rules, ..Policy::strict() }, ApprovalRules { approvers, distinct_approver })
+            (Policy { rules, ..Policy::strict() }, Restrictions::from(ApprovalRules { approvers, distinct_approver }))
         };
         let from_both = |new| loosened_with(&needs(&[1, 2], true), &new, &|member| format!("m{}", member.0[0]));
         assert_eq!(from_both(needs(&[1, 2, 3], true)), [""; 0]);
@@ -226,6 +231,15 @@ mod tests {
         let found = from_both(needs(&[1, 3], true));
         assert!(found.len() == 1 && found[0].ends_with("only with the approval of m1 and m2."), "{found:?}");
         assert_eq!(from_both(needs(&[], true)).len(), 1);
+    }
+
+    #[test]
+    fn only_switching_cross_scheme_on_is_reported() {
+        use CrossScheme::{Allowed, Refused};
+        let with = |cross_scheme| (Policy::strict(), Restrictions { cross_scheme, ..Restrictions::default() });
+        let changes = [(Refused, Allowed), (Refused, Refused), (Allowed, Refused), (Allowed, Allowed)];
+        let found = changes.map(|(old, new)| loosened_with(&with(old), &with(new), &ToString::to_string).len());
+        assert_eq!(found, [1, 0, 0, 0]);
     }
 
     fn rule(action: Action, conditions: &Conditions) -> Rule {

@@ -1,6 +1,7 @@
 //! The signing policy as JSON, and the methods that show, set and try it. Methods of ours.
 //!
-//! Source: `tss_wallet::policy`. What a policy leaves out is at its strictest.
+//! Source: `tss_wallet::policy`. What a policy leaves out is at its strictest, except that `cross_scheme` is allowed:
+//! policies that were written without that field must keep signing.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +9,8 @@ use bitcoin::Network;
 use bitcoin::psbt::Psbt;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{
-    Action, ApprovalRules, Conditions, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS, MAX_RULES,
-    Policy, PolicyError, Recipient, Rule, limit_factor,
+    Action, ApprovalRules, Conditions, CrossScheme, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS,
+    MAX_RULES, Policy, PolicyError, Recipient, Restrictions, Rule, limit_factor,
 };
 
 use crate::amount;
@@ -52,13 +53,13 @@ async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    let (policy, approvals) = given_policy(&ctx, wallet.as_ref(), &args).await?;
-    wallet.set_policy_with_approvals(policy, approvals).await?;
+    let (policy, restrictions) = given_policy(&ctx, wallet.as_ref(), &args).await?;
+    wallet.set_restricted_policy(policy, restrictions).await?;
     Ok(info_value(wallet.as_ref(), &wallet.policy_status()?))
 }
 
 /// The valid policy in the first argument.
-pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<(Policy, ApprovalRules)> {
+pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<(Policy, Restrictions)> {
     let network = ctx.wallets()?.network();
     let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
     let document = parsed.as_ref().unwrap_or(args.get(0));
@@ -101,7 +102,7 @@ fn info_value(wallet: &dyn WalletHandle, status: &PolicyStatus) -> Value {
     let policy = info
         .policy
         .as_ref()
-        .map_or(Value::Null, |policy| write(policy, &status.approvals, &|member| wallet.peerid_of(member)));
+        .map_or(Value::Null, |policy| write(policy, &status.restrictions, &|member| wallet.peerid_of(member)));
     let worth = (0..info.members).map_while(|compromised| {
         let factor = limit_factor(info.members, info.threshold, compromised)?;
         Some(Value::obj().with("compromised", compromised).with("factor", factor))
@@ -168,19 +169,19 @@ fn flag(object: &Value, name: &str, default: bool) -> Result<bool> {
 /// A policy that is within every limit. The scripts of its recipients, which take time, are not derived yet.
 struct Draft {
     policy: Policy,
-    approvals: ApprovalRules,
+    restrictions: Restrictions,
     /// For each rule.
     recipients: Vec<Option<Vec<Recipient>>>,
 }
 
 impl Draft {
-    fn derive(self) -> Result<(Policy, ApprovalRules)> {
-        let Self { mut policy, approvals, recipients } = self;
+    fn derive(self) -> Result<(Policy, Restrictions)> {
+        let Self { mut policy, restrictions, recipients } = self;
         for (number, (rule, recipients)) in policy.rules.iter_mut().zip(recipients).enumerate() {
             let derived = recipients.map(|list| list.iter().map(Destination::derive).collect()).transpose();
             rule.conditions.recipients = derived.map_err(|error| at("rules", number, bad_recipient(error)))?;
         }
-        Ok((policy, approvals))
+        Ok((policy, restrictions))
     }
 }
 
@@ -211,6 +212,7 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     args::obj_of(value)?;
     let known = [
         ("any_sighash", Some("bool")),
+        ("cross_scheme", Some("bool")),
         ("distinct_approver", Some("bool")),
         ("limits", Some("array")),
         ("max_fee", None),
@@ -247,9 +249,11 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     let named = policy.rules.iter().zip(approvers).filter_map(|(rule, members)| Some((rule.name.clone(), members?)));
     let approvals =
         ApprovalRules { approvers: named.collect(), distinct_approver: flag(value, "distinct_approver", false)? };
+    let cross_scheme = if flag(value, "cross_scheme", true)? { CrossScheme::Allowed } else { CrossScheme::Refused };
+    let restrictions = Restrictions { approvals, cross_scheme };
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
-    Ok(Draft { policy, approvals, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
+    Ok(Draft { policy, restrictions, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
 }
 
 /// Reads a list; what is wrong with an item is told with its place.
@@ -358,20 +362,21 @@ fn limit_value(limit: &Limit) -> Value {
 
 /// A policy as `getsigningpolicy` shows it, in one line.
 pub fn policy_text(policy: &Policy, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
-    policy_text_with_approvals(policy, &ApprovalRules::default(), peerid_of)
+    restricted_policy_text(policy, &Restrictions::default(), peerid_of)
 }
 
-/// [`policy_text`] with approval settings.
-pub fn policy_text_with_approvals(
+/// [`policy_text`] with restrictions.
+pub fn restricted_policy_text(
     policy: &Policy,
-    approvals: &ApprovalRules,
+    restrictions: &Restrictions,
     peerid_of: &dyn Fn(&MemberId) -> String,
 ) -> String {
-    write(policy, approvals, peerid_of).compact()
+    write(policy, restrictions, peerid_of).compact()
 }
 
-/// Approval settings appear only when they are in use, so that a member of an earlier release accepts any other policy.
-fn write(policy: &Policy, approvals: &ApprovalRules, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+/// Restrictions appear only when they are in use, so that a member of an earlier release accepts any other policy.
+fn write(policy: &Policy, restrictions: &Restrictions, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+    let Restrictions { approvals, cross_scheme } = restrictions;
     let rule = |rule: &Rule| {
         let approvers = approvals.approvers.get(&rule.name).map(|list| Value::arr(list.iter().map(peerid_of)));
         rule_value(rule, peerid_of).with_opt("approvals", approvers)
@@ -386,6 +391,7 @@ fn write(policy: &Policy, approvals: &ApprovalRules, peerid_of: &dyn Fn(&MemberI
         .with("resign", policy.resign)
         .with("messages", policy.messages)
         .with("max_tip_age", or_null(policy.max_tip_age_seconds))
+        .with_opt("cross_scheme", (*cross_scheme == CrossScheme::Refused).then_some(false))
         .with_opt("distinct_approver", approvals.distinct_approver.then_some(true))
         .with("rules", Value::arr(policy.rules.iter().map(rule)))
 }
@@ -426,14 +432,29 @@ mod tests {
         let with = |action: &str, approvals: Value| {
             draft(vec![Value::obj().with("name", "large").with("action", action).with("approvals", approvals)])
         };
-        let (policy, approvals) = with("sign", Value::arr(["bob"])).unwrap().derive().unwrap();
-        let text = policy_text_with_approvals(&policy, &approvals, &|_| "bob".to_owned());
+        let (policy, restrictions) = with("sign", Value::arr(["bob"])).unwrap().derive().unwrap();
+        let text = restricted_policy_text(&policy, &restrictions, &|_| "bob".to_owned());
         assert!(text.ends_with(r#"86400,"rules":[{"name":"large","action":"sign","approvals":["bob"]}]}"#), "{text}");
         for (action, approvals) in
             [("sign", Value::Arr(Vec::new())), ("sign", Value::Null), ("refuse", Value::arr(["bob"]))]
         {
             assert!(with(action, approvals).err().unwrap().message.starts_with("rules[0]: Invalid approvals: "));
         }
+    }
+
+    #[test]
+    fn cross_scheme_is_allowed_unless_it_is_false_and_is_shown_only_then() {
+        let parse = |text: &str| read(&Value::parse(text).unwrap(), Network::Regtest, &|_| Ok(MemberId([0; 32])));
+        for (text, expected, shown) in [
+            ("{}", CrossScheme::Allowed, None),
+            (r#"{"cross_scheme":true}"#, CrossScheme::Allowed, None),
+            (r#"{"cross_scheme":false}"#, CrossScheme::Refused, Some(false)),
+        ] {
+            let (policy, restrictions) = parse(text).unwrap().derive().unwrap();
+            assert_eq!(restrictions.cross_scheme, expected, "{text}");
+            assert_eq!(write(&policy, &restrictions, &ToString::to_string).member("cross_scheme").as_bool(), shown);
+        }
+        assert_eq!(parse(r#"{"cross_scheme":"false"}"#).err().unwrap().code, crate::code::RPC_TYPE_ERROR);
     }
 
     #[test]

@@ -20,12 +20,6 @@ pub struct ApprovalRules {
 }
 
 impl ApprovalRules {
-    /// Whether these settings require nothing.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.approvers.is_empty() && !self.distinct_approver
-    }
-
     /// The members that must approve a request which `policy` does not refuse: those of the rule that decides, and of each
     /// earlier rule that matches some of the payments. Adding another recipient therefore escapes no approval.
     #[must_use]

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 mod approvals;
 mod memory;
+mod restrictions;
 
 use std::collections::BTreeSet;
 
@@ -452,6 +453,7 @@ fn a_refusal_names_the_setting_that_would_allow_the_request() {
         (Denial::Sighash(0), "any_sighash"),
         (Denial::UnknownPrevout(0), "unknown_prevouts"),
         (Denial::Messages, "messages"),
+        (Denial::cross_scheme(0), "cross_scheme"),
         (Denial::NotCurrent, "max_tip_age"),
         (Denial::NoRule, "rules"),
         (Denial::Rule("a".to_owned()), "rules"),

@@ -29,7 +29,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let current = page.rpc.get("getsigningpolicy").await?;
     let policy = &current["policy"];
-    let editable = Current::of(&current);
+    let editable = Current::of(page, &current);
     let version = html! { span.muted { "Version " (current["version"].int()) } };
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own." }
@@ -137,6 +137,8 @@ fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
             dt { "Highest fee rate" }
             dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
             @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limits::describe(cap)) } }
+            dt { "Signature schemes" }
+            dd { @if limits::is_on(policy, "cross_scheme") { "Either key may sign by either scheme" } @else { "Each key signs only by its own" } }
             @if policy["distinct_approver"].is_true() { dt { "Approver" } dd { "Not the user who asks" } }
         }
     }

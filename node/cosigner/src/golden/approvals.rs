@@ -1,11 +1,11 @@
 //! The rows and facts of required approvals, and of the users behind a request.
 
 use keyless_golden::check;
-use tss_wallet::policy::{ApprovalRules, Policy};
+use tss_wallet::policy::{ApprovalRules, CrossScheme, Policy, Restrictions};
 
 use crate::golden::member;
 use crate::schema::approval::{Approval, Membership, Users};
-use crate::schema::keys::POLICY_WITH_APPROVALS;
+use crate::schema::keys::RESTRICTED_POLICY;
 use crate::schema::records::VersionedPolicy;
 use crate::wire::course::{ANSWERING_USER, ASKING_USER};
 
@@ -14,8 +14,19 @@ fn approval_settings_and_users_match_the_golden_bytes() {
     check("approval-settings", |golden| {
         let approvers = [("large".to_owned(), [member(1), member(2)].into())].into();
         let policy = VersionedPolicy { version: 3, policy: Some(Policy::strict()) };
-        golden.bytes("policy-key", POLICY_WITH_APPROVALS);
-        golden.value("policy", &(policy, ApprovalRules { approvers, distinct_approver: true }));
+        golden.bytes("policy-key", RESTRICTED_POLICY);
+        let approvals = ApprovalRules { approvers, distinct_approver: true };
+        let fields = (policy.clone(), approvals.clone());
+        golden.value("policy", &fields);
+        // `cross_scheme` is one more byte, and is allowed in a row that ends before it.
+        let start = postcard::to_allocvec(&fields).unwrap();
+        assert_eq!(VersionedPolicy::read_restricted(&start), Some((policy.clone(), approvals.clone().into())));
+        for (cross_scheme, byte) in [(CrossScheme::Allowed, 0), (CrossScheme::Refused, 1)] {
+            let restrictions = Restrictions { approvals: approvals.clone(), cross_scheme };
+            let row = postcard::to_allocvec(&policy.with(&restrictions)).unwrap();
+            assert_eq!(row, [start.as_slice(), &[byte]].concat());
+            assert_eq!(VersionedPolicy::read_restricted(&row), Some((policy.clone(), restrictions)));
+        }
         golden.bytes("fact-prefixes", &[ASKING_USER, ANSWERING_USER].concat());
 
         let plain = Approval::new(member(2), "large", 1_700_000_000, 60);

@@ -36,9 +36,9 @@ pub const GOSSIPED_PAYMENTS_PREFIX: &[u8] = b"hearsay/";
 // Policy
 
 pub const POLICY: &[u8] = b"policy";
-/// A policy with its approval settings. `POLICY` then has the same version and no policy, so that a release which would ignore
-/// those settings signs nothing.
-pub const POLICY_WITH_APPROVALS: &[u8] = b"policy-with-approvals";
+/// A policy with its restrictions. `POLICY` then has the same version and no policy, so that a release which would ignore them
+/// signs nothing.
+pub const RESTRICTED_POLICY: &[u8] = b"policy-with-approvals";
 pub const SPEND_PREFIX: &[u8] = b"spend/";
 pub const AUDIT_HEAD: &[u8] = b"audit-head";
 pub const APPROVAL_PREFIX: &[u8] = b"approval/";

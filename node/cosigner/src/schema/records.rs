@@ -3,7 +3,7 @@
 use bitcoin::{OutPoint, Txid};
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
-use tss_wallet::policy::Policy;
+use tss_wallet::policy::{ApprovalRules, CrossScheme, Policy, Restrictions};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PaymentRecord {
@@ -18,6 +18,20 @@ pub struct VersionedPolicy {
     /// 0 if no policy was ever set.
     pub version: u64,
     pub policy: Option<Policy>,
+}
+
+impl VersionedPolicy {
+    /// The fields of the row of a policy with restrictions.
+    pub(crate) fn with<'a>(&'a self, restrictions: &'a Restrictions) -> impl Serialize + 'a {
+        (self, &restrictions.approvals, restrictions.cross_scheme)
+    }
+
+    /// Reads that row. Its last field is optional.
+    pub(crate) fn read_restricted(row: &[u8]) -> Option<(Self, Restrictions)> {
+        let ((policy, approvals), rest) = postcard::take_from_bytes::<(Self, ApprovalRules)>(row).ok()?;
+        let cross_scheme = if rest.is_empty() { CrossScheme::default() } else { postcard::from_bytes(rest).ok()? };
+        Some((policy, Restrictions { approvals, cross_scheme }))
+    }
 }
 
 /// The dealers of one reshare ceremony.

@@ -19,14 +19,14 @@ use std::sync::Arc;
 use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
-use tss_wallet::policy::{ApprovalRules, Denial, Facts, Policy, Reservation, SpendBook};
+use tss_wallet::policy::{Denial, Facts, Policy, Reservation, Restrictions, SpendBook};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::{Instant, caller};
 use crate::error::state::{GuardError, StateError};
 use crate::schema::counter::OwnCounter;
-use crate::schema::keys::{AUDIT_HEAD, POLICY, POLICY_WITH_APPROVALS, SPEND_PREFIX};
+use crate::schema::keys::{AUDIT_HEAD, POLICY, RESTRICTED_POLICY, SPEND_PREFIX};
 use crate::schema::records::VersionedPolicy;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
@@ -55,7 +55,7 @@ pub enum Decision {
 
 pub(crate) struct State {
     pub policy: VersionedPolicy,
-    pub approval_rules: ApprovalRules,
+    pub restrictions: Restrictions,
     pub book: SpendBook,
     pub head: Head,
     pub approvals: Approvals,
@@ -94,12 +94,12 @@ impl PolicyEnforcer {
             Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(GuardError::Policy))?,
             None => VersionedPolicy { version: 0, policy: Policy::default_of(network) },
         };
-        let stored = db.get(Family::Claims, POLICY_WITH_APPROVALS)?;
-        let extended = stored.map(|stored| postcard::from_bytes::<(VersionedPolicy, ApprovalRules)>(&stored));
+        let stored = db.get(Family::Claims, RESTRICTED_POLICY)?;
+        let extended = stored.map(|stored| VersionedPolicy::read_restricted(&stored).ok_or(GuardError::Policy));
         // After a downgrade, an earlier release may have set a newer policy.
-        let (policy, approval_rules) = match extended.transpose().map_err(|_| damaged(GuardError::Policy))? {
+        let (policy, restrictions) = match extended.transpose().map_err(damaged)? {
             Some(extended) if extended.0.version == plain.version => extended,
-            _ => (plain, ApprovalRules::default()),
+            _ => (plain, Restrictions::default()),
         };
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
@@ -130,7 +130,7 @@ impl PolicyEnforcer {
         let awaiting = VecDeque::new();
         let state = State {
             policy,
-            approval_rules,
+            restrictions,
             book,
             head,
             approvals,
@@ -155,12 +155,12 @@ impl PolicyEnforcer {
         self.state().policy.clone()
     }
 
-    /// The policy with its approval settings, and what counts against each of its limits' windows at a block time.
-    pub fn policy_status(&self, block_time: u64) -> (VersionedPolicy, ApprovalRules, BTreeMap<u64, Amount>) {
+    /// The policy with its restrictions, and what counts against each of its limits' windows at a block time.
+    pub fn policy_status(&self, block_time: u64) -> (VersionedPolicy, Restrictions, BTreeMap<u64, Amount>) {
         let state = self.state();
         let windows = state.policy.policy.iter().flat_map(Policy::all_limits).map(|limit| limit.window_seconds);
         let used = windows.map(|seconds| (seconds, state.book.used(block_time, seconds))).collect();
-        (state.policy.clone(), state.approval_rules.clone(), used)
+        (state.policy.clone(), state.restrictions.clone(), used)
     }
 
     /// Whether the policy requires this member's mempool to accept a transaction before it is signed.
@@ -168,11 +168,16 @@ impl PolicyEnforcer {
         self.state().policy.policy.as_ref().is_some_and(|policy| policy.test_acceptance)
     }
 
+    /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
+    pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
+        self.state().restrictions.cross_scheme.check(crossing).map_err(Refusal::Policy)
+    }
+
     /// Durably sets the policy and returns its version.
     pub fn set_policy(
         &self,
         policy: Policy,
-        approval_rules: ApprovalRules,
+        restrictions: Restrictions,
         description: &str,
         now: u64,
     ) -> Result<u64, StateError> {
@@ -192,18 +197,18 @@ impl PolicyEnforcer {
         };
         let mut batch = Batch::new();
         let failed = |error| self.failed(error);
-        if approval_rules.is_empty() {
+        if restrictions.is_empty() {
             batch.put(Family::Claims, POLICY, encode(&set).map_err(failed)?);
-            batch.delete(Family::Claims, POLICY_WITH_APPROVALS);
+            batch.delete(Family::Claims, RESTRICTED_POLICY);
         } else {
             batch.put(Family::Claims, POLICY, encode(&VersionedPolicy { version, policy: None }).map_err(failed)?);
-            batch.put(Family::Claims, POLICY_WITH_APPROVALS, encode(&(&set, &approval_rules)).map_err(failed)?);
+            batch.put(Family::Claims, RESTRICTED_POLICY, encode(&set.with(&restrictions)).map_err(failed)?);
         }
         let head = self.append_to(&mut batch, &state.head, &entry)?;
         // Increment the signing counter, so that a rollback to an older policy is detectable.
         self.write_counted_in(&mut state, batch)?;
         state.head = head;
-        (state.policy, state.approval_rules) = (set, approval_rules);
+        (state.policy, state.restrictions) = (set, restrictions);
         // The policy is in force either way. The flush keeps it even if the write-ahead log is lost.
         if let Err(error) = self.db.flush() {
             tracing::warn!(%error, "the new policy is only in the write-ahead log");

@@ -62,6 +62,8 @@ pub struct Checked {
     pub dummy: Option<Transaction>,
     /// Whether a script that is signed in has an absolute or relative timelock.
     pub has_timelock: bool,
+    /// The first input that a generated key signs by the other key's scheme, in any session of the request.
+    pub crossing: Option<u32>,
     /// Where each signature goes, if this session produces every signature that the transaction still needs.
     pub slots: Option<Vec<Slot>>,
     /// The text of a message.
@@ -147,6 +149,7 @@ fn check_transaction(
         reach,
         dummy: Some(dummy.transaction),
         has_timelock: signings.iter().any(|signing| matches!(signing.lock, Lock::Script { has_timelock: true, .. })),
+        crossing: signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input),
         slots: is_whole.then(|| signings.iter().map(Slot::of).collect()).flatten(),
         items: items.drain(part).collect(),
         text: None,
@@ -176,6 +179,7 @@ fn check_message(own: Own<'_>, text: &str, key: KeyRef, compressed: bool) -> Res
         reach: Vec::new(),
         dummy: None,
         has_timelock: false,
+        crossing: None,
         slots: None,
         text: Some(text.to_owned()),
         signer: Some(signer),

@@ -15,6 +15,7 @@ use bitcoin::script::Instruction;
 use bitcoin::secp256k1::{PublicKey, SECP256K1, XOnlyPublicKey};
 use bitcoin::taproot::{ControlBlock, LeafVersion};
 use bitcoin::{CompressedPublicKey, Psbt, Script, ScriptBuf, TapLeafHash, TxOut};
+use tss_wallet::keys::KeyRef;
 use tss_wallet::sign::any_key::SignMethod;
 
 use crate::validate::keys::{Own, WalletKey};
@@ -69,6 +70,11 @@ impl Signing<'_> {
             self.lock,
             Lock::SingleKey(SingleKey::Pk | SingleKey::Pkh(_)) | Lock::Script { place: Place::Bare | Place::Sh(_), .. }
         )
+    }
+
+    /// Whether a generated key signs by the scheme of the other one. An imported key belongs to neither scheme.
+    pub fn crosses_schemes(&self) -> bool {
+        matches!(self.request.key, KeyRef::Generated(id) if SignMethod::of_address(id).scheme() != self.method.scheme())
     }
 
     pub const fn single_key(&self) -> Option<SingleKey> {

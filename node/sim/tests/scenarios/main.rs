@@ -62,6 +62,7 @@ mod payments {
 
 mod policy {
     pub mod authorization;
+    pub mod cross_scheme;
     pub mod dry_run;
     pub mod enforcement;
     pub mod operator_visibility;

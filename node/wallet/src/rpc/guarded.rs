@@ -15,7 +15,7 @@ use keyless_rpc::wallet::backend::{
     RequestCourse, Result,
 };
 use tss_wallet::MemberId;
-use tss_wallet::policy::{ApprovalRules, Policy};
+use tss_wallet::policy::{Policy, Restrictions};
 
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
@@ -46,16 +46,16 @@ impl Guarded for Handle {
         let keys = self.wallet.quorum.signing_keys()?;
         let chain = keys.quorum.core().chain();
         let block_time = chain.block_facts(&chain.tip().hash).map_or(0, |tip| tip.median_time.into());
-        let (set, approvals, used) = keys.share_state.enforcer().policy_status(block_time);
-        Ok(PolicyStatus { info: policy_info(&keys.share_state, set), approvals, used })
+        let (set, restrictions, used) = keys.share_state.enforcer().policy_status(block_time);
+        Ok(PolicyStatus { info: policy_info(&keys.share_state, set), restrictions, used })
     }
 
     async fn set_signing_policy(&self, policy: Policy) -> Result<u64> {
-        self.set_policy_with_approvals(policy, ApprovalRules::default()).await
+        self.set_restricted_policy(policy, Restrictions::default()).await
     }
 
-    async fn set_policy_with_approvals(&self, policy: Policy, approvals: ApprovalRules) -> Result<u64> {
-        self.run(async move |loaded| loaded.policy.set_policy(&policy, &approvals)).await
+    async fn set_restricted_policy(&self, policy: Policy, restrictions: Restrictions) -> Result<u64> {
+        self.run(async move |loaded| loaded.policy.set_policy(&policy, &restrictions)).await
     }
 
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer> {

@@ -11,6 +11,7 @@ fn view<'a>(quorum: &'a Value, members: &'a Members) -> View<'a> {
         locked: false,
         approvals: 0,
         checklist: None,
+        advises_on_cross_scheme: false,
         sync: None,
         height: 100,
         now: 1000,
@@ -150,4 +151,20 @@ fn departed_members_are_a_warning_and_the_first_step() {
     assert!(
         text.contains("Warning: two are gone\nNext:\n  Create a new wallet, and move the coins to it: cli sendall")
     );
+}
+
+#[test]
+fn outside_regtest_a_policy_that_allows_cross_scheme_gets_a_next_step() {
+    let (quorum, members) = (Value::obj(), Members::default());
+    for (policy, chain, is_advised) in [
+        (r#"{"rules":[]}"#, "main", true),
+        (r#"{"rules":[]}"#, "signet", true),
+        (r#"{"rules":[]}"#, "regtest", false),
+        (r#"{"cross_scheme":false}"#, "main", false),
+        ("null", "main", false),
+    ] {
+        let advises_on_cross_scheme = advises_on_cross_scheme(&Value::parse(policy).unwrap(), chain);
+        let text = shown(&View { advises_on_cross_scheme, ..view(&quorum, &members) });
+        assert_eq!(text.contains(r#""cross_scheme": false"#), is_advised, "{policy} on {chain}: {text}");
+    }
 }

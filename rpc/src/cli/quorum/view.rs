@@ -19,6 +19,8 @@ pub struct View<'a> {
     pub approvals: i64,
     /// `None` for an embedded quorum, which needs no set-up.
     pub checklist: Option<Checklist>,
+    /// Outside regtest, the policy lets a generated key sign by the other scheme.
+    pub advises_on_cross_scheme: bool,
     /// The progress of the initial sync, while it runs.
     pub sync: Option<String>,
     pub height: i64,

@@ -18,10 +18,10 @@ enum Template {
     Unchanged,
 }
 
-/// Asks until a policy is set or the operator skips the step. `has_default` is true on regtest.
-pub fn choose_template(wallet: &Node<'_>, has_default: bool) -> Result<(), CliError> {
+/// Asks until a policy is set or the operator skips the step.
+pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliError> {
     heading("Choose what this member signs");
-    let unchanged = if has_default {
+    let unchanged = if is_regtest {
         "Keep regtest's policy, which signs everything."
     } else {
         "Decide later. Until then it signs nothing."
@@ -35,9 +35,9 @@ pub fn choose_template(wallet: &Node<'_>, has_default: bool) -> Result<(), CliEr
     ];
     loop {
         let policy = match choose("Policy", &templates)? {
-            Template::AskAlways => Value::obj().with("rules", vec![rule("all", "ask")]),
-            Template::SmallPayments => asking_about_the_rest(small_payments()?),
-            Template::KnownRecipients => asking_about_the_rest(known_recipients()?),
+            Template::AskAlways => with_rules(vec![rule("all", "ask")], is_regtest),
+            Template::SmallPayments => with_rules(vec![small_payments()?, rule("rest", "ask")], is_regtest),
+            Template::KnownRecipients => with_rules(vec![known_recipients()?, rule("rest", "ask")], is_regtest),
             Template::File => match policy_file::read(&super::backup::ask_path("Policy file")?.to_string_lossy()) {
                 Ok(policy) => policy,
                 Err(error) => {
@@ -58,8 +58,9 @@ fn rule(name: &str, action: &str) -> Value {
     Value::obj().with("name", name).with("action", action)
 }
 
-fn asking_about_the_rest(first: Value) -> Value {
-    Value::obj().with("rules", vec![first, rule("rest", "ask")])
+/// A template's policy. Outside regtest, it keeps each generated key to its own signature scheme.
+fn with_rules(rules: Vec<Value>, is_regtest: bool) -> Value {
+    Value::obj().with_opt("cross_scheme", (!is_regtest).then_some(false)).with("rules", rules)
 }
 
 fn ask_amount(question: &str, default: &str) -> Result<Amount, CliError> {

@@ -59,6 +59,13 @@ pub(super) const POLICY: &[Field] = &[
     )
     .or("null")
     .default("86400"),
+    boolean(
+        "cross_scheme",
+        "Let the wallet's taproot key sign by ECDSA, and its ECDSA key in taproot scripts. Set it to false unless a \
+         descriptor uses a key that way. Imported keys are not affected.",
+    )
+    .default("true")
+    .optional(),
     boolean("distinct_approver", "An approval does not count if it comes from the RPC user who made the request.")
         .default("false")
         .optional(),

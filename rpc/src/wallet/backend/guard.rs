@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
 use tss_wallet::MemberId;
-use tss_wallet::policy::{ApprovalRules, Policy};
+use tss_wallet::policy::{Policy, Restrictions};
 
 use super::{ApprovalRequest, RequestCourse, Result};
 use crate::error::RpcError;
@@ -21,11 +21,11 @@ pub struct PolicyInfo {
     pub threshold: u8,
 }
 
-/// [`PolicyInfo`] with the approval settings and the use of the limits.
+/// [`PolicyInfo`] with the restrictions and the use of the limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyStatus {
     pub info: PolicyInfo,
-    pub approvals: ApprovalRules,
+    pub restrictions: Restrictions,
     /// What counts against a limit now, by the length of its window in seconds.
     pub used: BTreeMap<u64, Amount>,
 }
@@ -125,14 +125,16 @@ pub trait Guarded: Send + Sync {
     async fn set_signing_policy(&self, policy: Policy) -> Result<u64>;
     /// What this member would say if a coordinator asked, by default itself; nothing is written.
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer>;
-    /// [`Self::signing_policy`] with the approval settings and the use of the limits.
+    /// [`Self::signing_policy`] with the restrictions and the use of the limits.
     fn policy_status(&self) -> Result<PolicyStatus> {
         Ok(PolicyStatus { info: self.signing_policy()?, ..PolicyStatus::default() })
     }
-    /// [`Self::set_signing_policy`] with approval settings.
-    async fn set_policy_with_approvals(&self, policy: Policy, approvals: ApprovalRules) -> Result<u64> {
-        if !approvals.is_empty() {
-            return Err(RpcError::wallet("Error: this wallet does not support approvals and distinct_approver"));
+    /// [`Self::set_signing_policy`] with restrictions.
+    async fn set_restricted_policy(&self, policy: Policy, restrictions: Restrictions) -> Result<u64> {
+        if !restrictions.is_empty() {
+            return Err(RpcError::wallet(
+                "Error: this wallet does not support approvals, distinct_approver and cross_scheme",
+            ));
         }
         self.set_signing_policy(policy).await
     }

@@ -17,14 +17,17 @@ pub struct Current {
 }
 
 impl Current {
-    pub fn of(result: &Value) -> Self {
-        let policy = &result["policy"];
-        let policy = if policy.is_null() { json!({"rules": []}) } else { without_exponents(policy) };
+    /// From the result of `getsigningpolicy`. Outside regtest, a member's first policy refuses cross-scheme signatures.
+    pub fn of(page: &Page, result: &Value) -> Self {
+        let policy = match &result["policy"] {
+            Value::Null => json!({"cross_scheme": page.is_regtest(), "rules": []}),
+            policy => without_exponents(policy),
+        };
         Self { policy, version: result["version"].int() }
     }
 
     pub async fn load(page: &Page) -> CallResult<Self> {
-        Ok(Self::of(&page.rpc.get("getsigningpolicy").await?))
+        Ok(Self::of(page, &page.rpc.get("getsigningpolicy").await?))
     }
 
     /// Fails unless the policy in force still has this version.

@@ -18,10 +18,16 @@ pub const PATH: &str = "/policy/limits";
 /// The most total limits that a policy can have.
 const MAX_LIMITS: usize = 8;
 
-const SWITCHES: [(&str, &str); 2] = [
+const SWITCHES: [(&str, &str); 3] = [
+    ("cross_scheme", "Let the taproot key sign by ECDSA, and the ECDSA key in taproot scripts (rarely needed)"),
     ("distinct_approver", "The user who asks for a payment cannot also approve it"),
     ("messages", "Let the rules decide on signing messages too"),
 ];
+
+/// Whether a switch is on. Only `cross_scheme` is on in a policy that omits it.
+pub fn is_on(policy: &Value, switch: &str) -> bool {
+    policy[switch].as_bool().unwrap_or(switch == "cross_scheme")
+}
 
 pub fn describe(limit: &Value) -> Markup {
     html! { (btc(limit["amount"].amount())) " in " (duration(limit["seconds"].int())) }
@@ -70,7 +76,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     for (number, limit) in policy["limits"].items().iter().enumerate() {
         values.set_limit(&format!("limit{number}"), limit);
     }
-    SWITCHES.iter().filter(|(name, _)| policy[name].is_true()).for_each(|(name, _)| values.set(name, &json!("on")));
+    SWITCHES.iter().filter(|(name, _)| is_on(policy, name)).for_each(|(name, _)| values.set(name, &json!("on")));
     let values = values.or_typed(page);
     let form = html! {
         (current.version_field())

@@ -66,11 +66,14 @@ pub(super) fn approve(
     asking: &Requester,
     checked: &Checked,
 ) -> Result<SignedApproval, Refusal> {
+    let logged = entry(cx, asking, checked);
+    let schemes = share_state.enforcer().check_schemes(checked.crossing);
+    schemes.inspect_err(|refusal| authorize::refused(share_state, logged.clone(), refusal))?;
     let why = if asking.provenance.origin.is_some() { FOR_A_DELEGATION } else { FOR_A_POLICY };
     let question = Approval { rule: why.to_owned(), ..approval_request(cx, share_state, asking, checked) };
     let who = authorize::participants(cx, share_state, asking, &checked.request, cx.chain().now());
     let facts = facts::facts(cx, asking.coordinator, checked);
-    let answer = share_state.enforcer().approval_for(&facts, &who, entry(cx, asking, checked), question);
+    let answer = share_state.enforcer().approval_for(&facts, &who, logged, question);
     match answer.map_err(|error| Refusal::Storage(error.to_string()))? {
         Ok(given) => {
             Ok(SignedApproval::new(cx.identity(), &share_state.wallet(), &checked.request, given.expires, given.user))

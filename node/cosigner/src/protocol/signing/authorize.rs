@@ -57,9 +57,10 @@ impl Drop for Allowed {
     }
 }
 
-/// Runs the checks that precede the policy.
+/// Runs the checks that precede the policy's rules.
 async fn ready(cx: &Context, share_state: &EpochState, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     share_state.check_not_rolled_back()?;
+    share_state.enforcer().check_schemes(checked.crossing)?;
     rollback::check_compared(cx, share_state).await?;
     if share_state.enforcer().wants_acceptance() { acceptable(cx, checked).await } else { Ok(None) }
 }
@@ -227,6 +228,7 @@ async fn check_before_release(
         }
     }
     share_state.check_not_rolled_back()?;
+    share_state.enforcer().check_schemes(checked.crossing)?;
     let unchanged = allowed.acceptable_at.is_some_and(|mark| cx.chain().pool_mark() == Some(mark));
     if share_state.enforcer().wants_acceptance() && !unchanged {
         acceptable(cx, checked).await?;

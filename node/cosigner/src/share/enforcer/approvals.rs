@@ -136,7 +136,7 @@ impl PolicyEnforcer {
         let mut state = self.state();
         let row = state.approvals.waiting(request, &answer, now)?;
         let users = Users { answered: caller::user(), ..row.users.clone() };
-        let needs_another = answer == Answer::Approved && state.approval_rules.distinct_approver;
+        let needs_another = answer == Answer::Approved && state.restrictions.approvals.distinct_approver;
         if let Some(user) = users.answered.as_ref().filter(|user| needs_another && users.asked.contains(user)) {
             return Err(AnswerError::OwnRequest(user.clone()));
         }

@@ -195,10 +195,10 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
     let refuse = |denial| (Verdict::Refuse(denial), BTreeSet::new());
     let Some(policy) = &state.policy.policy else { return refuse(Denial::NoPolicy) };
     let mut verdict = policy.judge(facts, &state.book);
-    let mut required = state.approval_rules.required(policy, facts, &state.book);
+    let mut required = state.restrictions.approvals.required(policy, facts, &state.book);
     if who.origin != facts.coordinator {
         let as_asked = Facts { coordinator: who.origin, ..facts.clone() };
-        required.extend(state.approval_rules.required(policy, &as_asked, &state.book));
+        required.extend(state.restrictions.approvals.required(policy, &as_asked, &state.book));
         verdict = match (verdict, policy.judge(&as_asked, &state.book)) {
             (doubting @ Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => doubting,
             (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
@@ -209,7 +209,7 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
         (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
         (verdict, _) => verdict,
     };
-    match required.iter().find_map(|member| who.obstacle(&state.approval_rules, member)) {
+    match required.iter().find_map(|member| who.obstacle(&state.restrictions.approvals, member)) {
         Some(denial) => refuse(denial),
         None => (verdict, required),
     }
@@ -227,7 +227,7 @@ fn answer_to(
     let answer = state.approvals.answer_to(&facts.request, doubt, now)?;
     let users = &state.approvals.all.get(&facts.request)?.users;
     let has_asked = |user: &String| users.asked.contains(user) || who.user_on(&who.me) == Some(user.as_str());
-    let is_void = state.approval_rules.distinct_approver && users.answered.as_ref().is_some_and(has_asked);
+    let is_void = state.restrictions.approvals.distinct_approver && users.answered.as_ref().is_some_and(has_asked);
     (answer.is_err() || !is_void).then_some(answer)
 }
 

@@ -79,7 +79,7 @@ async fn a_rejection_or_another_members_rule_about_the_payer_ends_it() {
 
     // Both operators approve, but the rule about the payer also needs an approval that the payer's policy does not give.
     policy.rules[0].action = Action::Sign;
-    wallets[2].set_policy_with_approvals(policy, approvers_of_large(&cluster, &[0])).await.unwrap();
+    wallets[2].set_restricted_policy(policy, approvers_of_large(&cluster, &[0]).into()).await.unwrap();
     sleep(A_WHILE).await;
     ask_others(&wallets[0], LARGE * 3).await;
     approve(&wallets[1]).await;

@@ -53,7 +53,7 @@ pub fn approvers_of_large(cluster: &Cluster, approvers: &[usize]) -> ApprovalRul
 async fn require(cluster: &Cluster, members: &[usize], approvers: &[usize]) {
     for index in members {
         let wallet = cluster.nodes[*index].wallet("w");
-        wallet.set_policy_with_approvals(small_and_large(), approvers_of_large(cluster, approvers)).await.unwrap();
+        wallet.set_restricted_policy(small_and_large(), approvers_of_large(cluster, approvers).into()).await.unwrap();
     }
 }
 
@@ -139,7 +139,7 @@ async fn an_approval_that_cannot_be_had_is_a_refusal_that_says_why() {
     let refusal = async |payer: usize| send(&wallets[payer], LARGE).await.unwrap_err().message;
     let stranger =
         ApprovalRules { approvers: [("large".to_owned(), [MemberId([1; 32])].into())].into(), ..Default::default() };
-    assert_eq!(wallets[0].set_policy_with_approvals(small_and_large(), stranger).await.unwrap_err().code, -8);
+    assert_eq!(wallets[0].set_restricted_policy(small_and_large(), stranger.into()).await.unwrap_err().code, -8);
 
     require(&cluster, &[0], &[2]).await;
     wallets[0].suspend(&name(&cluster, 2), Some("stolen")).await.unwrap();
@@ -166,7 +166,7 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
     policy.rules[0].conditions.max_amount = None;
     policy.rules[0].conditions.limit = Some(Limit { amount: Amount::from_int_btc(60), window_seconds: 86_400 });
     let policy = Policy { max_fee: None, max_fee_rate_sat_kvb: None, ..policy };
-    wallets[0].set_policy_with_approvals(policy, approvers_of_large(&cluster, &[2])).await.unwrap();
+    wallets[0].set_restricted_policy(policy, approvers_of_large(&cluster, &[2]).into()).await.unwrap();
     let (core, state) = (Arc::clone(cluster.nodes[0].manager.core().unwrap()), share_state(&cluster, 0));
     let key = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
     // Each takes 50 BTC out of the wallet.
@@ -213,8 +213,11 @@ async fn a_release_that_ignores_approvals_finds_no_policy_and_its_next_policy_co
     let seen: VersionedPolicy = postcard::from_bytes(&db.get(Family::Claims, POLICY).unwrap().unwrap()).unwrap();
     assert_eq!(seen.policy, None);
     let reopened = || PolicyEnforcer::open(Arc::clone(&db), cluster.chain.network()).unwrap().policy_status(0);
-    assert_eq!((reopened().0.policy, reopened().1), (Some(small_and_large()), approvers_of_large(&cluster, &[2])));
+    assert_eq!(
+        (reopened().0.policy, reopened().1),
+        (Some(small_and_large()), approvers_of_large(&cluster, &[2]).into())
+    );
     let next = VersionedPolicy { version: seen.version + 1, policy: Some(strict(Vec::new())) };
     db.write(Batch::new().put(Family::Claims, POLICY, postcard::to_allocvec(&next).unwrap()), Sync::Yes).unwrap();
-    assert_eq!((reopened().0, reopened().1), (next, ApprovalRules::default()));
+    assert_eq!((reopened().0, reopened().1), (next, ApprovalRules::default().into()));
 }

@@ -21,7 +21,7 @@ fn every_payment(action: Action) -> Policy {
 
 async fn ask_always(cluster: &Cluster, index: usize, distinct_approver: bool) {
     let (wallet, rules) = (cluster.nodes[index].wallet("w"), ApprovalRules { distinct_approver, ..Default::default() });
-    scope("root", wallet.set_policy_with_approvals(every_payment(Action::Ask), rules)).await.unwrap();
+    scope("root", wallet.set_restricted_policy(every_payment(Action::Ask), rules.into())).await.unwrap();
 }
 
 async fn pay_as(user: &str, wallet: &Arc<dyn WalletHandle>) {
@@ -87,13 +87,13 @@ async fn an_own_approval_from_before_the_setting_or_on_a_member_without_it_does_
     let (cluster, wallets) = funded().await;
     for index in [1, 2] {
         let rules = approvers_of_large(&cluster, &[0, 1]);
-        wallets[index].set_policy_with_approvals(every_payment(Action::Ask), rules).await.unwrap();
+        wallets[index].set_restricted_policy(every_payment(Action::Ask), rules.into()).await.unwrap();
     }
     pay_as("ann", &wallets[0]).await;
     assert!(approve_as("ann", &wallets[1]).await);
     for index in [1, 2] {
         let rules = ApprovalRules { distinct_approver: true, ..approvers_of_large(&cluster, &[0, 1]) };
-        wallets[index].set_policy_with_approvals(every_payment(Action::Ask), rules).await.unwrap();
+        wallets[index].set_restricted_policy(every_payment(Action::Ask), rules.into()).await.unwrap();
     }
     sleep(A_WHILE).await;
     assert!(approve_as("ben", &wallets[1]).await, "the request is open again");

@@ -282,7 +282,7 @@ async fn a_proposed_import_that_leaves_out_a_holder_is_refused() {
 }
 
 /// Has a member coordinate the spending of a P2WPKH and a taproot coin of imported key 1, and verifies with libsecp256k1.
-async fn spend_imported_coins(cluster: &Cluster, index: usize) {
+pub async fn spend_imported_coins(cluster: &Cluster, index: usize) {
     let dealt = public_key(1);
     let wpkh = ScriptBuf::new_p2wpkh(&CompressedPublicKey(dealt).wpubkey_hash());
     let output_key = dealt.x_only_public_key().0.tap_tweak(SECP256K1, None).0;

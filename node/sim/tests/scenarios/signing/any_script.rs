@@ -21,7 +21,7 @@ use crate::policy::script_validation::{Case, request, timelocked};
 use crate::rollback::detection::share_state;
 
 /// Three members with the strict policy.
-async fn cluster() -> Cluster {
+pub async fn cluster() -> Cluster {
     let (cluster, wallets) = funded().await;
     for wallet in wallets {
         wallet.set_signing_policy(strict(vec![rule("all", None, Action::Sign)])).await.unwrap();
@@ -30,7 +30,12 @@ async fn cluster() -> Cluster {
 }
 
 /// Mines a coin for each case of a key, and asks to spend them all.
-fn spend(cluster: &Cluster, kind: AddressType, cases: impl Fn(PublicKey) -> Vec<Case>, edit: fn(&mut Psbt)) -> Subject {
+pub fn spend(
+    cluster: &Cluster,
+    kind: AddressType,
+    cases: impl Fn(PublicKey) -> Vec<Case>,
+    edit: fn(&mut Psbt),
+) -> Subject {
     let id = key(kind, 0);
     let cases = cases(PublicKey::new(share_state(cluster, 0).keys().derive(id).unwrap().public_key));
     let coins = cases.iter().map(|case| OutPoint::new(cluster.chain.mine(&case.coin)[0].compute_txid(), 0));
@@ -42,7 +47,7 @@ fn spend(cluster: &Cluster, kind: AddressType, cases: impl Fn(PublicKey) -> Vec<
 }
 
 /// Has the first member coordinate, and verifies that there is one signature for each item, in order.
-async fn sign(cluster: &Cluster, subject: &Subject) -> Result<Vec<Signature>, QuorumError> {
+pub async fn sign(cluster: &Cluster, subject: &Subject) -> Result<Vec<Signature>, QuorumError> {
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(cluster, 0));
     let signatures = coordinator::sign(core, &state, subject, Terms::default()).await?;
     let checked = check(facts::own(core, &state, &[]), subject, None).unwrap();

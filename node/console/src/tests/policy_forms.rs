@@ -1,0 +1,39 @@
+//! What the policy's forms write for `cross_scheme`.
+
+use super::*;
+
+const TEMPLATE: (&str, &str) = ("/policy/template", "small=&daily=");
+const NEW_RULE: (&str, &str) = ("/policy/rule", "version=0&place=0&name=all&action=ask");
+
+/// Submits a form while `before` is in force. Returns the field as it is afterwards.
+async fn field_after(fixture: &Fixture, before: &Value, (path, fields): (&str, &str)) -> Value {
+    *fixture.node.policy.lock() = Some(before.clone());
+    fixture.submit(&fixture.log_in("admin").await, path, fields).await;
+    let after = fixture.node.policy.lock().clone().unwrap();
+    assert_ne!(after, *before, "{path} has set no policy");
+    after["cross_scheme"].clone()
+}
+
+#[tokio::test]
+async fn a_first_policy_refuses_cross_scheme_signatures_and_rule_forms_keep_the_field() {
+    let fixture = Fixture::start(Network::Signet).await;
+    for form in [TEMPLATE, NEW_RULE] {
+        assert_eq!(field_after(&fixture, &Value::Null, form).await, json!(false));
+        assert_eq!(field_after(&fixture, &json!({"cross_scheme": false, "rules": []}), form).await, json!(false));
+        assert_eq!(field_after(&fixture, &json!({"rules": []}), form).await, Value::Null);
+    }
+}
+
+#[tokio::test]
+async fn the_limits_form_shows_and_sets_cross_scheme() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    for (policy, is_on) in [(Value::Null, false), (json!({"cross_scheme": false}), false), (json!({}), true)] {
+        *fixture.node.policy.lock() = Some(policy.clone());
+        let page = fixture.get(&login, "/policy/limits").await;
+        assert_eq!(page.between("name=\"cross_scheme\"", '>').contains("checked"), is_on, "{policy}");
+        for (fields, expected) in [("version=0", false), ("version=0&cross_scheme=on", true)] {
+            assert_eq!(field_after(&fixture, &policy, ("/policy/limits", fields)).await, json!(expected));
+        }
+    }
+}
