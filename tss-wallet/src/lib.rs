@@ -4,7 +4,7 @@
 //! half of a wallet (addresses, coins, spending, PSBT) in [`wallet`].
 //!
 //! Refuses: sockets, async, clocks and files other than a wallet's own database and seal key. Time and randomness are
-//! handed in (ECDSA and the pair set-up also draw on the operating system, see ADR 2). A protocol is a
+//! handed in (ECDSA and the pair set-up also draw on the operating system and its clock, see ADR 2). A protocol is a
 //! machine that is fed messages and returns messages; the caller carries them, each in a signed [`envelope`].
 //!
 //! | module | owns |
@@ -22,7 +22,7 @@
 //! | [`wallet`] | addresses, coins, history, spending, PSBT |
 //! | [`text`] | escaping of text that another member wrote |
 //! | [`stack`] | wiping of the stack after work on secrets |
-//! | `entropy` | fresh entropy for the DKLs23 library's generator and for ceremonies |
+//! | [`entropy`] | fresh entropy and the clock, for seeds and for the DKLs23 library's generator |
 //! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
 //!
 //! The two threshold schemes live each in one module, behind a trait: DKLs23 in `sign::ecdsa`, FROST in
@@ -31,7 +31,7 @@
 
 pub mod audit;
 pub mod dkg;
-mod entropy;
+pub mod entropy;
 pub mod envelope;
 pub mod format;
 #[cfg(test)]

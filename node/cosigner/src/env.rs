@@ -7,7 +7,7 @@
 //! | transport: [`keyless_p2p::cosigners::Carrier`] | libp2p | the in-memory hub |
 //! | [`Chain`] | Bitcoin Core's kernel | a chain in memory |
 //! | [`Store`] | RocksDB | RocksDB, which loses its unsynced writes at a crash |
-//! | [`entropy`] | the operating system | a seeded generator in the operating system's place |
+//! | [`entropy`] | the operating system and its clock | a seeded generator in the operating system's place |
 //! | [`Observer`] | Prometheus, ZMQ, the webhook | a recorder |
 //!
 //! `clippy.toml` bars the other clocks, sleeps, threads and generators in this crate and in `keyless-wallet`.

@@ -7,7 +7,7 @@
 pub mod chain;
 pub mod cluster;
 pub mod disk;
-mod entropy;
+pub mod entropy;
 pub mod links;
 pub mod process;
 pub mod runtime;

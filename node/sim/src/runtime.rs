@@ -61,6 +61,7 @@ pub fn try_seed<T: Send>(seed: u64, scenario: impl AsyncFnOnce() -> T + Send) ->
     }
     let run = move || {
         entropy::seed_thread(seed);
+        tss_wallet::entropy::ignore_clock_on_this_thread();
         tss_wallet::sign::keep_on_this_thread();
         IS_SIMULATION.set(true);
         let runtime =

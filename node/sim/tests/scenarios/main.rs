@@ -111,6 +111,7 @@ mod signing {
     pub mod request_refusals;
     pub mod reservations;
     pub mod roast;
+    pub mod seeds;
     pub mod taproot_one_round;
 }
 
