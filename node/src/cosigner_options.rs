@@ -1,5 +1,5 @@
 //! Options of co-signing: `-cosigner`, `-cosignerbind`, `-cosignerdiscovery`, `-threshold`, `-devquorum`,
-//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-experimental`.
+//! `-signingtimeout`, `-refreshinterval`, `-repairshares`, `-allowkeyimport`, `-stocknonces`, `-experimental`.
 //!
 //! Owns their defaults and errors. Whether the node joins a network of co-signers at all is decided here: with
 //! `-disablewallet`, or with neither `-cosigner` nor `-cosignerbind`, no libp2p socket is opened until `setupcosigner`.
@@ -50,6 +50,8 @@ pub struct CosignerOptions {
     pub repair_shares: bool,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
+    /// `-stocknonces`, where it is set. Its default depends on the network.
+    pub nonce_stock: Option<bool>,
     /// `None` without a webhook.
     pub webhooks: Option<WebhookOptions>,
     /// `-experimental=tss`, without which no threshold wallet is made on the main chain.
@@ -114,6 +116,7 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
         refresh_interval: refresh_interval(args)?,
         repair_shares: args.get_bool("-repairshares", true),
         allow_key_import: args.get_bool("-allowkeyimport", false),
+        nonce_stock: args.is_set("-stocknonces").then(|| args.get_bool("-stocknonces", false)),
         webhooks: webhook_options::read(args)?,
         experimental_tss: args.get_all("-experimental").iter().any(|name| name == "tss"),
     })

@@ -134,6 +134,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         passphrase_files: passphrase_files(args)?,
         backup_dir: backup_dir(args),
         allow_key_import: cosigning.allow_key_import,
+        nonce_stock: cosigning.nonce_stock,
 
         warnings,
     })

@@ -40,6 +40,7 @@ pub struct Context {
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) layout: Layout,
     pub(crate) signing_timeout: Duration,
+    nonce_stock: Option<bool>,
     policy: Mutex<MembershipConfig>,
     host: OnceLock<Weak<dyn Host>>,
     pub(crate) peers: Messenger,
@@ -65,6 +66,7 @@ impl Context {
             chain,
             layout: config.layout,
             signing_timeout: config.signing_timeout,
+            nonce_stock: config.nonce_stock,
             policy: Mutex::new(config.policy),
             host: OnceLock::new(),
             peers: Messenger::new(config.identity, carrier),
@@ -112,6 +114,11 @@ impl Context {
 
     pub fn network(&self) -> Network {
         self.chain.network()
+    }
+
+    /// Whether FROST nonces are committed ahead of requests. By default they are, except on mainnet.
+    pub fn keeps_nonce_stock(&self) -> bool {
+        self.nonce_stock.unwrap_or_else(|| self.network() != Network::Bitcoin)
     }
 
     pub fn genesis(&self) -> BlockHash {

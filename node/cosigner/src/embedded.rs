@@ -87,6 +87,8 @@ pub struct Surroundings {
     pub refresh_interval: Option<Duration>,
     /// `-allowkeyimport`.
     pub allows_key_import: bool,
+    /// `-stocknonces`, where it is set.
+    pub nonce_stock: Option<bool>,
     pub env: Environment,
     pub chain: Arc<dyn Chain>,
 }
@@ -131,6 +133,7 @@ impl Embedded {
                     ..MembershipConfig::default()
                 },
                 signing_timeout: surroundings.signing_timeout,
+                nonce_stock: surroundings.nonce_stock,
                 env: surroundings.env.clone(),
             };
             let cosigner = Cosigner::new(config, Arc::new(carrier), Arc::clone(&surroundings.chain));

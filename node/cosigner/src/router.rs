@@ -240,7 +240,11 @@ pub(crate) async fn run(router: Weak<Router>, mut events: Events) {
         let Some(router) = router.upgrade() else { return };
         match event {
             Some(event) => router.on_event(event),
-            None => Arc::clone(&router.cx).spawn(async move |_| router.maintain().await),
+            None => {
+                // Not part of `maintain`, which is skipped while an earlier run waits for a member.
+                one_round::expire_nonces(&router.cx);
+                Arc::clone(&router.cx).spawn(async move |_| router.maintain().await);
+            }
         }
     }
 }

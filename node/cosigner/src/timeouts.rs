@@ -114,6 +114,10 @@ pub const MAX_SIGNING_SESSION: Duration = Duration::from_secs(15 * 60);
 pub const PARENT_POLL: Duration = Duration::from_millis(40);
 /// How long peers have to report this member's counter. Shorter than a coordinator's timeout for a reply.
 pub const COUNTER_REPLY: Timeout = Timeout::new(1_000, 2);
+/// How long a nonce that was made on request waits for its signing request. The wait starts again while a large frame of the
+/// coordinator is arriving, up to the maximum age.
+pub const NONCE_LIFETIME: Timeout = Timeout::new(6_000, 5);
+pub const MAX_NONCE_AGE: Duration = Duration::from_secs(120);
 
 // Operator approval
 
@@ -297,6 +301,10 @@ const _: () = {
     // A signer reports whom it waits for, or checks its counter, before the coordinator takes it for silent.
     assert!(contains(SIGNING_SILENCE, &[SIGNER_STUCK]) && ms(SIGNER_STUCK_PER_ITEM) <= ms(SIGNING_SILENCE_PER_ITEM));
     assert!(contains(SIGNING_SILENCE, &[COUNTER_REPLY]));
+    // A nonce outlasts the wait for the other signers' commitments, and the signer's checks before it is used.
+    assert!(contains(NONCE_LIFETIME, &[SIGNING_SILENCE, COUNTER_REPLY]));
+    // The maintenance tick sees an arriving request before its nonces expire.
+    assert!(2 * ms(MAINTENANCE_INTERVAL) <= ms(NONCE_LIFETIME.work));
     // A second taproot attempt starts before the first is given up.
     assert!(contains(SIGNING_SILENCE, &[ROAST_HEDGE]));
     // A member that is moving data says so before it is taken for silent, and again before its notice expires.

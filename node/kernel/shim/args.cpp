@@ -105,6 +105,7 @@ const Option COSIGNER_OPTIONS[]{
     {"-refreshinterval=<secs>", "Refresh each wallet's shares once this many seconds have passed since they were last dealt; 0 disables this. Every refresh outdates all backups (default: 0)", ANY},
     {"-repairshares", "Ask the other members for a new share automatically when this node's share is stale, for example after it missed a refresh (default: 1)", ANY},
     {"-signingtimeout=<secs>", "How many seconds signing may take, from 1 to 890. Waiting for an operator's approval does not count. Large transactions and slow links get extra time. A higher value also lengthens the waits for each member (default: 10)", ANY},
+    {"-stocknonces", "Commit to taproot signing nonces ahead of requests, which saves one round trip for each payment. With 0, nonces are made on request and expire within seconds, so a memory snapshot of this machine holds fewer of them. Members may differ in this option (default: 0 on mainnet, otherwise 1)", ANY},
     {"-threshold=<n>", "How many members must take part in a signature of a new wallet; at least 2 (default: the smallest majority of the members)", ANY | ArgsManager::NETWORK_ONLY},
     {"-webhook=<url>", "Send requests, decisions, deposits and warnings to this https:// or http:// URL, as signed JSON POSTs. Failed deliveries are retried, also after a restart. Can be used multiple times (default: off)", SECRET},
     {"-webhookcafile=<file>", "Verify the certificates of webhook servers against the certificate authorities in this PEM file (default: those of the system)", ANY},

@@ -76,6 +76,8 @@ pub struct WalletOptions {
     pub backup_dir: Option<PathBuf>,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
+    /// `-stocknonces`, where it is set.
+    pub nonce_stock: Option<bool>,
 
     /// Warnings about these options, which Core reports only when it opens a wallet, and each time it does.
     pub warnings: Vec<String>,

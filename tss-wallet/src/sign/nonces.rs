@@ -238,6 +238,13 @@ impl NoncePool {
         Ok(taken)
     }
 
+    /// Erases those of these nonces that were not used. A request that names one is then refused as unknown.
+    pub fn discard(&mut self, commitments: &[Commitment]) {
+        for Commitment { bytes, .. } in commitments {
+            self.told.remove(bytes);
+        }
+    }
+
     /// Drops every nonce that was not used. What was used stays in mind.
     pub fn clear(&mut self) {
         self.reserve.clear();
@@ -325,6 +332,17 @@ mod tests {
         assert_eq!((pool.wanted(), pool.reserve.len()), (0, POOL_TARGET));
         pool.clear();
         assert_eq!((pool.wanted(), pool.len(), pool.told_order.len()), (POOL_TARGET, 0, 0));
+    }
+
+    #[test]
+    fn a_discarded_nonce_is_unknown_and_a_used_one_stays_used() {
+        let mut pool = NoncePool::default();
+        let all = told(&mut pool, 3, 0);
+        pool.take(&all[..1], &[0; 32]).unwrap();
+        pool.discard(&all[..2]);
+        assert_eq!(refusal(&mut pool, all[0], 1), NonceError::Used { other: true });
+        assert_eq!(refusal(&mut pool, all[1], 1), NonceError::Unknown);
+        assert_eq!(pool.take(&all[2..], &[0; 32]).unwrap().len(), 1);
     }
 
     #[test]

@@ -70,5 +70,7 @@ pub struct CosignerConfig {
     pub policy: MembershipConfig,
     /// `-signingtimeout`.
     pub signing_timeout: Duration,
+    /// `-stocknonces`, where it is set.
+    pub nonce_stock: Option<bool>,
     pub env: Environment,
 }

@@ -5,10 +5,16 @@
 //! when the peer they belong to disconnects, and when this member can no longer sign (locked, suspended or erased). So
 //! each commitment is sent once and an honest coordinator never uses one twice; reuse is malicious. The number of
 //! stored nonces and the rate of generating them are both limited.
+//!
+//! A member without a stock (`-stocknonces=0`) makes nonces only on request, and they expire within seconds. A memory snapshot then
+//! holds only those of the latest requests.
+
+mod expiry;
 
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::BuildHasher;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tss_wallet::sign::nonces::{MAX_POOLED, Nonce, POOL_TARGET, prepare};
@@ -17,6 +23,7 @@ use tss_wallet::{KeyShare, MemberId};
 
 use crate::env::Instant;
 use crate::session::admission::rate::Bucket;
+use crate::share::nonces::expiry::Expiry;
 
 /// Per-coordinator rate limit on nonces: burst size and refill per second. Each nonce costs 0.1 ms of CPU time.
 const BURST: u32 = 4_096;
@@ -75,11 +82,29 @@ impl Theirs {
 struct Mine {
     pool: NoncePool,
     rate: Bucket,
+    expiry: Expiry,
+}
+
+impl Mine {
+    /// Issues the commitments that a request needs. Returns `None` beyond the rate limit.
+    fn issue(&mut self, share: &KeyShare, count: u16, seed: &[u8; 32]) -> Option<Vec<Commitment>> {
+        let count = usize::from(count).min(POOL_TARGET);
+        // The count is already capped at the limit for one answer.
+        self.rate.take_many(count as u32, Instant::now()).then(|| self.pool.issue(share, count, seed))
+    }
+
+    fn erase_expired(&mut self) {
+        self.pool.discard(&self.expiry.take_expired(Instant::now()));
+    }
 }
 
 impl Default for Mine {
     fn default() -> Self {
-        Self { pool: NoncePool::default(), rate: Bucket::of(BURST, PER_SECOND, Instant::now()) }
+        Self {
+            pool: NoncePool::default(),
+            rate: Bucket::of(BURST, PER_SECOND, Instant::now()),
+            expiry: Expiry::default(),
+        }
     }
 }
 
@@ -113,15 +138,40 @@ impl Nonces {
         seed: &[u8; 32],
     ) -> Option<Vec<Commitment>> {
         let mut mine = self.mine.lock();
-        let Mine { pool, rate } = mine.entry(coordinator).or_default();
-        let count = usize::from(count).min(POOL_TARGET);
-        // The count is already capped at the limit for one answer.
-        if !rate.take_many(count as u32, Instant::now()) {
-            return None;
-        }
-        let mut offered = pool.issue(share, count, seed);
-        offered.extend(pool.issue_ready(missing(stock).saturating_sub(count).min(spare(pool))));
+        let mine = mine.entry(coordinator).or_default();
+        let mut offered = mine.issue(share, count, seed)?;
+        let extra = missing(stock).saturating_sub(offered.len()).min(spare(&mine.pool));
+        offered.extend(mine.pool.issue_ready(extra));
         Some(offered)
+    }
+
+    /// Issues only the commitments that a coordinator needs now. Their nonces expire after `lifetime`. Returns `None` if it
+    /// exceeds its rate limit.
+    pub fn issue_expiring(
+        &self,
+        coordinator: MemberId,
+        share: &KeyShare,
+        count: u16,
+        lifetime: Duration,
+        seed: &[u8; 32],
+    ) -> Option<Vec<Commitment>> {
+        let mut mine = self.mine.lock();
+        let mine = mine.entry(coordinator).or_default();
+        let offered = mine.issue(share, count, seed)?;
+        mine.expiry.add(offered.clone(), lifetime, Instant::now());
+        mine.erase_expired();
+        Some(offered)
+    }
+
+    /// Erases the nonces that have expired. The lifetimes of the others start again if their coordinator `is_sending` a large
+    /// frame, which may be the request that names them.
+    pub fn expire(&self, is_sending: impl Fn(&MemberId) -> bool) {
+        for (coordinator, mine) in self.mine.lock().iter_mut() {
+            mine.erase_expired();
+            if is_sending(coordinator) {
+                mine.expiry.renew(Instant::now());
+            }
+        }
     }
 
     /// Issues the commitments that accompany a partial signature: enough to replace those used or to top up the stock,
@@ -148,7 +198,10 @@ impl Nonces {
         commitments: &[Commitment],
         what: &[u8; 32],
     ) -> Result<Vec<Nonce>, NonceError> {
-        self.mine.lock().get_mut(coordinator).ok_or(NonceError::Unknown)?.pool.take(commitments, what)
+        let mut mine = self.mine.lock();
+        let mine = mine.get_mut(coordinator).ok_or(NonceError::Unknown)?;
+        mine.erase_expired();
+        mine.pool.take(commitments, what)
     }
 
     /// Counts the commitments issued to a coordinator and not yet used.
@@ -236,7 +289,7 @@ mod tests {
     const ONE: MemberId = MemberId([1; 32]);
     const OTHER: MemberId = MemberId([2; 32]);
 
-    fn commitments(count: u32) -> Vec<Commitment> {
+    pub(super) fn commitments(count: u32) -> Vec<Commitment> {
         let point = |number: u32| {
             let mut secret = [1; 32];
             secret[..4].copy_from_slice(&number.to_be_bytes());

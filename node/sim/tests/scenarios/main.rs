@@ -108,6 +108,7 @@ mod signing {
     pub mod byzantine_responses;
     pub mod member_faults;
     pub mod negated_s;
+    pub mod nonces_on_request;
     pub mod request_refusals;
     pub mod reservations;
     pub mod roast;

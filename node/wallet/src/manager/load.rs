@@ -418,6 +418,7 @@ impl Loader<'_> {
             signing_timeout: self.node.options.signing_timeout,
             refresh_interval: self.node.options.refresh_interval,
             allows_key_import: self.node.options.allow_key_import,
+            nonce_stock: self.node.options.nonce_stock,
             env: self.node.env.clone(),
             chain: self.node.chain.clone(),
         }

@@ -168,6 +168,7 @@ impl LocalMember {
                 allows_key_import: self.options.allow_key_import,
             },
             signing_timeout: self.options.signing_timeout,
+            nonce_stock: self.options.nonce_stock,
             env: self.env.clone(),
         };
         let cosigner = Cosigner::new(config, Arc::clone(&carrier), self.chain.clone());

@@ -22,8 +22,8 @@ use crate::support::scripted_member::{ScriptedMember, message, spend_all};
 
 const MBIT: u64 = 125_000;
 /// A round trip of 1.5 s and an uplink of 1 Mbit/s.
-const WORST: Link = Link { latency: Duration::from_millis(750), bytes_per_second: Some(MBIT) };
-const FAR: Link = Link { bytes_per_second: None, ..WORST };
+pub const WORST: Link = Link { latency: Duration::from_millis(750), bytes_per_second: Some(MBIT) };
+pub const FAR: Link = Link { bytes_per_second: None, ..WORST };
 const NARROW: Link = Link { latency: Duration::from_millis(5), ..WORST };
 const LAN: Link = Link { latency: Duration::from_millis(1), bytes_per_second: Some(1_000 * MBIT) };
 
@@ -51,7 +51,7 @@ pub async fn sign(cluster: &Cluster, coordinator: usize, psbt: Psbt) -> Result<D
 }
 
 /// Records every refusal and every report of being stuck. A failed attempt or a blamed member causes at least one.
-fn record_trouble(cluster: &Cluster) -> Arc<Mutex<Vec<Message>>> {
+pub fn record_trouble(cluster: &Cluster) -> Arc<Mutex<Vec<Message>>> {
     let trouble: Arc<Mutex<Vec<Message>>> = Arc::default();
     let seen = Arc::clone(&trouble);
     cluster.hub.set_rule(move |from, to, bytes| {

@@ -123,6 +123,7 @@ async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
         signing_timeout: Duration::from_secs(10),
         refresh_interval: None,
         allows_key_import: true,
+        nonce_stock: None,
         env: runtime::environment(),
         chain: Arc::new(FakeChain::on(Network::Signet)),
     };

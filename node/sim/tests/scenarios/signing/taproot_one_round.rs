@@ -59,7 +59,7 @@ pub async fn sign(wallet: &Arc<dyn WalletHandle>, psbt: Psbt) -> Result<Duration
 }
 
 /// Records the kind of each signing message as it passes. The flag is `true` for messages from the coordinator.
-fn record(cluster: &Cluster) -> Arc<Mutex<Vec<(bool, &'static str)>>> {
+pub fn record(cluster: &Cluster) -> Arc<Mutex<Vec<(bool, &'static str)>>> {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let (coordinator, log) = (cluster.nodes[0].options.identity.peer_id(), Arc::clone(&seen));
     cluster.hub.set_rule(move |from, to, bytes| {
@@ -240,7 +240,7 @@ async fn multi_chunk_signing_completes_if_share_is_locked_midway() {
 }
 
 /// A Byzantine coordinator that talks to one honest member.
-struct ByzantineCoordinator {
+pub struct ByzantineCoordinator {
     raw: ScriptedMember,
     victim: MemberId,
     output: TxOut,
@@ -248,7 +248,18 @@ struct ByzantineCoordinator {
 }
 
 impl ByzantineCoordinator {
-    async fn nonces(&mut self, count: u16) -> Vec<Commitment> {
+    /// Takes the second member's place, to have the first sign for a coin.
+    pub async fn replace_second(cluster: &mut Cluster, coin: OutPoint) -> Self {
+        let chain = ChainId { address_type: AddressType::Bech32m, branch: Branch::External };
+        let (victim, output) = (me(cluster, 0), cluster.chain.output(&coin).unwrap());
+        let raw = ScriptedMember::replace(cluster, 1).await;
+        let index = (0..50).find(|index| {
+            raw.share_state.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
+        });
+        Self { raw, victim, output, key: KeyId { chain, index: index.unwrap() } }
+    }
+
+    pub async fn nonces(&mut self, count: u16) -> Vec<Commitment> {
         let ask = Message::AskNonces { count, stock: u16::MAX };
         let Message::Nonces(told) = self.raw.ask(self.victim, &ask).await else { panic!("no nonces") };
         Commitment::parse_all(&told.0).unwrap()
@@ -293,7 +304,7 @@ impl ByzantineCoordinator {
         }
     }
 
-    async fn ask(&mut self, psbt: &Psbt, nonces: Vec<Commitment>) -> Result<Vec<Signature>, Refusal> {
+    pub async fn ask(&mut self, psbt: &Psbt, nonces: Vec<Commitment>) -> Result<Vec<Signature>, Refusal> {
         let (mut roast, session, started) = self.begin(psbt, nonces);
         let request = self.request(psbt, &started);
         self.send(&mut roast, session, request).await
@@ -321,14 +332,7 @@ impl ByzantineCoordinator {
 async fn reused_nonce_is_refused_and_coordinator_is_blamed_if_message_differs() {
     let (mut cluster, coins) = funded(1).await;
     let victim = me(&cluster, 0);
-    let chain = ChainId { address_type: AddressType::Bech32m, branch: Branch::External };
-    let output = cluster.chain.output(&coins[0]).unwrap();
-    let raw = ScriptedMember::replace(&mut cluster, 1).await;
-    let index = (0..50).find(|index| {
-        raw.share_state.keys().derive(KeyId { chain, index: *index }).unwrap().script == output.script_pubkey
-    });
-    let key = KeyId { chain, index: index.unwrap() };
-    let mut liar = ByzantineCoordinator { raw, victim, output, key };
+    let mut liar = ByzantineCoordinator::replace_second(&mut cluster, coins[0]).await;
     let (one, other) = (spend(coins[0]), spend_to(coins[0], Amount::from_int_btc(49)));
     let blamed = || accusations(&share_state(&cluster, 0)).unwrap();
 

@@ -4,7 +4,8 @@
 //! Nonce commitments come from a stock that members refill with each answer. A member with none in stock is asked for
 //! some, and its answer shows that it is responsive. Only one attempt runs while it may still finish soon. Once it
 //! cannot finish, or has not within a short time, another starts in parallel as soon as enough members are responsive.
-//! Silent members are not waited for; they are asked again last and are never blamed.
+//! Silent members are not waited for; they are asked again last and are never blamed. With `-stocknonces=0` nothing is kept in
+//! stock, so every attempt begins by asking.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,9 +29,12 @@ use crate::timeouts::{
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader, SignRequest, SignerNonces};
 
-/// How often in one request a member may report that it does not know its own nonces (because it restarted or had too
-/// many).
+/// How often in one request a member may report that it does not know its own nonces (because it restarted, had too
+/// many, or let them expire).
 const MAX_UNKNOWN: u32 = 3;
+
+/// The stock that a coordinator reports if it keeps none: no member tops it up.
+const FULL_STOCK: u16 = u16::MAX;
 
 /// A running attempt.
 struct Begun {
@@ -279,7 +283,7 @@ impl Run<'_> {
             }
             let ask = Message::AskNonces {
                 count: u16::try_from(items).unwrap_or(u16::MAX),
-                stock: share_state.nonces().stock(member),
+                stock: self.reported_stock(member),
             };
             if self.channels.send(self.home, *member, &ask) {
                 self.asked.insert(*member, now);
@@ -288,6 +292,10 @@ impl Run<'_> {
             }
         }
         Ok(order)
+    }
+
+    fn reported_stock(&self, member: &MemberId) -> u16 {
+        if self.request.cx.keeps_nonce_stock() { self.request.share_state.nonces().stock(member) } else { FULL_STOCK }
     }
 
     fn offer(
@@ -324,7 +332,7 @@ impl Run<'_> {
         self.used = true;
         let nonces = started.commitments.iter().map(|(party, list)| SignerNonces {
             commitments: Blob(Commitment::concat(list)),
-            stock: share_state.public().roster.member(*party).map_or(0, |member| share_state.nonces().stock(member)),
+            stock: share_state.public().roster.member(*party).map_or(0, |member| self.reported_stock(member)),
         });
         let timeout = self.request.deadline.get().saturating_duration_since(Instant::now());
         let request = self.request.sign_request(session, &started.signers, timeout);
@@ -376,7 +384,9 @@ impl Run<'_> {
         let Some(offered) = Commitment::parse_all(offered) else {
             return self.blame(self.home, from, &SignError::Malformed { culprit: party }, selection);
         };
-        match nonces.learn_and_draw(from, offered, self.request.checked.items.len()) {
+        let items = self.request.checked.items.len();
+        let kept = if self.request.cx.keeps_nonce_stock() { offered.len() } else { items };
+        match nonces.learn_and_draw(from, offered.into_iter().take(kept), items) {
             Some(commitments) => self.offer(from, party, commitments, selection),
             None => {
                 let refusal = Refusal::Malformed("too few nonces".to_owned());
@@ -399,7 +409,8 @@ impl Run<'_> {
         let waiting = self.machine.waiting_for(session);
         if waiting.contains(&party) {
             match Commitment::parse_all(next) {
-                Some(next) => share_state.nonces().learn(from, next),
+                Some(next) if self.request.cx.keeps_nonce_stock() => share_state.nonces().learn(from, next),
+                Some(_) => {}
                 None => {
                     let malformed = SignError::Malformed { culprit: party };
                     return self.blame(session, from, &malformed, selection).map(|()| None);
@@ -546,7 +557,7 @@ impl Run<'_> {
             }
         }
         for (party, commitments) in self.machine.into_unused() {
-            if let Some(member) = share_state.public().roster.member(party) {
+            if let Some(member) = share_state.public().roster.member(party).filter(|_| cx.keeps_nonce_stock()) {
                 share_state.nonces().put_back(*member, commitments);
             }
         }

@@ -23,6 +23,7 @@ use crate::session::clock::Deadline;
 use crate::session::evidence::Evidence;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
+use crate::timeouts::NONCE_LIFETIME;
 use crate::wire::refusal::Refusal;
 use crate::wire::{self, Blob, Message, SessionHeader, SignerNonces};
 
@@ -42,13 +43,34 @@ pub(crate) fn on_ask_nonces(cx: &Context, from: MemberId, header: &SessionHeader
             return cx.peers.refuse(header, from, refusal);
         }
     };
-    match share_state.nonces().issue(from, &share, (count, stock), &entropy::bytes()) {
+    let (nonces, seed) = (share_state.nonces(), entropy::bytes());
+    let offered = if cx.keeps_nonce_stock() {
+        nonces.issue(from, &share, (count, stock), &seed)
+    } else {
+        // The coordinator waits for the slowest of the signers before it sends its request.
+        let lifetime = NONCE_LIFETIME.within(cx.signing_timeout).over(cx.peers.round_trip(share_state.members()));
+        nonces.issue_expiring(from, &share, count, lifetime, &seed)
+    };
+    match offered {
         Some(offered) => {
             cx.peers.send(header, 0, from, &Message::Nonces(Blob(Commitment::concat(&offered))));
-            share_state.nonces().restock(&from, &share, &entropy::bytes());
+            restock(cx, &share_state, &from, &share);
         }
         None => cx.peers.refuse(header, from, Refusal::Busy),
     }
+}
+
+/// Makes nonces ahead of their use, if this member keeps a stock. Its answers offer further commitments only from these.
+fn restock(cx: &Context, share_state: &EpochState, coordinator: &MemberId, share: &KeyShare) {
+    if cx.keeps_nonce_stock() {
+        share_state.nonces().restock(coordinator, share, &entropy::bytes());
+    }
+}
+
+/// Erases the expired nonces of all wallets.
+pub(crate) fn expire_nonces(cx: &Context) {
+    let is_sending = |coordinator: &MemberId| cx.peers.link(coordinator).is_some_and(|link| link.is_receiving);
+    cx.shares.all().iter().for_each(|share_state| share_state.nonces().expire(is_sending));
 }
 
 fn share_for_nonces(
@@ -103,7 +125,7 @@ pub(super) async fn sign(
     let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
     channel.progressed();
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
-    share_state.nonces().restock(&coordinator, &share, &entropy::bytes());
+    restock(cx, share_state, &coordinator, &share);
     let Some(signatures) = signatures(part, params, &share, deadline).await? else { return Ok(false) };
     authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
