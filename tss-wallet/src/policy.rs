@@ -228,6 +228,12 @@ impl Denial {
     pub fn cross_scheme(input: u32) -> Self {
         Self::Missing { what: format!("{CROSS_SCHEME_FOR}{input}") }
     }
+
+    /// Whether this is a [`Self::cross_scheme`] denial, and so not about a fact that the member lacks.
+    #[must_use]
+    pub fn is_cross_scheme(&self) -> bool {
+        matches!(self, Self::Missing { what } if what.starts_with(CROSS_SCHEME_FOR))
+    }
 }
 
 fn missing_text(what: &str) -> String {

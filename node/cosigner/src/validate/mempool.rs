@@ -83,11 +83,11 @@ pub(crate) fn objection(tested: Tested) -> Option<String> {
 }
 
 fn is_unknown_coin(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::UnknownPrevout(_)
-            | Refusal::Policy(Denial::UnknownPrevout(_) | Denial::UnprovenPrevout(_) | Denial::Missing { .. })
-    )
+    match refusal {
+        Refusal::UnknownPrevout(_) | Refusal::Policy(Denial::UnknownPrevout(_) | Denial::UnprovenPrevout(_)) => true,
+        Refusal::Policy(missing @ Denial::Missing { .. }) => !missing.is_cross_scheme(),
+        _ => false,
+    }
 }
 
 /// Whether a member may refuse like this because another transaction spends one of the coins.

@@ -18,3 +18,9 @@ fn either_setting_is_a_restriction() {
     let all = [Restrictions::default(), approvals.into(), separate];
     assert_eq!(all.each_ref().map(Restrictions::is_empty), [true, false, false]);
 }
+
+#[test]
+fn the_denial_is_told_apart_from_a_missing_fact() {
+    let denials = [Denial::cross_scheme(0), Denial::Missing { what: FEE.to_owned() }, Denial::NoRule];
+    assert_eq!(denials.each_ref().map(Denial::is_cross_scheme), [true, false, false]);
+}
