@@ -63,6 +63,7 @@ mod payments {
 
 mod policy {
     pub mod authorization;
+    pub mod cross_scheme;
     pub mod dry_run;
     pub mod enforcement;
     pub mod operator_visibility;
@@ -107,9 +108,12 @@ mod signing {
     pub mod any_script;
     pub mod byzantine_responses;
     pub mod member_faults;
+    pub mod negated_s;
+    pub mod nonces_on_request;
     pub mod request_refusals;
     pub mod reservations;
     pub mod roast;
+    pub mod seeds;
     pub mod taproot_one_round;
 }
 
