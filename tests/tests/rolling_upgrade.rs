@@ -1,6 +1,6 @@
 //! A 2-of-3 of the previous release is upgraded one member at a time, and pays all along.
 //!
-//! Runs only when `KEYLESS_OLD_BIN` names a folder with that release's `keylessd`.
+//! `contrib/rolling-upgrade` builds that release and runs this.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeSet;
@@ -197,10 +197,9 @@ impl Upgrade {
 }
 
 #[test]
+#[ignore = "needs a build of an earlier release: contrib/rolling-upgrade"]
 fn a_quorum_is_upgraded_one_member_at_a_time_and_pays_all_along() {
-    let Some(folder) = std::env::var_os("KEYLESS_OLD_BIN") else {
-        return println!("SKIPPED: set KEYLESS_OLD_BIN to a folder with the previous release's keylessd");
-    };
+    let folder = std::env::var_os("KEYLESS_OLD_BIN").expect("KEYLESS_OLD_BIN names the folder of the earlier keylessd");
     let old = PathBuf::from(folder).join("keylessd");
     assert!(old.is_absolute() && old.is_file(), "KEYLESS_OLD_BIN: {} is no absolute path of a file", old.display());
     if let Err(error) = loopback_only() {
@@ -219,10 +218,12 @@ fn a_quorum_is_upgraded_one_member_at_a_time_and_pays_all_along() {
         upgrade.assert_agreement();
     }
 
+    let allows_old = |upgrade: &Upgrade, m| upgrade.wallet(m).call("getquoruminfo", json!([]))["allows_old_ecdsa"].clone();
+    assert!((0..MEMBERS).all(|m| allows_old(&upgrade, m) == true));
     let before = upgrade.epoch(0);
     assert_eq!(upgrade.wallet(0).call("refreshshares", json!([]))["epoch"], json!(before + 1));
     upgrade.settle();
-    assert!((0..MEMBERS).all(|m| upgrade.epoch(m) == before + 1));
+    assert!((0..MEMBERS).all(|m| upgrade.epoch(m) == before + 1 && allows_old(&upgrade, m) == false));
     upgrade.every_running_member_pays();
     upgrade.assert_agreement();
 }

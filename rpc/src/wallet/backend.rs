@@ -539,6 +539,10 @@ pub trait WalletHandle: Guarded {
     async fn quorum_status(&self) -> Result<QuorumStatus> {
         Ok(QuorumStatus { unready: self.unready().await?, ..QuorumStatus::default() })
     }
+    /// Whether this epoch still signs in the ECDSA modes of earlier releases. `None` while the share is locked.
+    async fn allows_old_ecdsa(&self) -> Result<Option<bool>> {
+        Ok(None)
+    }
     fn signing_sessions(&self) -> Vec<SigningSession>;
     /// Ends one of them here. False if there is none of that id under way.
     async fn abort_session(&self, id: &str) -> Result<bool>;

@@ -138,6 +138,7 @@ pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
             let wallets = ctx.wallets()?;
             let info = quorum_value(wallet.name(), quorum, &status, |peerid| wallets.member_label(peerid));
             let info = info.with_opt("refuses", wallet.refuses().await?);
+            let info = info.with_opt("allows_old_ecdsa", wallet.allows_old_ecdsa().await?);
             let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
             let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
             let backup = wallet.backup_status().await?;

@@ -87,6 +87,29 @@ fn a_released_quorum_opens_whole_and_every_pair_signs() {
 }
 
 #[test]
+fn one_refresh_ends_the_old_ecdsa_modes_of_a_released_quorum_for_good() {
+    for fixture in RELEASES.map(Fixture::unpack) {
+        let mut quorum = fixture.quorum().started();
+        let allows_old = |wallet: RpcClient| wallet.call("getquoruminfo", json!([]))["allows_old_ecdsa"].as_bool();
+        assert_eq!(allows_old(quorum.wallet(ENCRYPTED_MEMBER, "w")), None, "its share is locked");
+        quorum.wallet(ENCRYPTED_MEMBER, "w").call("walletpassphrase", json!([PASSPHRASE, 600]));
+        quorum.members[0].call("generatetoaddress", json!([1, AWAY]));
+        quorum.sync_blocks();
+        assert!((0..3).all(|member| allows_old(quorum.wallet(member, "w")) == Some(true)));
+
+        let refreshed = until("the shares are refreshed", DEADLINE, || quorum.wallet(1, "w").try_call("refreshshares", json!([])).ok());
+        assert!(refreshed["absent"].as_array().is_none_or(Vec::is_empty), "{refreshed}");
+        until("all have the new shares", DEADLINE, || {
+            (0..3).all(|member| allows_old(quorum.wallet(member, "w")) == Some(false)).then_some(())
+        });
+        quorum.members[0].restart();
+        quorum.wait_connected(0);
+        assert_eq!(allows_old(quorum.wallet(0, "w")), Some(false));
+        spend_with_both_schemes(&quorum.wallet(0, "w"));
+    }
+}
+
+#[test]
 fn released_embedded_and_watch_only_wallets_and_their_backups_open_whole() {
     for fixture in RELEASES.map(Fixture::unpack) {
         let mut node = fixture.node(SOLO);

@@ -13,7 +13,7 @@ use keyless_rpc::wallet::backend::{
     Rescanned, Result, Reviewed, Scanning, ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction,
     SigningSession, SpendRequest, WalletHandle, WalletSettings, Warning,
 };
-use tss_wallet::Epoch;
+use tss_wallet::{EcdsaModes, Epoch};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 
@@ -347,6 +347,10 @@ impl WalletHandle for Handle {
 
     async fn unready(&self) -> Result<BTreeMap<String, String>> {
         Ok(self.quorum_status().await?.unready)
+    }
+
+    async fn allows_old_ecdsa(&self) -> Result<Option<bool>> {
+        self.query(async |loaded| Some(loaded.keys()?.share_state.share()?.ecdsa_modes() == EcdsaModes::All)).await
     }
 
     async fn quorum_status(&self) -> Result<QuorumStatus> {

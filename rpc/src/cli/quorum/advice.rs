@@ -69,6 +69,10 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
     if view.checklist.is_some_and(|checklist| !checklist.is_done()) {
         steps.push(step("Finish the checklist", "-setup"));
     }
+    if is_set(view.quorum, "allows_old_ecdsa") && !is_changing {
+        let purpose = "Once every member is upgraded, replace the shares, which still allow the old ECDSA protocol";
+        steps.push(step(purpose, "refreshshares"));
+    }
     if view.advises_on_cross_scheme {
         let purpose = r#"Add "cross_scheme": false to the policy, to keep the taproot and ECDSA keys apart"#;
         steps.push(step(purpose, "setsigningpolicy <file>"));

@@ -124,6 +124,12 @@ const QUORUM: &[Field] = &[
         "Whether this node has unsealed a backup of this member's current epoch and passphrase, for verifysharebackup or \
          -backupdir.",
     ),
+    boolean(
+        "allows_old_ecdsa",
+        "Whether the shares were made by an earlier release, and still sign in its weaker ECDSA modes. refreshshares ends \
+         that for good. Absent while the share is locked.",
+    )
+    .optional(),
     strings("imported_keys", "The descriptors whose private keys were imported, if there are any.").optional(),
     string("refuses", "Why this node's own share signs nothing. Absent if it can sign.").optional(),
     number(
