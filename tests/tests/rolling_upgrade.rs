@@ -218,7 +218,8 @@ fn a_quorum_is_upgraded_one_member_at_a_time_and_pays_all_along() {
         upgrade.assert_agreement();
     }
 
-    let allows_old = |upgrade: &Upgrade, m| upgrade.wallet(m).call("getquoruminfo", json!([]))["allows_old_ecdsa"].clone();
+    let allows_old =
+        |upgrade: &Upgrade, m| upgrade.wallet(m).call("getquoruminfo", json!([]))["allows_old_ecdsa"].clone();
     assert!((0..MEMBERS).all(|m| allows_old(&upgrade, m) == true));
     let before = upgrade.epoch(0);
     assert_eq!(upgrade.wallet(0).call("refreshshares", json!([]))["epoch"], json!(before + 1));

@@ -97,7 +97,9 @@ fn one_refresh_ends_the_old_ecdsa_modes_of_a_released_quorum_for_good() {
         quorum.sync_blocks();
         assert!((0..3).all(|member| allows_old(quorum.wallet(member, "w")) == Some(true)));
 
-        let refreshed = until("the shares are refreshed", DEADLINE, || quorum.wallet(1, "w").try_call("refreshshares", json!([])).ok());
+        let refreshed = until("the shares are refreshed", DEADLINE, || {
+            quorum.wallet(1, "w").try_call("refreshshares", json!([])).ok()
+        });
         assert!(refreshed["absent"].as_array().is_none_or(Vec::is_empty), "{refreshed}");
         until("all have the new shares", DEADLINE, || {
             (0..3).all(|member| allows_old(quorum.wallet(member, "w")) == Some(false)).then_some(())

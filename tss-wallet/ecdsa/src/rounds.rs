@@ -198,8 +198,9 @@ impl Round1 {
     ) -> Result<(Round2, Messages), Error> {
         let Session { peers, items, .. } = &self.session;
         let messages = messages_of(peers.keys().copied(), received, first_length(items.len()))?;
-        let check = |((peer, keys), message): ((&u8, &Box<PairKeys>), _)| self.check(*peer, keys, message, workers);
-        let checked = map(workers, peers.iter().zip(messages), check);
+        let checked = map(workers, peers.iter().zip(messages), |((peer, keys), message)| {
+            self.check(*peer, keys, message, workers)
+        });
         let cheaters = failed(&self.session, checked.iter().map(|checked| checked.passed));
         if !cheaters.is_empty() {
             return Err(Error::Extension(cheaters));
@@ -228,11 +229,11 @@ impl Round1 {
 
     /// Step 2.5: ζ.
     fn zero_share(&self, m: usize) -> Scalar {
-        let term = |(peer, keys): (&u8, &Box<PairKeys>)| {
+        let terms = self.session.peers.iter().map(|(peer, keys)| {
             let term = hash::ZERO.scalar(&[&self.binding, &index(m), &keys.zero_seed]);
             if self.session.me < *peer { -term } else { term }
-        };
-        self.session.peers.iter().map(term).sum()
+        });
+        terms.sum()
     }
 
     /// Steps 2.6 to 2.12.

@@ -52,13 +52,12 @@ pub(super) struct V2Batch {
 
 impl Inputs {
     fn session(&self) -> Result<Session, SignError> {
-        let item = |task: &Task| {
-            let share = task.child.secret_share(&self.share).ok_or_else(SignError::no_share)?;
-            Ok(Item { public_key: task.child.public_key, message: task.item.message, share })
-        };
         // Sized in advance, so that growing leaves no copy of a share.
         let mut items = Vec::with_capacity(self.tasks.len());
-        self.tasks.iter().try_for_each(|task| item(task).map(|item| items.push(item)))?;
+        for Task { child, item, .. } in &self.tasks {
+            let share = child.secret_share(&self.share).ok_or_else(SignError::no_share)?;
+            items.push(Item { public_key: child.public_key, message: item.message, share });
+        }
         let pair = |peer: &PartyIndex| Some((peer.get(), pair_keys(&self.share, *peer)?));
         let peers = self.peers.iter().map(pair).collect::<Option<_>>();
         let peers = peers.ok_or_else(|| SignError::own("it holds no oblivious transfer state for a signer"))?;

@@ -3,6 +3,8 @@ use tss_wallet::wallet::keychain::{AddressType, Branch};
 
 use tss_wallet::{Envelope, EnvelopeError, SigningIdentity};
 
+use tss_wallet::sign::LowR;
+
 use super::*;
 use crate::wire::blob::MAX_BLOBS;
 

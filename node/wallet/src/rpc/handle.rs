@@ -13,9 +13,9 @@ use keyless_rpc::wallet::backend::{
     Rescanned, Result, Reviewed, Scanning, ScriptWallet, SendNote, Sent, SharedWallet, SighashType, SignedTransaction,
     SigningSession, SpendRequest, WalletHandle, WalletSettings, Warning,
 };
-use tss_wallet::{EcdsaModes, Epoch};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
+use tss_wallet::{EcdsaModes, Epoch};
 
 use crate::backup::paper;
 use crate::database::DatabaseError;

@@ -171,7 +171,9 @@ fn outside_regtest_a_policy_that_allows_cross_scheme_gets_a_next_step() {
 
 #[test]
 fn shares_of_an_earlier_release_get_a_refresh_as_a_next_step() {
-    for (quorum, is_advised) in [(r#"{"allows_old_ecdsa":true}"#, true), (r#"{"allows_old_ecdsa":false}"#, false), ("{}", false)] {
+    for (quorum, is_advised) in
+        [(r#"{"allows_old_ecdsa":true}"#, true), (r#"{"allows_old_ecdsa":false}"#, false), ("{}", false)]
+    {
         let text = shown(&view(&Value::parse(quorum).unwrap(), &Members::default()));
         assert_eq!(text.contains("ECDSA protocol: cli refreshshares"), is_advised, "{text}");
     }
