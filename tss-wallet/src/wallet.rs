@@ -17,7 +17,7 @@
 //! | [`ledger`] | all of them, their conflicts and spends |
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`addresses`] | handing out addresses, labels |
-//! | [`balance`], [`coins`], [`history`] | questions about money |
+//! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
 //! | [`spend`] | coin selection, fees, change |
 //! | [`solving`] | how scripts of others are spent |
 //! | [`export`] | a copy that only watches |
@@ -39,6 +39,7 @@ pub mod descriptors;
 pub mod engine;
 pub mod export;
 pub mod feed;
+pub mod funding;
 mod generated;
 #[cfg(test)]
 mod golden;
@@ -72,6 +73,7 @@ use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
 use self::engine::ScriptEngine;
+use self::funding::KeptDebits;
 use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
 use self::ledger::Ledger;
@@ -187,6 +189,7 @@ pub struct Wallet {
     best_block: Option<BlockId>,
     scanning: Option<Scanning>,
     kept_balances: RefCell<KeptBalances>,
+    kept_debits: RefCell<KeptDebits>,
     /// What the disk did not take: written with the next change.
     unwritten: Vec<Write>,
 }
@@ -249,6 +252,7 @@ impl Wallet {
             best_block: tip,
             scanning: None,
             kept_balances: RefCell::default(),
+            kept_debits: RefCell::default(),
             unwritten: Vec::new(),
         };
         wallet.want_lookahead();
@@ -303,6 +307,7 @@ impl Wallet {
             best_block,
             scanning: None,
             kept_balances: RefCell::default(),
+            kept_debits: RefCell::default(),
             unwritten: Vec::new(),
         };
         wallet.ledger.set_tip(best_block);

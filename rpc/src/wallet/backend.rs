@@ -42,6 +42,7 @@ pub use spend::{
     FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, Reviewed,
     SendNote, Sent, SighashType, SignedTransaction, SpendRequest,
 };
+pub use tss_wallet::wallet::funding::Funding;
 pub use tss_wallet::wallet::imports::{Import, Imports};
 pub use tss_wallet::wallet::keychain::AddressType;
 pub use warnings::{Warning, WarningKind};

@@ -13,10 +13,10 @@ use tss_wallet::wallet::descriptors::{DescriptorInfo, key_descriptor};
 use tss_wallet::wallet::history::{Category, Entry, Replaceable as Signals};
 use tss_wallet::wallet::keychain::imported::{Imported, ImportedScript, Spending};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyInfo};
-use tss_wallet::wallet::labels::Purpose as BookPurpose;
+use tss_wallet::wallet::labels::{AddressEntry, Purpose as BookPurpose};
 
 use super::backend::{
-    Balances, BlockRef, BookEntry, CoinState, DescriptorView, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
+    Balances, BlockRef, BookEntry, CoinState, DescriptorView, Funding, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
     Movement, Noted, Outline, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 
@@ -148,6 +148,14 @@ impl Ledger for Wallet {
         self.ledger().spenders(*coin).map(|record| record.txid).collect()
     }
 
+    fn funding(&self, txid: &Txid) -> Option<Funding> {
+        self.ledger().get(txid).map(|record| Wallet::funding(self, record))
+    }
+
+    fn conflicts(&self, txid: &Txid) -> Vec<Txid> {
+        self.ledger().get(txid).into_iter().flat_map(|record| self.ledger().conflicts(record)).collect()
+    }
+
     fn is_mine(&self, script: &Script) -> bool {
         Wallet::is_mine(self, script)
     }
@@ -177,17 +185,14 @@ impl Ledger for Wallet {
     }
 
     fn address_book(&self) -> Vec<BookEntry> {
-        let labelled = Wallet::address_book(self).labelled();
-        labelled
-            .map(|(script, entry)| BookEntry {
-                script: script.clone(),
-                label: entry.label.clone().unwrap_or_default(),
-                purpose: entry.purpose.map(|purpose| match purpose {
-                    BookPurpose::Receive => Purpose::Receive,
-                    BookPurpose::Send => Purpose::Send,
-                }),
-            })
-            .collect()
+        Wallet::address_book(self).labelled().map(|(script, entry)| book_entry(script, entry)).collect()
+    }
+
+    fn find_labels(&self, is_wanted: &dyn Fn(&Script, &str) -> bool) -> Vec<BookEntry> {
+        let found = Wallet::address_book(self).labelled().filter(|(script, entry)| {
+            entry.label.as_deref().is_some_and(|label| !label.is_empty() && is_wanted(script, label))
+        });
+        found.map(|(script, entry)| book_entry(script, entry)).collect()
     }
 
     fn descriptors(&self) -> Vec<DescriptorView> {
@@ -276,6 +281,17 @@ fn coin_filter(filter: &UnspentFilter) -> Option<CoinFilter> {
         scripts: filter.scripts.iter().cloned().collect::<HashSet<_>>(),
         ..CoinFilter::default()
     })
+}
+
+fn book_entry(script: &Script, entry: &AddressEntry) -> BookEntry {
+    BookEntry {
+        script: script.to_owned(),
+        label: entry.label.clone().unwrap_or_default(),
+        purpose: entry.purpose.map(|purpose| match purpose {
+            BookPurpose::Receive => Purpose::Receive,
+            BookPurpose::Send => Purpose::Send,
+        }),
+    }
 }
 
 fn holds_keys(imported: &Imported) -> bool {

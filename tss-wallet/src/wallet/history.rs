@@ -129,7 +129,7 @@ impl Wallet {
 
     /// See [`Wallet::transaction`].
     pub fn view(&self, record: &TxRecord) -> TxView {
-        let debit = self.debit(&record.tx);
+        let debit = self.funding(record).debit;
         let paid: Amount = record.tx.output.iter().map(|output| output.value).sum();
         TxView {
             txid: record.txid,
@@ -158,7 +158,7 @@ impl Wallet {
 
     /// What a transaction sent and received, output by output: first all that was sent, then all that was received.
     pub fn entries(&self, record: &TxRecord, include_change: bool) -> Vec<Entry> {
-        let debit = self.debit(&record.tx);
+        let debit = self.funding(record).debit;
         let from_me = debit > Amount::ZERO;
         let paid: Amount = record.tx.output.iter().map(|output| output.value).sum();
         let fee = from_me.then(|| signed(paid) - signed(debit));

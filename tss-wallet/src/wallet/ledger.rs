@@ -8,7 +8,7 @@
 
 pub mod order;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bdk_chain::{BlockId, ConfirmationBlockTime, TxGraph};
@@ -66,6 +66,10 @@ pub struct Ledger {
     tip: Option<BlockId>,
     /// Coins of ours that no confirmed transaction spends.
     open: BTreeSet<OutPoint>,
+    /// Transactions that share an input with another, which may have been removed since.
+    contested: HashSet<Txid>,
+    /// How many records were removed.
+    removals: u64,
     /// Records changed since they were last stored.
     dirty: BTreeSet<Txid>,
     /// Grows with every change that a question about money can see.
@@ -90,6 +94,10 @@ impl Ledger {
     /// Something changed that answers depend on, here or in what stands beside the ledger.
     pub(crate) fn changed(&mut self) {
         self.revision += 1;
+    }
+
+    pub(crate) fn removals(&self) -> u64 {
+        self.removals
     }
 
     pub fn len(&self) -> usize {
@@ -152,7 +160,8 @@ impl Ledger {
 
     /// Other wallet transactions that spend a coin this one spends.
     pub fn conflicts(&self, record: &TxRecord) -> BTreeSet<Txid> {
-        if record.tx.is_coinbase() {
+        let is_alone = self.records.contains_key(&record.txid) && !self.contested.contains(&record.txid);
+        if is_alone || record.tx.is_coinbase() {
             return BTreeSet::new();
         }
         let mut conflicts: BTreeSet<Txid> = BTreeSet::new();
@@ -181,6 +190,7 @@ impl Ledger {
     pub(crate) fn remove(&mut self, txid: &Txid, keys: &Keychains) -> bool {
         let Some(record) = self.records.remove(txid) else { return false };
         self.changed();
+        self.removals += 1;
         self.by_order.remove(&(record.order, *txid));
         self.dirty.insert(*txid);
         self.refresh_open_around(*txid, &record.tx, keys);
@@ -207,6 +217,8 @@ impl Ledger {
         self.next_order = self.next_order.max(record.order.saturating_add(1));
         self.by_order.insert((record.order, txid));
         let _ = self.graph.insert_tx(Arc::clone(&tx));
+        let spenders = tx.input.iter().map(|input| self.graph.outspends(input.previous_output));
+        self.contested.extend(spenders.filter(|spenders| spenders.len() > 1).flatten().copied());
         keys.scan(&tx);
         self.records.insert(txid, record);
         self.refresh_open_around(txid, &tx, keys);
@@ -216,7 +228,7 @@ impl Ledger {
     /// A transaction that differs from a known one in its scripts alone is the same payment under another name: all of
     /// them take the notes of the first.
     fn share_notes(&mut self, txid: Txid, tx: &Transaction) {
-        if tx.is_coinbase() {
+        if tx.is_coinbase() || !self.contested.contains(&txid) {
             return;
         }
         let first = tx

@@ -8,6 +8,7 @@ use bitcoin::bip32::Fingerprint;
 use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, SignedAmount, Transaction, TxOut, Txid};
 
 use super::{DEFAULT_MAX_DEPTH, HdKeyView};
+use tss_wallet::wallet::funding::Funding;
 use tss_wallet::wallet::keychain::imported::Spending;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,6 +298,15 @@ pub trait Ledger {
         let spends = |found: WalletTx| found.tx.input.iter().any(|input| input.previous_output == *coin);
         self.txids().into_iter().filter(|txid| self.transaction(txid, false).is_some_and(spends)).collect()
     }
+    /// The wallet's part in the inputs of one of its transactions.
+    fn funding(&self, txid: &Txid) -> Option<Funding> {
+        let found = self.transaction(txid, false)?;
+        Some(Funding::of(found.tx.input.iter().map(|input| Some(self.own_output(&input.previous_output)?.value))))
+    }
+    /// [`WalletTx::wallet_conflicts`] alone.
+    fn conflicts(&self, txid: &Txid) -> Vec<Txid> {
+        self.transaction(txid, false).map(|found| found.wallet_conflicts).unwrap_or_default()
+    }
     fn is_mine(&self, script: &Script) -> bool;
     /// Ours, but in no one's address book: change, or at least not given out.
     fn is_change(&self, script: &Script) -> bool;
@@ -307,6 +317,11 @@ pub trait Ledger {
     fn can_hand_out(&self, change: bool) -> bool;
     fn label(&self, script: &Script) -> Option<String>;
     fn address_book(&self) -> Vec<BookEntry>;
+    /// The entries of [`Self::address_book`] that have a label for which `is_wanted` holds. An empty label is none.
+    fn find_labels(&self, is_wanted: &dyn Fn(&Script, &str) -> bool) -> Vec<BookEntry> {
+        let entries = self.address_book().into_iter();
+        entries.filter(|entry| !entry.label.is_empty() && is_wanted(&entry.script, &entry.label)).collect()
+    }
     fn descriptors(&self) -> Vec<DescriptorView>;
 
     /// All descriptors that a script belongs to.

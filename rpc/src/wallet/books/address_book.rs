@@ -1,5 +1,7 @@
 //! `listaddressbook`: the labelled addresses, a page at a time, with the authors of their labels.
 
+use bitcoin::Script;
+
 use super::paging::{Paging, one_of};
 use super::search::Word;
 use crate::args::Args;
@@ -14,12 +16,10 @@ pub(super) async fn listaddressbook(ctx: Ctx, args: Args) -> RpcResult {
     let paging = Paging::read(options, &[("purpose", Some("string")), ("search", Some("string"))])?;
     let (wanted, words) = (one_of(options, "purpose", &["receive", "send"])?, Word::all(options, network));
     let purpose = |entry: &BookEntry| entry.purpose.unwrap_or(Purpose::Send).as_str();
-    let is_listed = |entry: &BookEntry| {
-        !entry.label.is_empty()
-            && wanted.is_none_or(|wanted| wanted == purpose(entry))
-            && words.iter().all(|word| word.is_in(&entry.label) || word.starts_address(&entry.script))
-    };
-    let book = select::query(wallet.as_ref(), |ledger| ledger.address_book())?.into_iter().filter(is_listed);
+    let has_words =
+        |script: &Script, label: &str| words.iter().all(|word| word.is_in(label) || word.starts_address(script));
+    let found = select::query(wallet.as_ref(), |ledger| ledger.find_labels(&has_words))?;
+    let book = found.into_iter().filter(|entry| wanted.is_none_or(|wanted| wanted == purpose(entry)));
     let (entries, more) =
         paging.select(book.map(|entry| (entry.label.to_lowercase(), purpose(&entry), entry.script)).collect());
     let mut rows = Vec::new();

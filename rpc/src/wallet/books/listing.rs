@@ -28,9 +28,9 @@ impl Sought {
         if words.is_empty() {
             return Vec::new();
         }
-        let (book, notes) = (ledger.address_book(), ledger.output_notes());
+        let notes = ledger.output_notes();
         let sought = |word: Word| Self {
-            labelled: book.iter().filter(|entry| word.is_in(&entry.label)).map(|entry| entry.script.clone()).collect(),
+            labelled: ledger.find_labels(&|_, label| word.is_in(label)).into_iter().map(|entry| entry.script).collect(),
             noted: notes.iter().filter(|(_, text)| word.is_in(text)).map(|(output, _)| output.txid).collect(),
             word,
         };
@@ -42,12 +42,14 @@ impl Sought {
         // The other outputs of a deposit are its sender's business.
         let is_found = |TxOut { value, script_pubkey: script }: &TxOut| {
             (word.is_amount(*value) || labelled.contains(script) || word.starts_address(script))
-                && (ledger.is_mine(script) || summary::is_from_me(ledger, outline.tx))
+                && (ledger.is_mine(script) || summary::own_funding(ledger, outline.txid).is_some())
         };
+        // Reading the outputs costs more than all the rest.
+        let may_be_in_output = word.is_amount_or_address() || !labelled.is_empty();
         [outline.comment, outline.comment_to].into_iter().flatten().any(|text| word.is_in(text))
             || word.is_in_id(&outline.txid)
             || noted.contains(&outline.txid)
-            || outline.tx.output.iter().any(is_found)
+            || (may_be_in_output && outline.tx.output.iter().any(is_found))
     }
 }
 

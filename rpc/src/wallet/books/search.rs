@@ -1,7 +1,6 @@
 //! A word to search for. A search may visit every output of the history, so it never encodes an address.
 
 use bitcoin::bech32::{ByteIterExt as _, Fe32};
-use bitcoin::hex::DisplayHex as _;
 use bitcoin::{Amount, Network, Script, ScriptBuf, Txid};
 
 use crate::json::Value;
@@ -10,6 +9,7 @@ use crate::wallet::params;
 /// A shorter word would occur by chance in many transaction IDs.
 const MIN_ID_DIGITS: usize = 6;
 const TXID_DIGITS: usize = 64;
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 pub(super) struct Word {
     /// In lower case.
@@ -55,10 +55,19 @@ impl Word {
 
     pub(super) fn is_in_id(&self, txid: &Txid) -> bool {
         self.is_hex && {
-            let mut bytes: [u8; 32] = *txid.as_ref();
-            bytes.reverse();
-            bytes.to_lower_hex_string().contains(&self.text)
+            // A search calls this for every transaction, so it neither allocates nor uses a formatter.
+            let bytes: &[u8; 32] = txid.as_ref();
+            let mut digits = [0; TXID_DIGITS];
+            for (pair, byte) in digits.rchunks_exact_mut(2).zip(bytes) {
+                pair.copy_from_slice(&[HEX_DIGITS[usize::from(byte >> 4)], HEX_DIGITS[usize::from(byte & 0xf)]]);
+            }
+            std::str::from_utf8(&digits).is_ok_and(|digits| digits.contains(&self.text))
         }
+    }
+
+    /// False if [`Self::is_amount`] and [`Self::starts_address`] are false for every output.
+    pub(super) fn is_amount_or_address(&self) -> bool {
+        self.amount.is_some() || self.script.is_some() || self.witness.is_some()
     }
 
     pub(super) fn is_amount(&self, amount: Amount) -> bool {
@@ -95,6 +104,11 @@ mod tests {
         for (typed, is_found) in [("0.015", true), ("-0,01500", true), ("0.01", false), ("rent", false)] {
             assert_eq!(word(typed).is_amount(Amount::from_sat(1_500_000)), is_found, "{typed}");
         }
+        assert_eq!(
+            [address, "bc1qw5", "1111111111111111111114oLvT2", "0,5", "rent"]
+                .map(|typed| word(typed).is_amount_or_address()),
+            [true, true, true, true, false]
+        );
         let txid: Txid = format!("abcdef01{}", "0".repeat(56)).parse().unwrap();
         assert_eq!(
             ["ABCDEF", "cdef0100", "abc", "01efcd"].map(|typed| word(typed).is_in_id(&txid)),

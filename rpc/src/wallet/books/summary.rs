@@ -2,7 +2,7 @@
 
 use bitcoin::{Amount, ScriptBuf, SignedAmount, Transaction, Txid};
 
-use crate::wallet::backend::{Ledger, WalletTx};
+use crate::wallet::backend::{Funding, Ledger, WalletTx};
 use crate::wallet::entries::{self, minus, plus};
 
 pub(super) const CATEGORIES: &[&str] = &["receive", "send", "cancellation", "transfer", "mined", "joint"];
@@ -33,26 +33,21 @@ fn pays_others(ledger: &dyn Ledger, tx: &Transaction) -> bool {
     tx.output.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
 }
 
-/// Whether a transaction spends any of the wallet's money.
-pub(super) fn is_from_me(ledger: &dyn Ledger, tx: &Transaction) -> bool {
-    tx.input.iter().filter_map(|input| ledger.own_output(&input.previous_output)).any(|coin| coin.value > Amount::ZERO)
+/// `None` unless the transaction spends some of the wallet's money.
+pub(super) fn own_funding(ledger: &dyn Ledger, txid: Txid) -> Option<Funding> {
+    ledger.funding(&txid).filter(|funding| funding.debit > Amount::ZERO)
 }
 
 /// One of [`CATEGORIES`].
 pub(super) fn category(ledger: &dyn Ledger, txid: Txid, tx: &Transaction) -> &'static str {
-    let coins = || tx.input.iter().map(|input| &input.previous_output);
-    let is_rival_payment = |other: Txid| {
-        other != txid && ledger.transaction(&other, false).is_some_and(|rival| pays_others(ledger, &rival.tx))
-    };
-    if tx.is_coinbase() {
-        "mined"
-    } else if !is_from_me(ledger, tx) {
-        "receive"
-    } else if coins().any(|coin| ledger.own_output(coin).is_none()) {
+    let Some(funding) = own_funding(ledger, txid) else { return if tx.is_coinbase() { "mined" } else { "receive" } };
+    let is_payment =
+        |rival: &Txid| ledger.transaction(rival, false).is_some_and(|rival| pays_others(ledger, &rival.tx));
+    if funding.has_foreign_input {
         "joint"
     } else if pays_others(ledger, tx) {
         "send"
-    } else if coins().flat_map(|coin| ledger.spenders(coin)).any(is_rival_payment) {
+    } else if ledger.conflicts(&txid).iter().any(is_payment) {
         "cancellation"
     } else {
         "transfer"
