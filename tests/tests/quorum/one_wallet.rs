@@ -117,5 +117,7 @@ fn an_approver_sees_who_named_the_recipient() {
     until_true("the request shows the label", DEADLINE, || label()["text"] == "Supplier");
     assert_eq!((&label()["author"], &label()["confirmed"]), (&json!(quorum.peer_ids[0]), &json!(false)));
     approver.call("setlabel", json!([STRANGER, "Supplier"]));
-    assert_eq!(label()["confirmed"], true);
+    assert_eq!((&label()["author"], &label()["confirmed"]), (&json!(quorum.peer_ids[0]), &json!(true)));
+    approver.call("setlabel", json!([STRANGER, "Baker"]));
+    assert_eq!(label()["author"], json!(quorum.peer_ids[1]));
 }

@@ -117,13 +117,19 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<Outcome> {
 /// Who gave an address the label `text`. `None` if no fact says so.
 pub(super) fn source(share: &EpochState, me: MemberId, script: &Script, text: &str) -> Result<Option<LabelSource>> {
     let versions = share.facts().versions(Topic::LABEL, script.as_bytes())?;
-    let mut matching =
-        versions.iter().filter_map(|fact| Some((fact, decode::<Label>(fact).filter(|label| label.text == text)?)));
+    let matching: Vec<Option<(&Fact, Label)>> =
+        versions.iter().map(|fact| Some((fact, decode::<Label>(fact).filter(|label| label.text == text)?))).collect();
     // A label of an own address from before replication may have come from any member.
     let is_confirmed = matching
-        .clone()
+        .iter()
+        .flatten()
         .any(|(fact, label)| fact.author == me && label.relayed_from.is_none() && !(fact.is_default() && label.is_own));
-    Ok(matching.next().map(|(fact, label)| {
+    // Members that set the same label again have only confirmed it, so the author is the oldest of the newest run. A default,
+    // or a label that another member has relayed, is of unknown origin and counts only if it is the newest.
+    let mut run = matching.into_iter().skip_while(Option::is_none).map_while(|version| version);
+    let newest = run.next();
+    let older = run.filter(|(fact, label)| !fact.is_default() && (fact.author == me || label.relayed_from.is_none()));
+    Ok(older.last().or(newest).map(|(fact, label)| {
         // Only this member's own word counts for who else has sent a label.
         let author = label.relayed_from.filter(|_| fact.author == me).unwrap_or(fact.author);
         LabelSource { author, time: fact.time, is_confirmed }
