@@ -19,6 +19,7 @@ use tower::ServiceExt as _;
 use tracing::{debug, info};
 
 use crate::sessions::Sessions;
+use crate::upload::PrivateFile;
 use crate::{Feed, Node, Origin, Tls, pages, socket};
 
 /// Connections open at once, WebSockets included. More wait to be accepted.
@@ -34,7 +35,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(2);
 pub struct Config {
     pub bind: SocketAddr,
     pub network: Network,
-    /// Holds a backup between its creation and its download, in a private subdirectory.
+    /// Holds a backup between its creation and its download, in a private subdirectory. No other console may use it.
     pub data_dir: PathBuf,
     pub tls: Option<Tls>,
     /// The names that the console answers to, beside `localhost` and IP addresses. Login links use the first.
@@ -84,6 +85,7 @@ pub struct Console {
 impl Console {
     /// Binds the address and serves on the current runtime.
     pub async fn start(config: Config, node: Arc<dyn Node>, feed: Arc<Feed>) -> Result<Self, StartError> {
+        PrivateFile::remove_leftovers(&config.data_dir);
         let failed = |error| StartError::Bind(config.bind, error);
         let listener = TcpListener::bind(config.bind).await.map_err(failed)?;
         let address = reachable(listener.local_addr().map_err(failed)?);

@@ -1,5 +1,8 @@
 //! The listener against a scripted node: access rules, escaping and subscribers.
 
+mod pages;
+
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +15,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use soketto::handshake::client::Header;
 use soketto::handshake::{Client, ServerResponse};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
@@ -33,6 +37,10 @@ const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 struct ScriptedNode {
     calls: Mutex<Vec<(String, Option<String>)>>,
     refuses_clients: AtomicBool,
+    /// Results that a test puts in place of the usual ones, by method.
+    results: Mutex<HashMap<&'static str, Value>>,
+    /// Gives `reader` a role, which may not restore wallets.
+    has_roles: AtomicBool,
 }
 
 #[async_trait]
@@ -46,9 +54,16 @@ impl Node for ScriptedNode {
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
+        if method == "restorewallet" && self.limiting_roles(user).is_some() {
+            return false;
+        }
         user == "admin"
             || method == "listwallets"
             || (user == "reader" && !["listhistory", "sendpsbt"].contains(&method))
+    }
+
+    fn limiting_roles(&self, user: &str) -> Option<String> {
+        (user == "reader" && self.has_roles.load(Ordering::Relaxed)).then(|| "viewer".to_owned())
     }
 
     fn methods(&self) -> Vec<&'static str> {
@@ -60,10 +75,15 @@ impl Node for ScriptedNode {
             return Err(CallError::forbidden(user, method));
         }
         self.calls.lock().push((method.to_owned(), wallet.map(str::to_owned)));
+        if let Some(result) = self.results.lock().get(method) {
+            return Ok(result.to_string());
+        }
         let result = match method {
             "listwallets" => json!([MARKUP]),
             "getwalletinfo" => json!({"quorum": {}}),
-            "getquoruminfo" => json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warnings": [MARKUP]}),
+            "getquoruminfo" => {
+                json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warning_details": [{"message": MARKUP}]})
+            }
             "listtransactions" => json!([{"category": "receive", "label": MARKUP}, {"comment": MARKUP}]),
             "listhistory" => json!({"transactions": [{"details": [{"label": MARKUP}]}, {"comment": MARKUP}]}),
             "listcoins" => json!({"coins": [{"label": MARKUP}, {"note": MARKUP}]}),
@@ -91,6 +111,7 @@ struct Fixture {
     node: Arc<ScriptedNode>,
     feed: Arc<Feed>,
     origin: String,
+    data_dir: TempDir,
 }
 
 struct Reply {
@@ -134,12 +155,21 @@ impl Socket {
 
 impl Fixture {
     async fn start(network: Network) -> Self {
+        Self::start_in(network, TempDir::new().unwrap()).await
+    }
+
+    async fn start_in(network: Network, data_dir: TempDir) -> Self {
         let (node, feed) = (Arc::<ScriptedNode>::default(), Arc::<Feed>::default());
         let origins = vec![PROXIED.parse().unwrap()];
-        let config =
-            Config { bind: ([127, 0, 0, 1], 0).into(), network, data_dir: std::env::temp_dir(), tls: None, origins };
+        let config = Config {
+            bind: ([127, 0, 0, 1], 0).into(),
+            network,
+            data_dir: data_dir.path().to_owned(),
+            tls: None,
+            origins,
+        };
         let console = Console::start(config, node.clone(), feed.clone()).await.unwrap();
-        Self { origin: format!("http://{}", console.address()), console, node, feed }
+        Self { origin: format!("http://{}", console.address()), console, node, feed, data_dir }
     }
 
     async fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Reply {

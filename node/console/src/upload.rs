@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::server::App;
 
 const MAX_FIELD_BYTES: usize = 64 << 10;
 const MAX_FILE_BYTES: u64 = 4 << 30;
+const DIRECTORY_PREFIX: &str = "console-download-";
 
 pub struct Upload {
     pub page: Page,
@@ -35,10 +37,22 @@ impl PrivateFile {
     pub fn new(app: &App) -> std::io::Result<Self> {
         let private = std::fs::Permissions::from_mode(0o700);
         tempfile::Builder::new()
-            .prefix("console-download-")
+            .prefix(DIRECTORY_PREFIX)
             .permissions(private)
             .tempdir_in(&app.config.data_dir)
             .map(Self)
+    }
+
+    /// Deletes the files that a crash has left behind. Each may hold a share.
+    pub fn remove_leftovers(data_dir: &Path) {
+        for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
+                && let Err(error) = std::fs::remove_dir_all(entry.path())
+            {
+                let path = entry.path().display().to_string();
+                tracing::warn!(target: "http", %error, "{path} may hold a backup, and could not be deleted. Delete it");
+            }
+        }
     }
 
     pub fn path(&self) -> String {

@@ -116,6 +116,8 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     assert!(history.contains("Cancelled") && history.contains("Replaced"), "{history}");
     office.submit(0, &[("search", "landlord")], "Filter", "History");
     assert_eq!(office.browser.evaluate(&office.tabs[0], "document.querySelectorAll('#history tbody tr').length"), 1);
+    office.click(0, "Approvals", "Recent requests");
+    office.read(0, "#history tbody", "Cancelled");
 
     // A stuck deposit is sped up, and the members keep its books together.
     let invoice = office.new_address(0, "Customer");

@@ -92,9 +92,12 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                 dt { "Expires" } dd { (relative_time(request["expires"].int())) }
             }
             @if !is_payment && !is_message && !page.rpc.is_administrator() { footer { "An administrator answers this." } } @else { footer {
-                (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
-                    (hidden("id", id)) button.primary { "Approve" }
-                }))
+                // The notice above says that such a replacement can never confirm.
+                @if !request["replaces"]["confirmed"].is_true() {
+                    (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
+                        (hidden("id", id)) button.primary { "Approve" }
+                    }))
+                }
                 (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
                     (hidden("id", id))
                     input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";

@@ -4,6 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use super::share::backup_state;
 use crate::json::Fields as _;
 use crate::node::CallResult;
 use crate::page::{Outcome, Page};
@@ -20,6 +21,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let (tone, verdict) = quorum.verdict();
     let title = format!("{} of {} must sign", quorum.threshold(), quorum.members().len());
+    let (backup_tone, backup) = backup_state(&quorum);
     let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
     Ok(html! {
         div #members { (card_with(&title, badge(tone, verdict), html! {
@@ -29,7 +31,10 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 code { (quorum.info["fingerprint"].text()) }
                 ". It must be the same on every member."
             }
-            @for warning in quorum.info["warnings"].items() { (banner(Tone::Warn, prose(page, warning.text()))) }
+            (quorum.warning_banners(page))
+            @if backup_tone != Tone::Good {
+                (banner(backup_tone, html! { (backup) " " a href=(page.url("/share")) { "Open Share and backup" } }))
+            }
         })) }
         (quorum::sessions(page).await)
         div #changes .columns {

@@ -192,7 +192,7 @@ pub fn no_wallet(page: &Page) -> Markup {
         @if page.rpc.is_offered_page("/setup") {
             p { "Exchange codes with the other members, then create a wallet together." }
             a.button.primary href="/setup" { "Set up a quorum" }
-            a href="/recovery" { "Restore or replace a member" }
+            @if page.rpc.is_offered_page("/recovery") { a href="/recovery" { "Restore or replace a member" } }
         } @else {
             p { "The node's administrator creates it together with the other members." }
         }

@@ -146,7 +146,7 @@ impl Quorum {
         }
     }
 
-    /// The wallet's warnings. An outdated backup is left out, because the health checks show it.
+    /// The wallet's warnings. Those about the backup are left out: they name commands, and the pages show its state.
     pub fn warning_banners(&self, page: &Page) -> Markup {
         html! {
             @for warning in self.info["warning_details"].items() {

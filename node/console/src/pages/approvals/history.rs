@@ -1,16 +1,21 @@
 //! The recent requests of all members: who asked, who answered what, and how each ended.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
-use crate::page::Page;
-use crate::view::format::{address, btc, capitalized, count, relative_time};
+use crate::page::{Page, url};
+use crate::view::format::{abbreviated, address, btc, capitalized, count, relative_time};
+use crate::view::history::counts_toward_balance;
 use crate::view::member::{chip, prose};
 use crate::view::{self, Tone, badge, card};
 
 /// How many requests of each kind are shown.
 const RECENT: usize = 25;
+/// `listhistory` waits for a wallet that is catching up with the chain, and approvals must not.
+const HISTORY_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The newest comes first. Empty if there is no wallet, or the user may not list them.
 pub async fn load(page: &Page) -> Vec<Value> {
@@ -21,7 +26,20 @@ pub async fn load(page: &Page) -> Vec<Value> {
     }
     courses.sort_by_key(|course| course["asked"].int());
     courses.reverse();
+    let _ = tokio::time::timeout(HISTORY_PATIENCE, follow_payments(page, &mut courses)).await;
     courses
+}
+
+/// A request ends as paid when its transaction is sent. If that can no longer confirm, its status becomes the state.
+async fn follow_payments(page: &Page, courses: &mut [Value]) {
+    for course in courses.iter_mut().filter(|course| course["state"] == "paid") {
+        let wallet = page.rpc.for_wallet(course["wallet"].as_str());
+        let found = wallet.call("listhistory", json!([{"txid": course["txid"]}])).await.unwrap_or_default();
+        if let Some(row) = found["transactions"].items().first().filter(|row| !counts_toward_balance(row)) {
+            course["state"] = row["status"].clone();
+            course["replaced_by_txid"] = row["replaced_by_txid"].clone();
+        }
+    }
 }
 
 pub fn table(page: &Page, courses: &[Value]) -> Markup {
@@ -46,6 +64,7 @@ fn subject(course: &Value) -> Markup {
         @match (course["kind"].as_str(), course["payments"].items()) {
             (Some("reshare"), _) => { "Change the quorum to " (course["threshold"].int()) " of " (course["members"].items().len()) },
             (Some(kind), _) => (capitalized(kind)),
+            (None, []) => { "Payment back to this wallet" },
             (None, [payment]) => {
                 (btc(payment["amount"].amount()))
                 @if let Some(text) = payment["address"].as_str() { p { "to " (address(text)) } }
@@ -60,13 +79,17 @@ fn state(page: &Page, course: &Value) -> Markup {
     let tone = match state {
         "paid" | "signed" | "done" => Tone::Good,
         "waiting" => Tone::Warn,
-        "expired" | "aborted" => Tone::Plain,
+        "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" => Tone::Plain,
         _ => Tone::Bad,
     };
     // The answers of a rejected payment already say why.
     let reason = course["reason"].as_str().filter(|_| state != "rejected" || course["answers"].items().is_empty());
     html! {
         (badge(tone, &capitalized(state)))
+        @if let Some(txid) = course["replaced_by_txid"].as_str() {
+            @let link = url("/wallet/transaction", course["wallet"].as_str(), &[("txid", txid)]);
+            p.muted { "by " a href=(link) { (abbreviated(txid)) } }
+        }
         @if let Some(reason) = reason { p.muted { (prose(page, &capitalized(reason))) } }
         @if !course["waiting_for"].items().is_empty() {
             p.muted { "for " @for member in course["waiting_for"].items() { (chip(page, member.text())) " " } }

@@ -170,7 +170,12 @@ pub async fn card(page: &Page, quorum: Option<&Quorum>) -> Markup {
 pub fn pointer(page: &Page, quorum: &Quorum) -> Markup {
     html! {
         @if let Some(step) = under_way(page, quorum).first() {
-            (banner(step.tone, html! { bdi { (step.title) } ". " a href=(page.url(super::PATH)) { "See what to do next" } }))
+            (banner(step.tone, html! {
+                bdi { (step.title) } ". "
+                @if page.rpc.is_offered_page(super::PATH) {
+                    a href=(page.url(super::PATH)) { "See what to do next" }
+                } @else { "Tell the node's administrator." }
+            }))
         }
     }
 }

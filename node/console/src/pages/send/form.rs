@@ -53,7 +53,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div #payment .narrow {
             (card_with("New payment", available, page.post(&page.path, "stack", html! {
                 (fields)
-                label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional"; }
+                label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional. Other members see it after signing"; }
                 button.primary { "Review payment" }
             })))
         }

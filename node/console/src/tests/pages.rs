@@ -1,0 +1,86 @@
+//! What pages offer and say in particular states of the node.
+
+use std::sync::atomic::Ordering;
+
+use bitcoin::Network;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::Fixture;
+
+impl Fixture {
+    fn answer(&self, method: &'static str, result: Value) {
+        self.node.results.lock().insert(method, result);
+    }
+
+    /// A page without its menu.
+    async fn content(&self, user: &str, path: &str) -> String {
+        let reply = self.get(&self.log_in(user).await, path).await;
+        reply.text.split_once("<main").unwrap().1.to_owned()
+    }
+}
+
+#[tokio::test]
+async fn a_replacement_of_a_confirmed_payment_can_only_be_rejected() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for is_confirmed in [false, true] {
+        let replaces = json!({"effect": "feebump", "confirmed": is_confirmed});
+        fixture.answer("listpendingapprovals", json!([{"id": "01", "txid": "02", "replaces": replaces}]));
+        let content = fixture.content("admin", "/approvals").await;
+        assert_eq!(content.contains("/approvals/approve"), !is_confirmed, "{content}");
+        assert!(content.contains("/approvals/reject"), "{content}");
+    }
+}
+
+#[tokio::test]
+async fn a_paid_request_follows_its_transaction() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("listpaymentrequests", json!([{"wallet": "w", "txid": "02", "state": "paid"}]));
+    for (rows, state) in [
+        (json!([]), "Paid"),
+        (json!([{"status": "unconfirmed"}]), "Paid"),
+        (json!([{"status": "cancelled", "replaced_by_txid": "03"}]), "Cancelled"),
+        (json!([{"status": "replaced", "replaced_by_txid": "03"}]), "Replaced"),
+    ] {
+        fixture.answer("listhistory", json!({"transactions": rows}));
+        let content = fixture.content("admin", "/approvals").await;
+        assert!(content.contains(state), "{content}");
+        assert_eq!([content.contains("Paid"), !content.contains("txid=03")], [state == "Paid"; 2], "{content}");
+    }
+}
+
+#[tokio::test]
+async fn the_overview_links_recovery_only_for_users_who_may_open_it() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.node.has_roles.store(true, Ordering::Relaxed);
+    fixture.answer("getquoruminfo", json!({"members": [{"peerid": "a", "self": true}], "behind": true}));
+    for (user, is_linked) in [("admin", true), ("reader", false)] {
+        let content = fixture.content(user, "/").await;
+        assert!(content.contains("share is out of date"), "{content}");
+        assert_eq!(content.contains("href=\"/recovery"), is_linked, "{content}");
+    }
+}
+
+#[tokio::test]
+async fn the_members_page_links_the_backup_page_and_names_no_command() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let message = "No backup of this member's share is recorded. Run backupwallet";
+    let details = json!([{"type": "backup_outdated", "message": message}]);
+    fixture.answer("getquoruminfo", json!({"warnings": [message], "warning_details": details}));
+    let content = fixture.content("admin", "/members").await;
+    assert!(content.contains("href=\"/share") && !content.contains("backupwallet"), "{content}");
+    fixture.answer("getquoruminfo", json!({"last_backup_epoch": 0, "backup_verified": true}));
+    assert!(!fixture.content("admin", "/members").await.contains("href=\"/share"));
+}
+
+#[tokio::test]
+async fn a_start_deletes_the_backups_that_a_crash_has_left() {
+    let data_dir = TempDir::new().unwrap();
+    let names = ["console-download-a1B2c3", "wallets"];
+    for name in names {
+        std::fs::create_dir(data_dir.path().join(name)).unwrap();
+        std::fs::write(data_dir.path().join(name).join("backup"), "share").unwrap();
+    }
+    let fixture = Fixture::start_in(Network::Regtest, data_dir).await;
+    assert_eq!(names.map(|name| fixture.data_dir.path().join(name).exists()), [false, true]);
+}
