@@ -1,8 +1,7 @@
 //! The listener against a scripted node: access rules, escaping and subscribers.
 
-mod policy_forms;
-
 mod pages;
+mod policy_forms;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
