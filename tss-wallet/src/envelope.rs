@@ -160,6 +160,14 @@ impl Envelope {
     /// # Errors
     /// Fails when the body is too large or the sender is not the signer.
     pub fn seal(&self, identity: &SigningIdentity) -> Result<Vec<u8>, EnvelopeError> {
+        self.seal_after(&[], identity)
+    }
+
+    /// [`Self::seal`], after a prefix that the signature does not cover. It spares the caller a copy of a large body.
+    ///
+    /// # Errors
+    /// As [`Self::seal`].
+    pub fn seal_after(&self, prefix: &[u8], identity: &SigningIdentity) -> Result<Vec<u8>, EnvelopeError> {
         if self.body.len() > MAX_BODY_BYTES {
             return Err(EnvelopeError::TooLarge(self.body.len()));
         }
@@ -168,7 +176,7 @@ impl Envelope {
         }
         let header = self.header();
         let signature = identity.sign(&statement(&header, &tagged_hash(BODY_TAG, &[&self.body])));
-        Ok([header.as_slice(), &self.body, &signature].concat())
+        Ok([prefix, &header, &self.body, &signature].concat())
     }
 
     /// Decodes an envelope and checks every bound field and the signature.

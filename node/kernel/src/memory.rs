@@ -16,6 +16,7 @@ pub fn limit_retained_memory() {
     unsafe {
         // Above the largest signing message and the largest block, which are allocated often.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 8 << 20);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 16 << 20);
+        // Above what one signing round frees. The next round would otherwise fault every page in again.
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 32 << 20);
     }
 }

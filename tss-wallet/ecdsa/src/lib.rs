@@ -15,6 +15,7 @@ mod error;
 mod extension;
 mod hash;
 mod inputs;
+mod limbs;
 mod multiplication;
 mod output;
 mod pads;

@@ -3,12 +3,12 @@
 //! This is most of the protocol's hashing. T ‖ T is one block of SHA-256, so its state is computed once, and each scalar then
 //! costs one compression.
 
-use k256::Scalar;
 use sha2::block_api::compress256;
 
 use crate::bits::Row;
-use crate::encoding::{index, reduce};
+use crate::encoding::index;
 use crate::hash::Hash;
+use crate::limbs::Limbs;
 
 /// The initial state of SHA-256 (FIPS 180-4, section 5.3.3).
 const INITIAL_STATE: [u32; 8] =
@@ -34,7 +34,8 @@ impl Pads {
         Self { state, block }
     }
 
-    pub fn of(&self, j: usize, row: &Row) -> [Scalar; 3] {
+    /// The three digests as integers. Their users reduce them.
+    pub fn of(&self, j: usize, row: &Row) -> [Limbs; 3] {
         let mut blocks = [self.block; 3];
         for (k, block) in (0..).zip(&mut blocks) {
             block[2..4].copy_from_slice(&index(j));
@@ -46,11 +47,7 @@ impl Pads {
         for (state, block) in states.iter_mut().zip(&blocks) {
             compress256(state, std::slice::from_ref(block));
         }
-        states.map(|state| {
-            let mut digest = [0; 32];
-            digest.copy_from_slice(state.map(u32::to_be_bytes).as_flattened());
-            reduce(&digest)
-        })
+        states.map(|state| std::array::from_fn(|at| u64::from(state[6 - 2 * at]) << 32 | u64::from(state[7 - 2 * at])))
     }
 }
 
@@ -65,7 +62,7 @@ mod tests {
         let (transcript, row): (Hash, Row) = (std::array::from_fn(|at| at as u8), std::array::from_fn(|at| !at as u8));
         let expected = [0, 1, 2].map(|k| {
             let input = [&transcript[..], &transcript, &[0, 127], &[1, 255], &[k], &row].concat();
-            reduce(&Sha256::digest(input).into())
+            crate::limbs::from_bytes(&Sha256::digest(input).into())
         });
         assert_eq!(Pads::new(&transcript, 127).of(511, &row), expected);
     }

@@ -12,6 +12,8 @@
 //!
 //! Source: Canetti, Sarkar and Wang, "Blazing Fast OT for Three-Round UC OT Extension" (PKC 2020). ADR 21 has the argument.
 
+use std::sync::LazyLock;
+
 use curve25519_dalek::Scalar;
 use curve25519_dalek::ristretto::{CompressedRistretto, RistrettoBasepointTable, RistrettoPoint};
 use curve25519_dalek::traits::Identity;
@@ -82,9 +84,18 @@ fn offset(session: &[u8; 32], nonce: &[u8; 32]) -> RistrettoPoint {
 }
 
 /// The hash covers the index, so a receiver that repeats a point still gets unrelated keys.
-fn key(session: &[u8; 32], index: u16, z: &[u8; 32], b: &[u8; 32], shared: &RistrettoPoint) -> Hash {
-    let shared = Zeroizing::new(shared.compress());
+fn key(session: &[u8; 32], index: u16, z: &[u8; 32], b: &[u8; 32], shared: &CompressedRistretto) -> Hash {
     tagged_hash("keyless/base-ot/key/v1", &[session, &index.to_be_bytes(), z, b, shared.as_bytes()])
+}
+
+/// Half of a scalar. Doubling and compressing a batch of points takes one inversion, while compressing takes a square root for each.
+fn half(scalar: &Scalar) -> Zeroizing<Scalar> {
+    static HALF: LazyLock<Scalar> = LazyLock::new(|| Scalar::from(2_u8).invert());
+    Zeroizing::new(scalar * *HALF)
+}
+
+fn compress_doubles(halves: Vec<RistrettoPoint>) -> Zeroizing<Vec<CompressedRistretto>> {
+    Zeroizing::new(RistrettoPoint::double_and_compress_batch(Zeroizing::new(halves).iter()))
 }
 
 fn digest(key: &Hash) -> Hash {
@@ -105,15 +116,16 @@ impl Receiver {
     pub fn start(session: [u8; 32], rng: &mut ChaCha20Rng) -> (Self, Choices) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
-        let offset = offset(&session, &nonce);
+        let half_offset = offset(&session, &nonce) * *half(&Scalar::ONE);
         let choices = random_bits(COUNT, rng);
         let scalars = Zeroizing::new((0..COUNT).map(|_| random_scalar(rng)).collect::<Vec<_>>());
         let point = |(scalar, choice): (&Scalar, &bool)| {
             let choice = Choice::from(u8::from(*choice));
-            let shift = RistrettoPoint::conditional_select(&RistrettoPoint::identity(), &offset, choice);
-            (RistrettoPoint::mul_base(scalar) + shift).compress().to_bytes()
+            let shift = RistrettoPoint::conditional_select(&RistrettoPoint::identity(), &half_offset, choice);
+            RistrettoPoint::mul_base(&half(scalar)) + shift
         };
-        let points: Vec<[u8; 32]> = scalars.iter().zip(choices.iter()).map(point).collect();
+        let points = compress_doubles(scalars.iter().zip(choices.iter()).map(point).collect());
+        let points: Vec<[u8; 32]> = points.iter().map(CompressedRistretto::to_bytes).collect();
         (Self { session, choices, scalars, points: points.clone() }, Choices { nonce, points })
     }
 
@@ -126,9 +138,10 @@ impl Receiver {
         let table = RistrettoBasepointTable::create(&z);
         let mut keys = OTESender { correlation: self.choices.to_vec(), seeds: Vec::with_capacity(COUNT) };
         let mut digests = Zeroizing::new(Vec::with_capacity(COUNT));
-        let transfers = self.scalars.iter().zip(self.choices.iter()).zip(&self.points).zip(&challenge.differences);
-        for (index, (((scalar, choice), point), difference)) in (0..).zip(transfers) {
-            let key = key(&self.session, index, &challenge.point, point, &Zeroizing::new(&table * scalar));
+        let shared = compress_doubles(self.scalars.iter().map(|scalar| &table * &*half(scalar)).collect());
+        let transfers = shared.iter().zip(self.choices.iter()).zip(&self.points).zip(&challenge.differences);
+        for (index, (((shared, choice), point), difference)) in (0..).zip(transfers) {
+            let key = key(&self.session, index, &challenge.point, point, shared);
             let (own, choice) = (digest(&key), Choice::from(u8::from(*choice)));
             digests.push(std::array::from_fn(|at| own[at] ^ u8::conditional_select(&0, &difference[at], choice)));
             keys.seeds.push(key);
@@ -149,14 +162,21 @@ impl Sender {
         }
         let secret = Zeroizing::new(random_scalar(rng));
         let z = RistrettoPoint::mul_base(&secret).compress().to_bytes();
-        let shift = Zeroizing::new(offset(session, &choices.nonce) * *secret);
+        let half_secret = half(&secret);
+        let half_shift = Zeroizing::new(offset(session, &choices.nonce) * *half_secret);
+        let points =
+            choices.points.iter().map(|point| CompressedRistretto(*point).decompress().ok_or(Fault::Malformed));
+        let mut halves = Vec::with_capacity(2 * COUNT);
+        for point in points.collect::<Result<Vec<_>, _>>()? {
+            let product = Zeroizing::new(point * *half_secret);
+            halves.extend([*product, *product - *half_shift]);
+        }
+        let shared = compress_doubles(halves);
         let mut keys = OTEReceiver { seeds0: Vec::with_capacity(COUNT), seeds1: Vec::with_capacity(COUNT) };
         let mut digests = Zeroizing::new(Vec::with_capacity(COUNT));
         let mut differences = Vec::with_capacity(COUNT);
-        for (index, point) in (0..).zip(&choices.points) {
-            let shared = Zeroizing::new(CompressedRistretto(*point).decompress().ok_or(Fault::Malformed)? * *secret);
-            let key0 = key(session, index, &z, point, &shared);
-            let key1 = key(session, index, &z, point, &Zeroizing::new(*shared - *shift));
+        for (index, (point, shared)) in (0..).zip(choices.points.iter().zip(shared.chunks_exact(2))) {
+            let [key0, key1] = [0, 1].map(|choice| key(session, index, &z, point, &shared[choice]));
             let (digest0, digest1) = (digest(&key0), digest(&key1));
             differences.push(std::array::from_fn(|at| digest0[at] ^ digest1[at]));
             digests.push(digest0);

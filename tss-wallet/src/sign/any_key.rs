@@ -15,7 +15,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::key::TapTweak;
 use secp256k1::{Message, SECP256K1};
 
-pub use super::one_round::{answer, nonce_use};
+pub use super::one_round::{Expected, answer, answer_and_expect, nonce_use};
 use super::parallel::{self, Cost};
 use super::{
     ECDSA_ITEM_BYTES, FRAMING_BYTES, HEADER_BYTES, LENGTH_BYTES, SCHNORR_ITEM_BYTES, SCHNORR_SHARE_ROUND, SignError,

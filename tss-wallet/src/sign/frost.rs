@@ -116,8 +116,11 @@ impl Item {
     fn signature(&self, sum: &Scalar) -> Option<Signature> {
         let bytes = [self.nonce_point.0.serialize(), scalar_bytes(sum)].concat();
         let signature = secp256k1::schnorr::Signature::from_slice(&bytes).ok()?;
-        SECP256K1.verify_schnorr(&signature, &Message::from_digest(self.message), &self.key.point).ok()?;
-        Some(Signature::Schnorr(signature))
+        self.accepts(&signature).then_some(Signature::Schnorr(signature))
+    }
+
+    fn accepts(&self, signature: &secp256k1::schnorr::Signature) -> bool {
+        SECP256K1.verify_schnorr(signature, &Message::from_digest(self.message), &self.key.point).is_ok()
     }
 }
 
@@ -172,6 +175,13 @@ impl Transcript {
         let valid = parallel::map(Cost::Curve, each, |(item, share)| item.is_valid_share(from, lagrange, share));
         let invalid = |item| SignError::InvalidShare { culprit: from, what: format!("item {item} does not verify") };
         valid.iter().position(|is_valid| !is_valid).map_or(Ok(()), |item| Err(invalid(item)))
+    }
+
+    /// Whether these are valid signatures of the items, in order.
+    pub fn accepts(&self, signatures: &[Signature]) -> bool {
+        let is_valid = |(item, signature): (&Item, &Signature)| matches!(signature, Signature::Schnorr(signature) if item.accepts(signature));
+        signatures.len() == self.items.len()
+            && !parallel::map(Cost::Curve, self.items.iter().zip(signatures), is_valid).contains(&false)
     }
 
     /// The verified signatures from the shares of all signers. If one is invalid, the error names the first of `theirs` with

@@ -82,7 +82,7 @@ impl Commitment {
     #[must_use]
     pub fn parse_all(bytes: &[u8]) -> Option<Vec<Self>> {
         let (chunks, []) = bytes.as_chunks() else { return None };
-        (chunks.len() <= MAX_ITEMS).then(|| chunks.iter().map(Self::parse).collect())?
+        (chunks.len() <= MAX_ITEMS).then(|| parallel::map(Cost::Curve, chunks, Self::parse).into_iter().collect())?
     }
 
     /// The bytes that [`Self::parse_all`] reads.

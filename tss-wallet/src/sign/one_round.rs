@@ -11,7 +11,7 @@ use super::any_key::AnyKeyParams;
 use super::frost::{self, Shares, Transcript};
 use super::nonces::{Commitment, Nonce};
 use super::schnorr::{View, view_of};
-use super::{BINDING_BYTES, SCHNORR_SHARE_ROUND, SignError, binding, check_params, tasks};
+use super::{BINDING_BYTES, SCHNORR_SHARE_ROUND, SignError, Signature, binding, check_params, tasks};
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{KeyShare, Scheme};
 
@@ -35,13 +35,37 @@ pub fn answer(
     commitments: &Commitments,
     nonces: Vec<Nonce>,
 ) -> Result<Vec<u8>, SignError> {
+    answer_and_expect(share, params, commitments, nonces).map(|(body, _)| body)
+}
+
+/// The keys and messages of an answered request.
+pub struct Expected(Transcript);
+
+impl Expected {
+    /// Like [`verify`](super::any_key::verify), without deriving the keys again.
+    #[must_use]
+    pub fn accepts(&self, signatures: &[Signature]) -> bool {
+        self.0.accepts(signatures)
+    }
+}
+
+/// [`answer`], and what checks the signatures that the coordinator makes of it.
+///
+/// # Errors
+/// As [`answer`].
+pub fn answer_and_expect(
+    share: &KeyShare,
+    params: &AnyKeyParams,
+    commitments: &Commitments,
+    nonces: Vec<Nonce>,
+) -> Result<(Vec<u8>, Expected), SignError> {
     let prepared = Prepared::new(share, params, commitments)?;
     let shares = prepared.transcript.sign(share, nonces)?;
     let mut body = vec![SCHNORR_SHARE_ROUND];
     body.extend_from_slice(&prepared.binding);
     body.extend_from_slice(&prepared.view);
     body.extend(shares.iter().flat_map(frost::scalar_bytes));
-    Ok(body)
+    Ok((body, Expected(prepared.transcript)))
 }
 
 /// What nonces of a request are used for: the same for every session and signer of the same items.

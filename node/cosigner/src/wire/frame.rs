@@ -47,15 +47,16 @@ impl Frame {
         if bytes.len() < PREFIX_BYTES {
             return Err(WireError::Short);
         }
-        let envelope = bytes.split_off(PREFIX_BYTES);
         let mut session = [0; 32];
-        session.copy_from_slice(&bytes[1..]);
+        session.copy_from_slice(&bytes[1..PREFIX_BYTES]);
         let opens = match bytes[0] {
             OPENS => true,
             BELONGS => false,
             other => return Err(WireError::Kind(other)),
         };
-        Ok(Self { opens, session: SessionId(session), envelope })
+        // In place, because a second buffer of megabytes costs more than moving the bytes.
+        bytes.drain(..PREFIX_BYTES);
+        Ok(Self { opens, session: SessionId(session), envelope: bytes })
     }
 }
 
@@ -88,13 +89,9 @@ pub fn seal(
         sender: identity.member_id(),
         receiver: Some(to),
         body,
-    }
-    .seal(identity)?;
-    let mut frame = Vec::with_capacity(PREFIX_BYTES + envelope.len());
-    frame.push(if message.opens() { OPENS } else { BELONGS });
-    frame.extend_from_slice(header.session.as_bytes());
-    frame.extend_from_slice(&envelope);
-    Ok(frame)
+    };
+    let kind = if message.opens() { OPENS } else { BELONGS };
+    Ok(envelope.seal_after(&[&[kind], &header.session.as_bytes()[..]].concat(), identity)?)
 }
 
 /// Verifies and decodes an envelope that belongs to an open session.

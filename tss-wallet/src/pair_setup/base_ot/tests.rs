@@ -105,3 +105,11 @@ fn repeated_or_related_points_give_distinct_keys() {
     let keys = sender.unconfirmed_keys();
     assert_eq!(keys.seeds0.iter().chain(&keys.seeds1).collect::<BTreeSet<_>>().len(), 2 * COUNT);
 }
+
+/// A receiver can make a product the identity, which must not spoil the others of its batch.
+#[test]
+fn a_batch_compresses_as_single_points_do() {
+    let scalars = [5_u8, 0, 7].map(Scalar::from);
+    let batch = compress_doubles(scalars.iter().map(|scalar| RistrettoPoint::mul_base(&half(scalar))).collect());
+    assert_eq!(*batch, scalars.map(|scalar| RistrettoPoint::mul_base(&scalar).compress()));
+}

@@ -15,8 +15,10 @@ use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::{MemberId, SessionId, Signature};
 
 use crate::context::Context;
+use crate::env::Task;
 use crate::env::chain::PoolMark;
 use crate::error::QuorumError;
+use crate::error::state::StateError;
 use crate::protocol::signing::signer;
 use crate::protocol::{address_lease, gossip, idempotency, requests, rollback};
 use crate::share::enforcer::participants::Participants;
@@ -310,6 +312,23 @@ pub async fn dry_run(
 /// do it earlier.
 pub fn sync(share_state: &EpochState) -> Result<(), Refusal> {
     share_state.enforcer().sync().map_err(|error| Refusal::Storage(error.to_string()))
+}
+
+/// [`sync`] on another thread, so that a session computes while the disk writes.
+pub(crate) struct Syncing(Option<Task<Result<(), StateError>>>);
+
+impl Syncing {
+    pub fn start(cx: &Context, share_state: &EpochState) -> Self {
+        let enforcer = Arc::clone(share_state.enforcer());
+        Self(Some(cx.env().spawn(async move || enforcer.sync())))
+    }
+
+    /// Waits for the sync, unless an earlier call has.
+    pub async fn finish(&mut self) -> Result<(), Refusal> {
+        let Some(task) = self.0.take() else { return Ok(()) };
+        let synced = task.await.map_err(|error| Refusal::Storage(error.to_string()))?;
+        synced.map_err(|error| Refusal::Storage(error.to_string()))
+    }
 }
 
 /// Lists the peer IDs of the signers of a locally open session.

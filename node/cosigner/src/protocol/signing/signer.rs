@@ -13,7 +13,7 @@ use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa, largest_message};
 use tss_wallet::{
-    EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, SessionId, SignError, SigningSession,
+    EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignError, SigningSession,
 };
 
 use crate::context::Context;
@@ -37,7 +37,7 @@ use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
+use crate::wire::{Blob, CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
 /// retry.
@@ -53,8 +53,15 @@ pub(crate) fn session_kind(checked: &Checked) -> SessionKind {
 }
 
 /// Sends a state machine's output. Returns the unreachable peers.
-pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
-    channel.post(&outgoing, |member| share_state.index_of(member))
+pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, mut outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
+    let post_to = |member: &MemberId, outgoing: &mut Vec<Outgoing>| {
+        // A session addresses each message to one peer. It can take megabytes, so it is moved and not copied.
+        let to = share_state.index_of(member).map(Recipient::One);
+        let own: Vec<Outgoing> = outgoing.extract_if(.., |message| Some(message.to) == to).collect();
+        let Some(round) = own.last().map(Outgoing::round) else { return true };
+        channel.send(*member, round, &Message::Protocol(own.into_iter().map(|message| Blob(message.body)).collect()))
+    };
+    channel.others().iter().filter(|member| !post_to(member, &mut outgoing)).copied().collect()
 }
 
 /// A signing request as received.
@@ -271,7 +278,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
     let started = pairs.check().and_then(|()| SigningSession::start_in(mode, share, params, &entropy::bytes()));
     let (mut session, outgoing) = started.map_err(|error| failed(cx, share_state, channel, &error))?;
     post(channel, share_state, outgoing);
-    authorize::sync(share_state)?;
+    let mut syncing = authorize::Syncing::start(cx, share_state);
     let mut reported_stuck = false;
     let mut next_deadline = channel.earlier(channel.deadline(stuck_after), deadline);
     let signatures = loop {
@@ -291,6 +298,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
                     match pairs.receive(&mut session, index, &body.0) {
                         Ok(outgoing) => {
                             if session.gives_share() {
+                                syncing.finish().await?;
                                 part.release().await?;
                             }
                             if !outgoing.is_empty() {

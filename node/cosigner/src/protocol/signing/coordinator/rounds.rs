@@ -157,7 +157,7 @@ impl Request<'_> {
         let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
         channel.progressed();
         gone(cx, post(channel, share_state, outgoing))?;
-        authorize::sync(share_state).map_err(own_refusal)?;
+        let mut syncing = authorize::Syncing::start(cx, share_state);
         let (asked, began) = (Instant::now(), channel.now());
         let mut heard_at = began;
         let (silence, attempt) = (SIGNING_SILENCE.within(cx.signing_timeout), ECDSA_ATTEMPT.within(cx.signing_timeout));
@@ -194,6 +194,7 @@ impl Request<'_> {
                         match pace.time(|| pairs.receive(&mut session, index, &body.0)) {
                             Ok(outgoing) => {
                                 if session.gives_share() {
+                                    syncing.finish().await.map_err(own_refusal)?;
                                     self.release(allowed).await.map_err(Failure::Final)?;
                                     self.released.set(self.checked.txid.is_some());
                                 }

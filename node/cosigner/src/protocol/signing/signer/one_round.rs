@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tss_wallet::sign::any_key::{AnyKeyParams, answer, nonce_use, verify};
+use tss_wallet::sign::any_key::{AnyKeyParams, Expected, answer_and_expect, nonce_use};
 use tss_wallet::sign::{Commitment, Commitments, NonceError};
 use tss_wallet::{KeyShare, MemberId, PartyIndex, Signature};
 
@@ -120,13 +120,14 @@ pub(super) async fn sign(
     };
     // Free the envelope: it is no longer needed, and the session may last a while.
     drop(envelope);
-    let body = answer(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
+    let (body, expected) =
+        answer_and_expect(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
     part.release().await?;
     let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
     channel.progressed();
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
     restock(cx, share_state, &coordinator, &share);
-    let Some(signatures) = signatures(part, params, &share, deadline).await? else { return Ok(false) };
+    let Some(signatures) = signatures(part, &expected, deadline).await? else { return Ok(false) };
     authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
     Ok(true)
@@ -135,8 +136,7 @@ pub(super) async fn sign(
 /// Waits for valid aggregated signatures from the coordinator.
 async fn signatures(
     part: Part<'_>,
-    params: &AnyKeyParams,
-    share: &KeyShare,
+    expected: &Expected,
     deadline: Deadline,
 ) -> Result<Option<Vec<Signature>>, Refusal> {
     let Part { channel, asking, .. } = part;
@@ -145,7 +145,7 @@ async fn signatures(
     loop {
         match channel.next(deadline).await {
             Received::Message(from, Message::Signatures(bytes)) if from == coordinator => {
-                match parse(&bytes.0).filter(|made| verify(share, &params.items, made).is_ok()) {
+                match parse(&bytes.0).filter(|made| expected.accepts(made)) {
                     Some(made) => return Ok(Some(made)),
                     None => tracing::warn!(%session, %from, "signatures that are not valid"),
                 }
