@@ -1,0 +1,49 @@
+# The commands of stuck-payments.md, one-wallet.md, monitoring.md and importing-keys.md, on a quorum of three nodes.
+# shellcheck source=contrib/guides/common.bash
+. "$(dirname "$0")/common.bash"
+
+new_quorum
+in_mempool() { holds "$1" "index(\"$2\")" getrawmempool; }
+mine() { cli alice generatetoaddress 1 $stranger; }
+
+# Each step is taken by another member than the one before.
+txid=$(cli alice -named sendtoaddress $stranger 1 fee_rate=2)
+eventually in_mempool bob "$txid"
+bumped=$(on bob inline stuck-payments 'keyless-cli -named bumpfee <txid> fee_rate=20' '<txid>' "$txid" | jq -r .txid)
+eventually in_mempool alice "$bumped"
+mine
+eventually holds carol '.confirmations == 1' gettransaction "$bumped"
+
+txid=$(cli carol -named sendtoaddress $stranger 1 fee_rate=2)
+eventually in_mempool alice "$txid"
+on alice inline stuck-payments 'keyless-cli -named cancelpayment <txid> fee_rate=20' '<txid>' "$txid"
+mine
+eventually holds bob '.confirmations < 0' gettransaction "$txid"
+
+# A deposit, from the wallet of importing-keys.md on a node of its own.
+new_node solo
+on solo run importing-keys key=tprv
+holds solo '.imported_keys | length == 1' getquoruminfo
+imported=$(cli solo deriveaddresses "$(get solo '.imported_keys[0]' getquoruminfo)" 0 | jq -r '.[0]')
+cli alice faucet "$imported" 3
+eventually holds solo '. == 3' getbalance
+on solo run importing-keys sendall
+holds solo 'map(.address) | length == 1 and .[0] != "'"$imported"'"' listunspent 0
+txid=$(cli solo -named sendtoaddress "$(cli bob getnewaddress)" 1 fee_rate=2)
+eventually in_mempool bob "$txid"
+on bob inline stuck-payments 'keyless-cli -named bumpdeposit <txid> fee_rate=20' '<txid>' "$txid"
+holds bob '.descendantcount == 2' getmempoolentry "$txid"
+
+prints Supplier on bob run one-wallet setlabel
+eventually holds carol '.labels == ["Supplier"]' getaddressinfo $stranger
+
+prints '3 ready: it can sign' cli alice -quorum
+on alice run monitoring getauditlog
+
+# The alert rules read only series that the node exports. The counter of refusals may appear with the first one.
+for member in bob carol; do cli $member setsigningpolicy '{"rules": []}'; done
+if cli alice sendtoaddress $stranger 1; then fail "a payment passed a policy without rules"; fi
+metrics=$(curl --silent --user "$(cat bob/.bitcoin/regtest/.cookie)" http://127.0.0.1:20020/metrics)
+for series in $(block monitoring 'alert: KeylessDown' | grep -o 'keyless_[a-z_]*') 'keyless_decisions_total{decision="refuse"}'; do
+    grep -q "^${series}[ {]" <<<"$metrics" || fail "the node does not export $series"
+done
