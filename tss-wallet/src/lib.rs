@@ -4,7 +4,7 @@
 //! half of a wallet (addresses, coins, spending, PSBT) in [`wallet`].
 //!
 //! Refuses: sockets, async, clocks and files other than a wallet's own database and seal key. Time and randomness are
-//! handed in (ECDSA and the pair set-up also draw on the operating system, see ADR 2). A protocol is a
+//! handed in (ECDSA and the pair set-up also draw on the operating system and its clock, see ADR 2). A protocol is a
 //! machine that is fed messages and returns messages; the caller carries them, each in a signed [`envelope`].
 //!
 //! | module | owns |
@@ -22,16 +22,16 @@
 //! | [`wallet`] | addresses, coins, history, spending, PSBT |
 //! | [`text`] | escaping of text that another member wrote |
 //! | [`stack`] | wiping of the stack after work on secrets |
-//! | `entropy` | fresh entropy for the DKLs23 library's generator and for ceremonies |
+//! | [`entropy`] | fresh entropy and the clock, for seeds and for the DKLs23 library's generator |
 //! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
 //!
-//! The two threshold schemes live each in one module, behind a trait: DKLs23 in `sign::ecdsa`, FROST in
-//! `sign::schnorr`; nothing of their types shows in this crate's API.
+//! Each signing protocol is one module behind a trait: ECDSA in `sign::ecdsa_v2`, the DKLs23 library for members of earlier
+//! releases in `sign::ecdsa`, and FROST in `sign::schnorr`. None of their types shows in this crate's API.
 #![cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the store serializes shares"))]
 
 pub mod audit;
 pub mod dkg;
-mod entropy;
+pub mod entropy;
 pub mod envelope;
 pub mod format;
 #[cfg(test)]
@@ -58,9 +58,9 @@ pub use envelope::{Envelope, EnvelopeError, Expected, Verified};
 pub use identity::{SigningIdentity, verify as verify_signature};
 pub use ids::{Epoch, MemberId, Outgoing, PartyIndex, Recipient, SessionId, WalletId};
 pub use keyless_text as text;
-pub use keys::{GroupKey, KeyShare, PublicKeys};
+pub use keys::{EcdsaModes, GroupKey, KeyShare, PublicKeys};
 pub use redeal::{Redeal, RedealParams, RedealRefusal};
 pub use roster::{Roster, RosterError, Split};
-pub use sign::{SignError, SignItem, SignParams, Signature, SigningSession};
+pub use sign::{EcdsaMode, SignError, SignItem, SignParams, Signature, SigningSession};
 #[cfg(feature = "store")]
 pub use store::{Family, ShareStore, WalletDb};

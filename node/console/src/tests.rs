@@ -1,5 +1,9 @@
 //! The listener against a scripted node: access rules, escaping and subscribers.
 
+mod pages;
+mod policy_forms;
+
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +16,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use soketto::handshake::client::Header;
 use soketto::handshake::{Client, ServerResponse};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
@@ -33,6 +38,12 @@ const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 struct ScriptedNode {
     calls: Mutex<Vec<(String, Option<String>)>>,
     refuses_clients: AtomicBool,
+    /// Replaces the scripted signing policy.
+    policy: Mutex<Option<Value>>,
+    /// Results that a test puts in place of the usual ones, by method.
+    results: Mutex<HashMap<&'static str, Value>>,
+    /// Gives `reader` a role, which may not restore wallets.
+    has_roles: AtomicBool,
 }
 
 #[async_trait]
@@ -46,24 +57,36 @@ impl Node for ScriptedNode {
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
+        if method == "restorewallet" && self.limiting_roles(user).is_some() {
+            return false;
+        }
         user == "admin"
             || method == "listwallets"
             || (user == "reader" && !["listhistory", "sendpsbt"].contains(&method))
+    }
+
+    fn limiting_roles(&self, user: &str) -> Option<String> {
+        (user == "reader" && self.has_roles.load(Ordering::Relaxed)).then(|| "viewer".to_owned())
     }
 
     fn methods(&self) -> Vec<&'static str> {
         vec!["listwallets", "approvesigning"]
     }
 
-    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, _: &str) -> Result<String, CallError> {
+    async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError> {
         if !self.may_call(user, method) {
             return Err(CallError::forbidden(user, method));
         }
         self.calls.lock().push((method.to_owned(), wallet.map(str::to_owned)));
+        if let Some(result) = self.results.lock().get(method) {
+            return Ok(result.to_string());
+        }
         let result = match method {
             "listwallets" => json!([MARKUP]),
             "getwalletinfo" => json!({"quorum": {}}),
-            "getquoruminfo" => json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warnings": [MARKUP]}),
+            "getquoruminfo" => {
+                json!({"members": [{"peerid": "a", "refuses": MARKUP}], "warning_details": [{"message": MARKUP}]})
+            }
             "listtransactions" => json!([{"category": "receive", "label": MARKUP}, {"comment": MARKUP}]),
             "listhistory" => json!({"transactions": [{"details": [{"label": MARKUP}]}, {"comment": MARKUP}]}),
             "listcoins" => json!({"coins": [{"label": MARKUP}, {"note": MARKUP}]}),
@@ -74,7 +97,14 @@ impl Node for ScriptedNode {
             "getaddressinfo" => json!({"ismine": true, "labels": [MARKUP]}),
             "listpendingapprovals" => json!([{"id": "01", "message": MARKUP, "rule": MARKUP}]),
             "getauditlog" => json!([{"detail": MARKUP}]),
-            "getsigningpolicy" => json!({"policy": {"rules": [{"name": MARKUP}]}}),
+            "getsigningpolicy" => {
+                json!({"policy": self.policy.lock().clone().unwrap_or_else(|| json!({"rules": [{"name": MARKUP}]}))})
+            }
+            "setsigningpolicy" => {
+                let params: Value = serde_json::from_str(params).unwrap();
+                *self.policy.lock() = params[0].as_str().and_then(|text| serde_json::from_str(text).ok());
+                Value::Null
+            }
             "addcosigner" => return Err(CallError::invalid(MARKUP)),
             _ => Value::Null,
         };
@@ -91,6 +121,7 @@ struct Fixture {
     node: Arc<ScriptedNode>,
     feed: Arc<Feed>,
     origin: String,
+    data_dir: TempDir,
 }
 
 struct Reply {
@@ -134,12 +165,21 @@ impl Socket {
 
 impl Fixture {
     async fn start(network: Network) -> Self {
+        Self::start_in(network, TempDir::new().unwrap()).await
+    }
+
+    async fn start_in(network: Network, data_dir: TempDir) -> Self {
         let (node, feed) = (Arc::<ScriptedNode>::default(), Arc::<Feed>::default());
         let origins = vec![PROXIED.parse().unwrap()];
-        let config =
-            Config { bind: ([127, 0, 0, 1], 0).into(), network, data_dir: std::env::temp_dir(), tls: None, origins };
+        let config = Config {
+            bind: ([127, 0, 0, 1], 0).into(),
+            network,
+            data_dir: data_dir.path().to_owned(),
+            tls: None,
+            origins,
+        };
         let console = Console::start(config, node.clone(), feed.clone()).await.unwrap();
-        Self { origin: format!("http://{}", console.address()), console, node, feed }
+        Self { origin: format!("http://{}", console.address()), console, node, feed, data_dir }
     }
 
     async fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Reply {

@@ -42,6 +42,7 @@ pub use spend::{
     FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, Reviewed,
     SendNote, Sent, SighashType, SignedTransaction, SpendRequest,
 };
+pub use tss_wallet::wallet::funding::Funding;
 pub use tss_wallet::wallet::imports::{Import, Imports};
 pub use tss_wallet::wallet::keychain::AddressType;
 pub use warnings::{Warning, WarningKind};
@@ -538,6 +539,10 @@ pub trait WalletHandle: Guarded {
     /// [`Self::unready`], and the state of this member's share beside the others'. Asks them once.
     async fn quorum_status(&self) -> Result<QuorumStatus> {
         Ok(QuorumStatus { unready: self.unready().await?, ..QuorumStatus::default() })
+    }
+    /// Whether this epoch still signs in the ECDSA modes of earlier releases. `None` while the share is locked.
+    async fn allows_old_ecdsa(&self) -> Result<Option<bool>> {
+        Ok(None)
     }
     fn signing_sessions(&self) -> Vec<SigningSession>;
     /// Ends one of them here. False if there is none of that id under way.

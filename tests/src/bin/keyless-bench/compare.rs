@@ -160,7 +160,7 @@ impl Bench<'_> {
         if ["sign-100", "sign-140", "send"].into_iter().any(|row| selection.has(row)) {
             let pair = self.funded(kind, COINS);
             if selection.has("sign-100") {
-                let aim = Aim::Ratio(if kind == AddressType::Bech32m { 2.0 } else { 16.0 });
+                let aim = Aim::Ratio(if kind == AddressType::Bech32m { 2.0 } else { 8.0 });
                 self.sign(&pair, kind, 100, SIGNING_RUNS, aim);
             }
             few = selection.has("sign-140").then(|| self.sign(&pair, kind, FEW_INPUTS, SIGNING_RUNS, Aim::None));
@@ -198,7 +198,7 @@ impl Bench<'_> {
             side.mine(1, &to);
             wall
         };
-        self.row(&format!("sendtoaddress, 1 {} input", type_name(kind)), pair, SEND_RUNS, Aim::None, send, send);
+        self.row(&format!("sendtoaddress, 1 {} input", type_name(kind)), pair, SEND_RUNS, Aim::Ratio(1.4), send, send);
     }
 
     /// Measures both sides in turns and prints the row. Returns the quorum's median.

@@ -35,7 +35,7 @@ use crate::reshare::missed_membership_change::name;
 use crate::reshare::proposal_refusals::Proposer;
 use crate::rollback::detection::share_state;
 
-fn secret(number: u16) -> PrivateKeyToDeal {
+pub fn secret(number: u16) -> PrivateKeyToDeal {
     PrivateKeyToDeal::from_slice(&number.to_be_bytes().repeat(16)).unwrap()
 }
 
@@ -45,9 +45,14 @@ pub fn public_key(number: u16) -> PublicKey {
 
 /// What the wallet service sends along with a key.
 fn record(number: u16) -> ImportRecord {
+    record_in("wpkh", number)
+}
+
+/// The record of a key in a descriptor with this script function.
+pub fn record_in(function: &str, number: u16) -> ImportRecord {
     let key = public_key(number);
     let keys = DescriptorKeys { dealt: vec![DealtKey { key, chain_code: None }], ..DescriptorKeys::default() };
-    let desc = with_checksum(format!("wpkh({key})"));
+    let desc = with_checksum(format!("{function}({key})"));
     DescriptorRecord { desc, range: None, timestamp: 0, internal: false, dormant: false, keys }.encode().unwrap()
 }
 
@@ -118,6 +123,7 @@ async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
         signing_timeout: Duration::from_secs(10),
         refresh_interval: None,
         allows_key_import: true,
+        nonce_stock: None,
         env: runtime::environment(),
         chain: Arc::new(FakeChain::on(Network::Signet)),
     };
@@ -277,7 +283,7 @@ async fn a_proposed_import_that_leaves_out_a_holder_is_refused() {
 }
 
 /// Has a member coordinate the spending of a P2WPKH and a taproot coin of imported key 1, and verifies with libsecp256k1.
-async fn spend_imported_coins(cluster: &Cluster, index: usize) {
+pub async fn spend_imported_coins(cluster: &Cluster, index: usize) {
     let dealt = public_key(1);
     let wpkh = ScriptBuf::new_p2wpkh(&CompressedPublicKey(dealt).wpubkey_hash());
     let output_key = dealt.x_only_public_key().0.tap_tweak(SECP256K1, None).0;
