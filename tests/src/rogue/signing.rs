@@ -20,8 +20,8 @@ use super::{Behaviour, Outcome, POLL, Rogue};
 
 /// Round, and a hash of what is signed by whom: each message begins with them.
 const HEADER_BYTES: usize = 33;
-/// Longer than the hash that members compare in the last rounds.
-const MADE_UP_BYTES: u8 = 64;
+/// The hash that members compare in the last round, and each scalar that follows it.
+const WORD_BYTES: u32 = 32;
 /// How long the rogue waits until something has come of what it asked for.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Frames of a flood, and how many requests for a signature are among them.
@@ -34,6 +34,8 @@ const VERBOSE_BYTES: usize = 15 << 20;
 struct Face {
     session: SigningSession,
     hears: BTreeSet<PartyIndex>,
+    /// How many scalars a message of the last round has.
+    scalars: u32,
 }
 
 impl Rogue {
@@ -179,7 +181,9 @@ impl Rogue {
                     .ok()?;
             let hears = group.iter().map(|(party, _)| *party).collect();
             self.say(behaviour, topic, &hears, outgoing);
-            Some(Face { session, hears })
+            let is_taproot = |item: &SignItem| item.key.chain.address_type == AddressType::Bech32m;
+            let scalars = params.items.iter().map(|item| if is_taproot(item) { 1 } else { 2 }).sum();
+            Some(Face { session, hears, scalars })
         };
         told.chunks(together).filter_map(face).collect()
     }
@@ -187,13 +191,13 @@ impl Rogue {
     /// Another member has said this.
     fn go_on(&self, behaviour: Behaviour, topic: &SessionHeader, faces: &mut [Face], from: MemberId, bodies: &[Blob]) {
         let Some(index) = self.holding.index_of(&from) else { return };
-        for Face { session, hears } in faces {
+        for Face { session, hears, scalars } in faces {
             for body in bodies {
                 let outgoing = match session.receive(index, &body.0) {
                     Ok(outgoing) => outgoing,
                     // What one of them answers to its run ends those of the others. They still wait for something.
                     Err(error) if behaviour == Behaviour::Equivocates && error.verdict() != Verdict::Dropped => {
-                        hears.iter().map(|party| made_up(&body.0, *party)).collect()
+                        hears.iter().map(|party| made_up(&body.0, *scalars, *party)).collect()
                     }
                     Err(_) => Vec::new(),
                 };
@@ -267,12 +271,13 @@ impl Rogue {
     }
 }
 
-/// A message of the round after the one that was heard, long enough to be compared with what others say.
-fn made_up(heard: &[u8], party: PartyIndex) -> Outgoing {
+/// A well-formed message of the last round, which follows the one that was heard.
+fn made_up(heard: &[u8], scalars: u32, party: PartyIndex) -> Outgoing {
     let mut body = heard[..HEADER_BYTES].to_vec();
     body[0] += 1;
-    body.extend([0, 0, 0, MADE_UP_BYTES]);
-    body.extend([0x5a; MADE_UP_BYTES as usize]);
+    let length = WORD_BYTES * (1 + scalars);
+    body.extend(length.to_be_bytes());
+    body.extend(vec![0x5a; length as usize]);
     Outgoing { to: Recipient::One(party), body }
 }
 

@@ -81,7 +81,7 @@ fn leaving_out_any_input_of_any_hash_breaks_the_vectors() {
     let seen = SEEN.take();
     assert_eq!(
         (seen.len(), seen.values().sum::<usize>()),
-        (21, 56),
+        (21, 58),
         "the hashes of the specification, and their parts"
     );
     for (name, parts) in seen {
