@@ -11,7 +11,9 @@ use axum::response::{IntoResponse as _, Response};
 use tracing::debug;
 
 use crate::Origin;
-use crate::server::{App, Config, Connection};
+use crate::app::App;
+use crate::config::Config;
+use crate::connection::Connection;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";

@@ -19,6 +19,9 @@
 //! | `json` | accessors for RPC results |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
+mod app;
+mod config;
+mod connection;
 mod feed;
 mod guard;
 mod json;
@@ -36,10 +39,11 @@ mod tls;
 mod upload;
 mod view;
 
+pub use config::Config;
 pub use feed::Feed;
 pub use node::{CallError, Node};
 pub use origin::{Origin, OriginError};
-pub use server::{Config, Console, Links, StartError};
+pub use server::{Console, Links, StartError};
 pub use tls::{Tls, TlsError};
 
 #[cfg(test)]

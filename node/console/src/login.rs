@@ -11,9 +11,10 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::html;
 use tracing::warn;
 
+use crate::app::App;
+use crate::connection::Connection;
 use crate::guard::{header, own_origin};
 use crate::page::{Form, Page};
-use crate::server::{App, Connection};
 use crate::sessions::Session;
 use crate::view::{Tone, banner, layout};
 

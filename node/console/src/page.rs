@@ -13,10 +13,10 @@ use bitcoin::{Amount, Denomination, Network};
 use maud::{Markup, html};
 use serde_json::Value;
 
+use crate::app::App;
 use crate::json::Fields as _;
 use crate::login;
 use crate::node::{CallError, CallResult, Client};
-use crate::server::App;
 use crate::sessions::{Session, same_token};
 use crate::view::format::capitalized;
 use crate::view::{Tone, layout};

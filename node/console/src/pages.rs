@@ -28,9 +28,9 @@ use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
 use bitcoin::Network;
 
+use crate::app::App;
 use crate::node::CallError;
 use crate::page::Page;
-use crate::server::App;
 use crate::{guard, login, socket};
 
 pub fn router(app: Arc<App>) -> Router {

@@ -1,23 +1,23 @@
-//! The listener, its connections, and the state that all requests share.
+//! The listener: starting, accepting and serving connections, and stopping.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
-use std::path::PathBuf;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::Request;
-use bitcoin::Network;
-use jsonrpsee::Methods;
 use jsonrpsee::core::RegisterMethodError;
 use jsonrpsee::server::{ServerHandle, StopHandle, serve_with_graceful_shutdown, stop_channel};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
 use tower::ServiceExt as _;
 use tracing::{debug, info};
 
+use crate::app::App;
+use crate::config::Config;
+use crate::connection::Connection;
 use crate::sessions::Sessions;
 use crate::upload::PrivateFile;
 use crate::{Feed, Node, Origin, Tls, pages, socket};
@@ -31,47 +31,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a stop waits for responses in progress.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Debug)]
-pub struct Config {
-    pub bind: SocketAddr,
-    pub network: Network,
-    /// Holds a backup between its creation and its download, in a private subdirectory. No other console may use it.
-    pub data_dir: PathBuf,
-    pub tls: Option<Tls>,
-    /// The names that the console answers to, beside `localhost` and IP addresses. Login links use the first.
-    pub origins: Vec<Origin>,
-}
-
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("Unable to bind the web console to {0}: {1}. Choose another address with -uibind.")]
     Bind(SocketAddr, #[source] std::io::Error),
     #[error("Unable to register the web console's RPC methods: {0}")]
     Methods(#[from] RegisterMethodError),
-}
-
-/// What all requests share.
-pub(crate) struct App {
-    pub config: Config,
-    pub node: Arc<dyn Node>,
-    pub sessions: Arc<Sessions>,
-    pub methods: Methods,
-    pub stop: StopHandle,
-}
-
-/// A client's TCP connection. Every request carries it as an extension.
-pub(crate) struct Connection {
-    pub peer: SocketAddr,
-    socket: std::net::TcpStream,
-    _slot: OwnedSemaphorePermit,
-}
-
-impl Connection {
-    /// Closes the connection, even while a write to it is blocked.
-    pub fn hang_up(&self) {
-        // Fails only if the connection is closed already.
-        let _ = self.socket.shutdown(Shutdown::Both);
-    }
 }
 
 /// A running console.
@@ -149,7 +114,7 @@ async fn accept(listener: TcpListener, tls: Option<Tls>, router: Router, stop: S
     let accepting = async {
         while let Ok(slot) = slots.clone().acquire_owned().await {
             while connections.try_join_next().is_some() {}
-            match listener.accept().await.and_then(|(stream, peer)| open(stream, peer, slot)) {
+            match listener.accept().await.and_then(|(stream, peer)| Connection::open(stream, peer, slot)) {
                 Ok((stream, connection)) => {
                     connections.spawn(serve(stream, tls.clone(), Arc::new(connection), router.clone(), stop.clone()));
                 }
@@ -166,13 +131,6 @@ async fn accept(listener: TcpListener, tls: Option<Tls>, router: Router, stop: S
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
-}
-
-fn open(stream: TcpStream, peer: SocketAddr, slot: OwnedSemaphorePermit) -> std::io::Result<(TcpStream, Connection)> {
-    stream.set_nodelay(true)?;
-    let stream = stream.into_std()?;
-    let connection = Connection { peer, socket: stream.try_clone()?, _slot: slot };
-    Ok((TcpStream::from_std(stream)?, connection))
 }
 
 async fn serve(stream: TcpStream, tls: Option<Tls>, connection: Arc<Connection>, router: Router, stop: StopHandle) {

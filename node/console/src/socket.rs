@@ -17,9 +17,10 @@ use jsonrpsee::types::{ErrorObjectOwned, Params};
 use jsonrpsee::{Extensions, Methods, RpcModule};
 use serde_json::value::RawValue;
 
+use crate::app::App;
+use crate::connection::Connection;
 use crate::guard::header;
 use crate::node::{CallError, CallResult, Client};
-use crate::server::{App, Connection};
 use crate::sessions::Session;
 use crate::{Feed, login, subscriptions};
 

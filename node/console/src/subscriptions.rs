@@ -15,8 +15,8 @@ use tokio::sync::broadcast;
 use tracing::warn;
 
 use crate::Feed;
+use crate::connection::Connection;
 use crate::node::{CallError, Client};
-use crate::server::Connection;
 
 /// How often a state is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -15,9 +15,9 @@ use axum::response::Response;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 
+use crate::app::App;
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::server::App;
 
 const MAX_FIELD_BYTES: usize = 64 << 10;
 const MAX_FILE_BYTES: u64 = 4 << 30;

@@ -11,9 +11,9 @@ use super::format::capitalized;
 use super::icon::Icon;
 use super::member::prose;
 use super::{banner, empty};
+use crate::app::App;
 use crate::node::{CallError, CallResult};
 use crate::page::{Page, url};
-use crate::server::App;
 
 /// A path, its icon and its label.
 type Entry = (&'static str, Icon, &'static str);
