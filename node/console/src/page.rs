@@ -9,89 +9,20 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
-use bitcoin::{Amount, Denomination, Network};
+use bitcoin::Network;
 use maud::{Markup, html};
 use serde_json::Value;
 
 use crate::app::App;
-use crate::json::Fields as _;
-use crate::login;
+use crate::form::Form;
+use crate::markup::Tone;
+use crate::markup::format::capitalized;
 use crate::node::{CallError, CallResult, Client};
+use crate::outcome::Outcome;
 use crate::sessions::{Session, same_token};
-use crate::view::format::capitalized;
-use crate::view::{Tone, layout};
+use crate::{cookie, standalone};
 
 const MAX_FORM_BYTES: usize = 1 << 20;
-
-/// The fields of a form or a query string.
-#[derive(Clone, Default)]
-pub struct Form(Vec<(String, String)>);
-
-impl Form {
-    pub fn parse(encoded: &[u8]) -> Self {
-        Self(form_urlencoded::parse(encoded).into_owned().collect())
-    }
-
-    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
-    }
-
-    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
-    }
-
-    pub fn find(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
-    }
-
-    /// A field exactly as typed, or "".
-    pub fn verbatim(&self, name: &str) -> &str {
-        self.find(name).unwrap_or_default()
-    }
-
-    /// A field without surrounding white space, or "".
-    pub fn get(&self, name: &str) -> &str {
-        self.verbatim(name).trim()
-    }
-
-    pub fn number(&self, name: &str) -> CallResult<u32> {
-        self.get(name).parse().map_err(|_| CallError::invalid(format!("Enter a whole number for the {name}.")))
-    }
-
-    /// A positive amount in BTC, in the string form that RPC methods take.
-    pub fn btc(&self, name: &str) -> CallResult<String> {
-        let text = self.get(name);
-        match Amount::from_str_in(text, Denomination::Bitcoin) {
-            Ok(amount) if amount > Amount::ZERO => Ok(amount.to_string_in(Denomination::Bitcoin)),
-            _ => Err(CallError::invalid(format!(
-                "\"{text}\" is not an amount. Enter BTC above zero with a decimal point and at most 8 decimals, such \
-                 as 0.015."
-            ))),
-        }
-    }
-
-    fn without_secrets(&self) -> Self {
-        Self(self.0.iter().filter(|(key, _)| !key.starts_with("passphrase")).cloned().collect())
-    }
-}
-
-/// What came of a form.
-#[derive(Default)]
-pub struct Outcome {
-    pub notices: Vec<(Tone, String)>,
-    /// The submitted fields, if the next page is to show them again.
-    pub fields: Form,
-    /// A result for the next page to show.
-    pub result: Value,
-}
-
-impl Outcome {
-    /// A confirmation, followed by the `warnings` of an RPC result.
-    pub fn done(message: impl Into<String>, result: &Value) -> Self {
-        let warnings = result["warnings"].items().iter().map(|warning| (Tone::Warn, warning.text().to_owned()));
-        Self { notices: [(Tone::Good, message.into())].into_iter().chain(warnings).collect(), ..Self::default() }
-    }
-}
 
 pub struct Page {
     pub app: Arc<App>,
@@ -111,10 +42,10 @@ impl FromRequest<Arc<App>> for Page {
 
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, Response> {
         let (head, body) = request.into_parts();
-        let session = login::session(app, &head.headers).ok_or_else(|| login::required(app, None))?;
+        let session = cookie::session(app, &head.headers).ok_or_else(|| standalone::login(app, None))?;
         let mut form = Form::default();
         if head.method == Method::POST {
-            let refuse = |status, text| (status, layout::refusal(app, text)).into_response();
+            let refuse = |status, text| (status, standalone::refusal(app, text)).into_response();
             let body = axum::body::to_bytes(body, MAX_FORM_BYTES).await;
             let body = body.map_err(|_| {
                 refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is larger than 1 MiB. Split the file into parts.")
@@ -132,13 +63,15 @@ impl FromRequest<Arc<App>> for Page {
             }
         }
         if percent_encoding::percent_decode_str(head.uri.query().unwrap_or_default()).decode_utf8().is_err() {
-            return Err((StatusCode::BAD_REQUEST, layout::refusal(app, "The URL is not UTF-8 text.")).into_response());
+            return Err(
+                (StatusCode::BAD_REQUEST, standalone::refusal(app, "The URL is not UTF-8 text.")).into_response()
+            );
         }
         let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
         let outcome = query.number("outcome").ok().and_then(|id| session.outcome(id)).unwrap_or_default();
         let rpc = Client { node: app.node.clone(), user: session.user.clone(), wallet: None };
         if head.method == Method::POST && !rpc.is_offered_form(head.uri.path()) {
-            return Err((StatusCode::FORBIDDEN, layout::refusal(app, &rpc.beyond_role().message)).into_response());
+            return Err((StatusCode::FORBIDDEN, standalone::refusal(app, &rpc.beyond_role().message)).into_response());
         }
         let wallets = rpc.loaded_wallets().await.unwrap_or_default();
         let rpc = rpc.for_wallet(query.find("wallet").or(wallets.first().map(String::as_str)));
@@ -225,11 +158,6 @@ impl Page {
 
     pub fn redirect(&self, path: &str, pairs: &[(&str, &str)]) -> Response {
         Redirect::to(&self.url_with(path, pairs)).into_response()
-    }
-
-    /// Renders the content, or the error in its place, inside the layout.
-    pub async fn show(&self, title: &str, content: CallResult<Markup>) -> Response {
-        layout::page(self, title, content).await
     }
 }
 

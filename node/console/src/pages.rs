@@ -31,6 +31,7 @@ use bitcoin::Network;
 use crate::app::App;
 use crate::node::CallError;
 use crate::page::Page;
+use crate::view::layout;
 use crate::{guard, login, socket};
 
 pub fn router(app: Arc<App>) -> Router {
@@ -115,5 +116,5 @@ fn asset(content_type: &'static str, content: &'static str) -> MethodRouter<Arc<
 }
 
 async fn not_found(page: Page) -> Response {
-    page.show("Unknown page", Err(CallError::invalid("The console has no page at this address."))).await
+    layout::page(&page, "Unknown page", Err(CallError::invalid("The console has no page at this address."))).await
 }

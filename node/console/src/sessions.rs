@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::page::Outcome;
+use crate::outcome::Outcome;
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);

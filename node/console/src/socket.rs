@@ -22,7 +22,7 @@ use crate::connection::Connection;
 use crate::guard::header;
 use crate::node::{CallError, CallResult, Client};
 use crate::sessions::Session;
-use crate::{Feed, login, subscriptions};
+use crate::{Feed, cookie, login, subscriptions};
 
 /// The largest request or response.
 const MAX_MESSAGE_BYTES: u32 = 32 << 20;
@@ -109,7 +109,7 @@ async fn authenticate(
     headers: &HeaderMap,
 ) -> Option<(String, Option<Arc<Session>>)> {
     let Some(authorization) = header(headers, AUTHORIZATION) else {
-        let session = login::session(app, headers).filter(|_| headers.contains_key(ORIGIN))?;
+        let session = cookie::session(app, headers).filter(|_| headers.contains_key(ORIGIN))?;
         return Some((session.user.clone(), Some(session)));
     };
     let pair = base64::engine::general_purpose::STANDARD.decode(authorization.strip_prefix("Basic ")?.trim()).ok()?;

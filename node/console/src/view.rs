@@ -1,108 +1,18 @@
-//! Components that several pages share. Maud escapes every interpolated value.
+//! The layout, and the components that several pages share and that show a request or an RPC result.
 
 pub mod chart;
 pub mod fee;
-pub mod format;
 pub mod graph;
 pub mod history;
-pub mod icon;
 pub mod label;
 pub mod layout;
 pub mod member;
-pub mod qr;
 pub mod quorum;
 pub mod replacement;
 
 use maud::{Markup, html};
 
-use self::icon::Icon;
 use crate::page::Page;
-
-/// How good a state is. Colour is never its only sign.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
-    Good,
-    Warn,
-    Bad,
-    Plain,
-}
-
-impl Tone {
-    pub fn class(self) -> &'static str {
-        match self {
-            Self::Good => "good",
-            Self::Warn => "warn",
-            Self::Bad => "bad",
-            Self::Plain => "plain",
-        }
-    }
-
-    pub fn icon(self) -> Icon {
-        match self {
-            Self::Good => Icon::Check,
-            Self::Warn => Icon::Warning,
-            Self::Bad => Icon::Cross,
-            Self::Plain => Icon::Info,
-        }
-    }
-}
-
-pub fn badge(tone: Tone, text: &str) -> Markup {
-    html! { span class={ "badge " (tone.class()) } { (text) } }
-}
-
-pub fn banner(tone: Tone, content: Markup) -> Markup {
-    let role = if tone == Tone::Bad { "alert" } else { "status" };
-    html! { div class={ "banner " (tone.class()) } role=(role) { (tone.icon()) div { (content) } } }
-}
-
-pub fn card(title: &str, content: Markup) -> Markup {
-    card_with(title, html! {}, content)
-}
-
-/// A card with a badge, link or button beside its title.
-pub fn card_with(title: &str, aside: Markup, content: Markup) -> Markup {
-    html! { section.card { header { h2 { (title) } (aside) } (content) } }
-}
-
-/// Stands in for content that does not exist yet.
-pub fn empty(icon: Icon, title: &str, explanation: Markup) -> Markup {
-    html! { div.empty { (icon) h2 { (title) } (explanation) } }
-}
-
-pub fn stat(label: &str, value: Markup, note: Markup) -> Markup {
-    html! { div.card.stat { h2 { (label) } p.value { (value) } div.muted { (note) } } }
-}
-
-pub fn progress(label: &str, fraction: f64) -> Markup {
-    html! { progress aria-label=(label) value=(format!("{fraction:.4}")) {} }
-}
-
-/// Text with a button that copies it.
-pub fn copyable(text: &str) -> Markup {
-    html! { div.copyable { code { (text) } button type="button" data-copy=(text) { (Icon::Copy) span { "Copy" } } } }
-}
-
-pub fn hidden(name: &str, value: &str) -> Markup {
-    html! { input type="hidden" name=(name) value=(value); }
-}
-
-/// A file chooser. The script puts the file's text into the form's field `name`.
-pub fn file_into(name: &str, label: &str) -> Markup {
-    html! { label { (label) input type="file" data-into=(name); } }
-}
-
-/// A table whose columns become stacked lines on a phone. A heading that starts with `>` is aligned right.
-pub fn table(headings: &[&str], rows: Markup) -> Markup {
-    html! {
-        table {
-            thead { tr { @for heading in headings {
-                th.right[heading.starts_with('>')] scope="col" { (heading.trim_start_matches('>')) }
-            } } }
-            tbody { (rows) }
-        }
-    }
-}
 
 /// Links to the newer and older pages of a list.
 pub fn pager(page: &Page, has_older: bool) -> Markup {

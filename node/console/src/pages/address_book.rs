@@ -5,18 +5,20 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::address;
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, card, empty, hidden, table};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::address;
-use crate::view::icon::Icon;
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::member::authorship;
-use crate::view::{Tone, badge, card, empty, hidden, pager_with, table};
+use crate::view::{layout, pager_with};
 
 const PATH: &str = "/addresses";
 const PAGE_SIZE: usize = 50;
 
 pub async fn show(page: Page) -> Response {
-    page.show("Address book", content(&page).await).await
+    layout::page(&page, "Address book", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

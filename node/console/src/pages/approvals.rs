@@ -7,12 +7,14 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
-use crate::page::{Outcome, Page, url};
-use crate::view::format::{address, btc, relative_time};
-use crate::view::icon::Icon;
+use crate::markup::format::{address, btc, relative_time};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, banner, empty, hidden};
+use crate::outcome::Outcome;
+use crate::page::{Page, url};
 use crate::view::label::label;
 use crate::view::member::{Name, chip, prose};
-use crate::view::{Tone, badge, banner, empty, hidden, replacement};
+use crate::view::{layout, replacement};
 
 pub async fn show(page: Page) -> Response {
     let history = history::load(&page).await;
@@ -27,7 +29,7 @@ pub async fn show(page: Page) -> Response {
             (history::table(&page, &history))
         }
     });
-    page.show("Approvals", content).await
+    layout::page(&page, "Approvals", content).await
 }
 
 fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {

@@ -5,17 +5,19 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, capitalized, count, time};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, card_with, empty, table};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::{abbreviated, capitalized, count, time};
-use crate::view::icon::Icon;
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::member::{chip, prose};
-use crate::view::{Tone, badge, card_with, empty, layout, pager, table};
+use crate::view::{layout, pager};
 
 const PAGE_SIZE: usize = 30;
 
 pub async fn show(page: Page) -> Response {
-    page.show("Audit log", content(&page).await).await
+    layout::page(&page, "Audit log", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

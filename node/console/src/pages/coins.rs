@@ -6,16 +6,18 @@ use serde_json::{Value, json};
 
 use super::send::form::chosen_coins;
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, btc, count};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, card_with, empty, table};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::{abbreviated, btc, count};
-use crate::view::icon::Icon;
-use crate::view::{Tone, badge, card_with, empty, pager_with, table};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::{layout, pager_with};
 
 const PAGE_SIZE: usize = 100;
 
 pub async fn show(page: Page) -> Response {
-    page.show("Coins", content(&page).await).await
+    layout::page(&page, "Coins", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

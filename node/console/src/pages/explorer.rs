@@ -5,10 +5,11 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, address, btc, bytes, count, grouped, time};
+use crate::markup::{Tone, badge, card, card_with, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{abbreviated, address, btc, bytes, count, grouped, time};
-use crate::view::{Tone, badge, card, card_with, copyable, hidden, pager, table};
+use crate::view::{layout, pager};
 
 const PAGE_SIZE: usize = 15;
 /// How many blocks are searched for a transaction that no index or wallet knows.
@@ -27,7 +28,7 @@ fn transaction_link(page: &Page, txid: &Value, block: &Value) -> Markup {
 }
 
 pub async fn show_blocks(page: Page) -> Response {
-    page.show("Blocks", blocks(&page).await).await
+    layout::page(&page, "Blocks", blocks(&page).await).await
 }
 
 async fn blocks(page: &Page) -> CallResult<Markup> {
@@ -111,7 +112,7 @@ pub async fn show_block(page: Page) -> Response {
             })))
         }
     });
-    page.show("Block", content).await
+    layout::page(&page, "Block", content).await
 }
 
 /// Looks in the given block, the mempool and the index, then in the wallet, then in the newest blocks.
@@ -193,5 +194,5 @@ pub async fn show_transaction(page: Page) -> Response {
             })))
         }
     });
-    page.show("Transaction", content).await
+    layout::page(&page, "Transaction", content).await
 }

@@ -5,15 +5,17 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::count;
+use crate::markup::{Tone, card, copyable, file_into};
 use crate::node::CallResult;
-use crate::page::{Outcome, Page, download};
-use crate::view::format::count;
-use crate::view::{Tone, card, copyable, file_into};
+use crate::outcome::Outcome;
+use crate::page::{Page, download};
+use crate::view::layout;
 
 const PATH: &str = "/export";
 
 pub async fn show(page: Page) -> Response {
-    page.show("Export and import", content(&page).await).await
+    layout::page(&page, "Export and import", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

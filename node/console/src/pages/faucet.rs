@@ -5,10 +5,12 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::{btc, count, grouped};
+use crate::markup::{card, card_with};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::{btc, count, grouped};
-use crate::view::{card, card_with};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 
 const FUNDING_BTC: u32 = 50;
 const MAX_BLOCKS: u32 = 1000;
@@ -16,7 +18,7 @@ const MAX_BLOCKS: u32 = 1000;
 const NOBODY: &str = "raw(6a)";
 
 pub async fn show(page: Page) -> Response {
-    page.show("Mine and faucet", content(&page).await).await
+    layout::page(&page, "Mine and faucet", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -6,15 +6,17 @@ use serde_json::{Value, json};
 
 use super::share::backup_state;
 use crate::json::Fields as _;
+use crate::markup::format::{grouped, relative_time};
+use crate::markup::{Tone, badge, banner, card, card_with, hidden, table};
 use crate::node::CallResult;
-use crate::page::{Outcome, Page};
-use crate::view::format::{grouped, relative_time};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 use crate::view::member::{Name, chip, prose};
 use crate::view::quorum::{self, MemberState, Quorum};
-use crate::view::{Tone, badge, banner, card, card_with, hidden, layout, table};
 
 pub async fn show(page: Page) -> Response {
-    page.show("Members", content(&page).await).await
+    layout::page(&page, "Members", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 
 use super::transaction;
 use crate::json::Fields as _;
-use crate::page::{Outcome, Page};
+use crate::markup::{card, hidden};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::member::authorship;
-use crate::view::{card, hidden};
 
 /// The result of `getnotes`. It is empty for a user who may not call that.
 pub struct Notes(Value);

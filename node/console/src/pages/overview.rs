@@ -7,15 +7,16 @@ use serde_json::Value;
 use super::recovery::steps;
 use super::share::backup_state;
 use crate::json::Fields as _;
+use crate::markup::format::{btc, bytes, count, grouped, relative_time};
+use crate::markup::{Tone, badge, banner, card, card_with, progress, stat};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{btc, bytes, count, grouped, relative_time};
 use crate::view::member::prose;
 use crate::view::quorum::{self, Quorum};
-use crate::view::{Tone, badge, banner, card, card_with, graph, layout, progress, stat};
+use crate::view::{graph, layout};
 
 pub async fn show(page: Page) -> Response {
-    page.show("Overview", content(&page).await).await
+    layout::page(&page, "Overview", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -11,18 +11,19 @@ use serde_json::{Value, json};
 
 use self::change::{Current, propose, question};
 use crate::json::Fields as _;
+use crate::markup::format::btc;
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, banner, card, card_with, empty, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::btc;
-use crate::view::icon::Icon;
 use crate::view::member::{Name, chip, prose};
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, banner, card, card_with, empty, fee, layout, table};
+use crate::view::{fee, layout};
 
 const DAY_SECS: u32 = 86_400;
 
 pub async fn show(page: Page) -> Response {
-    page.show("Policy", content(&page).await).await
+    layout::page(&page, "Policy", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -6,11 +6,12 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use crate::json::Fields as _;
+use crate::markup::format::{self, btc};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, banner, card, empty, qr};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{self, btc};
-use crate::view::icon::Icon;
-use crate::view::{Tone, banner, card, empty, qr};
+use crate::view::layout;
 
 const ADDRESS_TYPES: [(&str, &str); 5] = [
     ("", "The wallet's default"),
@@ -21,7 +22,7 @@ const ADDRESS_TYPES: [(&str, &str); 5] = [
 ];
 
 pub async fn show(page: Page) -> Response {
-    page.show("Receive", content(&page).await).await
+    layout::page(&page, "Receive", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

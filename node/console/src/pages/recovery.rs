@@ -9,18 +9,19 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use crate::json::Fields as _;
+use crate::markup::{card, copyable};
 use crate::node::CallResult;
 use crate::page::Page;
+use crate::view::layout;
 use crate::view::member::Name;
 use crate::view::quorum::{self, Quorum};
-use crate::view::{card, copyable};
 
 const PATH: &str = "/recovery";
 /// How long a recovery unlocks a share for, so that its ceremony can run.
 const UNLOCK_SECS: u32 = 3_600;
 
 pub async fn show(page: Page) -> Response {
-    page.show("Recovery", content(&page).await).await
+    layout::page(&page, "Recovery", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

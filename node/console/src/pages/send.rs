@@ -9,14 +9,16 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::relative_time;
+use crate::markup::{Tone, badge, banner, card_with, copyable, hidden};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::relative_time;
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 use crate::view::member::{chip, prose};
-use crate::view::{Tone, badge, banner, card_with, copyable, hidden};
 
 pub async fn show_status(page: Page) -> Response {
-    page.show("Payment", status(&page).await).await
+    layout::page(&page, "Payment", status(&page).await).await
 }
 
 async fn status(page: &Page) -> CallResult<Markup> {

@@ -5,13 +5,15 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::{Tone, badge, banner, card, copyable, hidden, table};
 use crate::node::CallResult;
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::member::Name;
-use crate::view::{Tone, badge, banner, card, copyable, hidden, quorum, table};
+use crate::view::{layout, quorum};
 
 pub async fn show(page: Page) -> Response {
-    page.show("Set up a quorum", content(&page).await).await
+    layout::page(&page, "Set up a quorum", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -8,12 +8,14 @@ use serde_json::json;
 
 use super::recovery::backup::verify_form;
 use crate::json::Fields as _;
+use crate::markup::format::{duration, relative_time};
+use crate::markup::{Tone, badge, banner, card, card_with};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::upload::PrivateFile;
-use crate::view::format::{duration, relative_time};
+use crate::view::layout;
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, banner, card, card_with, layout};
 
 const UNLOCK_SECS: [i64; 4] = [900, 3_600, 86_400, 30 * 86_400];
 /// A passphrase with fewer characters, or fewer different ones, is weak.
@@ -32,7 +34,7 @@ pub fn backup_state(quorum: &Quorum) -> (Tone, String) {
 }
 
 pub async fn show(page: Page) -> Response {
-    page.show("Share and backup", content(&page).await).await
+    layout::page(&page, "Share and backup", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -9,15 +9,16 @@ use serde_json::{Value, json};
 use super::notes::Notes;
 use super::send::review::{self, Draft};
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, address, btc, btc_change, grouped, time};
+use crate::markup::{card, card_with, copyable, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{abbreviated, address, btc, btc_change, grouped, time};
-use crate::view::{card, card_with, copyable, fee, history, table};
+use crate::view::{fee, history, layout};
 
 pub const PATH: &str = "/wallet/transaction";
 
 pub async fn show(page: Page) -> Response {
-    page.show("Transaction", content(&page).await).await
+    layout::page(&page, "Transaction", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -5,12 +5,13 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, btc, btc_change, capitalized, time};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, banner, card_with, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::format::{abbreviated, btc, btc_change, capitalized, time};
 use crate::view::history::{self, CATEGORIES, STATUSES};
-use crate::view::icon::Icon;
-use crate::view::{Tone, banner, card_with, chart, empty, hidden, pager, table};
+use crate::view::{chart, layout, pager};
 
 const PAGE_SIZE: usize = 20;
 /// How many of the newest transactions the chart covers.
@@ -19,7 +20,7 @@ const CHART_ROWS: usize = 250;
 const FILTERS: [&str; 5] = ["search", "category", "status", "from", "to"];
 
 pub async fn show(page: Page) -> Response {
-    page.show("Balance", content(&page).await).await
+    layout::page(&page, "Balance", content(&page).await).await
 }
 
 /// The rows of this page, and whether older ones exist.

@@ -6,9 +6,9 @@ use bitcoin::SignedAmount;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::format::{btc_text, time};
 use super::history::counts_toward_balance;
 use crate::json::Fields as _;
+use crate::markup::format::{btc_text, time};
 
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 200.0;

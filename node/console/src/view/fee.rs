@@ -3,8 +3,9 @@
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use crate::form::Form;
 use crate::node::{CallError, CallResult};
-use crate::page::{Form, Page};
+use crate::page::Page;
 
 /// Confirmation targets in blocks.
 const TARGETS: [(&str, &str); 3] =

@@ -3,10 +3,10 @@
 use maud::Markup;
 use serde_json::{Value, json};
 
-use super::format::count;
-use super::icon::Icon;
-use super::{Tone, badge};
 use crate::json::Fields as _;
+use crate::markup::format::{capitalized, count};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge};
 
 /// A category, its icon and its name.
 pub const CATEGORIES: [(&str, Icon, &str); 6] = [
@@ -36,7 +36,7 @@ pub fn status(row: &Value) -> Markup {
         ("confirmed", ..=MATURITY) if row["category"] == "mined" => badge(Tone::Plain, "Maturing"),
         ("confirmed", confirmations @ ..6) => badge(Tone::Good, &count(confirmations, "confirmation")),
         ("confirmed", _) => badge(Tone::Good, "Confirmed"),
-        (other, _) => badge(Tone::Plain, &super::format::capitalized(other)),
+        (other, _) => badge(Tone::Plain, &capitalized(other)),
     }
 }
 

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::member::chip;
-use super::{Tone, badge};
 use crate::json::Fields as _;
+use crate::markup::{Tone, badge};
 use crate::page::Page;
 
 /// A recipient's label. Any member can set one, so it is shown with its author.

@@ -1,17 +1,13 @@
-//! The document around every page: head, navigation, notices and error states.
-
-use std::collections::BTreeSet;
+//! The frame around every page of a session: navigation, notices and error states.
 
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse as _, Response};
-use bitcoin::Network;
-use maud::{DOCTYPE, Markup, html};
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
 
-use super::format::capitalized;
-use super::icon::Icon;
 use super::member::prose;
-use super::{banner, empty};
-use crate::app::App;
+use crate::markup::document::{brand, document};
+use crate::markup::icon::Icon;
+use crate::markup::{banner, empty};
 use crate::node::{CallError, CallResult};
 use crate::page::{Page, url};
 
@@ -38,59 +34,7 @@ const QUORUM: &[Entry] = &[
 ];
 const REGTEST: &[Entry] = &[("/faucet", Icon::Faucet, "Mine and faucet"), ("/blocks", Icon::Block, "Blocks")];
 
-fn network_name(app: &App) -> String {
-    match app.config.network {
-        Network::Bitcoin => "Mainnet".to_owned(),
-        other => capitalized(&other.to_string()),
-    }
-}
-
-fn brand(app: &App) -> Markup {
-    html! {
-        div.brand {
-            img src="/assets/icon.svg" alt="" width="28" height="28";
-            strong { "Keyless" }
-            span.network.mainnet[app.config.network == Network::Bitcoin] { (network_name(app)) }
-        }
-    }
-}
-
-fn document(title: &str, body: Markup) -> Html<String> {
-    let markup = html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · Keyless" }
-                link rel="icon" href="/assets/icon.svg";
-                link rel="stylesheet" href="/assets/console.css";
-                script src="/assets/console.js" {}
-            }
-            (body)
-        }
-    };
-    Html(reveal_bidi_controls(markup.into_string()))
-}
-
-/// Spells out the characters that reorder the text around them. In a label or a message to sign they could disguise an
-/// address or an amount. The notation is JSON's, so a policy in the editor keeps its meaning.
-fn reveal_bidi_controls(html: String) -> String {
-    let is_control =
-        |character| matches!(u32::from(character), 0x61c | 0x200e | 0x200f | 0x202a..=0x202e | 0x2066..=0x2069);
-    let controls: BTreeSet<char> = html.chars().filter(|character| is_control(*character)).collect();
-    controls.into_iter().fold(html, |html, control| html.replace(control, &format!("\\u{:04x}", u32::from(control))))
-}
-
-/// A page without navigation, which reveals nothing about the node but its network.
-pub fn standalone(app: &App, title: &str, content: Markup) -> Html<String> {
-    document(title, html! { body.standalone { main { (brand(app)) div.card { (content) } } } })
-}
-
-pub fn refusal(app: &App, reason: &str) -> Html<String> {
-    standalone(app, "Refused", html! { h1 { "Refused" } p { (reason) } a.button href="/" { "Back to the console" } })
-}
-
+/// Renders the content, or the error in its place, inside the layout.
 pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Response {
     let content = if page.rpc.is_offered_page(&page.path) { content } else { Err(page.rpc.beyond_role()) };
     let (status, content) = content.map_or_else(|error| failure(page, &error), |content| (StatusCode::OK, content));
@@ -100,7 +44,7 @@ pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Resp
             a.skip href="#content" { "Skip to content" }
             aside.sidebar {
                 div.topbar {
-                    (brand(&page.app))
+                    (brand(page.app.config.network))
                     button #menu type="button" aria-expanded="false" aria-controls="navigation" { (Icon::Menu) "Menu" }
                 }
                 (navigation(page, pending))

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::format::time;
 use crate::json::Fields as _;
+use crate::markup::format::time;
 use crate::page::Page;
 
 /// The number of member colours in the style sheet.

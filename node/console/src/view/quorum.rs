@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::format::{capitalized, relative_time, round_trip};
 use super::member::{chip, prose};
-use super::{Tone, badge, banner, card, hidden, table};
 use crate::json::Fields as _;
+use crate::markup::format::{capitalized, relative_time, round_trip};
+use crate::markup::{Tone, badge, banner, card, hidden, table};
 use crate::node::CallResult;
 use crate::page::Page;
 

@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::format::{abbreviated, address, btc};
-use super::{Tone, banner};
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, address, btc};
+use crate::markup::{Tone, banner};
 use crate::page::url;
 
 /// The title of a transaction with this `replaces` field.

@@ -6,11 +6,11 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, address, btc, capitalized, count, relative_time};
+use crate::markup::{Tone, badge, card, table};
 use crate::page::{Page, url};
-use crate::view::format::{abbreviated, address, btc, capitalized, count, relative_time};
 use crate::view::history::counts_toward_balance;
 use crate::view::member::{chip, prose};
-use crate::view::{self, Tone, badge, card};
 
 /// How many requests of each kind are shown.
 const RECENT: usize = 25;
@@ -54,7 +54,7 @@ pub fn table(page: &Page, courses: &[Value]) -> Markup {
     };
     html! {
         @if !courses.is_empty() {
-            div #history { (card("Recent requests", view::table(&["Request", "Asked by", "State"], rows))) }
+            div #history { (card("Recent requests", table(&["Request", "Asked by", "State"], rows))) }
         }
     }
 }

@@ -5,10 +5,11 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::{Tone, banner, card, hidden};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::member::prose;
-use crate::view::{Tone, banner, card, hidden};
 
 /// The policy in force, in a form that can be changed and sent back.
 pub struct Current {

@@ -4,9 +4,10 @@ use bitcoin::{Amount, Denomination};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use crate::form::Form;
 use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
-use crate::page::{Form, Page};
+use crate::page::Page;
 
 const UNITS: [(&str, i64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes", 60), ("seconds", 1)];
 

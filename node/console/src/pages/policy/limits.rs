@@ -7,11 +7,13 @@ use serde_json::{Value, json};
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, limit_fields};
 use crate::json::Fields as _;
+use crate::markup::format::{btc, duration};
+use crate::markup::{Tone, badge, card, progress};
 use crate::node::CallResult;
-use crate::page::{Outcome, Page};
-use crate::view::format::{btc, duration};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, card, layout, progress};
 
 pub const PATH: &str = "/policy/limits";
 
@@ -60,7 +62,7 @@ pub fn usage(limits: &[Value]) -> Markup {
 }
 
 pub async fn show(page: Page) -> Response {
-    page.show("Caps and limits", content(&page).await).await
+    layout::page(&page, "Caps and limits", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -6,12 +6,15 @@ use serde_json::{Value, json};
 
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, limit_fields};
+use crate::form::Form;
 use crate::json::Fields as _;
+use crate::markup::{Tone, badge, card};
 use crate::node::{CallError, CallResult};
-use crate::page::{Form, Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 use crate::view::member::chip;
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, badge, card, layout};
 
 pub const PATH: &str = "/policy/rule";
 
@@ -39,7 +42,7 @@ fn query(page: &Page) -> Vec<(&str, &str)> {
 }
 
 pub async fn show(page: Page) -> Response {
-    page.show("Rule", content(&page).await).await
+    layout::page(&page, "Rule", content(&page).await).await
 }
 
 fn initial(rule: &Value, place: usize) -> Initial {

@@ -6,11 +6,13 @@ use serde_json::{Value, json};
 
 use super::{UNLOCK_SECS, pasted_lines};
 use crate::json::Fields as _;
+use crate::markup::{Tone, card, hidden};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::pages::setup;
 use crate::upload::Upload;
-use crate::view::{Tone, card, hidden};
+use crate::view::layout;
 
 pub const RESTORE: &str = "/recovery/restore";
 /// Parts of the warnings of `restorewallet` that name commands, and that the notices and steps say in the console's terms.
@@ -96,7 +98,7 @@ pub async fn show(page: Page) -> Response {
             div #restore .narrow { (card("The backup and the other members", form)) }
         }
     });
-    page.show("Restore a backup", content).await
+    layout::page(&page, "Restore a backup", content).await
 }
 
 pub async fn restore(mut upload: Upload) -> Response {

@@ -6,16 +6,18 @@ use serde_json::{Value, json};
 
 use super::{UNLOCK_SECS, fingerprint_field};
 use crate::json::Fields as _;
+use crate::markup::{Tone, banner, card, copyable, hidden};
 use crate::node::CallResult;
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
 use crate::view::member::Name;
 use crate::view::quorum::Quorum;
-use crate::view::{Tone, banner, card, copyable, hidden, layout};
 
 pub const PATH: &str = "/recovery/replace";
 
 pub async fn show(page: Page) -> Response {
-    page.show("Replace a member", content(&page).await).await
+    layout::page(&page, "Replace a member", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::replace;
 use crate::json::Fields as _;
+use crate::markup::{self, Tone, banner, hidden};
 use crate::page::Page;
 use crate::view::member::{Name, chip, prose};
 use crate::view::quorum::Quorum;
-use crate::view::{self, Tone, banner, hidden};
 
 struct Step {
     tone: Tone,
@@ -163,7 +163,7 @@ pub async fn card(page: &Page, quorum: Option<&Quorum>) -> Markup {
             }
         }
     };
-    html! { @if quorum.is_some() || !steps.is_empty() { (view::card("What to do next", content)) } }
+    html! { @if quorum.is_some() || !steps.is_empty() { (markup::card("What to do next", content)) } }
 }
 
 /// For the overview: points to the steps while a recovery is under way.

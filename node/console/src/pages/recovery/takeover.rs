@@ -6,13 +6,14 @@ use serde_json::json;
 
 use super::{fingerprint_field, pasted_lines};
 use crate::json::Fields as _;
+use crate::markup::icon::Icon;
+use crate::markup::{card, empty, hidden};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
-use crate::view::icon::Icon;
+use crate::view::layout;
 use crate::view::member::chip;
-use crate::view::{card, empty, hidden};
 
 pub const PATH: &str = "/recovery/takeover";
 pub const OWN_SHARE: &str = "/recovery/share";
@@ -37,7 +38,7 @@ pub async fn show(page: Page) -> Response {
             }
         }
     });
-    page.show("Take a member's place", content).await
+    layout::page(&page, "Take a member's place", content).await
 }
 
 /// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
@@ -58,7 +59,7 @@ pub async fn submit(page: Page) -> Response {
 }
 
 pub async fn show_own(page: Page) -> Response {
-    page.show("Get the share back", own_places(&page).await).await
+    layout::page(&page, "Get the share back", own_places(&page).await).await
 }
 
 async fn own_places(page: &Page) -> CallResult<Markup> {

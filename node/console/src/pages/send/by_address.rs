@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::json::Fields as _;
 use crate::node::CallResult;
-use crate::page::{Outcome, Page};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::sessions::random_token;
 use crate::view::fee;
 

@@ -8,18 +8,20 @@ use serde_json::{Value, json};
 use super::by_address;
 use super::review::{self, Draft};
 use crate::json::Fields as _;
+use crate::markup::format::{btc, count};
+use crate::markup::{Tone, banner, card_with, file_into, hidden};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page};
-use crate::view::format::{btc, count};
+use crate::outcome::Outcome;
+use crate::page::Page;
 use crate::view::quorum::{self, Quorum};
-use crate::view::{Tone, banner, card_with, fee, file_into, hidden, layout};
+use crate::view::{fee, layout};
 
 const ONE: &str = "/send";
 const LIST: &str = "/send/list";
 const PSBT: &str = "/send/psbt";
 
 pub async fn show(page: Page) -> Response {
-    page.show("Send", content(&page).await).await
+    layout::page(&page, "Send", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {

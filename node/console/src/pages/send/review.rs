@@ -12,13 +12,15 @@ use serde_json::{Value, json};
 
 use super::by_address;
 use crate::json::Fields as _;
+use crate::markup::format::{abbreviated, btc, count, grouped, time};
+use crate::markup::{Tone, banner, card, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
-use crate::page::{Outcome, Page, download};
+use crate::outcome::Outcome;
+use crate::page::{Page, download};
 use crate::pages::policy::decision;
-use crate::view::format::{abbreviated, btc, count, grouped, time};
 use crate::view::label::label;
+use crate::view::layout;
 use crate::view::replacement::{self, payee};
-use crate::view::{Tone, banner, card, copyable, hidden, table};
 
 pub const PATH: &str = "/send/review";
 /// Lock times from here on are Unix times, not heights.
@@ -72,7 +74,7 @@ fn kept(page: &Page, id: &str) -> CallResult<Arc<Outcome>> {
 }
 
 pub async fn show(page: Page) -> Response {
-    page.show("Review", content(&page)).await
+    layout::page(&page, "Review", content(&page)).await
 }
 
 fn sum(outputs: &Value) -> SignedAmount {

@@ -1,0 +1,56 @@
+//! The fields of a form or a query string.
+
+use bitcoin::{Amount, Denomination};
+
+use crate::node::{CallError, CallResult};
+
+#[derive(Clone, Default)]
+pub struct Form(Vec<(String, String)>);
+
+impl Form {
+    pub fn parse(encoded: &[u8]) -> Self {
+        Self(form_urlencoded::parse(encoded).into_owned().collect())
+    }
+
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub fn find(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// A field exactly as typed, or "".
+    pub fn verbatim(&self, name: &str) -> &str {
+        self.find(name).unwrap_or_default()
+    }
+
+    /// A field without surrounding white space, or "".
+    pub fn get(&self, name: &str) -> &str {
+        self.verbatim(name).trim()
+    }
+
+    pub fn number(&self, name: &str) -> CallResult<u32> {
+        self.get(name).parse().map_err(|_| CallError::invalid(format!("Enter a whole number for the {name}.")))
+    }
+
+    /// A positive amount in BTC, in the string form that RPC methods take.
+    pub fn btc(&self, name: &str) -> CallResult<String> {
+        let text = self.get(name);
+        match Amount::from_str_in(text, Denomination::Bitcoin) {
+            Ok(amount) if amount > Amount::ZERO => Ok(amount.to_string_in(Denomination::Bitcoin)),
+            _ => Err(CallError::invalid(format!(
+                "\"{text}\" is not an amount. Enter BTC above zero with a decimal point and at most 8 decimals, such \
+                 as 0.015."
+            ))),
+        }
+    }
+
+    pub fn without_secrets(&self) -> Self {
+        Self(self.0.iter().filter(|(key, _)| !key.starts_with("passphrase")).cloned().collect())
+    }
+}

@@ -1,0 +1,53 @@
+//! What every HTML document has: its head and the brand.
+
+use std::collections::BTreeSet;
+
+use axum::response::Html;
+use bitcoin::Network;
+use maud::{DOCTYPE, Markup, html};
+
+use super::format::capitalized;
+
+fn network_name(network: Network) -> String {
+    match network {
+        Network::Bitcoin => "Mainnet".to_owned(),
+        other => capitalized(&other.to_string()),
+    }
+}
+
+pub fn brand(network: Network) -> Markup {
+    html! {
+        div.brand {
+            img src="/assets/icon.svg" alt="" width="28" height="28";
+            strong { "Keyless" }
+            span.network.mainnet[network == Network::Bitcoin] { (network_name(network)) }
+        }
+    }
+}
+
+pub fn document(title: &str, body: Markup) -> Html<String> {
+    let markup = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Keyless" }
+                link rel="icon" href="/assets/icon.svg";
+                link rel="stylesheet" href="/assets/console.css";
+                script src="/assets/console.js" {}
+            }
+            (body)
+        }
+    };
+    Html(reveal_bidi_controls(markup.into_string()))
+}
+
+/// Spells out the characters that reorder the text around them. In a label or a message to sign they could disguise an
+/// address or an amount. The notation is JSON's, so a policy in the editor keeps its meaning.
+fn reveal_bidi_controls(html: String) -> String {
+    let is_control =
+        |character| matches!(u32::from(character), 0x61c | 0x200e | 0x200f | 0x202a..=0x202e | 0x2066..=0x2069);
+    let controls: BTreeSet<char> = html.chars().filter(|character| is_control(*character)).collect();
+    controls.into_iter().fold(html, |html, control| html.replace(control, &format!("\\u{:04x}", u32::from(control))))
+}
