@@ -3,20 +3,29 @@
 //! The console has no authority of its own. Everything that it shows or does is an RPC call in the name of the user who
 //! logged in, made through [`Node`], so `-rpcrole` and `-rpcwhitelist` apply to all of it.
 //!
+//! A module imports only those listed before it.
+//!
 //! | module | holds |
 //! | --- | --- |
+//! | `json` | accessors for RPC results |
 //! | `node`, `feed` | the interface to the node: calls and events |
-//! | `server`, `tls` | the listener and its connections |
-//! | `origin` | the names under which the console is served |
-//! | `guard` | the checks of every request (address, Host, Origin) and the security headers |
-//! | `sessions`, `login` | sessions, one-time links and the login page |
-//! | `socket`, `subscriptions` | `/ws` |
 //! | `offers` | which pages and forms a role is offered |
+//! | `origin`, `tls`, `config` | the names under which the console is served, its certificate and its settings |
+//! | `connection` | a client's TCP connection |
+//! | `markup` | components that need no request: cards, tables, icons, numbers and the document's head |
+//! | `form`, `outcome` | the fields of a form, and what came of it |
+//! | `sessions` | sessions and one-time links |
+//! | `app` | the state that all requests share |
+//! | `guard` | the checks of every request (address, Host, Origin) and the security headers |
+//! | `cookie` | the session cookie |
+//! | `standalone` | pages without navigation: the login page and refusals |
 //! | `page` | the context of a page request: session, wallet, form and CSRF check |
 //! | `upload` | forms with a backup file |
+//! | `view` | the layout, and components that show a request or an RPC result |
+//! | `login` | logging in and out |
+//! | `subscriptions`, `socket` | `/ws` |
 //! | `pages` | the routes, one module for each part of the console |
-//! | `view` | the layout and shared components |
-//! | `json` | accessors for RPC results |
+//! | `server` | the listener |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
 mod app;

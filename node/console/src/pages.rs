@@ -8,7 +8,6 @@ mod explorer;
 mod exports;
 mod faucet;
 mod members;
-mod notes;
 mod overview;
 mod policy;
 mod receive;
@@ -47,7 +46,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/", get(overview::show))
         .route("/wallet", get(wallet::show))
         .route("/wallet/transaction", get(transaction::show).post(transaction::draft))
-        .route("/wallet/note", post(notes::save))
+        .route("/wallet/note", post(transaction::save_note))
         .route("/addresses", get(address_book::show).post(address_book::act))
         .route("/coins", get(coins::show).post(coins::act))
         .route("/export", get(exports::show))

@@ -7,6 +7,7 @@ pub mod history;
 pub mod label;
 pub mod layout;
 pub mod member;
+pub mod notes;
 pub mod quorum;
 pub mod replacement;
 

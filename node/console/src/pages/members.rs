@@ -4,7 +4,6 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::share::backup_state;
 use crate::json::Fields as _;
 use crate::markup::format::{grouped, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with, hidden, table};
@@ -23,7 +22,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let (tone, verdict) = quorum.verdict();
     let title = format!("{} of {} must sign", quorum.threshold(), quorum.members().len());
-    let (backup_tone, backup) = backup_state(&quorum);
+    let (backup_tone, backup) = quorum.backup_state();
     let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
     Ok(html! {
         div #members { (card_with(&title, badge(tone, verdict), html! {

@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::recovery::steps;
-use super::share::backup_state;
 use crate::json::Fields as _;
 use crate::markup::format::{btc, bytes, count, grouped, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with, progress, stat};
@@ -116,7 +115,7 @@ async fn quorum_section(page: &Page, quorum: &Quorum) -> Markup {
         ("Members", "/members", signing),
         ("Policy", "/policy", policy),
         ("Passphrase", "/share", (passphrase.0, passphrase.1.to_owned())),
-        ("Backup", "/share", backup_state(quorum)),
+        ("Backup", "/share", quorum.backup_state()),
     ];
     html! {
         div #quorum .columns.wide-first {

@@ -22,24 +22,13 @@ const UNLOCK_SECS: [i64; 4] = [900, 3_600, 86_400, 30 * 86_400];
 const MIN_PASSPHRASE_LENGTH: usize = 12;
 const MIN_DIFFERENT_CHARACTERS: usize = 6;
 
-pub fn backup_state(quorum: &Quorum) -> (Tone, String) {
-    match (quorum.info["last_backup_epoch"].as_i64(), quorum.info["backup_outdated"].is_true()) {
-        (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
-        (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
-        (Some(epoch), false) if !quorum.info["backup_verified"].is_true() => {
-            (Tone::Warn, format!("The backup of epoch {epoch} is current, but not verified."))
-        }
-        (Some(epoch), false) => (Tone::Good, format!("The backup of epoch {epoch} is current.")),
-    }
-}
-
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Share and backup", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
-    let (tone, state) = backup_state(&quorum);
+    let (tone, state) = quorum.backup_state();
     let verified = html! { @if quorum.info["backup_verified"].is_true() { (badge(Tone::Good, "Verified")) } };
     Ok(html! {
         p.lead { "This node holds one share of the wallet's keys. There is no seed phrase." }

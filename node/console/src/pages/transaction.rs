@@ -1,4 +1,4 @@
-//! One transaction, and what can be done while it is unconfirmed: speeding it up and cancelling it.
+//! One transaction, its notes, and what can be done while it is unconfirmed: speeding it up and cancelling it.
 
 use axum::response::Response;
 use bitcoin::Transaction;
@@ -6,13 +6,14 @@ use bitcoin::consensus::encode::deserialize_hex;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::notes::Notes;
 use super::send::review::{self, Draft};
 use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, btc_change, grouped, time};
 use crate::markup::{card, card_with, copyable, table};
 use crate::node::{CallError, CallResult};
+use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::view::notes::Notes;
 use crate::view::{fee, history, layout};
 
 pub const PATH: &str = "/wallet/transaction";
@@ -102,6 +103,16 @@ fn remedies(page: &Page, tx: &Value, row: &Value) -> Markup {
         }
     };
     html! { div.narrow { (card("Not confirming?", page.post_to(&page.url_with(PATH, &[("txid", txid)]), "stack", fields))) } }
+}
+
+pub async fn save_note(page: Page) -> Response {
+    let txid = page.query.get("txid");
+    let saved = async {
+        let vout = page.form.find("vout").map(|_| page.form.number("vout")).transpose()?;
+        let result = page.rpc.call("setnote", json!([txid, page.form.get("note"), vout])).await?;
+        Ok(Outcome::done("The note is saved.", &result))
+    };
+    page.finish_with(PATH, &[("txid", txid)], saved.await)
 }
 
 /// Drafts a fee bump, a cancellation or a child, for review.

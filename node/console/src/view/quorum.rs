@@ -146,6 +146,18 @@ impl Quorum {
         }
     }
 
+    /// Whether this member's share has a current and verified backup.
+    pub fn backup_state(&self) -> (Tone, String) {
+        match (self.info["last_backup_epoch"].as_i64(), self.info["backup_outdated"].is_true()) {
+            (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
+            (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
+            (Some(epoch), false) if !self.info["backup_verified"].is_true() => {
+                (Tone::Warn, format!("The backup of epoch {epoch} is current, but not verified."))
+            }
+            (Some(epoch), false) => (Tone::Good, format!("The backup of epoch {epoch} is current.")),
+        }
+    }
+
     /// The wallet's warnings. Those about the backup are left out: they name commands, and the pages show its state.
     pub fn warning_banners(&self, page: &Page) -> Markup {
         html! {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, capitalized, count, relative_time};
-use crate::markup::{Tone, badge, card, table};
+use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
 use crate::view::history::counts_toward_balance;
 use crate::view::member::{chip, prose};
@@ -54,7 +54,7 @@ pub fn table(page: &Page, courses: &[Value]) -> Markup {
     };
     html! {
         @if !courses.is_empty() {
-            div #history { (card("Recent requests", table(&["Request", "Asked by", "State"], rows))) }
+            div #history { (card("Recent requests", markup::table(&["Request", "Asked by", "State"], rows))) }
         }
     }
 }

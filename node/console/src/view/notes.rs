@@ -1,15 +1,12 @@
 //! The notes of a transaction and of its outputs, with their authors.
 
-use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::transaction;
+use super::member::authorship;
 use crate::json::Fields as _;
 use crate::markup::{card, hidden};
-use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::view::member::authorship;
 
 /// The result of `getnotes`. It is empty for a user who may not call that.
 pub struct Notes(Value);
@@ -61,14 +58,4 @@ fn form(page: &Page, vout: &Value, text: &str) -> Markup {
             button { "Save note" }
         },
     )
-}
-
-pub async fn save(page: Page) -> Response {
-    let txid = page.query.get("txid");
-    let saved = async {
-        let vout = page.form.find("vout").map(|_| page.form.number("vout")).transpose()?;
-        let result = page.rpc.call("setnote", json!([txid, page.form.get("note"), vout])).await?;
-        Ok(Outcome::done("The note is saved.", &result))
-    };
-    page.finish_with(transaction::PATH, &[("txid", txid)], saved.await)
 }
