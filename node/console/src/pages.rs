@@ -8,7 +8,6 @@ mod explorer;
 mod exports;
 mod faucet;
 mod members;
-mod notes;
 mod overview;
 mod policy;
 mod receive;
@@ -28,9 +27,10 @@ use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
 use bitcoin::Network;
 
+use crate::app::App;
 use crate::node::CallError;
 use crate::page::Page;
-use crate::server::App;
+use crate::view::layout;
 use crate::{guard, login, socket};
 
 pub fn router(app: Arc<App>) -> Router {
@@ -46,7 +46,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/", get(overview::show))
         .route("/wallet", get(wallet::show))
         .route("/wallet/transaction", get(transaction::show).post(transaction::draft))
-        .route("/wallet/note", post(notes::save))
+        .route("/wallet/note", post(transaction::save_note))
         .route("/addresses", get(address_book::show).post(address_book::act))
         .route("/coins", get(coins::show).post(coins::act))
         .route("/export", get(exports::show))
@@ -115,5 +115,5 @@ fn asset(content_type: &'static str, content: &'static str) -> MethodRouter<Arc<
 }
 
 async fn not_found(page: Page) -> Response {
-    page.show("Unknown page", Err(CallError::invalid("The console has no page at this address."))).await
+    layout::page(&page, "Unknown page", Err(CallError::invalid("The console has no page at this address."))).await
 }

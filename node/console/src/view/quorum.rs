@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::format::{capitalized, relative_time, round_trip};
 use super::member::{chip, prose};
-use super::{Tone, badge, banner, card, hidden, table};
 use crate::json::Fields as _;
+use crate::markup::format::{capitalized, relative_time, round_trip};
+use crate::markup::{Tone, badge, banner, card, hidden, table};
 use crate::node::CallResult;
 use crate::page::Page;
 
@@ -143,6 +143,18 @@ impl Quorum {
             (Tone::Warn, "Only the others can sign")
         } else {
             (Tone::Good, "Can sign")
+        }
+    }
+
+    /// Whether this member's share has a current and verified backup.
+    pub fn backup_state(&self) -> (Tone, String) {
+        match (self.info["last_backup_epoch"].as_i64(), self.info["backup_outdated"].is_true()) {
+            (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
+            (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
+            (Some(epoch), false) if !self.info["backup_verified"].is_true() => {
+                (Tone::Warn, format!("The backup of epoch {epoch} is current, but not verified."))
+            }
+            (Some(epoch), false) => (Tone::Good, format!("The backup of epoch {epoch} is current.")),
         }
     }
 
