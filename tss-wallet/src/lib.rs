@@ -27,6 +27,14 @@
 //!
 //! Each signing protocol is one module behind a trait: ECDSA in `sign::ecdsa_v2`, the DKLs23 library for members of earlier
 //! releases in `sign::ecdsa`, and FROST in `sign::schnorr`. None of their types shows in this crate's API.
+//!
+//! # Example
+//!
+//! This is `examples/keygen_and_sign.rs`.
+//!
+//! ```
+#![doc = include_str!("../examples/keygen_and_sign.rs")]
+//! ```
 #![cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the store serializes shares"))]
 
 pub mod audit;
