@@ -17,6 +17,28 @@
 //! | [`json`], [`amount`], [`error`], [`subnet`] | values with order and digits kept; money; codes; address ranges |
 //! | `recovery_line` | what a member tells the machine that replaces another |
 //! | [`cli`] | `keyless-cli` |
+//!
+//! # Example
+//!
+//! Check a call's named arguments against the method table, as the server does. No amount passes through a float.
+//!
+//! ```
+//! use keyless_rpc::args::Args;
+//! use keyless_rpc::json::Value;
+//! use keyless_rpc::{amount, code, methods};
+//!
+//! let method = methods::all(true).find(|method| method.name == "sendtoaddress").ok_or("no such method")?;
+//! let params = Value::parse(r#"{"amount": 0.29, "address": "bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080"}"#)?;
+//!
+//! let args = Args::bind(method, params.clone(), || method.help())?;
+//! let paid = args.amount(1)?;
+//! assert_eq!(paid.to_sat(), 29_000_000);
+//! assert_eq!(amount::to_value(paid).compact(), "0.29000000");
+//!
+//! let unknown = Args::bind(method, params.with("urgent", true), || method.help());
+//! assert_eq!(unknown.err().map(|error| error.code), Some(code::RPC_INVALID_PARAMETER));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 pub mod amount;
 pub mod args;

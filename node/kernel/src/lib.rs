@@ -30,6 +30,40 @@
 //!
 //! Calls block: run them on their own threads (`spawn_blocking`), never on a reactor. Options, parameters, mock time and
 //! logger are global to a process, so a process opens one node, once.
+//!
+//! # Example
+//!
+//! Open a regtest node, mine a block through Core's RPC table, and shut down.
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use keyless_kernel::{Args, Kernel, Notification, Notifications, RpcCall};
+//!
+//! struct Ignore;
+//!
+//! impl Notifications for Ignore {
+//!     fn notify(&self, _event: Notification) {}
+//! }
+//!
+//! let directory = tempfile::tempdir()?;
+//! let datadir = format!("-datadir={}", directory.path().display());
+//! let args = Args::parse(&["example", "-regtest", "-printtoconsole=0", datadir.as_str()])?;
+//! Kernel::prepare(&args)?;
+//! Kernel::lock_directories()?;
+//! let kernel = Kernel::start(&args, Arc::new(Ignore))?;
+//! kernel.load()?;
+//! kernel.ready()?;
+//!
+//! let mined = kernel.rpc(RpcCall::internal("generatetodescriptor", r#"[1, "raw(51)"]"#))?;
+//! let tip = kernel.tip()?;
+//!
+//! kernel.interrupt()?;
+//! kernel.shutdown()?;
+//! assert_eq!(tip.height, 1);
+//! assert_eq!(mined, format!(r#"["{}"]"#, tip.hash));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
