@@ -5,7 +5,7 @@ An order is stored before the node hears of it, and its ID makes the payment's i
 service does not know what became of a call, after a crash or a lost answer, it simply makes the call again.
 
 An order is `new`, then `sent` to the node or `waiting` for approval there, and in the end `paid` or `failed`.
-node/docs/building-on-keyless.md describes the commands. Needs Python 3.10 and no packages.
+node/docs/building-on-keyless.md describes the commands. Needs Python 3.11 and no packages.
 """
 
 from __future__ import annotations
