@@ -59,12 +59,19 @@ prints() {
     [[ $output == *"$1"* ]] || fail "expected $1 in: $output"
 }
 
-patience_s=30
+# refuses TEXT COMMAND...: the command fails, and its output contains TEXT.
+refuses() {
+    local output
+    if output=$("${@:2}" 2>&1); then fail "this should have failed: ${*:2}"; fi
+    [[ $output == *"$1"* ]] || fail "expected $1 in: $output"
+}
+
+patience_s=60
 eventually() {
     local deadline=$((SECONDS + patience_s))
     until "$@" 2>/dev/null; do
         [ $SECONDS -lt $deadline ] || fail "still false after $patience_s s: $*"
-        sleep 0.1
+        sleep 0.2
     done
 }
 
@@ -75,24 +82,48 @@ start() {
     on "$1" keylessd -daemonwait "${@:2}" || { find "$work/$1" -name debug.log -exec tail {} +; fail "$1 did not start"; }
 }
 
-has_stopped() { [ -z "$(find "$work/$1" -name bitcoind.pid)" ]; }
-stop() { cli "$1" "${@:2}" stop; eventually has_stopped "$1"; }
+# The process holds the lock of its data directory for longer than the PID file exists.
+stop() {
+    local pid
+    pid=$(find "$work/$1" -name bitcoind.pid -exec cat {} +)
+    cli "$1" stop
+    eventually test ! -e "/proc/$pid"
+}
 
 last_port=20000
 # Starts a regtest node whose Bitcoin peer is the first one.
 new_node() {
     last_port=$((last_port + 10))
     printf '%s\n' regtest=1 '[regtest]' "rpcport=$last_port" "bind=127.0.0.1:$((last_port + 1))" fallbackfee=0.0002 \
-        listenonion=0 natpmp=0 whitelist=noban,in,out@127.0.0.1 | configure "$1"
+        listenonion=0 natpmp=0 whitelist=noban,forcerelay,in,out@127.0.0.1 | configure "$1"
     [ $last_port = 20010 ] || configure "$1" <<<addnode=127.0.0.1:20011
     start "$1"
 }
 
-new_member() { new_node "$1"; cli "$1" setupcosigner "${2:-$1}" 127.0.0.1:0; }
+new_member() { new_node "$1"; cli "$1" setupcosigner "${2:-$1}" "127.0.0.1:$((last_port + 2))"; }
 code() { get "$1" .setupcode getcosignerinfo; }
 sees() { holds "$1" "map(select(.online)) | length == $2" enumeratecosigners; }
 has_wallet() { holds "$1" 'index("vault")' listwallets; }
+is_ready() { [[ $(cli "$1" -quorum) == *"${2:-} ready: it can sign"* ]]; }
+is_idle() { [[ $(cli "$1" -quorum) == *'Sessions under way: none'* ]]; }
 in_epoch() { holds "$1" ".epoch == $2" getquoruminfo; }
+
+have_one_tip() {
+    local pid_file
+    for pid_file in "$work"/*/.bitcoin/regtest/bitcoind.pid; do
+        HOME=${pid_file%/.bitcoin/*} keyless-cli getbestblockhash
+    done | uniq | awk 'END { exit NR != 1 }'
+}
+synced() { eventually have_one_tip; }
+
+# settled EPOCH MEMBER...: the change of shares has ended on these members.
+settled() {
+    local member
+    for member in "${@:2}"; do
+        eventually in_epoch "$member" "$1"
+        eventually is_idle "$member"
+    done
+}
 
 # Each of these members lists the others, and connects to them.
 introduce() {
@@ -110,17 +141,24 @@ new_quorum() {
     introduce alice bob carol
     cli alice createwallet vault
     cli alice faucet "$(cli alice getnewaddress)" 10
-    for member in alice bob carol; do eventually holds $member '. == 10' getbalance; done
+    for member in alice bob carol; do
+        eventually holds $member '. == 10' getbalance
+        eventually is_ready $member 3
+    done
 }
 
 # An address of no wallet here.
 stranger=bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080
 
+mine() { cli "$1" generatetoaddress 1 $stranger; synced; }
+
 # The member pays, which needs the quorum, and mines the payment.
 pays() {
+    synced
+    eventually is_ready "$1"
     eventually holds "$1" '. > 1' getbalance
     cli "$1" sendtoaddress $stranger 0.1
-    cli "$1" generatetoaddress 1 $stranger
+    mine "$1"
 }
 
 # Writes the certificate and key that access.md names.

@@ -31,6 +31,10 @@ block networking 'behind NAT' '<peer ID of C>' "$id_c" '<peer ID of the other on
 holds nat 'length == 2' enumeratecosigners
 stop nat
 
+block quorum-setup cosignerbind=0.0.0.0 signet=1 '' '<setup code of bob>' "$code_b" '<peer ID of carol>' "$id_c" | node quorum signet
+holds quorum 'length == 2' enumeratecosigners
+stop quorum
+
 block networking onlynet=onion | node tor signet
 holds tor '[.networks[] | select(.reachable) | .name] == ["onion"]' getnetworkinfo
 holds tor .listening getcosignerinfo
@@ -54,11 +58,11 @@ stop watched
 
 new_certificate
 block access uitlscert | node tls main
-prints 200 status --location --cacert etc/keyless/fullchain.pem --resolve treasury.example.com:8443:127.0.0.1 \
+prints 'Log in' curl --silent --cacert etc/keyless/fullchain.pem --resolve treasury.example.com:8443:127.0.0.1 \
     https://treasury.example.com:8443/
 prints https://treasury.example.com:8443/ cli tls -ui
 stop tls
 
 block access ui=1 | node proxied main
-prints 200 status --location --header 'Host: treasury.example.com' http://127.0.0.1:8337/login
+prints 'Log in' curl --silent --header 'Host: treasury.example.com' http://127.0.0.1:8337/
 stop proxied

@@ -4,24 +4,28 @@
 
 new_quorum
 on alice run changing-members 'keyless-cli refreshshares'
-eventually in_epoch carol 1
+settled 1 alice bob carol
 
 new_member dave
 for member in alice bob carol; do
     on $member run changing-members '<setup code of dave>' '<setup code of dave>' "$(code dave)"
     cli dave addcosigner "$(code $member)"
 done
-eventually sees dave 3
+for member in alice bob carol dave; do eventually sees $member 3; done
+synced
 on alice run changing-members 'resharequorum 3'
-eventually holds dave '.threshold == 3 and (.members | length) == 4' getquoruminfo
+settled 2 alice bob carol dave
+holds dave '.threshold == 3 and (.members | length) == 4' getquoruminfo
 pays dave
 
 on bob run changing-members 'resharequorum 2'
-eventually holds alice '.threshold == 2 and (.members | length) == 3' getquoruminfo
+settled 3 alice bob carol
+holds alice '.threshold == 2 and (.members | length) == 3' getquoruminfo
 for member in alice bob carol; do on $member inline changing-members 'removecosigner dave'; done
 
 on carol run changing-members 'keyless-cli deleteshare'
-eventually holds alice '.members | length == 2' getquoruminfo
+settled 4 alice bob
+holds alice '.members | length == 2' getquoruminfo
 pays alice
 
 new_node erin

@@ -17,7 +17,7 @@ nginx -e stderr -c "$work/nginx.conf" -g 'master_process off;'
 
 browse() { curl --silent --cacert etc/keyless/fullchain.pem --resolve treasury.example.com:443:127.0.0.1 -b jar -c jar "$@"; }
 prints '200 https://treasury.example.com/' browse --location --output page --write-out '%{http_code} %{url_effective}' "$(cli node -ui)"
-grep -q 'Log out' page
+prints 'Log out' browse https://treasury.example.com/
 # curl waits on the open socket until its time is up.
 handshake=$(browse --include --max-time 2 --header 'Connection: Upgrade' --header 'Upgrade: websocket' \
     --header 'Origin: https://treasury.example.com' --header 'Sec-WebSocket-Version: 13' \

@@ -4,20 +4,19 @@
 
 new_quorum
 in_mempool() { holds "$1" "index(\"$2\")" getrawmempool; }
-mine() { cli alice generatetoaddress 1 $stranger; }
 
 # Each step is taken by another member than the one before.
 txid=$(cli alice -named sendtoaddress $stranger 1 fee_rate=2)
 eventually in_mempool bob "$txid"
 bumped=$(on bob inline stuck-payments 'keyless-cli -named bumpfee <txid> fee_rate=20' '<txid>' "$txid" | jq -r .txid)
 eventually in_mempool alice "$bumped"
-mine
+mine alice
 eventually holds carol '.confirmations == 1' gettransaction "$bumped"
 
 txid=$(cli carol -named sendtoaddress $stranger 1 fee_rate=2)
 eventually in_mempool alice "$txid"
 on alice inline stuck-payments 'keyless-cli -named cancelpayment <txid> fee_rate=20' '<txid>' "$txid"
-mine
+mine alice
 eventually holds bob '.confirmations < 0' gettransaction "$txid"
 
 # A deposit, from the wallet of importing-keys.md on a node of its own.
@@ -37,13 +36,16 @@ holds bob '.descendantcount == 2' getmempoolentry "$txid"
 prints Supplier on bob run one-wallet setlabel
 eventually holds carol '.labels == ["Supplier"]' getaddressinfo $stranger
 
-prints '3 ready: it can sign' cli alice -quorum
-on alice run monitoring getauditlog
+on alice run monitoring 'keyless-cli verifyauditlog'
 
 # The alert rules read only series that the node exports. The counter of refusals may appear with the first one.
 for member in bob carol; do cli $member setsigningpolicy '{"rules": []}'; done
 if cli alice sendtoaddress $stranger 1; then fail "a payment passed a policy without rules"; fi
-metrics=$(curl --silent --user "$(cat bob/.bitcoin/regtest/.cookie)" http://127.0.0.1:20020/metrics)
+exports() {
+    local metrics
+    metrics=$(curl --silent --user "$(cat bob/.bitcoin/regtest/.cookie)" http://127.0.0.1:20020/metrics)
+    grep -q "^${1}[ {]" <<<"$metrics"
+}
 for series in $(block monitoring 'alert: KeylessDown' | grep -o 'keyless_[a-z_]*') 'keyless_decisions_total{decision="refuse"}'; do
-    grep -q "^${series}[ {]" <<<"$metrics" || fail "the node does not export $series"
+    eventually exports "$series"
 done

@@ -62,6 +62,7 @@ for member in alice bob; do
     cli "last-$member" setupcosigner "last-$member" 127.0.0.1:0
 done
 introduce last-alice last-bob
+for member in last-alice last-bob; do eventually is_ready $member; done
 cli last-alice refreshshares
 pays last-alice
 

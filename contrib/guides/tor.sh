@@ -11,7 +11,7 @@ ip address add 10.9.0.1/24 dev hub
 ip link set hub up
 
 # Three directory authorities and three further relays.
-printf '%s\n' 'TestingTorNetwork 1' 'RunAsDaemon 1' 'NumCPUs 1' 'PathsNeededToBuildCircuits 0.67' >network.torrc
+printf '%s\n' 'TestingTorNetwork 1' 'RunAsDaemon 1' 'NumCPUs 1' 'PathsNeededToBuildCircuits 0.67' 'VanguardsLiteEnabled 0' >network.torrc
 touch empty.torrc
 for n in 1 2 3 4 5 6; do
     mkdir -m 700 relay$n relay$n/keys
@@ -26,11 +26,12 @@ for n in 1 2 3 4 5 6; do
     printf '%s\n' "DirPort 10.9.0.1:700$n" 'AuthoritativeDirectory 1' 'V3AuthoritativeDirectory 1' 'ContactInfo none' \
         'TestingV3AuthInitialVotingInterval 20' 'TestingV3AuthInitialVoteDelay 4' 'TestingV3AuthInitialDistDelay 4' \
         'V3AuthVotingInterval 60' 'V3AuthVoteDelay 4' 'V3AuthDistDelay 4' \
-        'TestingDirAuthVoteGuard *' 'TestingDirAuthVoteHSDir *' >>relay$n/torrc
+        'TestingMinFastFlagThreshold 0' 'TestingDirAuthVoteGuard *' 'TestingDirAuthVoteHSDir *' >>relay$n/torrc
 done
 for n in 1 2 3 4 5 6; do tor --hush --defaults-torrc network.torrc -f relay$n/torrc; done
 has_consensus() { [ "$(grep -c '^s .*HSDir.*Running' relay1/cached-consensus)" = 6 ]; }
 eventually has_consensus
+for n in 1 2 3 4 5 6; do eventually grep -q 'Bootstrapped 100' relay$n/log; done
 
 # A member's commands run on its host. The hosts reach the relays, and not each other.
 on() { HOME=$work/$1 ip netns exec "$1" bash -c '"$@"' - "${@:2}"; }
@@ -83,5 +84,4 @@ eventually has_onion carol
 eventually over_tor carol
 echo "carol is back after $SECONDS s"
 stop bob
-cli carol loadwallet vault || has_wallet carol
 cli carol signmessage "$(cli carol getnewaddress '' legacy)" hello
