@@ -192,6 +192,8 @@ pub struct Wallet {
     kept_debits: RefCell<KeptDebits>,
     /// What the disk did not take: written with the next change.
     unwritten: Vec<Write>,
+    /// Set within [`Self::without_sync`].
+    skips_sync: bool,
 }
 
 impl std::fmt::Debug for Wallet {
@@ -254,6 +256,7 @@ impl Wallet {
             kept_balances: RefCell::default(),
             kept_debits: RefCell::default(),
             unwritten: Vec::new(),
+            skips_sync: false,
         };
         wallet.want_lookahead();
         let writes = [wallet.meta_row()?, wallet.kind_row()?, wallet.inactive_row()?, wallet.best_block_row()?];
@@ -309,6 +312,7 @@ impl Wallet {
             kept_balances: RefCell::default(),
             kept_debits: RefCell::default(),
             unwritten: Vec::new(),
+            skips_sync: false,
         };
         wallet.ledger.set_tip(best_block);
         wallet.keys.use_engine(engine, !kind.watch_only);
@@ -523,6 +527,15 @@ impl Wallet {
         Ok(Write { table: Table::Tx, key: txid.to_byte_array().to_vec(), value })
     }
 
+    /// Makes changes without waiting for the disk. They are durable a second later, or with the next durable change, so the caller
+    /// makes one before it sends anything that depends on them.
+    pub fn without_sync<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        let before = std::mem::replace(&mut self.skips_sync, true);
+        let result = change(self);
+        self.skips_sync = before;
+        result
+    }
+
     /// Stores what changed in the ledger, together with `writes`.
     fn store_changes(&mut self, mut writes: Vec<Write>, durability: Durability) -> Result<(), StorageError> {
         for txid in self.ledger.take_dirty() {
@@ -532,7 +545,7 @@ impl Wallet {
         writes.extend(self.keys.take_rows());
         writes.extend(self.keys.take_lookahead_rows());
         // The node that made a change has it on its disk.
-        let durability = if self.is_applying() { Durability::Soon } else { durability };
+        let durability = if self.is_applying() || self.skips_sync { Durability::Soon } else { durability };
         // What the disk did not take goes first: a later row of the same key stands. Some of it may be a promise.
         let durability = if self.unwritten.is_empty() { durability } else { Durability::Promise };
         writes.splice(0..0, std::mem::take(&mut self.unwritten));

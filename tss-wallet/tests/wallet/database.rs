@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::{self, Sender};
 
 use bitcoin::bip32::ChildNumber;
 use bitcoin::hashes::{Hash, sha256};
@@ -13,7 +14,7 @@ use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::keychain::stored::ROW_KEYS;
 use tss_wallet::wallet::keychain::{AddressType, Branch, KeyId};
 use tss_wallet::wallet::locks::ClaimId;
-use tss_wallet::wallet::storage::{Durability, Storage as _, Table, Write};
+use tss_wallet::wallet::storage::{Durability, MemoryStore, Rows, Storage, StorageError, Table, Write};
 use tss_wallet::wallet::{Kind, Wallet, WalletError, WalletOptions, WalletParams};
 
 use crate::support::{BTC, PlainKey, START, Scene, chain};
@@ -165,4 +166,32 @@ fn the_lookahead_is_stored_and_recognizes_payments_without_being_derived_again()
     *value.last_mut().unwrap() ^= 1;
     scene.store.write(&[Write { table: Table::Meta, key, value: Some(value) }], Durability::Promise).unwrap();
     assert!(open(&scene).lookahead_pending() >= 150, "a damaged row is derived again");
+}
+
+/// Notes how durable each write is to be.
+struct Recorded(MemoryStore, Sender<Durability>);
+
+impl Storage for Recorded {
+    fn rows(&self, table: Table) -> Result<Rows, StorageError> {
+        self.0.rows(table)
+    }
+
+    fn write(&self, writes: &[Write], durability: Durability) -> Result<(), StorageError> {
+        self.1.send(durability).unwrap();
+        self.0.write(writes, durability)
+    }
+}
+
+#[test]
+fn a_claim_waits_for_the_disk_after_changes_without_sync() {
+    let options = WalletOptions { keypool_size: 10, ..WalletOptions::default() };
+    let scene = Scene::with(options, false);
+    let (sender, writes) = mpsc::channel();
+    let mut wallet = Wallet::load(Box::new(Recorded(scene.store.clone(), sender)), options).unwrap();
+    writes.try_iter().for_each(drop);
+    wallet.without_sync(|wallet| wallet.new_address("", AddressType::Bech32)).unwrap();
+    let unsynced: Vec<_> = writes.try_iter().collect();
+    assert!(!unsynced.is_empty() && unsynced.iter().all(|durability| *durability == Durability::Soon));
+    wallet.claim(&[bitcoin::OutPoint::null()], ClaimId([1; 32])).unwrap();
+    assert_eq!(writes.try_iter().last(), Some(Durability::Promise));
 }

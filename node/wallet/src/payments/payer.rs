@@ -291,7 +291,9 @@ impl Payer {
                 params.to_mut().inputs.extend(conflicting.into_iter().map(preset));
             }
         }
-        let draft = draft_preferring(&mut wallet, &params, self.options.max_aps_fee, preferred)?;
+        // The claim's sync covers the change address too.
+        let draft =
+            wallet.without_sync(|wallet| draft_preferring(wallet, &params, self.options.max_aps_fee, preferred))?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.claim(&draft.outpoints(), reservation) {
             if let Some(change) = &draft.change {

@@ -26,7 +26,8 @@ impl<'a> CoinReservation<'a> {
 
     /// Releases the coins reserved so far.
     pub fn release(&self) {
-        if let Err(error) = self.ledger.lock().release(self.id) {
+        // A release that a crash loses is repeated by `release_stale`.
+        if let Err(error) = self.ledger.lock().without_sync(|wallet| wallet.release(self.id)) {
             tracing::error!(wallet = self.ledger.name(), %error, "a claim on coins could not be released");
         }
     }
