@@ -92,10 +92,10 @@ impl Hasher<'_> {
     fn taproot(&mut self, signing: &Signing<'_>, leaf: Option<TapLeafHash>) -> Result<Option<[u8; 32]>, Refusal> {
         let (index, sighash) = (signing.request.input as usize, signing.request.sighash);
         let Ok(kind) = TapSighashType::from_consensus_u8(sighash) else { return Ok(None) };
-        let coins = match &self.coins {
-            _ if sighash & ANYONECANPAY != 0 => Prevouts::One(index, signing.coin),
-            Ok(coins) => Prevouts::All(coins),
-            Err(unknown) => return Err(Refusal::UnknownPrevout(*unknown)),
+        let coins = if sighash & ANYONECANPAY == 0 {
+            Prevouts::All(self.coins.as_ref().map_err(|unknown| Refusal::UnknownPrevout(*unknown))?)
+        } else {
+            Prevouts::One(index, signing.coin)
         };
         let hash = match leaf {
             Some(leaf) => self.cache.taproot_script_spend_signature_hash(index, &coins, leaf, kind),
