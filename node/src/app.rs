@@ -16,6 +16,7 @@ mod running;
 mod swap;
 
 use std::ffi::OsString;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use keyless_cosigner::session::table::MAX_SESSIONS;
@@ -44,9 +45,13 @@ pub fn run(argv: &[OsString], commit: &str) -> i32 {
         let text = args.help(PROGRAM);
         let (first_line, rest) = text.split_once('\n').unwrap_or((&text, ""));
         let core = first_line.split(' ').find(|word| word.starts_with('v') && word.contains('.')).unwrap_or_default();
-        println!("{first_line}");
-        print!("Keyless {} (commit {commit}), with Bitcoin Core {core}\n{rest}", env!("CARGO_PKG_VERSION"));
-        return SUCCESS;
+        let version = env!("CARGO_PKG_VERSION");
+        let text = format!("{first_line}\nKeyless {version} (commit {commit}), with Bitcoin Core {core}\n{rest}");
+        return match io::stdout().write_all(text.as_bytes()) {
+            // A reader such as `head` has what it wants.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => FAILURE,
+            _ => SUCCESS,
+        };
     }
     if !args.get_bool("-coredumps", false)
         && let Err(error) = core_dumps::disable()
