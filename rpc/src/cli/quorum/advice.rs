@@ -6,6 +6,20 @@ use crate::cli::node::{is_set, items, text};
 use crate::json::Value;
 use crate::wallet::backend::WarningKind;
 
+/// The first version of the co-signer protocol that signs ECDSA with shares that refuse the old protocol.
+const ECDSA_V2_PROTOCOL: i64 = 15;
+
+/// Warns of each member whose release is too old to sign ECDSA with the current shares.
+pub fn taproot_only_members(view: &View<'_>) -> Vec<String> {
+    if view.quorum.member("allows_old_ecdsa").as_bool() != Some(false) {
+        return Vec::new();
+    }
+    let protocol = |member: &Value| view.members.other(text(member, "peerid"))?.member("version").as_i64();
+    let old = view.others().filter(|member| protocol(member).is_some_and(|version| version < ECDSA_V2_PROTOCOL));
+    let advice = "runs an earlier release, which signs only taproot inputs with these shares. Upgrade Keyless there";
+    old.map(|member| format!("Warning: {} {advice}", view.name(member))).collect()
+}
+
 /// Says whether this member or the others lag, in blocks and in epochs.
 pub fn who_is_behind(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();

@@ -178,3 +178,14 @@ fn shares_of_an_earlier_release_get_a_refresh_as_a_next_step() {
         assert_eq!(text.contains("ECDSA protocol: cli refreshshares"), is_advised, "{text}");
     }
 }
+
+#[test]
+fn a_member_of_an_earlier_release_is_warned_of_once_the_shares_refuse_its_ecdsa() {
+    for (allows_old, version, is_warned) in [(false, 14, true), (false, 15, false), (true, 14, false)] {
+        let member = r#"{"peerid":"cccccccc","self":false,"online":true}"#;
+        let quorum = Value::parse(&format!(r#"{{"allows_old_ecdsa":{allows_old},"members":[{member}]}}"#)).unwrap();
+        let peer = Value::parse(&format!(r#"{{"peerid":"cccccccc","online":true,"version":{version}}}"#)).unwrap();
+        let text = shown(&view(&quorum, &Members { own: Value::Null, others: vec![peer] }));
+        assert_eq!(text.contains("signs only taproot inputs"), is_warned, "{text}");
+    }
+}

@@ -72,6 +72,7 @@ impl View<'_> {
         lines.extend(advice::who_is_behind(self));
         lines.extend(self.missing_link_lines(members));
         lines.extend(self.backup_line());
+        lines.extend(advice::taproot_only_members(self));
         let warnings = self.quorum.member("warnings").as_arr().unwrap_or_default();
         lines.extend(warnings.iter().map(|warning| format!("Warning: {}", warning.val_str())));
         if let Some(checklist) =
