@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
+use tss_wallet::sign::any_key::answer_and_expect;
 use tss_wallet::sign::nonces::{COMMITMENT_BYTES, MAX_POOLED, POOL_TARGET};
 use tss_wallet::sign::{Commitment, NonceError, NoncePool, Roast, Started, Verdict, answer, nonce_use, verify};
 use tss_wallet::wallet::keychain::{AddressType, Branch};
@@ -79,7 +80,8 @@ fn a_hundred_inputs_are_signed_in_one_round(shares: &[Arc<KeyShare>]) {
         let started = roast.start(id, &[party(2), party(3)], &rand::random()).unwrap();
         assert_eq!(started.signers, [party(1), party(3)]);
         let params = params(&started, id, &items);
-        let body = member.answer(&params, &started).unwrap();
+        let nonces = member.pool.take(&started.commitments[&party(3)], &nonce_use(&params)).unwrap();
+        let (body, expected) = answer_and_expect(&shares[2], &(&params).into(), &started.commitments, nonces).unwrap();
         let signatures = roast.receive(id, party(3), &body).unwrap().unwrap();
         items.iter().zip(&signatures).for_each(|(item, signature)| check(&shares[0], item, signature));
         verify(&shares[2], &items, &signatures).unwrap();
@@ -87,6 +89,7 @@ fn a_hundred_inputs_are_signed_in_one_round(shares: &[Arc<KeyShare>]) {
         swapped[0] = Signature::Schnorr(secp256k1::schnorr::Signature::from_slice(&[1; 64]).unwrap());
         assert_eq!(verify(&shares[2], &items, &swapped), Err(SignError::InvalidResult));
         assert_eq!(verify(&shares[2], &items, &signatures[1..]), Err(SignError::InvalidResult));
+        assert!(expected.accepts(&signatures) && !expected.accepts(&swapped) && !expected.accepts(&signatures[1..]));
     }
 }
 
