@@ -7,7 +7,7 @@ use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::policy::Denial;
 
 use crate::context::Context;
-use crate::env::chain::{Chain, PoolMark, Tested};
+use crate::env::chain::{PoolMark, Tested};
 use crate::env::sleep;
 use crate::timeouts::PARENT_POLL;
 use crate::validate::request::Checked;
@@ -106,22 +106,106 @@ pub(crate) fn may_need_a_block(refusal: &Refusal) -> bool {
     }
 }
 
+/// Finds a transaction in the mempool.
+type Lookup<'a> = &'a dyn Fn(&Txid) -> Option<Transaction>;
+
 /// The mempool transactions that these coins descend from, parents first, as far as they fit in one message.
-pub(crate) fn unconfirmed_ancestors(chain: &dyn Chain, coins: &[OutPoint]) -> Vec<Transaction> {
-    fn visit(chain: &dyn Chain, txid: Txid, seen: &mut HashSet<Txid>, found: &mut Vec<Transaction>) {
+pub(crate) fn unconfirmed_ancestors(mempool: Lookup<'_>, coins: &[OutPoint]) -> Vec<Transaction> {
+    fn visit(mempool: Lookup<'_>, txid: Txid, seen: &mut HashSet<Txid>, found: &mut Vec<Transaction>) {
         if seen.len() >= MAX_ANCESTORS || seen.contains(&txid) {
             return;
         }
-        let Some(tx) = chain.mempool_transaction(&txid) else { return };
+        let Some(tx) = mempool(&txid) else { return };
         seen.insert(txid);
-        tx.input.iter().for_each(|input| visit(chain, input.previous_output.txid, seen, found));
+        tx.input.iter().for_each(|input| visit(mempool, input.previous_output.txid, seen, found));
         found.push(tx);
     }
     let (mut seen, mut found, mut bytes) = (HashSet::new(), Vec::new(), 0);
-    coins.iter().for_each(|coin| visit(chain, coin.txid, &mut seen, &mut found));
+    coins.iter().for_each(|coin| visit(mempool, coin.txid, &mut seen, &mut found));
     found.retain(|tx| {
         bytes += tx.total_size();
         bytes <= MAX_ANCESTOR_BYTES
     });
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use bitcoin::transaction::Version;
+    use bitcoin::{Amount, ScriptBuf, Sequence, TxIn, TxOut};
+
+    use super::*;
+
+    fn coin_of(tx: &Transaction) -> OutPoint {
+        OutPoint::new(tx.compute_txid(), 0)
+    }
+
+    fn spending(coins: &[OutPoint], script_bytes: usize) -> Transaction {
+        let input = coins.iter().map(|coin| TxIn { previous_output: *coin, ..TxIn::default() }).collect();
+        let output = vec![TxOut { value: Amount::ZERO, script_pubkey: ScriptBuf::from_bytes(vec![0; script_bytes]) }];
+        Transaction { version: Version::TWO, lock_time: LockTime::ZERO, input, output }
+    }
+
+    fn chain_of(length: usize, script_bytes: usize) -> Vec<Transaction> {
+        let child = |parent: &Transaction| Some(spending(&[coin_of(parent)], script_bytes));
+        std::iter::successors(Some(spending(&[OutPoint::null()], script_bytes)), child).take(length).collect()
+    }
+
+    /// The ancestors of a spend of the last transaction.
+    fn ancestors(mempool: &[Transaction]) -> Vec<Transaction> {
+        let find = |txid: &Txid| mempool.iter().find(|tx| tx.compute_txid() == *txid).cloned();
+        unconfirmed_ancestors(&find, &Vec::from_iter(mempool.last().map(coin_of)))
+    }
+
+    #[test]
+    fn ancestors_come_once_each_and_parents_first() {
+        let root = spending(&[OutPoint::null()], 0);
+        let [left, right] = [1, 2].map(|bytes| spending(&[coin_of(&root)], bytes));
+        let child = spending(&[coin_of(&left), coin_of(&right)], 0);
+        let mempool = [root, left, right, child];
+        assert_eq!(ancestors(&mempool), mempool);
+    }
+
+    #[test]
+    fn ancestors_are_limited_in_number_and_size() {
+        let long = chain_of(MAX_ANCESTORS + 1, 0);
+        assert_eq!(ancestors(&long), long[1..]);
+        let large = chain_of(3, MAX_ANCESTOR_BYTES * 2 / 5);
+        assert!(ancestors(&large) == large[..2]);
+    }
+
+    #[test]
+    fn both_kinds_of_lock_time_are_removed_and_nothing_else() {
+        let with = |lock_time, sequence| {
+            let mut tx = spending(&[OutPoint::null()], 1);
+            (tx.lock_time, tx.input[0].sequence) = (LockTime::from_consensus(lock_time), Sequence(sequence));
+            tx
+        };
+        assert_eq!(without_lock_times(&with(500, 9)), with(0, 0x8000_0009));
+        assert_eq!(without_lock_times(&with(500, 0xffff_fffd)), with(0, 0xffff_fffd));
+    }
+
+    #[test]
+    fn only_some_refusals_can_come_from_spent_coins_or_a_missing_block() {
+        let mempool = |reason: &str| Refusal::Mempool(reason.to_owned());
+        for (refusal, about_coins, needs_a_block) in [
+            (Refusal::UnknownPrevout(0), true, true),
+            (Refusal::Policy(Denial::UnknownPrevout(0)), true, true),
+            (Refusal::Policy(Denial::UnprovenPrevout(0)), true, true),
+            (Refusal::Policy(Denial::Missing { what: "the fee".to_owned() }), true, true),
+            (Refusal::Policy(Denial::cross_scheme(0)), false, false),
+            (Refusal::Policy(Denial::NotCurrent), false, true),
+            (mempool("non-final"), true, true),
+            (mempool(MISSING_INPUTS), true, true),
+            (mempool(IMMATURE_COINBASE), true, true),
+            (mempool("insufficient fee"), true, false),
+            (Refusal::Nothing, false, false),
+        ] {
+            assert_eq!(
+                (is_about_coins(&refusal), may_need_a_block(&refusal)),
+                (about_coins, needs_a_block),
+                "{refusal:?}"
+            );
+        }
+    }
 }

@@ -276,6 +276,27 @@ fn a_large_leaf_or_witness_does_not_lower_the_fee_rate() {
 }
 
 #[test]
+fn the_mempool_test_keeps_other_parties_final_inputs_and_gives_p2sh_a_redeem_script() {
+    let member = member();
+    let case = Case::wsh(multisig(&public(1)));
+    let redeem = multisig(&public(8));
+    let (nested, native) = (redeem.to_p2sh(), redeem.to_p2wsh());
+    let coins = [&case.coin, &native, &native, &nested, &nested].map(|script| member.coin(script));
+    let mut psbt = spending(&coins, vec![burn_output(ONE)]);
+    let witness = Witness::from_slice(&[[7; 3]]);
+    psbt.inputs[0] = case.shown.clone();
+    psbt.inputs[1].final_script_witness = Some(witness.clone());
+    psbt.inputs[3].redeem_script = Some(redeem.clone());
+    let named = [case.named(0, KeyRef::Imported(imported(None)))];
+    let dummy = check(member.own(), &request(&psbt, &named, &[]), None).unwrap().dummy.unwrap();
+    assert_eq!(dummy.input[0].witness.last(), case.shown.witness_script.as_ref().map(|script| script.as_bytes()));
+    assert_eq!(dummy.input[1].witness, witness);
+    assert_eq!(dummy.input[2], psbt.unsigned_tx.input[2]);
+    assert_eq!(dummy.input[3].script_sig.redeem_script(), Some(redeem.as_script()));
+    assert!(dummy.input[4].script_sig.redeem_script().is_some());
+}
+
+#[test]
 fn an_output_to_an_imported_key_counts_against_a_limit() {
     let member = member();
     let limits = vec![Limit { amount: ONE, window_seconds: 86_400 }];

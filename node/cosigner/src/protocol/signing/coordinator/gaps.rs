@@ -94,7 +94,7 @@ impl<'a> Request<'a> {
         if self.later.get() || self.spent_coin().is_some() {
             return Ok(false);
         }
-        let ancestors = unconfirmed_ancestors(self.cx.chain().as_ref(), &self.checked.inputs);
+        let ancestors = unconfirmed_ancestors(&|txid| self.cx.chain().mempool_transaction(txid), &self.checked.inputs);
         let (mut ready, mut lagging, mut offline) = (0, Vec::new(), Vec::new());
         for member in link_wait::partners(self.share_state) {
             match selection.out.get(&member) {
