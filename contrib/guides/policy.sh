@@ -30,19 +30,23 @@ holds alice '.limits_used[0] | .rule == "small" and .used > 0.1' getsigningpolic
 prints '"ask"' on alice run signing-policy testsigningpolicy
 
 # A payment above the small rule waits for operators, until it is aborted, rejected or approved.
-pay_later() { on alice run signing-policy wait=false 'keyless-cli listsigningsessions' '#' 'keyless-cli abortsigningsession' '#'; }
+# Each has its own amount, because a rejection also holds for the same transaction asked again.
+pay_later() {
+    on alice run signing-policy wait=false amount=0.5 "amount=$1" 'keyless-cli listsigningsessions' '#' \
+        'keyless-cli abortsigningsession' '#'
+}
 answer() { on "$1" run signing-policy approvesigning "keyless-cli $2" '#' '<id>' "$(request "$1")"; }
 approve() { answer "$1" rejectsigning; }
 reject() { answer "$1" approvesigning; }
 has_ended() { holds carol "any(.[]; .state == \"$1\")" listpaymentrequests; }
-pay_later
+pay_later 0.5
 eventually is_asked alice
 cli alice abortsigningsession "$(get alice '.[0].id' listsigningsessions)"
 eventually has_ended aborted
-pay_later
+pay_later 0.6
 reject alice
 eventually has_ended rejected
-pay_later
+pay_later 0.7
 approve alice
 approve bob
 eventually has_ended paid
