@@ -33,7 +33,7 @@ pub use guard::{
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Movement, Outline, PaperStatus, Purpose, Receipt, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use shared::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, SharedWallet};

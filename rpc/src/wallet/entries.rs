@@ -2,6 +2,8 @@
 //!
 //! Source: Core's `WalletTxToJSON` and `ListTransactions`.
 
+use std::cell::LazyCell;
+
 use bitcoin::{Network, SignedAmount, Txid};
 
 use crate::json::Value;
@@ -82,10 +84,25 @@ pub(super) fn push_transaction(out: &mut Value, tx: &WalletTx, txid: Txid, style
 
 /// The rows of one transaction: what it sent, then what it received.
 pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &mut Vec<Value>) {
-    let txid = tx.txid();
+    rows_up_to(usize::MAX, ledger, tx, style, out);
+}
+
+/// Like [`rows`], until `out` has `limit` rows.
+pub(super) fn rows_up_to(limit: usize, ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &mut Vec<Value>) {
+    // The IDs hash the whole transaction, so they are computed once for all of its rows.
+    let whole = LazyCell::new(|| {
+        let mut whole = Value::obj();
+        push_transaction(&mut whole, tx, tx.txid(), style);
+        whole
+    });
+    let push_whole = |row: &mut Value| {
+        if let (Value::Obj(row), Value::Obj(whole)) = (row, &*whole) {
+            row.extend(whole.iter().cloned());
+        }
+    };
     if style.label.is_none() {
         let fee = fee(tx);
-        for sent in &tx.sent {
+        for sent in tx.sent.iter().take(limit.saturating_sub(out.len())) {
             let mut row = Value::obj();
             let label = push_address(&mut row, ledger, tx, sent.vout, style.network);
             row.push("category", "send");
@@ -96,7 +113,7 @@ pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &
             row.push("vout", sent.vout);
             row.push("fee", fee.unwrap_or(SignedAmount::ZERO));
             if style.long {
-                push_transaction(&mut row, tx, txid, style);
+                push_whole(&mut row);
             }
             row.push("abandoned", tx.abandoned);
             out.push(row);
@@ -106,6 +123,9 @@ pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &
         return;
     }
     for received in &tx.received {
+        if out.len() >= limit {
+            return;
+        }
         let mut row = Value::obj();
         let label = push_address(&mut row, ledger, tx, received.vout, style.network);
         if style.label.is_some_and(|wanted| label.as_deref().unwrap_or_default() != wanted) {
@@ -120,7 +140,7 @@ pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &
         row.push("vout", received.vout);
         row.push("abandoned", tx.abandoned);
         if style.long {
-            push_transaction(&mut row, tx, txid, style);
+            push_whole(&mut row);
         }
         out.push(row);
     }

@@ -39,12 +39,12 @@ pub(super) async fn listtransactions(ctx: Ctx, args: Args) -> RpcResult {
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
     let style = Style { network, label, min_depth: 0, long: true, replaceable };
     let newest_first = select::query(wallet.as_ref(), |ledger| {
-        let mut rows = Vec::new();
+        let (mut rows, wanted) = (Vec::new(), count.saturating_add(skip));
         ledger.newest_first(&mut |txid| {
             if let Some(tx) = ledger.transaction(&txid, false) {
-                entries::rows(ledger, &tx, &style, &mut rows);
+                entries::rows_up_to(wanted, ledger, &tx, &style, &mut rows);
             }
-            if rows.len() >= count.saturating_add(skip) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if rows.len() >= wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         rows
     })?;

@@ -17,7 +17,7 @@ use tss_wallet::wallet::labels::{AddressEntry, Purpose as BookPurpose};
 
 use super::backend::{
     Balances, BlockRef, BookEntry, CoinState, DescriptorView, Funding, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Noted, Outline, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Movement, Noted, Outline, Purpose, Receipt, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 
 impl Ledger for Wallet {
@@ -137,6 +137,16 @@ impl Ledger for Wallet {
             credit: view.credit,
             sent: sent.into_iter().map(movement).collect(),
             received: received.into_iter().map(movement).collect(),
+        })
+    }
+
+    fn receipt(&self, txid: &Txid) -> Option<Receipt> {
+        let ledger = self.ledger();
+        let record = ledger.get(txid)?;
+        Some(Receipt {
+            tx: Arc::clone(&record.tx),
+            confirmations: ledger.depth(record),
+            immature: ledger.is_immature(record),
         })
     }
 

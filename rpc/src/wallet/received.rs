@@ -1,6 +1,6 @@
 //! What addresses and labels were paid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use bitcoin::{Amount, ScriptBuf, Txid};
 
@@ -10,7 +10,7 @@ use crate::error::RpcError;
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Ledger, Result, WalletTx};
+use super::backend::{Ledger, Receipt, Result};
 use super::{params, select};
 
 pub(super) async fn getreceivedbyaddress(ctx: Ctx, args: Args) -> RpcResult {
@@ -26,7 +26,8 @@ pub(super) async fn getreceivedbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let label = params::label(args.get(0))?;
     let counted = Counted::from_args(&args, 1, 2)?;
     select::query(wallet.as_ref(), |ledger| {
-        let book = ledger.address_book();
+        let book =
+            if label.is_empty() { ledger.address_book() } else { ledger.find_labels(&|_, known| known == label) };
         let scripts: Vec<ScriptBuf> =
             book.into_iter().filter(|entry| entry.label == label).map(|entry| entry.script).collect();
         if scripts.is_empty() {
@@ -49,7 +50,7 @@ impl Counted {
         Ok(Counted { min_depth, include_immature })
     }
 
-    fn admits(&self, tx: &WalletTx) -> bool {
+    fn admits(&self, tx: &Receipt) -> bool {
         let orphaned = tx.tx.is_coinbase() && tx.confirmations < 1;
         tx.confirmations >= self.min_depth && !orphaned && (!tx.immature || self.include_immature)
     }
@@ -76,10 +77,7 @@ impl Tally {
 fn tally(ledger: &dyn Ledger, counted: &Counted, only: Option<&ScriptBuf>) -> BTreeMap<ScriptBuf, Tally> {
     let mut tallies: BTreeMap<ScriptBuf, Tally> = BTreeMap::new();
     for txid in only.map_or_else(|| ledger.txids(), |script| ledger.txids_paying(script)) {
-        if ledger.confirmations(&txid).is_none_or(|confirmations| confirmations < counted.min_depth) {
-            continue;
-        }
-        let Some(found) = ledger.transaction(&txid, true).filter(|tx| counted.admits(tx)) else { continue };
+        let Some(found) = ledger.receipt(&txid).filter(|tx| counted.admits(tx)) else { continue };
         for output in &found.tx.output {
             let script = &output.script_pubkey;
             if only.is_some_and(|only| only != script) || !ledger.is_mine(script) {
@@ -94,16 +92,15 @@ fn tally(ledger: &dyn Ledger, counted: &Counted, only: Option<&ScriptBuf>) -> BT
 }
 
 fn total(ledger: &dyn Ledger, scripts: Vec<ScriptBuf>, counted: &Counted) -> RpcResult {
-    let mine: Vec<ScriptBuf> = scripts.into_iter().filter(|script| ledger.is_mine(script)).collect();
+    let mine: HashSet<ScriptBuf> = scripts.into_iter().filter(|script| ledger.is_mine(script)).collect();
     if mine.is_empty() {
         return Err(RpcError::wallet("Address not found in wallet"));
     }
-    let only = if let [only] = mine.as_slice() { Some(only) } else { None };
+    let txids: HashSet<Txid> = mine.iter().flat_map(|script| ledger.txids_paying(script)).collect();
     let mut sum = Tally::default();
-    for (script, tally) in tally(ledger, counted, only) {
-        if mine.contains(&script) {
-            sum.add(tally.amount, None);
-        }
+    for found in txids.iter().filter_map(|txid| ledger.receipt(txid)).filter(|tx| counted.admits(tx)) {
+        let paid = found.tx.output.iter().filter(|output| mine.contains(&output.script_pubkey));
+        paid.for_each(|output| sum.add(output.value, None));
     }
     Ok(sum.amount.into())
 }

@@ -248,6 +248,14 @@ pub enum CoinState {
     Unspent { locked: bool },
 }
 
+/// A transaction and its depth, as [`WalletTx`] has them.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    pub tx: Arc<Transaction>,
+    pub confirmations: i64,
+    pub immature: bool,
+}
+
 /// A wallet's records, held still while they are read.
 pub trait Ledger {
     /// The last block the wallet has taken in.
@@ -288,6 +296,11 @@ pub trait Ledger {
         self.transaction(txid, false).map(|tx| tx.confirmations)
     }
     fn transaction(&self, txid: &Txid, include_change: bool) -> Option<WalletTx>;
+    /// The part of [`Self::transaction`] that decides what its outputs count for.
+    fn receipt(&self, txid: &Txid) -> Option<Receipt> {
+        let WalletTx { tx, confirmations, immature, .. } = self.transaction(txid, false)?;
+        Some(Receipt { tx, confirmations, immature })
+    }
     /// An output that pays this wallet, spent or not.
     fn own_output(&self, outpoint: &OutPoint) -> Option<TxOut> {
         let found = self.transaction(&outpoint.txid, false)?;
