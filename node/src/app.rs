@@ -48,8 +48,11 @@ pub fn run(argv: &[OsString], commit: &str) -> i32 {
         let version = env!("CARGO_PKG_VERSION");
         let text = format!("{first_line}\nKeyless {version} (commit {commit}), with Bitcoin Core {core}\n{rest}");
         return match io::stdout().write_all(text.as_bytes()) {
-            // A reader such as `head` has what it wants.
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => FAILURE,
+            // A reader such as `head` closes the pipe early, which is no error.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                eprintln!("Error: cannot write to standard output: {error}");
+                FAILURE
+            }
             _ => SUCCESS,
         };
     }

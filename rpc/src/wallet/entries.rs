@@ -90,14 +90,14 @@ pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &
 /// Like [`rows`], until `out` has `limit` rows.
 pub(super) fn rows_up_to(limit: usize, ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &mut Vec<Value>) {
     // The IDs hash the whole transaction, so they are computed once for all of its rows.
-    let whole = LazyCell::new(|| {
-        let mut whole = Value::obj();
-        push_transaction(&mut whole, tx, tx.txid(), style);
-        whole
+    let tx_fields = LazyCell::new(|| {
+        let mut fields = Value::obj();
+        push_transaction(&mut fields, tx, tx.txid(), style);
+        fields
     });
-    let push_whole = |row: &mut Value| {
-        if let (Value::Obj(row), Value::Obj(whole)) = (row, &*whole) {
-            row.extend(whole.iter().cloned());
+    let push_tx_fields = |row: &mut Value| {
+        if let (Value::Obj(row), Value::Obj(fields)) = (row, &*tx_fields) {
+            row.extend(fields.iter().cloned());
         }
     };
     if style.label.is_none() {
@@ -113,7 +113,7 @@ pub(super) fn rows_up_to(limit: usize, ledger: &dyn Ledger, tx: &WalletTx, style
             row.push("vout", sent.vout);
             row.push("fee", fee.unwrap_or(SignedAmount::ZERO));
             if style.long {
-                push_whole(&mut row);
+                push_tx_fields(&mut row);
             }
             row.push("abandoned", tx.abandoned);
             out.push(row);
@@ -140,7 +140,7 @@ pub(super) fn rows_up_to(limit: usize, ledger: &dyn Ledger, tx: &WalletTx, style
         row.push("vout", received.vout);
         row.push("abandoned", tx.abandoned);
         if style.long {
-            push_whole(&mut row);
+            push_tx_fields(&mut row);
         }
         out.push(row);
     }

@@ -26,6 +26,7 @@ pub(super) async fn getreceivedbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let label = params::label(args.get(0))?;
     let counted = Counted::from_args(&args, 1, 2)?;
     select::query(wallet.as_ref(), |ledger| {
+        // `find_labels` copies only the matching entries, but skips the empty label.
         let book =
             if label.is_empty() { ledger.address_book() } else { ledger.find_labels(&|_, known| known == label) };
         let scripts: Vec<ScriptBuf> =

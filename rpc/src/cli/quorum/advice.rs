@@ -6,7 +6,7 @@ use crate::cli::node::{is_set, items, text};
 use crate::json::Value;
 use crate::wallet::backend::WarningKind;
 
-/// The first version of the co-signer protocol that signs ECDSA with shares that refuse the old protocol.
+/// The co-signer protocol version that introduced ECDSA V2. New and refreshed shares accept no other ECDSA mode.
 const ECDSA_V2_PROTOCOL: i64 = 15;
 
 /// Warns of each member whose release is too old to sign ECDSA with the current shares.
