@@ -44,6 +44,7 @@ const MIN_RELAY_FEE_HIGH: &str =
     "-minrelaytxfee is set very high! The wallet will avoid paying less than the minimum relay fee.";
 const WALLETRBF_DEPRECATED: &str = "-walletrbf is deprecated and will be fully removed in the next release.";
 const DEFAULT_CONFIRM_TARGET: u32 = 6;
+const DEFAULT_KEPT_HISTORY: usize = 1_000;
 const DEFAULT_KEYPOOL: u32 = 1_000;
 /// Number of addresses leased ahead for each derivation chain unless `-keypool` is set.
 const DEFAULT_LEASED: u32 = 20;
@@ -110,6 +111,9 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         notify: args.get("-walletnotify").filter(|command| !command.is_empty()),
         broadcast: args.get_bool("-walletbroadcast", true),
         spend_zero_conf_change: args.get_bool("-spendzeroconfchange", true),
+        kept_history: args
+            .get_int("-wallethistorycache")
+            .map_or(DEFAULT_KEPT_HISTORY, |count| usize::try_from(count).unwrap_or(0)),
         avoid_partial_spends: args.get_bool("-avoidpartialspends", false),
         confirm_target: confirm_target(args),
         fallback_fee: (fallback_fee.0 > 0).then_some(fallback_fee),

@@ -31,6 +31,7 @@ pub use watermark::WATERMARK_FILE;
 use self::connection::Connection;
 use self::recovery::Creation;
 use self::schema::Migration;
+use crate::wallet::ledger::archive;
 use crate::wallet::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
 
 /// The column families of a wallet.
@@ -42,7 +43,7 @@ pub enum Family {
     Share,
     /// The wallet's own: name, accounts, best block.
     Meta,
-    /// Transactions.
+    /// Transactions that are not archived.
     Tx,
     /// Address leases and pools.
     Pool,
@@ -50,7 +51,7 @@ pub enum Family {
     Label,
     /// Locked and claimed coins.
     Lock,
-    /// Scripts that were derived.
+    /// Scripts that were derived, and archived transactions.
     Script,
     /// What a co-signer agreed to: requests, leases, counters.
     Claims,
@@ -441,6 +442,9 @@ impl Storage for Arc<WalletDb> {
                 Some(value) => batch.put(write.table.into(), write.key.as_slice(), value.as_slice()),
                 None => batch.delete(write.table.into(), write.key.as_slice()),
             };
+        }
+        if writes.iter().any(archive::adds_transactions) {
+            schema::require(self, &mut batch, schema::ARCHIVE_VERSION)?;
         }
         let sync = if durability == Durability::Promise { Sync::Yes } else { Sync::No };
         WalletDb::write(self, &batch, sync)?;

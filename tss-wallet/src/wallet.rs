@@ -5,8 +5,7 @@
 //! Owns: scripts and address leases, labels, wallet transactions and their states, locked coins, drafts, PSBTs.
 //! Refuses: private keys (it never sees one), clocks, sockets, randomness of its own. Signatures are asked for as
 //! [`signing::SigningItem`]s and put in place when the quorum has made them.
-//! Source: Bitcoin Core's `src/wallet` for behaviour, BIP32, BIP174, BIP371, BIP341; `bdk_chain` keeps the graph of
-//! transactions and the index of scripts, `bdk_coin_select` chooses coins.
+//! Source: Bitcoin Core's `src/wallet` for behaviour, BIP32, BIP174, BIP371, BIP341; `bdk_coin_select` chooses coins.
 //!
 //! | module | owns |
 //! | --- | --- |
@@ -14,7 +13,7 @@
 //! | [`pool`] | address leases and the confirmed pool |
 //! | [`labels`], [`locks`] | the address book; locked and claimed coins |
 //! | [`record`] | one wallet transaction and its state |
-//! | [`ledger`] | all of them, their conflicts and spends |
+//! | [`ledger`] | all of them, their conflicts and spends; the archive of a [paged](Paging) wallet |
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
@@ -73,17 +72,16 @@ use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
 use self::engine::ScriptEngine;
-use self::funding::KeptDebits;
 use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
-use self::ledger::Ledger;
+use self::ledger::{Ledger, archive};
 use self::locks::Locks;
 use self::outbox::{Change, Origin};
 use self::pool::Pool;
 use self::record::{TxRecord, TxState};
 use self::requests::ReceiveRequest;
 use self::sharing::Sharing;
-use self::storage::{Durability, Storage, StorageError, Table, Write};
+use self::storage::{Durability, KeyOrder, Reader, Rows, Storage, StorageError, Table, Write, prefix_range};
 
 /// The birth time of a wallet that has no keys yet.
 const UNBORN: u64 = u64::MAX;
@@ -131,6 +129,18 @@ impl Default for WalletOptions {
     fn default() -> Self {
         Self { keypool_size: 1000, spend_zero_conf_change: true }
     }
+}
+
+/// Makes a wallet keep old history on the disk alone, so that its memory and load time do not grow with the history.
+///
+/// The wallet archives settled transactions: confirmed ones whose outputs to the wallet are all spent in blocks. It still
+/// answers every question about them. Call [`Wallet::release_history`] between questions.
+#[derive(Clone)]
+pub struct Paging {
+    /// Reads the store that the wallet writes to.
+    pub reader: Arc<dyn Reader>,
+    /// How many of the latest settled transactions stay in memory.
+    pub kept: usize,
 }
 
 /// Why a wallet could not be made or opened.
@@ -189,7 +199,6 @@ pub struct Wallet {
     best_block: Option<BlockId>,
     scanning: Option<Scanning>,
     kept_balances: RefCell<KeptBalances>,
-    kept_debits: RefCell<KeptDebits>,
     /// What the disk did not take: written with the next change.
     unwritten: Vec<Write>,
     /// Set within [`Self::without_sync`].
@@ -254,7 +263,6 @@ impl Wallet {
             best_block: tip,
             scanning: None,
             kept_balances: RefCell::default(),
-            kept_debits: RefCell::default(),
             unwritten: Vec::new(),
             skips_sync: false,
         };
@@ -274,6 +282,32 @@ impl Wallet {
         storage: Box<dyn Storage>,
         options: WalletOptions,
         engine: Option<Arc<dyn ScriptEngine>>,
+    ) -> Result<Self, WalletError> {
+        Self::open(storage, options, engine, None)
+    }
+
+    /// Like [`Self::load_with`], but leaves archived transactions on the disk.
+    pub fn load_paged(
+        storage: Box<dyn Storage>,
+        options: WalletOptions,
+        engine: Option<Arc<dyn ScriptEngine>>,
+        paging: Paging,
+    ) -> Result<Self, WalletError> {
+        Self::open(storage, options, engine, Some(paging))
+    }
+
+    /// Makes a wallet that was just created a paged one.
+    pub fn paged(mut self, paging: Paging) -> Result<Self, StorageError> {
+        self.keys.make_compact();
+        self.ledger.use_archive(paging.reader, paging.kept)?;
+        Ok(self)
+    }
+
+    fn open(
+        storage: Box<dyn Storage>,
+        options: WalletOptions,
+        engine: Option<Arc<dyn ScriptEngine>>,
+        paging: Option<Paging>,
     ) -> Result<Self, WalletError> {
         let rows = storage.rows(Table::Meta)?;
         let row = |wanted: &[u8]| rows.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.as_slice());
@@ -310,23 +344,47 @@ impl Wallet {
             best_block,
             scanning: None,
             kept_balances: RefCell::default(),
-            kept_debits: RefCell::default(),
             unwritten: Vec::new(),
             skips_sync: false,
         };
         wallet.ledger.set_tip(best_block);
         wallet.keys.use_engine(engine, !kind.watch_only);
         wallet.restore_imports(&rows)?;
-        wallet.keys.restore_rows(&wallet.storage.rows(Table::Script)?);
+        let scripts = match paging {
+            Some(paging) => {
+                let keys = prefix_range(keychain::stored::ROW_PREFIX);
+                let rows =
+                    paging.reader.range(Table::Script, &keys.start[..]..&keys.end[..], KeyOrder::Ascending, usize::MAX);
+                wallet = wallet.paged(paging)?;
+                rows?
+            }
+            None => wallet.storage.rows(Table::Script)?,
+        };
+        wallet.keys.restore_rows(&scripts);
         wallet.keys.restore_lookahead(&rows);
         wallet.watch_handed_out();
         wallet.keys.top_up(usize::MAX);
-        let rows = wallet.storage.rows(Table::Tx)?;
-        for (_, value) in rows {
-            wallet.ledger.restore(TxRecord::decode(&value)?, &mut wallet.keys);
-        }
+        wallet.restore_ledger(scripts)?;
         wallet.want_lookahead();
         Ok(wallet)
+    }
+
+    /// `scripts` are the rows of [`Table::Script`] that were read. If the archive is among them, the wallet is not paged: it
+    /// loads those transactions too, and its first write moves them back.
+    fn restore_ledger(&mut self, scripts: Rows) -> Result<(), StorageError> {
+        self.unwritten.extend(archive::record_rows(&scripts)?);
+        let archived = self.unwritten.iter().filter(|write| write.table == Table::Tx);
+        let archived = archived.filter_map(|write| write.value.as_deref()).map(TxRecord::decode);
+        let stored = self.storage.rows(Table::Tx)?.into_iter().map(|(_, value)| TxRecord::decode(&value));
+        let records = stored.chain(archived).collect::<Result<_, _>>()?;
+        self.unwritten.extend(archive::deletions(&scripts));
+        self.ledger.restore(records, &mut self.keys);
+        self.ledger.check_reads()
+    }
+
+    /// Frees the archived transactions that [`Ledger::get`] and its like have read.
+    pub fn release_history(&mut self) {
+        self.ledger.release();
     }
 
     /// True when the store holds a wallet.
@@ -343,8 +401,9 @@ impl Wallet {
     }
 
     /// After a start: states that rest on a block which is not in the active chain fall back to unconfirmed.
-    /// `is_active` is asked once for each such block.
+    /// A paged wallet then archives what is due, which is most of its history the first time.
     pub fn reconcile(&mut self, is_active: impl Fn(&BlockHash) -> bool) -> Result<(), StorageError> {
+        self.ledger.load_stale(&is_active);
         let mut known: HashMap<BlockHash, bool> = HashMap::new();
         let relied = self.ledger.blocks_relied_on();
         let stale = relied.filter(|(_, hash)| !*known.entry(*hash).or_insert_with(|| is_active(hash)));
@@ -352,12 +411,16 @@ impl Wallet {
         let is_coinbase = |txid: &Txid| self.ledger.get(txid).is_some_and(|record| record.tx.is_coinbase());
         let (lost, loose): (Vec<Txid>, Vec<Txid>) = stale.into_iter().partition(is_coinbase);
         for txid in loose {
-            self.ledger.force_state(txid, TxState::Inactive { abandoned: false }, &self.keys);
+            self.ledger.force_state(txid, TxState::Inactive { abandoned: false });
         }
         for txid in lost {
-            self.ledger.abandon_with_descendants(txid, &self.keys);
+            self.ledger.abandon_with_descendants(txid);
         }
-        self.store_changes(Vec::new(), Durability::Replayable)
+        self.store_changes(Vec::new(), Durability::Replayable)?;
+        while self.ledger.has_surplus() {
+            self.store_changes(Vec::new(), Durability::Replayable)?;
+        }
+        Ok(())
     }
 
     pub fn name(&self) -> &str {
@@ -401,11 +464,9 @@ impl Wallet {
         let mut writes = vec![self.meta_row()?];
         writes.extend(self.share(Origin::User, Change::AvoidReuse)?);
         if value && !before {
-            let txids: Vec<_> = self.ledger.ordered().map(|record| record.txid).collect();
-            for txid in txids {
-                if let Some(record) = self.ledger.get(&txid) {
-                    let tx = std::sync::Arc::clone(&record.tx);
-                    writes.extend(self.mark_spent_scripts(&tx)?);
+            for script in self.ledger.spent_scripts() {
+                if self.book.set_spent(&script, true) {
+                    writes.push(self.book.row(&script)?);
                 }
             }
         }
@@ -520,13 +581,6 @@ impl Wallet {
         Ok(Write { table: Table::Meta, key: BEST_BLOCK_KEY.to_vec(), value: Some(value) })
     }
 
-    /// The row of a transaction, or its deletion if the ledger no longer has it.
-    fn tx_row(&self, txid: Txid) -> Result<Write, StorageError> {
-        use bitcoin::hashes::Hash as _;
-        let value = self.ledger.get(&txid).map(TxRecord::encode).transpose()?;
-        Ok(Write { table: Table::Tx, key: txid.to_byte_array().to_vec(), value })
-    }
-
     /// Makes changes without waiting for the disk. They are durable a second later, or with the next durable change, so the caller
     /// makes one before it sends anything that depends on them.
     pub fn without_sync<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
@@ -538,8 +592,14 @@ impl Wallet {
 
     /// Stores what changed in the ledger, together with `writes`.
     fn store_changes(&mut self, mut writes: Vec<Write>, durability: Durability) -> Result<(), StorageError> {
-        for txid in self.ledger.take_dirty() {
-            writes.push(self.tx_row(txid)?);
+        if self.unwritten.is_empty() {
+            self.ledger.archive_surplus();
+        }
+        self.ledger.release();
+        self.ledger.check_reads()?;
+        let (changed, rows) = self.ledger.take_changes()?;
+        writes.extend(rows);
+        for txid in changed {
             writes.extend(self.share(Origin::Observed, Change::Transaction(txid))?);
         }
         writes.extend(self.keys.take_rows());
@@ -552,7 +612,14 @@ impl Wallet {
         if writes.is_empty() {
             return Ok(());
         }
-        self.storage.write(&writes, durability).inspect_err(|_| self.unwritten = writes)?;
+        // The ledger keeps the archive's rows until they are stored.
+        let others = writes.len();
+        writes.extend(self.ledger.unstored_archive());
+        self.storage.write(&writes, durability).inspect_err(|_| {
+            writes.truncate(others);
+            self.unwritten = writes;
+        })?;
+        self.ledger.mark_archive_stored();
         self.report_change();
         Ok(())
     }

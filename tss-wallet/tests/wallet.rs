@@ -13,6 +13,8 @@ mod funding;
 mod imports;
 #[path = "wallet/ledger.rs"]
 mod ledger;
+#[path = "wallet/paging.rs"]
+mod paging;
 #[path = "wallet/psbt.rs"]
 mod psbt;
 #[path = "wallet/signing.rs"]

@@ -44,6 +44,8 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         notify: None,
         broadcast: true,
         spend_zero_conf_change: true,
+        // Every scenario that spends a coin then reads and writes the archive.
+        kept_history: 0,
         avoid_partial_spends: false,
         confirm_target: 6,
         fallback_fee: Some(FeeRate(20_000)),

@@ -80,7 +80,7 @@ impl Broadcaster {
     pub(crate) fn has_unconfirmed(&self) -> bool {
         let is_pending =
             |record: &TxRecord| record.in_mempool() || (self.options.broadcast && awaits_submission(record));
-        self.ledger.lock().ledger().ordered().any(is_pending)
+        self.ledger.lock().ledger().unconfirmed().any(is_pending)
     }
 
     /// Returns when the next payment reaches the mempool.
@@ -142,7 +142,7 @@ impl Broadcaster {
     pub(crate) fn resubmit_after_load(&self) -> Result<(), SyncError> {
         let waiting: Vec<Txid> = {
             let wallet = self.ledger.lock();
-            wallet.ledger().ordered().filter(|record| awaits_submission(record)).map(|record| record.txid).collect()
+            wallet.ledger().unconfirmed().filter(|record| awaits_submission(record)).map(|record| record.txid).collect()
         };
         self.deferred.lock().extend(waiting);
         // Do not relay now; the periodic rebroadcast announces them to peers.
@@ -195,7 +195,7 @@ impl Broadcaster {
             let wallet = self.ledger.lock();
             let best_time =
                 wallet.tip().and_then(|tip| self.chain.block_facts(&tip.hash)).map_or(0, |facts| u64::from(facts.time));
-            let open = wallet.ledger().ordered().filter(|record| {
+            let open = wallet.ledger().unconfirmed().filter(|record| {
                 let unconfirmed = (record.in_mempool() && !record.tx.is_coinbase()) || awaits_submission(record);
                 let unconfirmed = unconfirmed && !wallet.is_withdrawn(&record.txid);
                 unconfirmed && record.time_received.saturating_add(REBROADCAST_MIN_AGE_S) <= best_time

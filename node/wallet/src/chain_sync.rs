@@ -182,7 +182,7 @@ impl ChainSync {
         let (ledger, chain) = (self.ledger.as_ref(), self.chain.as_ref());
         let (reached, last) = (ledger.lock().tip().map_or(0, |tip| tip.height), chain.tip().height);
         // A filter does not show that a block double-spends an incoming payment.
-        let has_unconfirmed = ledger.lock().ledger().ordered().any(|record| record.is_live() && !record.is_confirmed());
+        let has_unconfirmed = ledger.lock().ledger().unconfirmed().any(|record| record.is_live());
         let mut selector = BlockSelector::all(ledger, chain);
         if reached < last {
             tracing::info!("[{}] Rescanning last {} blocks (from block {reached})...", ledger.name(), last - reached);

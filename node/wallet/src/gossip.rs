@@ -39,7 +39,7 @@ impl Gossip {
     pub(crate) fn unconfirmed(&self) -> Vec<Transaction> {
         let wallet = self.ledger.lock();
         let records =
-            wallet.ledger().ordered().filter(|record| record.in_mempool() && !wallet.is_withdrawn(&record.txid));
+            wallet.ledger().unconfirmed().filter(|record| record.in_mempool() && !wallet.is_withdrawn(&record.txid));
         records.map(|record| record.tx.as_ref().clone()).collect()
     }
 

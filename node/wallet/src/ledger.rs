@@ -46,7 +46,9 @@ impl SharedLedger {
 
     /// Locks the ledger. Hold the lock only briefly, and never across an `await`.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Wallet> {
-        self.wallet.lock()
+        let mut wallet = self.wallet.lock();
+        wallet.release_history();
+        wallet
     }
 
     /// Tells payments, scans and background work to stop.

@@ -45,6 +45,8 @@ pub struct WalletOptions {
     pub notify: Option<String>,
     pub broadcast: bool,
     pub spend_zero_conf_change: bool,
+    /// `-wallethistorycache`: how many settled transactions of a wallet stay in memory.
+    pub kept_history: usize,
     pub avoid_partial_spends: bool,
     pub confirm_target: u32,
     /// `None` if `-fallbackfee` is 0.

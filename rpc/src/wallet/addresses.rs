@@ -79,25 +79,35 @@ pub(super) async fn listlabels(ctx: Ctx, args: Args) -> RpcResult {
             ));
         }
     };
-    let book = select::query(wallet.as_ref(), |ledger| ledger.address_book())?;
-    let wanted = book.into_iter().filter(|entry| purpose.is_none() || entry.purpose == purpose);
-    let labels: BTreeSet<String> = wanted.map(|entry| entry.label).collect();
-    Ok(Value::arr(labels))
+    let mut labels = Value::Null;
+    select::query(wallet.as_ref(), |ledger| {
+        ledger.with_address_book(&mut |book| {
+            let mut distinct = BTreeSet::new();
+            distinct
+                .extend(book.filter(|(.., known)| purpose.is_none() || *known == purpose).map(|(_, label, _)| label));
+            labels = Value::arr(distinct);
+        });
+    })?;
+    Ok(labels)
 }
 
 pub(super) async fn getaddressesbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
     let network = ctx.wallets()?.network();
     let label = params::label(args.get(0))?;
-    let book = select::query(wallet.as_ref(), |ledger| ledger.address_book())?;
-    let mut out = Value::obj();
-    let mut found = false;
-    for entry in book.into_iter().filter(|entry| entry.label == label) {
-        let Some(address) = params::address_of(&entry.script, network) else { continue };
-        let purpose = entry.purpose.map_or("unknown", Purpose::as_str);
-        out.push(&address.to_string(), Value::obj().with("purpose", purpose));
-        found = true;
-    }
+    let (mut out, mut found) = (Value::obj(), false);
+    select::query(wallet.as_ref(), |ledger| {
+        ledger.with_address_book(&mut |book| {
+            for (script, _, purpose) in book.filter(|(_, known, _)| *known == label) {
+                let Some(address) = params::address_of(script, network) else { continue };
+                out.push(
+                    &address.to_string(),
+                    Value::obj().with("purpose", purpose.map_or("unknown", Purpose::as_str)),
+                );
+                found = true;
+            }
+        });
+    })?;
     if found {
         return Ok(out);
     }

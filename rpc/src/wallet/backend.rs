@@ -32,8 +32,8 @@ pub use guard::{
 };
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
-    BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Outline, PaperStatus, Purpose, Receipt, Replaceable, Unspent, UnspentFilter, WalletTx,
+    BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
+    LedgerInfo, Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
 pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use shared::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, SharedWallet};
@@ -45,6 +45,7 @@ pub use spend::{
 pub use tss_wallet::wallet::funding::Funding;
 pub use tss_wallet::wallet::imports::{Import, Imports};
 pub use tss_wallet::wallet::keychain::AddressType;
+pub use tss_wallet::wallet::ledger::{Counted, Tally};
 pub use warnings::{Warning, WarningKind};
 
 /// What every call answers with; the error carries Core's code and text.

@@ -8,7 +8,7 @@ use bitcoin::{Network, SignedAmount, Txid};
 
 use crate::json::Value;
 
-use super::backend::{Ledger, WalletTx};
+use super::backend::{Ledger, Outline, WalletTx};
 use super::params;
 
 /// How transactions are shown.
@@ -85,6 +85,20 @@ pub(super) fn push_transaction(out: &mut Value, tx: &WalletTx, txid: Txid, style
 /// The rows of one transaction: what it sent, then what it received.
 pub(super) fn rows(ledger: &dyn Ledger, tx: &WalletTx, style: &Style<'_>, out: &mut Vec<Value>) {
     rows_up_to(usize::MAX, ledger, tx, style, out);
+}
+
+/// How many [`rows`] a confirmed transaction has, without its change.
+pub(super) fn count_rows(ledger: &dyn Ledger, outline: &Outline<'_>, label: Option<&str>) -> usize {
+    let scripts = outline.outputs.iter().map(|output| output.script_pubkey.as_script());
+    if let Some(label) = label {
+        return scripts
+            .filter(|script| ledger.is_mine(script) && ledger.label(script).as_deref() == Some(label))
+            .count();
+    }
+    if outline.own_funding(ledger).is_none() {
+        return scripts.filter(|script| ledger.is_mine(script)).count();
+    }
+    scripts.filter(|script| !ledger.is_change(script)).map(|script| 1 + usize::from(ledger.is_mine(script))).sum()
 }
 
 /// Like [`rows`], until `out` has `limit` rows.

@@ -12,7 +12,7 @@ use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Ledger, Result, WalletHandle, WalletTx};
+use super::backend::{Ledger, Outline, Result, WalletHandle, WalletTx};
 use super::entries::{self, Style};
 use super::manage::last_processed_block;
 use super::{lookup, params, select};
@@ -38,17 +38,29 @@ pub(super) async fn listtransactions(ctx: Ctx, args: Args) -> RpcResult {
     let skip = usize::try_from(skip).map_err(|_| RpcError::invalid_parameter("Negative from"))?;
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
     let style = Style { network, label, min_depth: 0, long: true, replaceable };
-    let newest_first = select::query(wallet.as_ref(), |ledger| {
-        let (mut rows, wanted) = (Vec::new(), count.saturating_add(skip));
-        ledger.newest_first(&mut |txid| {
-            if let Some(tx) = ledger.transaction(&txid, false) {
-                entries::rows_up_to(wanted, ledger, &tx, &style, &mut rows);
+    let mut page = select::query(wallet.as_ref(), |ledger| {
+        let (mut page, mut skip) = (Vec::new(), skip);
+        let mut take = |outline: Outline<'_>| {
+            // Only a transaction that has a row on the page is read.
+            let may_skip = outline.is_confirmed && (skip > 0 || label.is_some());
+            let skipped = may_skip.then(|| entries::count_rows(ledger, &outline, label)).filter(|rows| *rows <= skip);
+            if let Some(rows) = skipped {
+                skip -= rows;
+            } else if let Some(tx) = ledger.transaction(&outline.txid, false) {
+                let mut rows = Vec::new();
+                entries::rows_up_to(skip + count - page.len(), ledger, &tx, &style, &mut rows);
+                let skipped = skip.min(rows.len());
+                skip -= skipped;
+                page.extend(rows.drain(skipped..));
             }
-            if rows.len() >= wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
-        rows
+            if page.len() >= count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match label {
+            Some(label) => ledger.outlines_for_label(label, &mut take),
+            None => ledger.outlines(&mut take),
+        }
+        page
     })?;
-    let mut page: Vec<Value> = newest_first.into_iter().skip(skip).take(count).collect();
     page.reverse();
     Ok(Value::Arr(page))
 }
@@ -153,11 +165,7 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
         let tip = ledger.tip();
         let depth = height.map(|height| i64::from(tip.height) + 1 - height);
         let mut rows = Vec::new();
-        let asked = |confirmations: i64| depth.is_none_or(|depth| confirmations.abs() < depth);
-        for txid in ledger.txids() {
-            if !ledger.confirmations(&txid).is_some_and(asked) {
-                continue;
-            }
+        for txid in ledger.shallower_than(depth.unwrap_or(i64::MAX)) {
             if let Some(tx) = ledger.transaction(&txid, include_change) {
                 entries::rows(ledger, &tx, &style(0), &mut rows);
             }

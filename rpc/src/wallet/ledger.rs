@@ -1,6 +1,7 @@
 //! The real wallet's records, as [`Ledger`] shows them.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -14,11 +15,16 @@ use tss_wallet::wallet::history::{Category, Entry, Replaceable as Signals};
 use tss_wallet::wallet::keychain::imported::{Imported, ImportedScript, Spending};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyInfo};
 use tss_wallet::wallet::labels::{AddressEntry, Purpose as BookPurpose};
+use tss_wallet::wallet::ledger::{self, Counted, Tally};
 
 use super::backend::{
-    Balances, BlockRef, BookEntry, CoinState, DescriptorView, Funding, HdKeyView, InBlock, KeyView, Ledger, LedgerInfo,
-    Movement, Noted, Outline, Purpose, Receipt, Replaceable, Unspent, UnspentFilter, WalletTx,
+    Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, Funding, HdKeyView, InBlock, KeyView,
+    Ledger, LedgerInfo, Movement, Noted, Outline, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
 };
+
+/// How many of the latest transactions are searched for a label before the index of scripts is. A label in use is found among
+/// them, and then its many addresses need no lookup.
+const RECENT_FOR_LABEL: usize = 1_000;
 
 impl Ledger for Wallet {
     fn tip(&self) -> BlockRef {
@@ -54,31 +60,36 @@ impl Ledger for Wallet {
     }
 
     fn txids(&self) -> Vec<Txid> {
-        self.transactions().map(|record| record.txid).collect()
+        self.ledger().shallower_than(i64::MAX)
+    }
+
+    fn shallower_than(&self, depth: i64) -> Vec<Txid> {
+        self.ledger().shallower_than(depth)
     }
 
     fn newest_first(&self, take: &mut dyn FnMut(Txid) -> ControlFlow<()>) {
-        let _ = self.transactions().rev().map(|record| record.txid).try_for_each(take);
+        let _ = self.ledger().newest_first().map(|found| found.txid).try_for_each(take);
     }
 
     fn outlines(&self, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
-        let _ = self.transactions().rev().try_for_each(|record| {
-            take(Outline {
-                txid: record.txid,
-                tx: &record.tx,
-                is_confirmed: record.is_confirmed(),
-                time: record.confirmed().map_or_else(|| record.time(), |block| block.time),
-                comment: record.comment.as_deref(),
-                comment_to: record.comment_to.as_deref(),
-            })
-        });
+        let _ = self.ledger().newest_first().try_for_each(|found| take(outline(&found)));
     }
 
-    fn txids_paying(&self, script: &Script) -> Vec<Txid> {
-        let index = self.keys().scripts();
-        let Some(id) = index.index_of_spk(ScriptBuf::from(script)) else { return Vec::new() };
-        let txids: BTreeSet<Txid> = index.outputs_in_range(*id..=*id).map(|(_, output)| output.txid).collect();
-        txids.into_iter().collect()
+    fn outlines_for_label(&self, label: &str, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
+        let mut all = self.ledger().newest_first();
+        let is_done = all.by_ref().take(RECENT_FOR_LABEL).try_for_each(|found| take(outline(&found))).is_break();
+        let Some(next) = all.next().filter(|_| !is_done) else { return };
+        let book = Wallet::address_book(self).labelled().filter(|(_, entry)| entry.label.as_deref() == Some(label));
+        let scripts: Vec<&Script> = book.map(|(script, _)| script.as_script()).collect();
+        let _ = self.ledger().newest_paying(&scripts, &next).try_for_each(|found| take(outline(&found)));
+    }
+
+    fn tallies(&self, scripts: &[&Script], counted: Counted) -> Vec<Option<Tally>> {
+        self.ledger().tallies(scripts, counted)
+    }
+
+    fn check_reads(&self) -> Result<(), String> {
+        self.ledger().check_reads().map_err(|error| error.to_string())
     }
 
     fn unlocked_amounts(&self) -> Vec<(OutPoint, Amount)> {
@@ -99,11 +110,11 @@ impl Ledger for Wallet {
     }
 
     fn confirmations(&self, txid: &Txid) -> Option<i64> {
-        self.ledger().get(txid).map(|record| self.ledger().depth(record))
+        self.ledger().find(txid).map(|record| self.ledger().depth(&record))
     }
 
     fn transaction(&self, txid: &Txid, include_change: bool) -> Option<WalletTx> {
-        let record = self.ledger().get(txid)?;
+        let record = &*self.ledger().find(txid)?;
         let view = self.view(record);
         let entries = self.entries(record, include_change);
         let (sent, received): (Vec<&Entry>, Vec<&Entry>) =
@@ -140,18 +151,8 @@ impl Ledger for Wallet {
         })
     }
 
-    fn receipt(&self, txid: &Txid) -> Option<Receipt> {
-        let ledger = self.ledger();
-        let record = ledger.get(txid)?;
-        Some(Receipt {
-            tx: Arc::clone(&record.tx),
-            confirmations: ledger.depth(record),
-            immature: ledger.is_immature(record),
-        })
-    }
-
     fn own_output(&self, outpoint: &OutPoint) -> Option<TxOut> {
-        self.ledger().coin(*outpoint, self.keys()).cloned()
+        self.ledger().own_output(*outpoint).map(Cow::into_owned)
     }
 
     fn spenders(&self, coin: &OutPoint) -> Vec<Txid> {
@@ -159,11 +160,11 @@ impl Ledger for Wallet {
     }
 
     fn funding(&self, txid: &Txid) -> Option<Funding> {
-        self.ledger().get(txid).map(|record| Wallet::funding(self, record))
+        self.ledger().find(txid).map(|record| Wallet::funding(self, &record))
     }
 
     fn conflicts(&self, txid: &Txid) -> Vec<Txid> {
-        self.ledger().get(txid).into_iter().flat_map(|record| self.ledger().conflicts(record)).collect()
+        self.ledger().find(txid).into_iter().flat_map(|record| self.ledger().conflicts(&record)).collect()
     }
 
     fn is_mine(&self, script: &Script) -> bool {
@@ -196,6 +197,15 @@ impl Ledger for Wallet {
 
     fn address_book(&self) -> Vec<BookEntry> {
         Wallet::address_book(self).labelled().map(|(script, entry)| book_entry(script, entry)).collect()
+    }
+
+    fn with_address_book(&self, take: &mut dyn FnMut(BookEntries<'_, '_>)) {
+        let book = Wallet::address_book(self).labelled();
+        take(
+            &mut book.map(|(script, entry)| {
+                (script.as_script(), entry.label.as_deref().unwrap_or_default(), purpose(entry))
+            }),
+        );
     }
 
     fn find_labels(&self, is_wanted: &dyn Fn(&Script, &str) -> bool) -> Vec<BookEntry> {
@@ -294,13 +304,26 @@ fn coin_filter(filter: &UnspentFilter) -> Option<CoinFilter> {
 }
 
 fn book_entry(script: &Script, entry: &AddressEntry) -> BookEntry {
-    BookEntry {
-        script: script.to_owned(),
-        label: entry.label.clone().unwrap_or_default(),
-        purpose: entry.purpose.map(|purpose| match purpose {
-            BookPurpose::Receive => Purpose::Receive,
-            BookPurpose::Send => Purpose::Send,
-        }),
+    BookEntry { script: script.to_owned(), label: entry.label.clone().unwrap_or_default(), purpose: purpose(entry) }
+}
+
+fn purpose(entry: &AddressEntry) -> Option<Purpose> {
+    entry.purpose.map(|purpose| match purpose {
+        BookPurpose::Receive => Purpose::Receive,
+        BookPurpose::Send => Purpose::Send,
+    })
+}
+
+fn outline<'a>(found: &'a ledger::Outline<'_>) -> Outline<'a> {
+    Outline {
+        txid: found.txid,
+        outputs: &found.outputs,
+        is_coinbase: found.is_coinbase,
+        is_confirmed: found.is_confirmed,
+        time: found.time,
+        comment: found.comment.as_deref(),
+        comment_to: found.comment_to.as_deref(),
+        funding: found.funding,
     }
 }
 

@@ -1,8 +1,8 @@
 //! What addresses and labels were paid.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
-use bitcoin::{Amount, ScriptBuf, Txid};
+use bitcoin::{Amount, Script};
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -10,106 +10,75 @@ use crate::error::RpcError;
 use crate::json::Value;
 use crate::table::RpcResult;
 
-use super::backend::{Ledger, Receipt, Result};
+use super::backend::{Counted, Ledger, Result, Tally};
 use super::{params, select};
 
 pub(super) async fn getreceivedbyaddress(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let script = params::address_script(args.str(0)?, network, "Invalid Bitcoin address")?;
-    let counted = Counted::from_args(&args, 1, 2)?;
-    select::query(wallet.as_ref(), |ledger| total(ledger, vec![script], &counted))?
+    let counted = counted(&args, 1, 2)?;
+    select::query(wallet.as_ref(), |ledger| total(ledger, &[&script], counted))?
 }
 
 pub(super) async fn getreceivedbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let label = params::label(args.get(0))?;
-    let counted = Counted::from_args(&args, 1, 2)?;
+    let counted = counted(&args, 1, 2)?;
     select::query(wallet.as_ref(), |ledger| {
-        // `find_labels` copies only the matching entries, but skips the empty label.
-        let book =
-            if label.is_empty() { ledger.address_book() } else { ledger.find_labels(&|_, known| known == label) };
-        let scripts: Vec<ScriptBuf> =
-            book.into_iter().filter(|entry| entry.label == label).map(|entry| entry.script).collect();
-        if scripts.is_empty() {
-            return Err(RpcError::wallet("Label not found in wallet"));
-        }
-        total(ledger, scripts, &counted)
+        let mut sum = Err(RpcError::wallet("Label not found in wallet"));
+        ledger.with_address_book(&mut |book| {
+            let scripts: Vec<&Script> =
+                book.filter(|(_, known, _)| *known == label).map(|(script, ..)| script).collect();
+            if !scripts.is_empty() {
+                sum = total(ledger, &scripts, counted);
+            }
+        });
+        sum
     })?
 }
 
-/// Which transactions count.
-struct Counted {
-    min_depth: i64,
-    include_immature: bool,
+/// Reads the arguments at these positions.
+fn counted(args: &Args, min_depth: usize, include_immature: usize) -> Result<Counted> {
+    let min_depth = args.opt_int::<i32>(min_depth)?.map_or(1, i64::from);
+    let include_immature = args.opt_bool(include_immature)?.unwrap_or(false);
+    Ok(Counted { min_depth, include_immature, with_txids: false })
 }
 
-impl Counted {
-    fn from_args(args: &Args, min_depth: usize, include_immature: usize) -> Result<Counted> {
-        let min_depth = args.opt_int::<i32>(min_depth)?.map_or(1, i64::from);
-        let include_immature = args.opt_bool(include_immature)?.unwrap_or(false);
-        Ok(Counted { min_depth, include_immature })
-    }
-
-    fn admits(&self, tx: &Receipt) -> bool {
-        let orphaned = tx.tx.is_coinbase() && tx.confirmations < 1;
-        tx.confirmations >= self.min_depth && !orphaned && (!tx.immature || self.include_immature)
-    }
+fn add(one: Amount, other: Amount) -> Amount {
+    one.checked_add(other).unwrap_or(Amount::MAX)
 }
 
-/// What one script was paid, by which transactions, and how deep the shallowest lies.
-#[derive(Default)]
-struct Tally {
-    amount: Amount,
-    confirmations: Option<i64>,
-    txids: Vec<Txid>,
-}
-
-impl Tally {
-    fn add(&mut self, amount: Amount, confirmations: Option<i64>) {
-        self.amount = self.amount.checked_add(amount).unwrap_or(Amount::MAX);
-        self.confirmations = match (self.confirmations, confirmations) {
-            (Some(known), Some(new)) => Some(known.min(new)),
-            (known, new) => known.or(new),
-        };
-    }
-}
-
-fn tally(ledger: &dyn Ledger, counted: &Counted, only: Option<&ScriptBuf>) -> BTreeMap<ScriptBuf, Tally> {
-    let mut tallies: BTreeMap<ScriptBuf, Tally> = BTreeMap::new();
-    for txid in only.map_or_else(|| ledger.txids(), |script| ledger.txids_paying(script)) {
-        let Some(found) = ledger.receipt(&txid).filter(|tx| counted.admits(tx)) else { continue };
-        for output in &found.tx.output {
-            let script = &output.script_pubkey;
-            if only.is_some_and(|only| only != script) || !ledger.is_mine(script) {
-                continue;
-            }
-            let tally = tallies.entry(script.clone()).or_default();
-            tally.add(output.value, Some(found.confirmations));
-            tally.txids.push(txid);
-        }
-    }
-    tallies
-}
-
-fn total(ledger: &dyn Ledger, scripts: Vec<ScriptBuf>, counted: &Counted) -> RpcResult {
-    let mine: HashSet<ScriptBuf> = scripts.into_iter().filter(|script| ledger.is_mine(script)).collect();
-    if mine.is_empty() {
+fn total(ledger: &dyn Ledger, scripts: &[&Script], counted: Counted) -> RpcResult {
+    if !scripts.iter().any(|script| ledger.is_mine(script)) {
         return Err(RpcError::wallet("Address not found in wallet"));
     }
-    let txids: HashSet<Txid> = mine.iter().flat_map(|script| ledger.txids_paying(script)).collect();
-    let mut sum = Tally::default();
-    for found in txids.iter().filter_map(|txid| ledger.receipt(txid)).filter(|tx| counted.admits(tx)) {
-        let paid = found.tx.output.iter().filter(|output| mine.contains(&output.script_pubkey));
-        paid.for_each(|output| sum.add(output.value, None));
+    let amounts = ledger.tallies(scripts, counted).into_iter().flatten().map(|tally| tally.amount);
+    Ok(amounts.fold(Amount::ZERO, add).into())
+}
+
+/// Passes each entry of the address book, or only that of one script, to `take` with its label and what it has received.
+fn each_tally(
+    ledger: &dyn Ledger,
+    only: Option<&Script>,
+    counted: Counted,
+    mut take: impl FnMut(&Script, &str, Option<Tally>),
+) {
+    let mut tally = |(scripts, labels): (Vec<&Script>, Vec<&str>)| {
+        for ((script, label), tally) in scripts.iter().zip(labels).zip(ledger.tallies(&scripts, counted)) {
+            take(script, label, tally);
+        }
+    };
+    match only {
+        Some(script) => ledger.label(script).iter().for_each(|label| tally((vec![script], vec![label]))),
+        None => ledger.with_address_book(&mut |book| tally(book.map(|(script, label, _)| (script, label)).unzip())),
     }
-    Ok(sum.amount.into())
 }
 
 pub(super) async fn listreceivedbyaddress(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
-    let counted = Counted::from_args(&args, 0, 4)?;
+    let counted = Counted { with_txids: true, ..counted(&args, 0, 4)? };
     let include_empty = args.opt_bool(1)?.unwrap_or(false);
     let only = match args.opt_str(3)?.filter(|text| !text.is_empty()) {
         None => None,
@@ -118,47 +87,38 @@ pub(super) async fn listreceivedbyaddress(ctx: Ctx, args: Args) -> RpcResult {
         ),
     };
     select::query(wallet.as_ref(), |ledger| {
-        let mut tallies = tally(ledger, &counted, only.as_ref());
         let mut rows = Vec::new();
-        for entry in ledger.address_book() {
-            if only.as_ref().is_some_and(|only| *only != entry.script) {
-                continue;
-            }
-            let found = tallies.remove(&entry.script);
-            let Some(address) = params::address_of(&entry.script, network) else { continue };
-            if found.is_none() && !include_empty {
-                continue;
-            }
-            let mut found = found.unwrap_or_default();
+        each_tally(ledger, only.as_deref(), counted, |script, label, found| {
+            let empty = || include_empty.then_some(Tally { amount: Amount::ZERO, confirmations: 0, txids: Vec::new() });
+            let Some(Tally { amount, confirmations, mut txids }) = found.or_else(empty) else { return };
+            let Some(address) = params::address_of(script, network) else { return };
             // Core lists them in the order of a hash table: by no time, and by no parent.
-            found.txids.sort();
-            let row = Value::obj().with("address", address).with("amount", found.amount);
-            let row = row.with("confirmations", found.confirmations.unwrap_or(0)).with("label", entry.label);
-            rows.push(row.with("txids", Value::arr(found.txids)));
-        }
-        Ok(Value::Arr(rows))
-    })?
+            txids.sort();
+            let row = Value::obj().with("address", address).with("amount", amount).with("confirmations", confirmations);
+            rows.push(row.with("label", label).with("txids", Value::arr(txids)));
+        });
+        Value::Arr(rows)
+    })
 }
 
 pub(super) async fn listreceivedbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
-    let counted = Counted::from_args(&args, 0, 3)?;
+    let counted = counted(&args, 0, 3)?;
     let include_empty = args.opt_bool(1)?.unwrap_or(false);
     select::query(wallet.as_ref(), |ledger| {
-        let mut tallies = tally(ledger, &counted, None);
-        let mut by_label: BTreeMap<String, Tally> = BTreeMap::new();
-        for entry in ledger.address_book() {
-            let found = tallies.remove(&entry.script);
-            if found.is_none() && !include_empty {
-                continue;
+        // The amount, and the fewest confirmations of any payment.
+        let mut by_label: BTreeMap<String, (Amount, Option<i64>)> = BTreeMap::new();
+        each_tally(ledger, None, counted, |_, label, found| {
+            if (found.is_some() || include_empty) && !by_label.contains_key(label) {
+                by_label.insert(label.to_owned(), (Amount::ZERO, None));
             }
-            let found = found.unwrap_or_default();
-            by_label.entry(entry.label).or_default().add(found.amount, found.confirmations);
-        }
-        let rows = by_label.into_iter().map(|(label, tally)| {
-            let row = Value::obj().with("amount", tally.amount);
-            row.with("confirmations", tally.confirmations.unwrap_or(0)).with("label", label)
+            if let Some((found, (amount, fewest))) = found.zip(by_label.get_mut(label)) {
+                *amount = add(*amount, found.amount);
+                *fewest = Some(fewest.unwrap_or(i64::MAX).min(found.confirmations));
+            }
         });
-        Ok(Value::arr(rows))
-    })?
+        Value::arr(by_label.into_iter().map(|(label, (amount, fewest))| {
+            Value::obj().with("amount", amount).with("confirmations", fewest.unwrap_or(0)).with("label", label)
+        }))
+    })
 }

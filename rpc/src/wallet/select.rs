@@ -92,10 +92,11 @@ pub(super) fn query<T>(wallet: &dyn WalletHandle, ask: impl FnOnce(&dyn Ledger) 
     let mut answer = None;
     wallet.read(&mut |ledger| {
         if let Some(ask) = ask.take() {
-            answer = Some(ask(ledger));
+            let found = ask(ledger);
+            answer = Some(ledger.check_reads().map(|()| found).map_err(RpcError::wallet));
         }
     });
-    answer.ok_or_else(|| RpcError::internal("the wallet's records cannot be read"))
+    answer.ok_or_else(|| RpcError::internal("the wallet's records cannot be read"))?
 }
 
 /// Whether coins on addresses spent from before are left out: the flag of the wallet, unless the caller says.

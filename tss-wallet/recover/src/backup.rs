@@ -19,7 +19,7 @@ const KEYS: u8 = 0;
 const SHARES: u8 = 1;
 const POOL: u8 = 4;
 const CLAIMS: u8 = 8;
-const DATABASE_FORMATS: [&[u8]; 2] = [b"keyless-wallet-3", b"keyless-wallet-4"];
+const DATABASE_FORMATS: [&[u8]; 3] = [b"keyless-wallet-3", b"keyless-wallet-4", b"keyless-wallet-5"];
 /// Where a share's plaintext has the ECDSA share, and how far before the imported shares it has the Schnorr share.
 const ECDSA_OFFSET: usize = 39;
 const SCHNORR_OFFSET_FROM_END: usize = 99;

@@ -1,9 +1,11 @@
 //! Reads a large family in pages.
 
+use std::ops::Range;
+
 use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions};
 
 use super::{Family, StoreError, WalletDb};
-use crate::wallet::storage::Rows;
+use crate::wallet::storage::{KeyOrder, Reader, Rows, StorageError, Table};
 
 impl WalletDb {
     /// Up to `count` rows with a prefix, in order, from the key `first` on.
@@ -18,5 +20,24 @@ impl WalletDb {
             let rows = handle.db.iterator_cf_opt(handle.family(family)?, within, from).take(count);
             Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
         })
+    }
+}
+
+impl Reader for WalletDb {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        Ok(WalletDb::get(self, table.into(), key)?)
+    }
+
+    fn range(&self, table: Table, keys: Range<&[u8]>, order: KeyOrder, count: usize) -> Result<Rows, StorageError> {
+        let mut within = ReadOptions::default();
+        within.set_iterate_range(keys);
+        let from = match order {
+            KeyOrder::Ascending => IteratorMode::Start,
+            KeyOrder::Descending => IteratorMode::End,
+        };
+        Ok(self.connection.with(|handle| {
+            let rows = handle.db.iterator_cf_opt(handle.family(table.into())?, within, from).take(count);
+            Ok(rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec()))).collect::<Result<_, _>>()?)
+        })?)
     }
 }

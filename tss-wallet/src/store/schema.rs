@@ -16,8 +16,11 @@ const FIRST_VERSION: u32 = 3;
 /// Entry `i` migrates from version `FIRST_VERSION + i`. Adding an entry raises the version that this release writes.
 pub(super) const MIGRATIONS: &[Migration] = &[];
 /// The version of a database with imported keys. It is version 3 with longer share rows, so a database gets it with its first
-/// imported key and needs no migration. The first entry of [`MIGRATIONS`] must leave this step empty.
-const IMPORTED_KEYS_VERSION: u32 = 4;
+/// imported key and needs no migration.
+pub(super) const IMPORTED_KEYS_VERSION: u32 = 4;
+/// The version of a database with archived transactions, which it gets with the first of them. The first two entries of
+/// [`MIGRATIONS`] must leave these two steps empty.
+pub(super) const ARCHIVE_VERSION: u32 = 5;
 /// The row in [`Family::Keys`] that holds the version tag.
 pub(super) const FORMAT_KEY: &[u8] = b"format";
 
@@ -32,13 +35,16 @@ const fn format_after(migrations: &[Migration]) -> Format {
 
 /// The newest format that opens.
 fn newest_format(migrations: &[Migration]) -> Format {
-    format_of(format_after(migrations).version().max(IMPORTED_KEYS_VERSION))
+    format_of(format_after(migrations).version().max(ARCHIVE_VERSION))
 }
 
-/// Tags a database as holding imported keys, so that a release that would drop them refuses to open it.
-pub(super) fn tag_imported_keys(batch: &mut Batch) {
-    let version = format_after(MIGRATIONS).version().max(IMPORTED_KEYS_VERSION);
-    batch.put(Family::Keys, FORMAT_KEY, format_of(version).tag());
+/// Raises the version of a database with a batch, so that a release that would overlook the batch's rows refuses to open it.
+pub(super) fn require(db: &WalletDb, batch: &mut Batch, version: u32) -> Result<(), StoreError> {
+    let format = format_of(version);
+    if db.get(Family::Keys, FORMAT_KEY)?.and_then(|tag| format.parse(&tag)).is_none_or(|found| found < version) {
+        batch.put(Family::Keys, FORMAT_KEY, format.tag());
+    }
+    Ok(())
 }
 
 /// The migrations that a database with this tag still needs. `None` if it cannot be opened.

@@ -359,7 +359,7 @@ impl ShareStore {
         let mut public = postcard::to_allocvec(public).map_err(|_| ShareStoreError::Corrupt("public keys"))?;
         if !share.imported().is_empty() {
             public.extend(share.imported().to_bytes());
-            schema::tag_imported_keys(batch);
+            schema::require(&self.db, batch, schema::IMPORTED_KEYS_VERSION)?;
         }
         batch.put(Family::Share, slot.public, public).put(Family::Share, slot.sealed, sealed);
         Ok(())

@@ -109,7 +109,7 @@ impl Wallet {
 
     /// Whether any transaction of the wallet, confirmed or not, pays to one of its scripts.
     pub(super) fn has_been_paid(&self, script: &Script) -> bool {
-        self.keys.script_id(script).is_some_and(|id| self.keys.scripts().outputs_in_range(id..=id).next().is_some())
+        self.ledger.has_paid(script)
     }
 
     /// Hands out a receiving address with a label. That the address is taken is on the disk when this returns, its

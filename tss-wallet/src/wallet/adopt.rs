@@ -59,7 +59,7 @@ impl Wallet {
             if record.time_received < merged.time_received {
                 placed.push(TxRecord { time_received: record.time_received, time_smart: record.time_smart, ..merged });
             } else if merged != *own {
-                self.ledger.force_state(merged.txid, merged.state, &self.keys);
+                self.ledger.force_state(merged.txid, merged.state);
                 self.ledger.edit(&record.txid, |own| *own = merged);
             }
         }
@@ -68,12 +68,12 @@ impl Wallet {
         let others = self.ledger.ordered().filter(|record| !moved.contains(&record.txid));
         let later: Vec<TxRecord> = others.skip_while(|record| record.time() <= earliest).cloned().collect();
         for txid in moved.iter().chain(later.iter().map(|record| &record.txid)) {
-            self.ledger.remove(txid, &self.keys);
+            self.ledger.remove(txid);
         }
         let next_order = self.ledger.ordered().next_back().map_or(0, |last| last.order + 1);
         for (order, record) in (next_order..).zip(merge_by_time(later, placed)) {
             let txid = record.txid;
-            self.ledger.restore(TxRecord { order, ..record }, &mut self.keys);
+            self.ledger.insert(TxRecord { order, ..record }, &mut self.keys);
             // Marks the record as changed.
             self.ledger.edit(&txid, |_| ());
         }

@@ -82,16 +82,15 @@ impl Wallet {
             if current.is_confirmed() || cache.get(&current.txid) == Some(&true) {
                 continue;
             }
-            let able = self.options.spend_zero_conf_change
-                && current.in_mempool()
-                && self.ledger.is_from_me(&current.tx, &self.keys);
+            let able =
+                self.options.spend_zero_conf_change && current.in_mempool() && self.ledger.spends_own_coin(current);
             if !able || cache.get(&current.txid) == Some(&false) {
                 trusted = false;
                 break;
             }
             for input in &current.tx.input {
                 let coin = input.previous_output;
-                let parent = self.keys.scripts().txout(coin).and_then(|_| self.ledger.get(&coin.txid));
+                let parent = self.ledger.own_output(coin).and_then(|_| self.ledger.get(&coin.txid));
                 let Some(parent) = parent else {
                     trusted = false;
                     break 'walk;
@@ -131,7 +130,7 @@ impl Wallet {
         let mut cache = TrustCache::new();
         let mut sums = Balances::default();
         for (outpoint, record) in self.ledger.open_coins() {
-            let Some((_, output)) = self.keys.scripts().txout(outpoint) else { continue };
+            let Some(output) = record.tx.output.get(outpoint.vout as usize) else { continue };
             let spent = self.how_spent(outpoint);
             match spent {
                 Spent::No => {}
@@ -161,13 +160,13 @@ impl Wallet {
     /// What each of the wallet's scripts holds of coins that may be counted on; spent ones show with zero.
     pub fn address_balances(&self) -> BTreeMap<ScriptBuf, Amount> {
         let mut cache = TrustCache::new();
-        let mut balances = BTreeMap::new();
-        for (_, outpoint, output) in self.keys.scripts().txouts() {
-            let Some(record) = self.ledger.get(&outpoint.txid) else { continue };
+        let mut balances: BTreeMap<_, _> =
+            self.ledger.archived_scripts().map(|script| (script, Amount::ZERO)).collect();
+        for (outpoint, output, record) in self.ledger.loaded_outputs() {
             if !self.trusted(record, &mut cache) || self.ledger.is_immature(record) {
                 continue;
             }
-            let least = i64::from(!self.ledger.is_from_me(&record.tx, &self.keys));
+            let least = i64::from(!self.ledger.spends_own_coin(record));
             if self.ledger.depth(record) < least {
                 continue;
             }

@@ -87,7 +87,7 @@ impl Wallet {
         let mut found = Vec::new();
         let mut sum = Amount::ZERO;
         for (outpoint, record) in self.ledger.open_coins() {
-            let Some((key, output)) = self.keys.scripts().txout(outpoint) else { continue };
+            let Some(output) = record.tx.output.get(outpoint.vout as usize) else { continue };
             let depth = self.ledger.depth(record);
             let Ok(depth) = u32::try_from(depth) else { continue };
             if (!filter.include_immature && self.ledger.is_immature(record)) || (depth == 0 && !record.in_mempool()) {
@@ -109,15 +109,16 @@ impl Wallet {
             if !wanted || (filter.avoid_used && self.meta.avoid_reuse && reused) {
                 continue;
             }
+            let Some(key) = self.keys.script_id(&output.script_pubkey) else { continue };
             sum += output.value;
             found.push(Coin {
                 outpoint,
                 output: output.clone(),
-                key: *key,
+                key,
                 spending: self.keys.spending(&output.script_pubkey),
                 depth,
                 safe,
-                from_me: self.ledger.is_from_me(&record.tx, &self.keys),
+                from_me: self.ledger.spends_own_coin(record),
                 coinbase: record.tx.is_coinbase(),
                 time: record.time(),
                 reused,

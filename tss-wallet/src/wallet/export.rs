@@ -5,6 +5,7 @@
 use super::imports::{Import, ImportFailure};
 use super::keychain::described::DescriptorKeys;
 use super::keychain::imported::Scripts;
+use super::ledger::archive;
 use super::notes::Noted;
 use super::storage::{Durability, Storage, Table, Write};
 use super::{Kind, Wallet, WalletError, WalletParams};
@@ -69,7 +70,8 @@ impl Wallet {
         }
         let notes = self.output_notes().map(|(output, text)| (Noted::Output(output), text.to_owned()));
         copy.write_notes(&notes.collect::<Vec<_>>()).map_err(WalletError::from)?;
-        let mut writes = Vec::new();
+        let archived = self.storage.rows(Table::Script).and_then(|rows| archive::record_rows(&rows));
+        let mut writes = archived.map_err(WalletError::from)?;
         for table in [Table::Tx, Table::Label, Table::Lock] {
             let rows = self.storage.rows(table).map_err(WalletError::from)?;
             writes.extend(rows.into_iter().map(|(key, value)| Write { table, key, value: Some(value) }));

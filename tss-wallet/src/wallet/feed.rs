@@ -102,10 +102,10 @@ impl Wallet {
                 index: u32::try_from(index).unwrap_or(u32::MAX),
                 time: u64::from(block.header.time),
             };
-            self.ledger.mark_conflicts_of(tx, &position, &self.keys);
+            self.ledger.mark_conflicts_of(tx, &position);
             writes.extend(self.take_tx(tx, TxState::Confirmed(position), arrival, touched)?);
             let txid = tx.compute_txid();
-            touched.extend(self.ledger.drop_mempool_conflicts(tx, txid, &self.keys));
+            touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));
         }
         Ok(writes)
     }
@@ -114,13 +114,14 @@ impl Wallet {
     pub fn block_disconnected(&mut self, block: &Block, height: u32, now: u64) -> Result<Touched, StorageError> {
         let mut touched = Touched::new();
         let mut writes = Vec::new();
+        self.ledger.load_from(height);
         for (index, tx) in block.txdata.iter().enumerate() {
             if !self.ledger.concerns(tx, &self.keys) {
                 continue;
             }
             let state = TxState::Inactive { abandoned: index == 0 };
             writes.extend(self.take_tx(tx, state, Arrival::Live { now }, &mut touched)?);
-            self.ledger.unmark_conflicts_of(tx, height, &self.keys);
+            self.ledger.unmark_conflicts_of(tx, height);
         }
         let parent = height.checked_sub(1).map(|height| BlockId { height, hash: block.header.prev_blockhash });
         self.ledger.set_tip(parent);
@@ -145,7 +146,7 @@ impl Wallet {
             return Ok(touched);
         }
         let writes = self.take_tx(tx, TxState::InMempool, Arrival::Live { now }, &mut touched)?;
-        touched.extend(self.ledger.add_mempool_conflicts(tx, tx.compute_txid(), &self.keys));
+        touched.extend(self.ledger.add_mempool_conflicts(tx, tx.compute_txid()));
         self.store_changes(writes, Durability::Replayable)?;
         Ok(touched)
     }
@@ -164,14 +165,14 @@ impl Wallet {
         let txid = tx.compute_txid();
         let inactive = TxState::Inactive { abandoned: false };
         if self.ledger.get(&txid).is_some_and(super::record::TxRecord::in_mempool) {
-            self.ledger.force_state(txid, inactive, &self.keys);
+            self.ledger.force_state(txid, inactive);
             touched.insert(txid);
         }
         let mut writes = Vec::new();
         if reason == RemovalReason::Conflict {
             writes = self.take_tx(tx, inactive, Arrival::Live { now }, &mut touched)?;
         }
-        touched.extend(self.ledger.drop_mempool_conflicts(tx, txid, &self.keys));
+        touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));
         self.store_changes(writes, Durability::Replayable)?;
         Ok(touched)
     }
@@ -196,7 +197,7 @@ impl Wallet {
         if let Err(error) = self.store_changes(writes, Durability::Promise) {
             // Its sender is told that it was not sent: nothing may take it for a payment, or send it one day.
             if is_new {
-                self.ledger.remove(&txid, &self.keys);
+                self.ledger.remove(&txid);
                 self.restore_marks(before)?;
             }
             return Err(error);
@@ -208,9 +209,9 @@ impl Wallet {
     fn marks_of(&self, tx: &Transaction) -> (Vec<(OutPoint, bool)>, Vec<ScriptBuf>) {
         let coins = || tx.input.iter().map(|input| input.previous_output);
         let scripts =
-            coins().filter_map(|coin| self.keys.scripts().txout(coin)).map(|(_, output)| &output.script_pubkey);
+            coins().filter_map(|coin| self.ledger.own_output(coin)).map(|output| output.script_pubkey.clone());
         let locks = coins().filter_map(|coin| Some((coin, self.locks.is_persistent(coin)?))).collect();
-        (locks, scripts.filter(|script| !self.book.is_spent(script)).cloned().collect())
+        (locks, scripts.filter(|script| !self.book.is_spent(script)).collect())
     }
 
     fn restore_marks(&mut self, (locks, unspent): (Vec<(OutPoint, bool)>, Vec<ScriptBuf>)) -> Result<(), StorageError> {
@@ -253,7 +254,7 @@ impl Wallet {
 
     /// Forgets a transaction. False when it is not the wallet's.
     pub fn remove_transaction(&mut self, txid: &Txid) -> Result<bool, StorageError> {
-        let removed = self.ledger.remove(txid, &self.keys);
+        let removed = self.ledger.remove(txid);
         self.store_changes(Vec::new(), Durability::Promise)?;
         Ok(removed)
     }
@@ -269,7 +270,7 @@ impl Wallet {
 
     pub(super) fn abandon_inactive(&mut self, txid: Txid) -> Result<(), StorageError> {
         let is_applying = self.is_applying();
-        self.ledger.update_recursively(txid, &self.keys, |record| {
+        self.ledger.update_recursively(txid, |record| {
             let change = !record.is_block_conflicted() && !record.is_abandoned() && !record.is_confirmed();
             // Another node's mempool may have dropped a child that this node's has kept.
             let change = change && !(is_applying && record.in_mempool());
@@ -392,7 +393,7 @@ impl Wallet {
             return Ok(writes);
         }
         for input in &tx.input {
-            let Some((_, output)) = self.keys.scripts().txout(input.previous_output) else { continue };
+            let Some(output) = self.ledger.own_output(input.previous_output) else { continue };
             let script = output.script_pubkey.clone();
             if self.book.set_spent(&script, true) {
                 self.ledger.changed();

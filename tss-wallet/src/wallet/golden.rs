@@ -15,6 +15,7 @@ use super::keychain::imported::{Scripts, StoredDescriptor};
 use super::keychain::stored::ROW_KEYS;
 use super::keychain::{AccountXpub, AddressType, Branch, ChainId, KeyId, Keychains};
 use super::labels::{AddressBook, AddressEntry, Purpose};
+use super::ledger::Ledger;
 use super::locks::{ClaimId, Locks};
 use super::pool::Pool;
 use super::record::{BlockPosition, TxRecord, TxState};
@@ -162,8 +163,10 @@ fn wallet_rows(golden: &mut Golden) {
     wallet.meta.birth_time = 1_700;
     wallet.keys.push_imported(descriptor(), Default::default()).unwrap();
     let txid = record().txid;
-    wallet.ledger.restore(record(), &mut wallet.keys);
-    let writes = [wallet.meta_row().unwrap(), wallet.descriptor_row(0).unwrap(), wallet.tx_row(txid).unwrap()];
+    wallet.ledger.insert(record(), &mut wallet.keys);
+    wallet.ledger.edit(&txid, |_| ());
+    let (_, mut rows) = wallet.ledger.take_changes().unwrap();
+    let writes = [wallet.meta_row().unwrap(), wallet.descriptor_row(0).unwrap(), rows.remove(0)];
     store.write(&writes, Durability::Promise).unwrap();
     for (group, table) in [("meta", Table::Meta), ("tx", Table::Tx)] {
         store.rows(table).unwrap().iter().for_each(|(key, value)| golden.row(group, key, value));
@@ -193,6 +196,30 @@ fn derived_scripts_row(golden: &mut Golden) {
     loaded.restore_lookahead(&rows.map(|row| pin(golden, "lookahead", Table::Meta, row)).collect::<Vec<_>>());
     let last = KeyId { chain: CHAIN, index: ROW_KEYS + 15 };
     assert_eq!(loaded.key_of(&keys.derive(last).unwrap().script), Some(last));
+}
+
+/// A deposit and the payment that spends it.
+#[test]
+fn archived_ledger_rows() {
+    check("archived-ledger-rows", |golden| {
+        let mut keys = Keychains::new(Network::Regtest, &accounts()).unwrap();
+        let key = KeyId { chain: CHAIN, index: 0 };
+        keys.watch(key);
+        let spending = |coin, script_pubkey, order| {
+            let input = vec![TxIn { previous_output: coin, ..TxIn::default() }];
+            let output = vec![TxOut { value: Amount::from_sat(9_000 - order), script_pubkey }];
+            let tx = Transaction { input, output, ..Transaction::clone(&record().tx) };
+            TxRecord { txid: tx.compute_txid(), tx: Arc::new(tx), order, ..record() }
+        };
+        let deposit = spending(outpoint(), keys.derive(key).unwrap().script, 300);
+        let payment = spending(OutPoint::new(deposit.txid, 0), script(), 400);
+        let mut ledger = Ledger::default();
+        ledger.use_archive(Arc::new(MemoryStore::default()), 0).unwrap();
+        ledger.restore(vec![deposit, payment], &mut keys);
+        ledger.archive_surplus();
+        assert_eq!(ledger.archived(), 2);
+        ledger.unstored_archive().for_each(|row| _ = pin(golden, "script", Table::Script, row));
+    });
 }
 
 #[test]

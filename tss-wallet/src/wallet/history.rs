@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use bitcoin::{Amount, OutPoint, ScriptBuf, SignedAmount, Transaction, Txid};
+use bitcoin::{Amount, OutPoint, Script, ScriptBuf, SignedAmount, Transaction, Txid};
+use itertools::Itertools;
 
 use super::Wallet;
+use super::ledger::Counted;
+pub use super::ledger::Tally;
 use super::record::{BlockPosition, TxRecord};
 
 /// Core's word for what an entry is.
@@ -83,15 +86,6 @@ pub struct TxView {
     pub fee: Option<SignedAmount>,
 }
 
-/// What a script received.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tally {
-    pub amount: Amount,
-    /// The fewest confirmations of any payment.
-    pub confirmations: i64,
-    pub txids: Vec<Txid>,
-}
-
 /// Core's largest number of transactions whose ancestors it looks at.
 const MAX_ANCESTORS: usize = 1000;
 
@@ -107,7 +101,7 @@ impl Wallet {
         }
         tx.input
             .iter()
-            .filter_map(|input| self.ledger.coin(input.previous_output, &self.keys))
+            .filter_map(|input| self.ledger.own_output(input.previous_output))
             .map(|output| output.value)
             .sum()
     }
@@ -119,10 +113,10 @@ impl Wallet {
 
     /// A wallet transaction with all that is shown of it.
     pub fn transaction(&self, txid: &Txid) -> Option<TxView> {
-        self.ledger.get(txid).map(|record| self.view(record))
+        self.ledger.find(txid).map(|record| self.view(&record))
     }
 
-    /// Wallet transactions by order of arrival, oldest first.
+    /// Wallet transactions by order of arrival, oldest first. See [`super::ledger::Ledger::ordered`] for the cost.
     pub fn transactions(&self) -> impl DoubleEndedIterator<Item = &TxRecord> {
         self.ledger.ordered()
     }
@@ -206,30 +200,17 @@ impl Wallet {
         min_conf: u32,
         include_immature: bool,
     ) -> BTreeMap<ScriptBuf, Tally> {
-        let mut tallies: BTreeMap<ScriptBuf, Tally> = BTreeMap::new();
-        for record in self.ledger.ordered() {
-            let depth = self.ledger.depth(record);
-            let coinbase_early =
-                record.tx.is_coinbase() && (depth < 1 || (!include_immature && self.ledger.is_immature(record)));
-            if depth < i64::from(min_conf) || coinbase_early {
-                continue;
-            }
-            for output in &record.tx.output {
-                let asked = scripts.is_none_or(|scripts| scripts.contains(&output.script_pubkey));
-                if !asked || !self.keys.is_mine(&output.script_pubkey) {
-                    continue;
-                }
-                let tally = tallies.entry(output.script_pubkey.clone()).or_insert_with(|| Tally {
-                    amount: Amount::ZERO,
-                    confirmations: i64::MAX,
-                    txids: Vec::new(),
-                });
-                tally.amount += output.value;
-                tally.confirmations = tally.confirmations.min(depth);
-                tally.txids.push(record.txid);
-            }
-        }
-        tallies
+        let counted = Counted { min_depth: i64::from(min_conf), include_immature, with_txids: true };
+        let scripts: Vec<&Script> = match scripts {
+            Some(scripts) => scripts.iter().map(ScriptBuf::as_script).collect(),
+            None => self.keys.indexed_scripts().unique().collect(),
+        };
+        let tallies = scripts.iter().zip(self.ledger.tallies(&scripts, counted));
+        let by_arrival = |mut tally: Tally| {
+            tally.txids.sort_by_cached_key(|txid| (self.ledger.find(txid).map(|record| record.order), *txid));
+            tally
+        };
+        tallies.filter_map(|(script, tally)| Some(((*script).to_owned(), by_arrival(tally?)))).collect()
     }
 
     /// What scripts received in all.

@@ -8,6 +8,7 @@
 
 pub mod described;
 pub mod imported;
+mod index;
 mod lookahead;
 mod recent;
 pub mod stored;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use bdk_chain::spk_txout::SpkTxOutIndex;
 use bitcoin::bip32::{ChildNumber, DerivationPath, Fingerprint, Xpub};
+use bitcoin::secp256k1::constants::PUBLIC_KEY_SIZE;
 use bitcoin::secp256k1::{PublicKey, XOnlyPublicKey};
 use bitcoin::{Address, CompressedPublicKey, Network, Script, ScriptBuf};
 use secp256k1::SECP256K1;
@@ -25,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use self::described::EngineIndex;
 use self::imported::{Imported, ScriptId};
+use self::index::ScriptIndex;
 use self::lookahead::{Lookahead, row_start};
 use self::recent::RecentKeys;
 use super::descriptors::branch_descriptor;
@@ -236,8 +239,8 @@ struct Chain {
     branch_key: Xpub,
     /// `wpkh([fp/84/1/0]tpub…/0/*)#…`
     descriptor: String,
-    /// Keys whose scripts are in the index of scripts, by their index; none where BIP32 has none.
-    keys: Vec<Option<PublicKey>>,
+    /// The compressed key and the script of each index that is in the index of scripts. Zeros where BIP32 has no key.
+    entries: Vec<u8>,
     /// Keys below this index are in a row on the disk.
     stored: u32,
     /// Scripts below this index must be watched: handed out, leased or seen, and the look-ahead.
@@ -247,7 +250,24 @@ struct Chain {
 impl Chain {
     /// Scripts below this index are in the index of scripts.
     fn derived(&self) -> u32 {
-        u32::try_from(self.keys.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.entries.len() / self.entry_size()).unwrap_or(u32::MAX)
+    }
+
+    const fn entry_size(&self) -> usize {
+        PUBLIC_KEY_SIZE
+            + match self.id.address_type {
+                AddressType::Legacy => 25,
+                AddressType::P2shSegwit => 23,
+                AddressType::Bech32 => 22,
+                AddressType::Bech32m => 34,
+            }
+    }
+
+    /// The serialized key and the script of an index below [`Self::derived`].
+    fn entry(&self, index: u32) -> Option<(&[u8], &Script)> {
+        let entry = self.entries.chunks_exact(self.entry_size()).nth(usize::try_from(index).ok()?)?;
+        let (key, script) = entry.split_at_checked(PUBLIC_KEY_SIZE).filter(|(key, _)| key.first() != Some(&0))?;
+        Some((key, Script::from_bytes(script)))
     }
 
     fn child(&self, index: u32) -> Option<PublicKey> {
@@ -261,22 +281,28 @@ impl Chain {
 }
 
 /// Watches the script of the next index.
-fn derive_next(chain: &mut Chain, scripts: &mut SpkTxOutIndex<ScriptId>) {
+fn derive_next(chain: &mut Chain, scripts: &mut ScriptIndex) {
     let index = chain.derived();
-    let key = chain.child(index);
-    chain.keys.push(key);
-    if let Some(key) = key {
-        let id = ScriptId::Key(KeyId { chain: chain.id, index });
-        scripts.insert_spk(id, script_of(chain.id.address_type, key));
-    }
+    let Some((key, script)) = chain.key_and_script(index) else {
+        return chain.entries.resize(chain.entries.len() + chain.entry_size(), 0);
+    };
+    chain.entries.extend(key.serialize());
+    chain.entries.extend(script.as_bytes());
+    scripts.insert(ScriptId::Key(KeyId { chain: chain.id, index }), &script);
 }
 
-/// The scripts of a wallet and the outputs that pay to them.
+/// The owner of a script that is in the index of scripts.
+fn indexed_id(scripts: &ScriptIndex, chains: &[Chain], script: &Script) -> Option<ScriptId> {
+    let entry = |key: KeyId| chains.iter().find(|chain| chain.id == key.chain)?.entry(key.index);
+    scripts.get(script, |key| entry(key).is_some_and(|(_, known)| known == script))
+}
+
+/// The scripts of a wallet.
 #[derive(Debug, Clone)]
 pub struct Keychains {
     network: Network,
     chains: Vec<Chain>,
-    scripts: SpkTxOutIndex<ScriptId>,
+    scripts: ScriptIndex,
     imported: Vec<Imported>,
     index: EngineIndex,
     recent: Arc<RecentKeys>,
@@ -305,7 +331,7 @@ impl Keychains {
                 account: account.clone(),
                 branch_key,
                 descriptor,
-                keys: Vec::new(),
+                entries: Vec::new(),
                 stored: 0,
                 wanted: 0,
             });
@@ -313,7 +339,7 @@ impl Keychains {
         Ok(Self {
             network,
             chains,
-            scripts: SpkTxOutIndex::default(),
+            scripts: ScriptIndex::default(),
             imported: Vec::new(),
             index: EngineIndex::default(),
             recent: Arc::default(),
@@ -357,11 +383,9 @@ impl Keychains {
         let chain = self.chain(id.chain)?;
         let child = ChildNumber::from_normal_idx(id.index).ok()?;
         let branch = ChildNumber::from_normal_idx(id.chain.branch.number()).ok()?;
-        let known = usize::try_from(id.index).ok().and_then(|index| chain.keys.get(index).copied().flatten());
-        let script = known.and_then(|_| self.scripts.spk_at_index(&ScriptId::Key(id)));
-        let (public_key, script) = match (known, script) {
-            (Some(key), Some(script)) => (key, script),
-            _ => unwatched(chain)?,
+        let (public_key, script) = match chain.entry(id.index) {
+            Some((key, script)) => (PublicKey::from_slice(key).ok()?, script.to_owned()),
+            None => unwatched(chain)?,
         };
         let path = chain.account.path.child(branch).child(child);
         Some(KeyInfo { id, fingerprint: chain.account.fingerprint, path, public_key, script })
@@ -414,7 +438,7 @@ impl Keychains {
 
     /// What a script belongs to, if it is ours and watched.
     pub fn script_id(&self, script: &Script) -> Option<ScriptId> {
-        self.scripts.index_of_spk(script.to_owned()).copied().or_else(|| self.lookahead_key(script).map(ScriptId::Key))
+        indexed_id(&self.scripts, &self.chains, script).or_else(|| self.lookahead_key(script).map(ScriptId::Key))
     }
 
     /// Which key of the quorum a script belongs to, if it is ours and watched.
@@ -455,7 +479,24 @@ impl Keychains {
     }
 
     /// The index of scripts and of the outputs that pay to them. It lacks most of the look-ahead.
+    #[deprecated(note = "empty in a paged wallet; use `indexed_scripts` and `Ledger::own_output`")]
     pub fn scripts(&self) -> &SpkTxOutIndex<ScriptId> {
-        &self.scripts
+        self.scripts.full()
+    }
+
+    /// The watched scripts, without those of [`Self::lookahead_keys`].
+    pub fn indexed_scripts(&self) -> impl Iterator<Item = &Script> {
+        let entries = self.chains.iter().flat_map(|chain| (0..chain.derived()).filter_map(|index| chain.entry(index)));
+        entries.map(|(_, script)| script).chain(self.scripts.imported_scripts())
+    }
+
+    /// The number of [`Self::indexed_scripts`].
+    pub fn indexed_count(&self) -> usize {
+        self.scripts.len()
+    }
+
+    /// Stops keeping the copy that [`Self::scripts`] returns.
+    pub(crate) fn make_compact(&mut self) {
+        self.scripts.make_compact();
     }
 }

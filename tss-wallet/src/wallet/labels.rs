@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bitcoin::{Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
-use super::storage::{StorageError, Table, Write};
+use super::storage::{Row, StorageError, Table, Write};
 
 /// What an address in the book is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,12 +47,9 @@ const CORRUPT: StorageError = StorageError::Corrupt { what: "label" };
 
 impl AddressBook {
     pub(crate) fn load(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Result<Self, StorageError> {
-        let mut entries = BTreeMap::new();
-        for (key, value) in rows {
-            let entry: AddressEntry = postcard::from_bytes(&value).map_err(|_| CORRUPT)?;
-            entries.insert(ScriptBuf::from_bytes(key), entry);
-        }
-        Ok(Self { entries })
+        let entry =
+            |(key, value): Row| Ok((ScriptBuf::from_bytes(key), postcard::from_bytes(&value).map_err(|_| CORRUPT)?));
+        Ok(Self { entries: rows.into_iter().map(entry).collect::<Result<_, StorageError>>()? })
     }
 
     pub(crate) fn row(&self, script: &Script) -> Result<Write, StorageError> {

@@ -1,21 +1,34 @@
 //! The transactions of a wallet: their states, their conflicts, what each coin was spent by.
 //!
-//! The graph of transactions and spends is `bdk_chain`'s; the states on top of it are Core's, because Core keeps a
-//! transaction that left the mempool as spending its coins until its owner abandons it, which a canonical view
-//! drawn from sightings does not. Owns no scripts: [`Keychains`] says what is ours. Writes nothing: it remembers
-//! which records changed, and [`super::Wallet`] stores them.
+//! The states are Core's, because Core keeps a transaction that left the mempool as spending its coins until its owner abandons
+//! it, which a canonical view drawn from sightings does not. `records` holds the transactions, in memory or in the `archive`.
+//! Owns no scripts: [`Keychains`] says what is ours. Writes nothing: it remembers which records changed, and [`super::Wallet`]
+//! stores them.
 //! Source: Core's `wallet.cpp` (AddToWallet, MarkConflicted, AbandonTransaction, ComputeTimeSmart).
 
+pub(crate) mod archive;
 pub mod order;
+mod outline;
+mod overlay;
+mod persistence;
+mod queries;
+mod records;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use bdk_chain::{BlockId, ConfirmationBlockTime, TxGraph};
+use bdk_chain::BlockId;
 use bitcoin::{BlockHash, OutPoint, Transaction, TxOut, Txid};
+use itertools::{Either, Itertools};
 
+use self::archive::Entry;
+pub use self::outline::Outline;
+pub use self::queries::{Counted, Tally};
+use self::records::Records;
 use super::keychain::Keychains;
-use super::record::{BlockPosition, TRUC_VERSION, TxRecord, TxState};
+use super::record::{BlockPosition, Funding, TRUC_VERSION, TxRecord, TxState};
+use super::storage::KeyOrder;
 
 /// Seconds by which a transaction's time may lie ahead of this node's clock.
 const TIME_TOLERANCE_S: u64 = 300;
@@ -56,20 +69,14 @@ fn same_payment(one: &Transaction, other: &Transaction) -> bool {
 /// All transactions of a wallet.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    records: HashMap<Txid, TxRecord>,
-    graph: TxGraph<ConfirmationBlockTime>,
-    by_order: BTreeSet<(u64, Txid)>,
+    records: Records,
     next_order: u64,
     is_ordered_by_chain: bool,
     /// Transactions whose coinbase has returned, until the wallet's owner has seen to them.
     reinstated: BTreeSet<Txid>,
     tip: Option<BlockId>,
-    /// Coins of ours that no confirmed transaction spends.
-    open: BTreeSet<OutPoint>,
     /// Transactions that share an input with another, which may have been removed since.
     contested: HashSet<Txid>,
-    /// How many records were removed.
-    removals: u64,
     /// Records changed since they were last stored.
     dirty: BTreeSet<Txid>,
     /// Grows with every change that a question about money can see.
@@ -96,29 +103,32 @@ impl Ledger {
         self.revision += 1;
     }
 
-    pub(crate) fn removals(&self) -> u64 {
-        self.removals
-    }
-
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        self.len() == 0
     }
 
+    /// An archived transaction stays in memory until [`super::Wallet::release_history`], so use [`Self::find`] to read many.
     pub fn get(&self, txid: &Txid) -> Option<&TxRecord> {
         self.records.get(txid)
     }
 
-    /// Records by order of arrival.
-    pub fn ordered(&self) -> impl DoubleEndedIterator<Item = &TxRecord> {
-        self.by_order.iter().filter_map(|(_, txid)| self.records.get(txid))
+    /// Like [`Self::get`], but returns a copy of an archived transaction.
+    pub fn find(&self, txid: &Txid) -> Option<Cow<'_, TxRecord>> {
+        self.records.find(txid)
     }
 
-    pub(crate) fn take_dirty(&mut self) -> BTreeSet<Txid> {
-        std::mem::take(&mut self.dirty)
+    /// Records by order of arrival. This reads the whole archive into memory, unlike [`Self::newest_first`].
+    pub fn ordered(&self) -> impl DoubleEndedIterator<Item = &TxRecord> {
+        let txids = if self.records.archive().len() == 0 {
+            Either::Left(self.records.by_order().iter().map(|(_, txid)| *txid))
+        } else {
+            Either::Right(self.newest_first().map(|outline| outline.txid).collect_vec().into_iter().rev())
+        };
+        txids.filter_map(|txid| self.records.get(&txid))
     }
 
     pub(crate) fn edit(&mut self, txid: &Txid, edit: impl FnOnce(&mut TxRecord)) -> bool {
@@ -131,12 +141,15 @@ impl Ledger {
 
     /// Core's depth: positive in a block, 0 outside, negative when a block made it impossible.
     pub fn depth(&self, record: &TxRecord) -> i64 {
-        let tip = self.tip.map_or(0, |tip| i64::from(tip.height));
         match &record.state {
-            TxState::Confirmed(position) => tip - i64::from(position.height) + 1,
-            TxState::BlockConflicted { height, .. } => -(tip - i64::from(*height) + 1),
+            TxState::Confirmed(position) => self.depth_at(position.height),
+            TxState::BlockConflicted { height, .. } => -self.depth_at(*height),
             TxState::InMempool | TxState::Inactive { .. } => 0,
         }
+    }
+
+    fn depth_at(&self, height: u32) -> i64 {
+        self.tip.map_or(0, |tip| i64::from(tip.height)) - i64::from(height) + 1
     }
 
     pub fn is_immature(&self, record: &TxRecord) -> bool {
@@ -145,7 +158,7 @@ impl Ledger {
 
     /// Wallet transactions that spend a coin, whatever their state.
     pub fn spenders(&self, outpoint: OutPoint) -> impl Iterator<Item = &TxRecord> {
-        self.graph.outspends(outpoint).iter().filter_map(|txid| self.records.get(txid))
+        self.records.spenders(outpoint).filter_map(|txid| self.records.get(&txid))
     }
 
     /// Spent by any transaction that could still be mined, in the mempool or not.
@@ -155,74 +168,93 @@ impl Ledger {
 
     /// Coins of ours that no confirmed transaction spends, with their transaction.
     pub fn open_coins(&self) -> impl Iterator<Item = (OutPoint, &TxRecord)> {
-        self.open.iter().filter_map(|outpoint| Some((*outpoint, self.records.get(&outpoint.txid)?)))
+        self.records.open().iter().filter_map(|outpoint| Some((*outpoint, self.records.loaded(&outpoint.txid)?)))
     }
 
     /// Other wallet transactions that spend a coin this one spends.
     pub fn conflicts(&self, record: &TxRecord) -> BTreeSet<Txid> {
-        let is_alone = self.records.contains_key(&record.txid) && !self.contested.contains(&record.txid);
-        if is_alone || record.tx.is_coinbase() {
+        let is_known = self.records.loaded(&record.txid).is_some() || (self.archived() > 0 && record.is_confirmed());
+        if is_known && !self.contested.contains(&record.txid) {
             return BTreeSet::new();
         }
-        let mut conflicts: BTreeSet<Txid> = BTreeSet::new();
-        for input in &record.tx.input {
-            conflicts.extend(self.spenders(input.previous_output).map(|spender| spender.txid));
-        }
+        let mut conflicts: BTreeSet<Txid> = record.spent_coins().flat_map(|coin| self.records.spenders(coin)).collect();
         conflicts.remove(&record.txid);
         conflicts
     }
 
     /// True when an input spends a coin of ours.
-    pub fn is_from_me(&self, tx: &Transaction, keys: &Keychains) -> bool {
-        !tx.is_coinbase() && tx.input.iter().any(|input| self.coin(input.previous_output, keys).is_some())
+    pub fn is_from_me(&self, tx: &Transaction, _keys: &Keychains) -> bool {
+        !tx.is_coinbase() && tx.input.iter().any(|input| self.own_output(input.previous_output).is_some())
+    }
+
+    /// [`Self::is_from_me`] for one of the ledger's transactions, whose answer is cached.
+    pub(crate) fn spends_own_coin(&self, record: &TxRecord) -> bool {
+        self.records.is_from_me(record)
+    }
+
+    /// The wallet's part in the inputs of one of its transactions.
+    pub fn funding(&self, record: &TxRecord) -> Funding {
+        self.records.funding(record)
     }
 
     /// A coin of ours, spent or not; none of a transaction that was removed.
-    pub fn coin<'k>(&self, outpoint: OutPoint, keys: &'k Keychains) -> Option<&'k TxOut> {
-        self.records
-            .contains_key(&outpoint.txid)
-            .then(|| keys.scripts().txout(outpoint))
-            .flatten()
-            .map(|(_, coin)| coin)
+    pub fn own_output(&self, outpoint: OutPoint) -> Option<Cow<'_, TxOut>> {
+        self.records.own_output(outpoint)
     }
 
-    /// Forgets a transaction, as if it had never been seen. The graph keeps its spends, which name no record then.
-    pub(crate) fn remove(&mut self, txid: &Txid, keys: &Keychains) -> bool {
-        let Some(record) = self.records.remove(txid) else { return false };
-        self.changed();
-        self.removals += 1;
-        self.by_order.remove(&(record.order, *txid));
-        self.dirty.insert(*txid);
-        self.refresh_open_around(*txid, &record.tx, keys);
-        true
+    /// See [`Self::own_output`].
+    #[deprecated(note = "finds nothing in a paged wallet; use `own_output`")]
+    #[allow(deprecated)]
+    pub fn coin<'k>(&self, outpoint: OutPoint, keys: &'k Keychains) -> Option<&'k TxOut> {
+        self.records.loaded(&outpoint.txid).and_then(|_| keys.scripts().txout(outpoint)).map(|(_, coin)| coin)
+    }
+
+    /// Forgets a transaction, as if it had never been seen.
+    pub(crate) fn remove(&mut self, txid: &Txid) -> bool {
+        let is_removed = self.records.remove(txid);
+        if is_removed {
+            self.changed();
+            self.dirty.insert(*txid);
+        }
+        is_removed
     }
 
     /// True when the wallet has to hear of this transaction: it pays to us, spends from us, is already known, or
     /// spends a coin that a known transaction spends, or in version 3 spends from a known one.
+    ///
+    /// The archive is not read. Its coins are spent in the active chain, so no other transaction can spend them.
     pub fn concerns(&self, tx: &Transaction, keys: &Keychains) -> bool {
         let spends = !tx.is_coinbase()
             && tx.input.iter().any(|input| {
                 let coin = input.previous_output;
-                keys.scripts().txout(coin).is_some()
-                    || !self.graph.outspends(coin).is_empty()
-                    || (tx.version.0 == TRUC_VERSION && self.records.contains_key(&coin.txid))
+                self.records.loaded_output(coin).is_some()
+                    || self.records.loaded_spenders(coin).next().is_some()
+                    || (tx.version.0 == TRUC_VERSION && self.records.loaded(&coin.txid).is_some())
             });
         spends || tx.output.iter().any(|output| keys.is_mine(&output.script_pubkey))
     }
 
-    fn insert(&mut self, record: TxRecord, keys: &mut Keychains) {
+    /// Adds a transaction that is not known. The caller marks it as changed.
+    pub(crate) fn insert(&mut self, record: TxRecord, keys: &mut Keychains) {
         self.changed();
-        let txid = record.txid;
-        let tx = Arc::clone(&record.tx);
+        let (txid, tx) = (record.txid, Arc::clone(&record.tx));
         self.next_order = self.next_order.max(record.order.saturating_add(1));
-        self.by_order.insert((record.order, txid));
-        let _ = self.graph.insert_tx(Arc::clone(&tx));
-        let spenders = tx.input.iter().map(|input| self.graph.outspends(input.previous_output));
-        self.contested.extend(spenders.filter(|spenders| spenders.len() > 1).flatten().copied());
-        keys.scan(&tx);
-        self.records.insert(txid, record);
-        self.refresh_open_around(txid, &tx, keys);
+        self.records.insert(Entry { own: keys.scan(&tx), record });
+        self.mark_contested(&txid);
         self.share_notes(txid, &tx);
+    }
+
+    fn mark_contested(&mut self, txid: &Txid) {
+        let Some(record) = self.records.loaded(txid) else { return };
+        for coin in record.spent_coins() {
+            // Of two rivals at most one is confirmed, and only that one can be archived.
+            let spenders = if record.is_confirmed() {
+                Either::Left(self.records.loaded_spenders(coin))
+            } else {
+                Either::Right(self.records.spenders(coin))
+            };
+            self.contested.extend(spenders.filter(|rival| rival != txid).flat_map(|rival| [rival, *txid]));
+        }
     }
 
     /// A transaction that differs from a known one in its scripts alone is the same payment under another name: all of
@@ -234,8 +266,7 @@ impl Ledger {
         let first = tx
             .input
             .iter()
-            .flat_map(|input| self.graph.outspends(input.previous_output))
-            .filter_map(|spender| self.records.get(spender))
+            .flat_map(|input| self.spenders(input.previous_output))
             .filter(|record| record.txid != txid && same_payment(&record.tx, tx))
             .min_by_key(|record| record.order)
             .cloned();
@@ -252,36 +283,17 @@ impl Ledger {
     /// Scripts have come to be watched: outputs that pay to them are ours from now on.
     pub(crate) fn look_again(&mut self, keys: &mut Keychains) {
         self.changed();
-        let known: Vec<(Txid, Arc<Transaction>)> =
-            self.records.values().map(|record| (record.txid, Arc::clone(&record.tx))).collect();
-        for (txid, tx) in known {
-            keys.scan(&tx);
-            self.refresh_open_around(txid, &tx, keys);
-        }
-    }
-
-    /// Puts a stored record back in place.
-    pub(crate) fn restore(&mut self, record: TxRecord, keys: &mut Keychains) {
-        self.insert(record, keys);
-    }
-
-    fn refresh_open_around(&mut self, txid: Txid, tx: &Transaction, keys: &Keychains) {
-        for vout in 0..u32::try_from(tx.output.len()).unwrap_or(u32::MAX) {
-            self.refresh_open(OutPoint::new(txid, vout), keys);
-        }
-        if !tx.is_coinbase() {
-            for input in &tx.input {
-                self.refresh_open(input.previous_output, keys);
-            }
-        }
-    }
-
-    fn refresh_open(&mut self, outpoint: OutPoint, keys: &Keychains) {
-        let ours = keys.scripts().txout(outpoint).is_some() && self.records.contains_key(&outpoint.txid);
-        if ours && !self.spenders(outpoint).any(TxRecord::is_confirmed) {
-            self.open.insert(outpoint);
-        } else {
-            self.open.remove(&outpoint);
+        let loaded = self.records.loaded_entries().map(|entry| entry.record.txid);
+        // The archive has no receipt for an output whose script was not watched when the transaction went there.
+        let archive = self.records.archive();
+        let is_new = |txid: Txid, (vout, output): (u32, &TxOut)| {
+            keys.is_mine(&output.script_pubkey) && archive.own_output(OutPoint::new(txid, vout)).is_none()
+        };
+        let archived = archive.outlines(KeyOrder::Ascending);
+        let archived = archived.filter(|old| (0..).zip(old.outputs.iter()).any(|output| is_new(old.txid, output)));
+        for txid in loaded.chain(archived.map(|outline| outline.txid)).collect_vec() {
+            let own = self.get(&txid).map(|record| keys.scan(&record.tx));
+            self.records.set_own(&txid, own.unwrap_or_default());
         }
     }
 
@@ -296,19 +308,20 @@ impl Ledger {
         let txid = tx.compute_txid();
         self.changed();
         let was_orphaned = tx.is_coinbase() && self.get(&txid).is_some_and(TxRecord::is_abandoned);
-        let changed = match self.records.get_mut(&txid) {
+        let changed = match self.get(&txid) {
             Some(record) => {
-                let mut changed = record.state != state;
-                record.state = state;
                 let witness = |tx: &Transaction| tx.input.iter().any(|input| !input.witness.is_empty());
-                if witness(tx) && !witness(&record.tx) {
-                    record.tx = Arc::new(tx.clone());
-                    changed = true;
+                let gains_witness = witness(tx) && !witness(&record.tx);
+                let changed = record.state != state || gains_witness;
+                if let Some(record) = changed.then(|| self.records.get_mut(&txid)).flatten() {
+                    record.state = state;
+                    if gains_witness {
+                        record.tx = Arc::new(tx.clone());
+                    }
+                    self.records.refresh(&txid);
                 }
-                let tx = Arc::clone(&record.tx);
                 // Scripts may have come to be watched since.
-                keys.scan(&tx);
-                self.refresh_open_around(txid, &tx, keys);
+                self.records.set_own(&txid, keys.scan(tx));
                 changed
             }
             None => {
@@ -332,9 +345,9 @@ impl Ledger {
             }
         };
         if tx.is_coinbase() && matches!(state, TxState::Inactive { .. }) {
-            self.abandon_with_descendants(txid, keys);
+            self.abandon_with_descendants(txid);
         } else if was_orphaned && self.is_ordered_by_chain {
-            self.reinstate_descendants(txid, keys);
+            self.reinstate_descendants(txid);
         }
         if changed {
             self.dirty.insert(txid);
@@ -359,8 +372,8 @@ impl Ledger {
     }
 
     /// A coinbase that lost its block can never return, nor can what was paid from it.
-    pub(crate) fn abandon_with_descendants(&mut self, txid: Txid, keys: &Keychains) {
-        self.update_recursively(txid, keys, |record| {
+    pub(crate) fn abandon_with_descendants(&mut self, txid: Txid) {
+        self.update_recursively(txid, |record| {
             let abandoned = TxState::Inactive { abandoned: true };
             let change = record.state != abandoned;
             record.state = abandoned;
@@ -370,9 +383,9 @@ impl Ledger {
 
     /// A coinbase is back in its block, as after a crash that cost the node its latest blocks. The other nodes of a shared wallet
     /// never abandoned what was paid from it. What a user has abandoned, the shared records abandon again.
-    fn reinstate_descendants(&mut self, coinbase: Txid, keys: &Keychains) {
+    fn reinstate_descendants(&mut self, coinbase: Txid) {
         let mut reinstated = Vec::new();
-        self.update_recursively(coinbase, keys, |record| {
+        self.update_recursively(coinbase, |record| {
             let was_abandoned = record.is_abandoned();
             if was_abandoned {
                 record.state = TxState::Inactive { abandoned: false };
@@ -388,41 +401,37 @@ impl Ledger {
     }
 
     /// Applies `update` to a transaction and, as long as it says that something changed, to what spends from it.
-    pub(crate) fn update_recursively(
-        &mut self,
-        start: Txid,
-        keys: &Keychains,
-        mut update: impl FnMut(&mut TxRecord) -> bool,
-    ) -> bool {
+    pub(crate) fn update_recursively(&mut self, start: Txid, mut update: impl FnMut(&mut TxRecord) -> bool) -> bool {
         self.changed();
         let mut todo = BTreeSet::from([start]);
         let mut done = BTreeSet::new();
         let mut any = false;
         while let Some(txid) = todo.pop_first() {
             done.insert(txid);
-            let Some(record) = self.records.get_mut(&txid) else { continue };
-            if !update(record) {
+            // A copy, so that a transaction that does not change stays in the archive.
+            let Some(mut updated) = self.find(&txid).map(Cow::into_owned) else { continue };
+            if !update(&mut updated) {
                 continue;
+            }
+            if let Some(record) = self.records.get_mut(&txid) {
+                *record = updated;
             }
             any = true;
             self.dirty.insert(txid);
-            let tx = Arc::clone(&record.tx);
-            self.refresh_open_around(txid, &tx, keys);
-            for (_, spenders) in self.graph.tx_spends(txid) {
-                todo.extend(spenders.iter().copied().filter(|spender| !done.contains(spender)));
-            }
+            self.records.refresh(&txid);
+            todo.extend(self.records.children(txid).difference(&done));
         }
         any
     }
 
     /// Marks what a block made impossible: every other spender of the coins this transaction spends.
-    pub(crate) fn mark_conflicts_of(&mut self, tx: &Transaction, position: &BlockPosition, keys: &Keychains) {
+    pub(crate) fn mark_conflicts_of(&mut self, tx: &Transaction, position: &BlockPosition) {
         if tx.is_coinbase() {
             return;
         }
         let mut losers: BTreeSet<Txid> = BTreeSet::new();
         for input in &tx.input {
-            losers.extend(self.graph.outspends(input.previous_output).iter().copied());
+            losers.extend(self.records.loaded_spenders(input.previous_output));
         }
         if losers.is_empty() {
             return;
@@ -435,7 +444,7 @@ impl Ledger {
         }
         let conflicted = TxState::BlockConflicted { hash: position.hash, height: position.height };
         for loser in losers {
-            self.update_recursively(loser, keys, |record| {
+            self.update_recursively(loser, |record| {
                 let current = match &record.state {
                     TxState::Confirmed(position) => tip - i64::from(position.height) + 1,
                     TxState::BlockConflicted { height, .. } => -(tip - i64::from(*height) + 1),
@@ -451,7 +460,7 @@ impl Ledger {
     }
 
     /// Frees what a disconnected block had made impossible.
-    pub(crate) fn unmark_conflicts_of(&mut self, tx: &Transaction, height: u32, keys: &Keychains) {
+    pub(crate) fn unmark_conflicts_of(&mut self, tx: &Transaction, height: u32) {
         if tx.is_coinbase() {
             return;
         }
@@ -464,7 +473,7 @@ impl Ledger {
             );
         }
         for loser in losers {
-            self.update_recursively(loser, keys, |record| match record.state {
+            self.update_recursively(loser, |record| match record.state {
                 TxState::BlockConflicted { height: at, .. } if at >= height => {
                     record.state = TxState::Inactive { abandoned: false };
                     true
@@ -475,49 +484,48 @@ impl Ledger {
     }
 
     /// Notes that a mempool transaction spends coins that wallet transactions spend too.
-    pub(crate) fn add_mempool_conflicts(&mut self, tx: &Transaction, txid: Txid, keys: &Keychains) -> BTreeSet<Txid> {
+    pub(crate) fn add_mempool_conflicts(&mut self, tx: &Transaction, txid: Txid) -> BTreeSet<Txid> {
         for parent in self.truc_parents(tx) {
             if let Some(record) = self.records.get_mut(&parent).filter(|record| !record.is_confirmed()) {
                 record.truc_child = Some(txid);
             }
         }
-        self.each_rival(tx, Some(txid), keys, |record| record.mempool_conflicts.insert(txid))
+        self.each_rival(tx, Some(txid), |record| record.mempool_conflicts.insert(txid))
     }
 
     /// Takes the note back when that transaction left the mempool.
-    pub(crate) fn drop_mempool_conflicts(&mut self, tx: &Transaction, txid: Txid, keys: &Keychains) -> BTreeSet<Txid> {
+    pub(crate) fn drop_mempool_conflicts(&mut self, tx: &Transaction, txid: Txid) -> BTreeSet<Txid> {
         for parent in self.truc_parents(tx) {
             if let Some(record) = self.records.get_mut(&parent).filter(|record| record.truc_child == Some(txid)) {
                 record.truc_child = None;
             }
         }
-        self.each_rival(tx, None, keys, |record| record.mempool_conflicts.remove(&txid))
+        self.each_rival(tx, None, |record| record.mempool_conflicts.remove(&txid))
     }
 
     fn each_rival(
         &mut self,
         tx: &Transaction,
         except: Option<Txid>,
-        keys: &Keychains,
         mut update: impl FnMut(&mut TxRecord) -> bool,
     ) -> BTreeSet<Txid> {
         let mut rivals: BTreeSet<Txid> = BTreeSet::new();
         if !tx.is_coinbase() {
             for input in &tx.input {
-                rivals.extend(self.graph.outspends(input.previous_output).iter().copied());
+                rivals.extend(self.records.loaded_spenders(input.previous_output));
             }
         }
         // Children of one parent of version 3 exclude each other, whatever coins they spend.
         for parent in self.truc_parents(tx) {
             let confirmed = self.records.get(&parent).is_some_and(TxRecord::is_confirmed);
             if except.is_none() || !confirmed {
-                rivals.extend(self.graph.tx_spends(parent).flat_map(|(_, spenders)| spenders.iter().copied()));
+                rivals.extend(self.records.children(parent));
             }
         }
         if let Some(except) = except {
             rivals.remove(&except);
         }
-        rivals.retain(|rival| self.update_recursively(*rival, keys, &mut update));
+        rivals.retain(|rival| self.update_recursively(*rival, &mut update));
         rivals
     }
 
@@ -527,7 +535,7 @@ impl Ledger {
             return Vec::new();
         }
         let parents = tx.input.iter().map(|input| input.previous_output.txid);
-        parents.filter(|parent| self.records.contains_key(parent)).collect()
+        parents.filter(|parent| self.records.loaded(parent).is_some()).collect()
     }
 
     /// Core's smart time: the block's time, but never before what was already known, nor after now.
@@ -537,15 +545,15 @@ impl Ledger {
             return block_time_max;
         }
         let now = arrival.now();
-        let latest_entry =
-            self.ordered().rev().map(TxRecord::time).find(|time| *time <= now.saturating_add(TIME_TOLERANCE_S));
+        let latest_first = self.records.by_order().iter().rev().filter_map(|(_, txid)| self.records.loaded(txid));
+        let latest_entry = latest_first.map(TxRecord::time).find(|time| *time <= now.saturating_add(TIME_TOLERANCE_S));
         let latest_now = latest_entry.map_or(now, |entry| now.max(entry));
         latest_entry.unwrap_or(0).max(position.time.min(latest_now))
     }
 
-    /// Records whose state rests on a block, with that block.
+    /// Records in memory whose state rests on a block, with that block.
     pub(crate) fn blocks_relied_on(&self) -> impl Iterator<Item = (Txid, BlockHash)> {
-        self.records.values().filter_map(|record| match &record.state {
+        self.records.loaded_entries().filter_map(|Entry { record, .. }| match &record.state {
             TxState::Confirmed(position) => Some((record.txid, position.hash)),
             TxState::BlockConflicted { hash, .. } => Some((record.txid, *hash)),
             TxState::InMempool | TxState::Inactive { .. } => None,
@@ -553,15 +561,14 @@ impl Ledger {
     }
 
     /// Sets a state outright, for what a start finds.
-    pub(crate) fn force_state(&mut self, txid: Txid, state: TxState, keys: &Keychains) {
+    pub(crate) fn force_state(&mut self, txid: Txid, state: TxState) {
         let Some(record) = self.records.get_mut(&txid) else { return };
         if record.state.same_kind(&state) && record.state == state {
             return;
         }
         record.state = state;
-        let tx = Arc::clone(&record.tx);
         self.dirty.insert(txid);
         self.changed();
-        self.refresh_open_around(txid, &tx, keys);
+        self.records.refresh(&txid);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::consensus::encode;
-use bitcoin::{BlockHash, Transaction, Txid};
+use bitcoin::{Amount, BlockHash, OutPoint, Transaction, Txid};
 use serde::{Deserialize, Serialize};
 
 use super::storage::StorageError;
@@ -68,6 +68,30 @@ pub struct TxRecord {
     pub truc_child: Option<Txid>,
 }
 
+/// The wallet's part in the inputs of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Funding {
+    /// The sum of the wallet's coins among the inputs.
+    pub debit: Amount,
+    /// Some input is not a coin of the wallet.
+    pub has_foreign_input: bool,
+}
+
+impl Funding {
+    /// Takes the amount of each input that is the wallet's, and `None` for each other input.
+    pub fn of(inputs: impl IntoIterator<Item = Option<Amount>>) -> Self {
+        let mut funding = Self { debit: Amount::ZERO, has_foreign_input: false };
+        for input in inputs {
+            match input {
+                Some(amount) => funding.debit += amount,
+                None => funding.has_foreign_input = true,
+            }
+        }
+        funding
+    }
+}
+
 /// The version of transactions that the mempool keeps in pairs (BIP431).
 pub(crate) const TRUC_VERSION: i32 = 3;
 
@@ -108,6 +132,11 @@ impl TxRecord {
         !self.is_abandoned() && !self.is_block_conflicted() && !self.is_mempool_conflicted()
     }
 
+    /// The outpoints of its inputs; none for a coinbase.
+    pub(crate) fn spent_coins(&self) -> impl Iterator<Item = OutPoint> {
+        self.tx.input.iter().map(|input| input.previous_output).filter(|_| !self.tx.is_coinbase())
+    }
+
     /// Core's `GetTxTime`.
     pub fn time(&self) -> u64 {
         if self.time_smart == 0 { self.time_received } else { self.time_smart }
@@ -115,8 +144,8 @@ impl TxRecord {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Row {
-    tx: Vec<u8>,
+struct Row<'a> {
+    tx: &'a [u8],
     state: TxState,
     time_received: u64,
     time_smart: u64,
@@ -137,7 +166,7 @@ impl TxRecord {
             state => state,
         };
         let row = Row {
-            tx: encode::serialize(self.tx.as_ref()),
+            tx: &encode::serialize(self.tx.as_ref()),
             state,
             time_received: self.time_received,
             time_smart: self.time_smart,
@@ -151,8 +180,8 @@ impl TxRecord {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
-        let row: Row = postcard::from_bytes(bytes).map_err(|_| CORRUPT)?;
-        let tx: Transaction = encode::deserialize(&row.tx).map_err(|_| CORRUPT)?;
+        let row: Row<'_> = postcard::from_bytes(bytes).map_err(|_| CORRUPT)?;
+        let tx: Transaction = encode::deserialize(row.tx).map_err(|_| CORRUPT)?;
         Ok(Self {
             txid: tx.compute_txid(),
             tx: Arc::new(tx),

@@ -217,10 +217,10 @@ impl Wallet {
         now: u64,
     ) -> Result<Touched, StorageError> {
         let (txid, mut touched) = (tx.compute_txid(), Touched::new());
-        self.ledger.mark_conflicts_of(tx, &position, &self.keys);
+        self.ledger.mark_conflicts_of(tx, &position);
         let arrival = Arrival::Rescan { now, block_time_max: position.time };
         let mut writes = self.put_tx(tx, TxState::Confirmed(position), arrival, &mut touched)?;
-        touched.extend(self.ledger.drop_mempool_conflicts(tx, txid, &self.keys));
+        touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));
         // A transaction that spends this one may have arrived first.
         let coins =
             (0..).take(if self.meta.avoid_reuse { tx.output.len() } else { 0 }).map(|vout| OutPoint::new(txid, vout));

@@ -202,8 +202,8 @@ impl Wallet {
         let mut seen = HashSet::new();
         // A coin that is named twice is spent once.
         for (preset, bump) in params.inputs.iter().zip(bumps).filter(|(preset, _)| seen.insert(preset.outpoint)) {
-            let known = self.keys.scripts().txout(preset.outpoint).map(|(id, _)| *id);
-            let own = known.and_then(|_| self.output(preset.outpoint).cloned());
+            let own = self.ledger.own_output(preset.outpoint).map(std::borrow::Cow::into_owned);
+            let known = own.as_ref().and_then(|output| self.keys.script_id(&output.script_pubkey));
             let parent = self.ledger.get(&preset.outpoint.txid).filter(|_| own.is_some());
             if let Some(parent) = parent.filter(|parent| self.ledger.depth(parent) == 0) {
                 let theirs = parent.tx.version.0;

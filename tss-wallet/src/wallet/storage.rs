@@ -1,9 +1,11 @@
-//! What a wallet asks of its store: tables of bytes, read whole at start, written in atomic batches.
+//! What a wallet asks of its store: tables of bytes, read whole at start, written in atomic batches. A paged wallet
+//! also needs a [`Reader`].
 //!
 //! [`Durability::Promise`] is for what others rely on (an address handed out, a coin claimed, a transaction sent):
 //! it is on the disk when the call returns. [`MemoryStore`] is the twin that tests use.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,7 +22,7 @@ pub enum Table {
     Label,
     /// Locked and claimed coins.
     Lock,
-    /// Scripts that were derived.
+    /// Scripts that were derived, and the archived transactions of a paged wallet.
     Script,
 }
 
@@ -70,6 +72,30 @@ pub trait Storage: Send {
     fn write(&self, writes: &[Write], durability: Durability) -> Result<(), StorageError>;
 }
 
+/// The order in which a [`Reader`] returns rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyOrder {
+    Ascending,
+    Descending,
+}
+
+/// Reads single rows and ranges of a store. It sees every write that [`Storage::write`] has accepted.
+pub trait Reader: Send + Sync {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+    /// The first `count` rows of a range of keys, in the given order.
+    fn range(&self, table: Table, keys: Range<&[u8]>, order: KeyOrder, count: usize) -> Result<Rows, StorageError>;
+}
+
+/// The range of the keys that start with a prefix. The prefix must have a byte below 255.
+pub(crate) fn prefix_range(prefix: &[u8]) -> Range<Vec<u8>> {
+    let mut end = prefix.to_vec();
+    while end.pop_if(|last| *last == u8::MAX).is_some() {}
+    if let Some(last) = end.last_mut() {
+        *last += 1;
+    }
+    prefix.to_vec()..end
+}
+
 type MemoryRows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 
 /// A store in memory. Clones share their rows, so a test can open a wallet again.
@@ -109,5 +135,21 @@ impl Storage for MemoryStore {
             };
         }
         Ok(())
+    }
+}
+
+impl Reader for MemoryStore {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        Ok(self.rows.lock().unwrap_or_else(PoisonError::into_inner).get(&(table, key.to_vec())).cloned())
+    }
+
+    fn range(&self, table: Table, keys: Range<&[u8]>, order: KeyOrder, count: usize) -> Result<Rows, StorageError> {
+        let rows = self.rows.lock().unwrap_or_else(PoisonError::into_inner);
+        let rows = rows.range((table, keys.start.to_vec())..(table, keys.end.to_vec()));
+        let rows = rows.map(|((_, key), value)| (key.clone(), value.clone()));
+        Ok(match order {
+            KeyOrder::Ascending => rows.take(count).collect(),
+            KeyOrder::Descending => rows.rev().take(count).collect(),
+        })
     }
 }

@@ -157,7 +157,7 @@ fn the_lookahead_is_stored_and_recognizes_payments_without_being_derived_again()
         let tx = scene.foreign(&[(script, BTC)]);
         wallet.mempool_added(&tx, START).unwrap();
         let coin = bitcoin::OutPoint::new(tx.compute_txid(), 0);
-        assert!(wallet.keys().scripts().txout(coin).is_some() && open(&scene).keys().scripts().txout(coin).is_some());
+        assert!(wallet.ledger().own_output(coin).is_some() && open(&scene).ledger().own_output(coin).is_some());
     }
     assert_eq!(open(&scene).lookahead_pending(), 0);
 

@@ -34,11 +34,11 @@ impl WatchedScripts {
         let mut wallet = ledger.lock();
         wallet.top_up(usize::MAX);
         let keys = wallet.keys();
-        let sizes = (keys.scripts().all_spks().len(), keys.lookahead_keys().count());
+        let sizes = (keys.indexed_count(), keys.lookahead_keys().count());
         if std::mem::replace(&mut self.sizes, sizes) == sizes {
             return;
         }
-        self.scripts.extend(keys.scripts().all_spks().values().cloned());
+        self.scripts.extend(keys.indexed_scripts().map(ToOwned::to_owned));
         let new = keys.lookahead_keys().filter(|key| self.derived.insert(*key));
         self.scripts.extend(new.filter_map(|key| Some(keys.derive(key)?.script)));
     }

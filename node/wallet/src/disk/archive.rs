@@ -360,7 +360,7 @@ mod tests {
     fn a_newer_file_or_database_is_refused_with_both_versions() {
         for (bytes, found, supported) in [
             (b"KLBACK02 any content".to_vec(), "KLBACK02", "KLBACK01"),
-            (encode(vec![part("keyless-wallet-5")]).unwrap(), "keyless-wallet-5", "keyless-wallet-4"),
+            (encode(vec![part("keyless-wallet-6")]).unwrap(), "keyless-wallet-6", "keyless-wallet-5"),
         ] {
             let Err(ArchiveError::Newer(newer)) = read_bytes(&bytes) else { panic!("{found} is not refused as newer") };
             assert_eq!((newer.found.as_str(), newer.supported.as_str()), (found, supported));

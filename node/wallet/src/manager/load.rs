@@ -348,13 +348,15 @@ impl Loader<'_> {
             keypool_size: self.node.options.keypool,
             spend_zero_conf_change: self.node.options.spend_zero_conf_change,
         };
+        let paging = self.paging(&db);
         let mut wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
-            Wallet::load_with(storage, options, Some(self.node.chain.scripts()))
+            Wallet::load_paged(storage, options, Some(self.node.chain.scripts()), paging)
                 .map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
         } else {
             let (params, height) = self.ledger_params(name, keys.as_ref(), request)?;
             let tip = self.node.chain.active_hash(height).map(|hash| BlockId { height, hash });
             Wallet::create_with(params, options, tip, storage, Some(self.node.chain.scripts()))
+                .and_then(|wallet| Ok(wallet.paged(paging)?))
                 .map_err(DatabaseError::from)?
         };
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
@@ -424,15 +426,18 @@ impl Loader<'_> {
         }
     }
 
+    fn paging(&self, db: &Arc<WalletDb>) -> tss_wallet::wallet::Paging {
+        tss_wallet::wallet::Paging { reader: Arc::<WalletDb>::clone(db), kept: self.node.options.kept_history }
+    }
+
     /// Whether the node still has the blocks that a wallet needs. `earlier` is the database of an earlier membership.
     pub(crate) fn has_blocks(&self, earlier: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {
         let Some(lowest) = self.node.chain.prune_height() else { return true };
         let is_kept_after = |height: u32| height.saturating_add(1) >= lowest;
         // A ledger left by an earlier membership resumes from its last block.
         let known = || {
-            Wallet::load_with(Box::new(Arc::clone(earlier?)), LedgerOptions::default(), Some(self.node.chain.scripts()))
-                .ok()?
-                .best_block()
+            let (storage, engine) = (Box::new(Arc::clone(earlier?)), Some(self.node.chain.scripts()));
+            Wallet::load_paged(storage, LedgerOptions::default(), engine, self.paging(earlier?)).ok()?.best_block()
         };
         is_kept_after(birth_height) || known().is_some_and(|block| is_kept_after(block.height))
     }

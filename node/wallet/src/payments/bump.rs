@@ -153,7 +153,7 @@ impl FeeBumper<'_> {
         let wallet = self.ledger.lock();
         let (mut sizes, mut spent) = (Vec::new(), Amount::ZERO);
         for input in &tx.input {
-            let coin = wallet.ledger().coin(input.previous_output, wallet.keys()).ok_or(BumpError::ForeignInputs)?;
+            let coin = wallet.ledger().own_output(input.previous_output).ok_or(BumpError::ForeignInputs)?;
             let spending = wallet.keys().spending(&coin.script_pubkey).ok_or(BumpError::Unsolvable)?;
             sizes.push((spending.weight, spending.segwit));
             spent += coin.value;

@@ -331,7 +331,7 @@ impl Payer {
             if let Some(coin) = inputs.iter().find(|coin| is_spent(**coin)) {
                 return Err(PaymentError::CoinSpent(*coin));
             }
-            let coins = inputs.iter().map(|coin| wallet.ledger().coin(*coin, wallet.keys()).cloned());
+            let coins = inputs.iter().map(|coin| wallet.ledger().own_output(*coin).map(std::borrow::Cow::into_owned));
             let coins = coins.collect::<Option<Vec<TxOut>>>();
             let items = wallet.signing_items(tx, SighashChoice::DEFAULT);
             let both = (coins.ok_or(PaymentError::Unsignable)?, items);

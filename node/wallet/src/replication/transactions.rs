@@ -58,7 +58,7 @@ pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result
     let Some(record) = step.wallet.ledger().get(&txid) else { return Ok(()) };
     let (reports, ledger, keys) = (reports(step, txid)?, step.wallet.ledger(), step.wallet.keys());
     let is_payment = ledger.is_from_me(&record.tx, keys);
-    let is_self_evident = record.tx.input.iter().all(|input| ledger.coin(input.previous_output, keys).is_some());
+    let is_self_evident = record.tx.input.iter().all(|input| ledger.own_output(input.previous_output).is_some());
     let own = reports.iter().find(|report| report.author == step.cosigner.me()).map(|report| &report.shared);
     let mut place = shared_place(&reports, is_payment);
 
@@ -163,7 +163,7 @@ fn is_signed_by_wallet(step: &Step<'_>, tx: &Transaction) -> bool {
         spent.map(|coin| step.wallet.output(coin).cloned().or_else(|| step.chain.output(&coin))).collect();
     let inputs = vec![WalletInput::default(); tx.input.len()];
     let is_own =
-        |input: usize| tx.input.get(input).is_none_or(|input| ledger.coin(input.previous_output, keys).is_some());
+        |input: usize| tx.input.get(input).is_none_or(|input| ledger.own_output(input.previous_output).is_some());
     step.chain
         .scripts()
         .complete_transaction(&TransactionJob { tx, sighash: 0, coins: &coins, inputs })

@@ -10,6 +10,7 @@ use bitcoin::{Amount, BlockHash, OutPoint, Script, ScriptBuf, SignedAmount, Tran
 use super::{DEFAULT_MAX_DEPTH, HdKeyView};
 use tss_wallet::wallet::funding::Funding;
 use tss_wallet::wallet::keychain::imported::Spending;
+use tss_wallet::wallet::ledger::{Counted, Tally};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockRef {
@@ -164,7 +165,8 @@ impl WalletTx {
     pub(crate) fn outline(&self, txid: Txid) -> Outline<'_> {
         let (comment, comment_to) = (self.comment.as_deref(), self.comment_to.as_deref());
         let time = self.block.map_or(self.time, |block| block.time);
-        Outline { txid, tx: &self.tx, is_confirmed: self.confirmations > 0, time, comment, comment_to }
+        let (outputs, is_coinbase, is_confirmed) = (&self.tx.output, self.tx.is_coinbase(), self.confirmations > 0);
+        Outline { txid, outputs, is_coinbase, is_confirmed, time, comment, comment_to, funding: None }
     }
 
     pub fn is_from_me(&self) -> bool {
@@ -177,12 +179,22 @@ impl WalletTx {
 #[non_exhaustive]
 pub struct Outline<'a> {
     pub txid: Txid,
-    pub tx: &'a Transaction,
+    pub outputs: &'a [TxOut],
+    pub is_coinbase: bool,
     pub is_confirmed: bool,
     /// Its block's time, or else [`WalletTx::time`].
     pub time: u64,
     pub comment: Option<&'a str>,
     pub comment_to: Option<&'a str>,
+    /// [`Ledger::funding`], if it is at hand.
+    pub funding: Option<Funding>,
+}
+
+impl Outline<'_> {
+    /// `None` unless the transaction spends some of the wallet's money.
+    pub(crate) fn own_funding(&self, ledger: &dyn Ledger) -> Option<Funding> {
+        self.funding.or_else(|| ledger.funding(&self.txid)).filter(|funding| funding.debit > Amount::ZERO)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -248,13 +260,8 @@ pub enum CoinState {
     Unspent { locked: bool },
 }
 
-/// A transaction and its depth, as [`WalletTx`] has them.
-#[derive(Clone, Debug)]
-pub struct Receipt {
-    pub tx: Arc<Transaction>,
-    pub confirmations: i64,
-    pub immature: bool,
-}
+/// Entries of the address book: script, label and purpose.
+pub type BookEntries<'walk, 'book> = &'walk mut dyn Iterator<Item = (&'book Script, &'book str, Option<Purpose>)>;
 
 /// A wallet's records, held still while they are read.
 pub trait Ledger {
@@ -276,9 +283,36 @@ pub trait Ledger {
             self.transaction(&txid, false).map_or(ControlFlow::Continue(()), |found| take(found.outline(txid)))
         });
     }
-    /// Transactions among which are all that pay a script of the wallet, each once.
-    fn txids_paying(&self, _script: &Script) -> Vec<Txid> {
-        self.txids()
+    /// Like [`Self::outlines`], but may leave out transactions that pay no address of the wallet with this label.
+    fn outlines_for_label(&self, _label: &str, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
+        self.outlines(take);
+    }
+    /// Those of [`Self::txids`] whose confirmations, without their sign, are below `depth`.
+    fn shallower_than(&self, depth: i64) -> Vec<Txid> {
+        let is_shallow = |txid: &Txid| self.confirmations(txid).is_some_and(|found| found.abs() < depth);
+        self.txids().into_iter().filter(is_shallow).collect()
+    }
+    /// What each of these distinct scripts has received for the wallet; `None` for nothing.
+    fn tallies(&self, scripts: &[&Script], counted: Counted) -> Vec<Option<Tally>> {
+        let mut found: Vec<WalletTx> = self.txids().iter().filter_map(|txid| self.transaction(txid, false)).collect();
+        found.retain(|tx| {
+            let is_orphaned = tx.tx.is_coinbase() && tx.confirmations < 1;
+            tx.confirmations >= counted.min_depth && !is_orphaned && (!tx.immature || counted.include_immature)
+        });
+        let tally = |script: &Script| {
+            let outputs = found.iter().flat_map(|tx| tx.tx.output.iter().map(move |output| (tx, output)));
+            let paid: Vec<_> = outputs.filter(|(_, output)| output.script_pubkey == *script).collect();
+            Some(Tally {
+                amount: paid.iter().map(|(_, output)| output.value).sum(),
+                confirmations: paid.iter().map(|(tx, _)| tx.confirmations).min()?,
+                txids: paid.iter().filter(|_| counted.with_txids).map(|(tx, _)| tx.txid()).collect(),
+            })
+        };
+        scripts.iter().map(|script| tally(script).filter(|_| self.is_mine(script))).collect()
+    }
+    /// Fails with the cause if the answers may be incomplete, because the disk could not be read.
+    fn check_reads(&self) -> Result<(), String> {
+        Ok(())
     }
     /// The amounts of the coins that [`Self::unspent`] lists from 0 confirmations on, unsafe ones included.
     fn unlocked_amounts(&self) -> Vec<(OutPoint, Amount)> {
@@ -296,11 +330,6 @@ pub trait Ledger {
         self.transaction(txid, false).map(|tx| tx.confirmations)
     }
     fn transaction(&self, txid: &Txid, include_change: bool) -> Option<WalletTx>;
-    /// The part of [`Self::transaction`] that decides what its outputs count for.
-    fn receipt(&self, txid: &Txid) -> Option<Receipt> {
-        let WalletTx { tx, confirmations, immature, .. } = self.transaction(txid, false)?;
-        Some(Receipt { tx, confirmations, immature })
-    }
     /// An output that pays this wallet, spent or not.
     fn own_output(&self, outpoint: &OutPoint) -> Option<TxOut> {
         let found = self.transaction(&outpoint.txid, false)?;
@@ -330,6 +359,11 @@ pub trait Ledger {
     fn can_hand_out(&self, change: bool) -> bool;
     fn label(&self, script: &Script) -> Option<String>;
     fn address_book(&self) -> Vec<BookEntry>;
+    /// Lends the entries of [`Self::address_book`].
+    fn with_address_book(&self, take: &mut dyn FnMut(BookEntries<'_, '_>)) {
+        let book = self.address_book();
+        take(&mut book.iter().map(|entry| (entry.script.as_script(), entry.label.as_str(), entry.purpose)));
+    }
     /// The entries of [`Self::address_book`] that have a label for which `is_wanted` holds. An empty label is none.
     fn find_labels(&self, is_wanted: &dyn Fn(&Script, &str) -> bool) -> Vec<BookEntry> {
         let entries = self.address_book().into_iter();

@@ -21,9 +21,12 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
         let addresses = ledger.address_book().into_iter().filter(|entry| !entry.label.is_empty()).filter_map(|entry| {
             Some(record("addr", params::address_of(&entry.script, network)?.to_string()).with("label", entry.label))
         });
-        let comments = ledger.txids().into_iter().filter_map(|txid| {
-            Some(record("tx", txid.to_string()).with("label", ledger.transaction(&txid, false)?.comment?))
+        let mut comments = Vec::new();
+        ledger.outlines(&mut |outline| {
+            comments.extend(outline.comment.map(|text| record("tx", outline.txid.to_string()).with("label", text)));
+            std::ops::ControlFlow::Continue(())
         });
+        comments.reverse();
         let mut outputs: BTreeMap<OutPoint, Value> = BTreeMap::new();
         let notes = ledger.output_notes().into_iter().map(|(output, text)| (output, "label", Value::from(text)));
         let locks = ledger.locked_coins().into_iter().map(|coin| (coin, "spendable", Value::from(false)));

@@ -42,14 +42,14 @@ impl Sought {
         // The other outputs of a deposit are its sender's business.
         let is_found = |TxOut { value, script_pubkey: script }: &TxOut| {
             (word.is_amount(*value) || labelled.contains(script) || word.starts_address(script))
-                && (ledger.is_mine(script) || summary::own_funding(ledger, outline.txid).is_some())
+                && (ledger.is_mine(script) || outline.own_funding(ledger).is_some())
         };
         // Reading the outputs costs more than all the rest.
         let may_be_in_output = word.is_amount_or_address() || !labelled.is_empty();
         [outline.comment, outline.comment_to].into_iter().flatten().any(|text| word.is_in(text))
             || word.is_in_id(&outline.txid)
             || noted.contains(&outline.txid)
-            || (may_be_in_output && outline.tx.output.iter().any(is_found))
+            || (may_be_in_output && outline.outputs.iter().any(is_found))
     }
 }
 
@@ -71,7 +71,7 @@ impl Filter<'_> {
         self.times.contains(&outline.time)
             && self.status.is_none_or(has_status)
             && self.words.iter().all(|word| word.is_in(ledger, outline))
-            && self.category.is_none_or(|category| category == summary::category(ledger, outline.txid, outline.tx))
+            && self.category.is_none_or(|category| category == summary::category(ledger, outline))
     }
 }
 

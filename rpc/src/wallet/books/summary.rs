@@ -1,8 +1,8 @@
 //! What one transaction means for the wallet's balance.
 
-use bitcoin::{Amount, ScriptBuf, SignedAmount, Transaction, Txid};
+use bitcoin::{Amount, ScriptBuf, SignedAmount, TxOut, Txid};
 
-use crate::wallet::backend::{Funding, Ledger, WalletTx};
+use crate::wallet::backend::{Ledger, Outline, WalletTx};
 use crate::wallet::entries::{self, minus, plus};
 
 pub(super) const CATEGORIES: &[&str] = &["receive", "send", "cancellation", "transfer", "mined", "joint"];
@@ -29,25 +29,22 @@ pub(super) struct Summary {
     pub replaced_by: Option<Txid>,
 }
 
-fn pays_others(ledger: &dyn Ledger, tx: &Transaction) -> bool {
-    tx.output.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
-}
-
-/// `None` unless the transaction spends some of the wallet's money.
-pub(super) fn own_funding(ledger: &dyn Ledger, txid: Txid) -> Option<Funding> {
-    ledger.funding(&txid).filter(|funding| funding.debit > Amount::ZERO)
+fn pays_others(ledger: &dyn Ledger, outputs: &[TxOut]) -> bool {
+    outputs.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
 }
 
 /// One of [`CATEGORIES`].
-pub(super) fn category(ledger: &dyn Ledger, txid: Txid, tx: &Transaction) -> &'static str {
-    let Some(funding) = own_funding(ledger, txid) else { return if tx.is_coinbase() { "mined" } else { "receive" } };
+pub(super) fn category(ledger: &dyn Ledger, outline: &Outline<'_>) -> &'static str {
+    let Some(funding) = outline.own_funding(ledger) else {
+        return if outline.is_coinbase { "mined" } else { "receive" };
+    };
     let is_payment =
-        |rival: &Txid| ledger.transaction(rival, false).is_some_and(|rival| pays_others(ledger, &rival.tx));
+        |rival: &Txid| ledger.transaction(rival, false).is_some_and(|rival| pays_others(ledger, &rival.tx.output));
     if funding.has_foreign_input {
         "joint"
-    } else if pays_others(ledger, tx) {
+    } else if pays_others(ledger, outline.outputs) {
         "send"
-    } else if ledger.conflicts(&txid).iter().any(is_payment) {
+    } else if ledger.conflicts(&outline.txid).iter().any(is_payment) {
         "cancellation"
     } else {
         "transfer"
@@ -68,11 +65,11 @@ impl Summary {
         let winner = rivals.iter().find(|rival| !is_live && can_confirm(rival));
         let last_rival =
             rivals.iter().filter(|rival| is_live && !can_confirm(rival)).max_by_key(|rival| rival.time_received);
-        let category = category(ledger, txid, &tx.tx);
+        let category = category(ledger, &tx.outline(txid));
         let status = match winner {
             _ if tx.confirmations > 0 => "confirmed",
             _ if is_live => "unconfirmed",
-            Some(winner) if category == "send" && !pays_others(ledger, &winner.tx) => "cancelled",
+            Some(winner) if category == "send" && !pays_others(ledger, &winner.tx.output) => "cancelled",
             Some(_) => "replaced",
             None if tx.abandoned => "abandoned",
             None => "conflicted",

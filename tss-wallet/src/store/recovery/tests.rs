@@ -184,7 +184,7 @@ fn a_newer_database_is_left_unchanged_and_both_versions_are_named() {
     let error = refusal(dir.path());
     assert!(matches!(error, StoreError::Format(_)));
     let text = error.to_string();
-    assert!(text.contains("format keyless-wallet-999") && text.contains("up to keyless-wallet-4"), "{text}");
+    assert!(text.contains("format keyless-wallet-999") && text.contains("up to keyless-wallet-5"), "{text}");
 }
 
 #[test]

@@ -295,8 +295,10 @@ impl Keychains {
                 for (index, scripts) in range.clone().zip(imported.scripts_in(range.clone())) {
                     let id = ScriptId::Imported { descriptor: number, index };
                     for script in scripts {
-                        self.scripts.insert_spk(id, script.clone());
-                        if self.scripts.index_of_spk(script.clone()) != Some(&id) {
+                        let owner = super::indexed_id(&self.scripts, &self.chains, &script);
+                        if owner.is_none() {
+                            self.scripts.insert(id, &script);
+                        } else if owner != Some(id) {
                             let owners = self.index.shared.entry(script).or_default();
                             owners.extend(Some(id).filter(|id| !owners.contains(id)));
                         }

@@ -126,14 +126,15 @@ impl Keychains {
         })
     }
 
-    /// Indexes the outputs of a transaction that pay to watched scripts.
-    pub(crate) fn scan(&mut self, tx: &Transaction) {
+    /// Indexes the watched scripts that a transaction pays, and returns the numbers of those outputs.
+    pub(crate) fn scan(&mut self, tx: &Transaction) -> Vec<u32> {
         for output in &tx.output {
             if let Some(id) = self.lookahead_key(&output.script_pubkey) {
                 self.watch(id);
             }
         }
         self.scripts.scan(tx);
+        (0..).zip(&tx.output).filter(|(_, output)| self.is_mine(&output.script_pubkey)).map(|(vout, _)| vout).collect()
     }
 
     /// The look-ahead rows that are due to be written. Each is returned once.

@@ -1,30 +1,20 @@
 //! Scripts that were derived once, kept on the disk: a wallet of many addresses is loaded without deriving them again.
 //!
-//! Owns the rows of [`Table::Script`]: one holds [`ROW_KEYS`] keys of a chain with their scripts, and a tag over them and
+//! Owns the rows of [`Table::Script`] whose keys start with 0: one holds [`ROW_KEYS`] keys of a chain with their scripts, and a tag over them and
 //! the key that they were derived from. A row that is damaged, or of another wallet, is left out, and its scripts are
 //! derived as if it had never been. What is handed out is derived anew all the same ([`Keychains::derive_anew`]).
 
-use bitcoin::ScriptBuf;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
-use bitcoin::secp256k1::PublicKey;
-use bitcoin::secp256k1::constants::PUBLIC_KEY_SIZE;
 
 use super::imported::ScriptId;
-use super::{AddressType, Chain, ChainId, KeyId, KeyInfo, Keychains, script_of};
+use super::{Chain, ChainId, KeyId, KeyInfo, Keychains, script_of};
 use crate::wallet::storage::{Table, Write};
 
 /// Keys of one row: more than the look-ahead of a new wallet, which has none to store.
 pub const ROW_KEYS: u32 = 2_000;
+/// The start of each row's key: the high byte of a BIP43 purpose.
+pub(crate) const ROW_PREFIX: &[u8] = &[0];
 const DOMAIN: &[u8] = b"keyless/wallet/derived-scripts";
-
-const fn script_bytes(address_type: AddressType) -> usize {
-    match address_type {
-        AddressType::Legacy => 25,
-        AddressType::P2shSegwit => 23,
-        AddressType::Bech32 => 22,
-        AddressType::Bech32m => 34,
-    }
-}
 
 /// The chain, then the index of the row's first key: rows of a chain come in order.
 fn row_key(id: ChainId, start: u32) -> Vec<u8> {
@@ -42,33 +32,20 @@ pub(super) fn tag(chain: &Chain, key: &[u8], body: &[u8]) -> [u8; 32] {
     sha256::Hash::from_engine(engine).to_byte_array()
 }
 
-/// Keys and scripts of a row; none where one is not as it was written.
-fn read(chain: &Chain, key: &[u8], value: &[u8]) -> Option<Vec<(PublicKey, ScriptBuf)>> {
+/// The entries of a row; none if the row is not as it was written.
+fn read<'a>(chain: &Chain, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (found, body) = value.split_at_checked(sha256::Hash::LEN)?;
-    let entry = PUBLIC_KEY_SIZE + script_bytes(chain.id.address_type);
-    if found != tag(chain, key, body) || body.len() != entry * usize::try_from(ROW_KEYS).ok()? {
-        return None;
-    }
-    let one = |bytes: &[u8]| {
-        let (key, script) = bytes.split_at_checked(PUBLIC_KEY_SIZE)?;
-        Some((PublicKey::from_slice(key).ok()?, ScriptBuf::from_bytes(script.to_vec())))
-    };
-    body.chunks_exact(entry).map(one).collect()
+    (found == tag(chain, key, body) && body.len() == chain.entry_size() * ROW_KEYS as usize).then_some(body)
 }
 
 impl Chain {
     /// The next full row that is not on the disk yet; none where BIP32 has no key at an index of it.
     fn next_row(&self) -> Option<Write> {
-        let end = self.stored.checked_add(ROW_KEYS)?;
-        let keys = self.keys.get(usize::try_from(self.stored).ok()?..usize::try_from(end).ok()?)?;
-        let mut body = Vec::with_capacity(keys.len() * (PUBLIC_KEY_SIZE + script_bytes(self.id.address_type)));
-        for key in keys {
-            let key = (*key)?;
-            body.extend(key.serialize());
-            body.extend(script_of(self.id.address_type, key).as_bytes());
-        }
+        let (mut indexes, size) = (self.stored..self.stored.checked_add(ROW_KEYS)?, self.entry_size());
+        let body = self.entries.get(indexes.start as usize * size..indexes.end as usize * size)?;
+        indexes.try_for_each(|index| self.entry(index).map(drop))?;
         let key = row_key(self.id, self.stored);
-        let value = [tag(self, &key, &body).as_slice(), &body].concat();
+        let value = [tag(self, &key, body).as_slice(), body].concat();
         Some(Write { table: Table::Script, key, value: Some(value) })
     }
 }
@@ -88,14 +65,17 @@ impl Keychains {
 
     /// Watches the scripts of stored rows. Call it before any script is derived.
     pub(crate) fn restore_rows(&mut self, rows: &[(Vec<u8>, Vec<u8>)]) {
+        let count = rows.iter().filter(|(key, _)| key.starts_with(ROW_PREFIX)).count();
+        self.scripts.reserve_generated(count * ROW_KEYS as usize);
         for chain in &mut self.chains {
             loop {
                 let key = row_key(chain.id, chain.stored);
                 let row = rows.binary_search_by(|(other, _)| other.cmp(&key)).ok().and_then(|at| rows.get(at));
                 let Some(entries) = row.and_then(|(_, value)| read(chain, &key, value)) else { break };
-                for (index, (public_key, script)) in (chain.stored..).zip(entries) {
-                    chain.keys.push(Some(public_key));
-                    self.scripts.insert_spk(ScriptId::Key(KeyId { chain: chain.id, index }), script);
+                chain.entries.extend(entries);
+                for index in chain.stored..chain.derived() {
+                    let Some((_, script)) = chain.entry(index) else { continue };
+                    self.scripts.insert(ScriptId::Key(KeyId { chain: chain.id, index }), script);
                 }
                 chain.stored += ROW_KEYS;
             }

@@ -38,7 +38,7 @@ impl Ledger {
         } else {
             let first = first_of(self.tip.map_or(0, |tip| tip.height.saturating_add(1)));
             let unconfirmed = (first, Txid::all_zeros())..(first | (IN_BLOCK << NUMBER_SHIFT), Txid::all_zeros());
-            let latest = self.by_order.range(unconfirmed).next_back().map(|(order, _)| *order);
+            let latest = self.records.by_order().range(unconfirmed).next_back().map(|(order, _)| *order);
             let parents = tx.input.iter().filter_map(|input| Some(self.get(&input.previous_output.txid)?.order));
             let following = |order: u64| ((order >> NUMBER_SHIFT) + 1) << NUMBER_SHIFT;
             parents.chain(latest).map(following).fold(first, u64::max)
@@ -48,9 +48,6 @@ impl Ledger {
     }
 
     pub(crate) fn reorder(&mut self, txid: &Txid, order: u64) {
-        let Some(record) = self.records.get_mut(txid) else { return };
-        self.by_order.remove(&(record.order, *txid));
-        record.order = order.min(MAX_ORDER);
-        self.by_order.insert((record.order, *txid));
+        self.records.set_order(txid, order.min(MAX_ORDER));
     }
 }

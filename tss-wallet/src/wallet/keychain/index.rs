@@ -1,0 +1,74 @@
+//! The index from a watched script to its key or descriptor.
+//!
+//! A wallet may watch millions of its own scripts. Their bytes are stored once, in the order of derivation, and the index holds
+//! only a part of each.
+
+use std::collections::HashMap;
+
+use bdk_chain::spk_txout::SpkTxOutIndex;
+use bitcoin::{Script, ScriptBuf, Transaction};
+
+use super::KeyId;
+use super::imported::ScriptId;
+
+/// 128 bits of the hash or key in a script of any of the four address types.
+type Digest = [u8; 16];
+
+fn digest(script: &Script) -> Option<Digest> {
+    script.as_bytes().get(3..19)?.try_into().ok()
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct ScriptIndex {
+    generated: HashMap<Digest, KeyId>,
+    imported: HashMap<ScriptBuf, ScriptId>,
+    /// A copy with the outputs that pay each script, for `Keychains::scripts`.
+    full: SpkTxOutIndex<ScriptId>,
+    /// Leaves `full` empty.
+    is_compact: bool,
+}
+
+impl ScriptIndex {
+    pub fn len(&self) -> usize {
+        self.generated.len() + self.imported.len()
+    }
+
+    pub fn full(&self) -> &SpkTxOutIndex<ScriptId> {
+        &self.full
+    }
+
+    pub fn make_compact(&mut self) {
+        (self.full, self.is_compact) = (SpkTxOutIndex::default(), true);
+    }
+
+    pub fn reserve_generated(&mut self, count: usize) {
+        self.generated.reserve(count);
+    }
+
+    /// The caller has checked that an imported script is not in the index yet.
+    pub fn insert(&mut self, id: ScriptId, script: &Script) {
+        match id {
+            ScriptId::Key(key) => self.generated.extend(digest(script).map(|digest| (digest, key))),
+            ScriptId::Imported { .. } => _ = self.imported.insert(script.to_owned(), id),
+        }
+        if !self.is_compact {
+            self.full.insert_spk(id, script.to_owned());
+        }
+    }
+
+    pub fn scan(&mut self, tx: &Transaction) {
+        if !self.is_compact {
+            self.full.scan(tx);
+        }
+    }
+
+    /// `has_script` confirms a key whose digest matches. A script that was imported before it was derived stays imported.
+    pub fn get(&self, script: &Script, has_script: impl FnOnce(KeyId) -> bool) -> Option<ScriptId> {
+        let generated = || self.generated.get(&digest(script)?).copied().filter(|key| has_script(*key));
+        self.imported.get(script).copied().or_else(|| generated().map(ScriptId::Key))
+    }
+
+    pub fn imported_scripts(&self) -> impl Iterator<Item = &Script> {
+        self.imported.keys().map(ScriptBuf::as_script)
+    }
+}

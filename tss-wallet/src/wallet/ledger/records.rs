@@ -1,0 +1,378 @@
+//! Where the ledger's transactions are, in memory or in the [archive](super::archive), and the indexes of those in memory.
+//!
+//! Lookups see both places. A transaction is in memory before it changes, and while it has an open coin: an output of the wallet
+//! that no confirmed transaction spends. Knows nothing of Core's rules for states.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, OnceLock};
+
+use bitcoin::hashes::Hash;
+use bitcoin::{OutPoint, Script, TxOut, Txid};
+use elsa::sync::FrozenMap;
+use itertools::Itertools;
+
+use super::archive::{Archive, Entry};
+use super::outline::Outline;
+use crate::wallet::record::{Funding, TxRecord};
+use crate::wallet::storage::KeyOrder;
+
+/// The most transactions that one write archives.
+const ARCHIVE_BATCH: usize = 2_000;
+
+struct Loaded {
+    entry: Entry,
+    /// Its height in `Records::settled`.
+    settled_at: Option<u32>,
+    /// Cached, since each takes a lookup for each input.
+    funding: OnceLock<Funding>,
+    is_from_me: OnceLock<bool>,
+}
+
+#[derive(Default)]
+pub(super) struct Records {
+    loaded: HashMap<Txid, Box<Loaded>>,
+    by_order: BTreeSet<(u64, Txid)>,
+    spends: BTreeSet<(OutPoint, Txid)>,
+    /// The wallet's outputs, by the hash of their script.
+    by_script: BTreeSet<(u64, OutPoint)>,
+    script_hasher: RandomState,
+    open: BTreeSet<OutPoint>,
+    /// Confirmed transactions without an open coin, by height.
+    settled: BTreeSet<(u32, Txid)>,
+    /// How many of them stay in memory. `None` keeps all.
+    kept: Option<usize>,
+    archive: Archive,
+    /// Archived transactions that [`Self::get`] has lent out.
+    lent: FrozenMap<Txid, Box<Entry>>,
+    /// Transactions that have entered or left the archive since they were last stored.
+    moved: BTreeSet<Txid>,
+}
+
+impl std::fmt::Debug for Records {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Records({} in memory, {} archived)", self.loaded.len(), self.archive.len())
+    }
+}
+
+fn spends_of(first: OutPoint, last: OutPoint) -> RangeInclusive<(OutPoint, Txid)> {
+    (first, Txid::all_zeros())..=(last, Txid::from_byte_array([u8::MAX; 32]))
+}
+
+impl Records {
+    pub fn use_archive(&mut self, archive: Archive, kept: usize) {
+        (self.archive, self.kept) = (archive, Some(kept));
+    }
+
+    pub fn archive(&self) -> &Archive {
+        &self.archive
+    }
+
+    pub fn len(&self) -> usize {
+        self.loaded.len() + self.archive.len()
+    }
+
+    /// A transaction in memory.
+    pub fn loaded(&self, txid: &Txid) -> Option<&TxRecord> {
+        self.loaded.get(txid).map(|loaded| &loaded.entry.record)
+    }
+
+    /// The transactions in memory, in no order.
+    pub fn loaded_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.loaded.values().map(|loaded| &loaded.entry)
+    }
+
+    /// The order and txid of the transactions in memory.
+    pub fn by_order(&self) -> &BTreeSet<(u64, Txid)> {
+        &self.by_order
+    }
+
+    /// An archived transaction stays in memory until [`Self::release`].
+    pub fn entry(&self, txid: &Txid) -> Option<&Entry> {
+        let archived = || self.lent.get(txid).or_else(|| Some(self.lent.insert(*txid, self.archive.get(txid)?.into())));
+        self.loaded.get(txid).map(|loaded| &loaded.entry).or_else(archived)
+    }
+
+    pub fn get(&self, txid: &Txid) -> Option<&TxRecord> {
+        self.entry(txid).map(|entry| &entry.record)
+    }
+
+    /// Like [`Self::get`], but keeps nothing in memory.
+    pub fn find(&self, txid: &Txid) -> Option<Cow<'_, TxRecord>> {
+        self.loaded(txid).map(Cow::Borrowed).or_else(|| Some(Cow::Owned(self.archive.get(txid)?.record)))
+    }
+
+    pub fn release(&mut self) {
+        self.lent = FrozenMap::new();
+    }
+
+    /// Call [`Self::refresh`] after a change of the state, and [`Self::set_order`] to change the order.
+    pub fn get_mut(&mut self, txid: &Txid) -> Option<&mut TxRecord> {
+        self.load(txid).map(|loaded| &mut loaded.entry.record)
+    }
+
+    pub fn set_order(&mut self, txid: &Txid, order: u64) {
+        let Some(before) = self.get_mut(txid).map(|record| std::mem::replace(&mut record.order, order)) else { return };
+        self.by_order.remove(&(before, *txid));
+        self.by_order.insert((order, *txid));
+    }
+
+    pub fn open(&self) -> &BTreeSet<OutPoint> {
+        &self.open
+    }
+
+    /// An output of the wallet whose transaction is in memory.
+    pub fn loaded_output(&self, coin: OutPoint) -> Option<&TxOut> {
+        let Entry { record, own } = &self.loaded.get(&coin.txid)?.entry;
+        own.binary_search(&coin.vout).ok().and_then(|_| record.tx.output.get(coin.vout as usize))
+    }
+
+    pub fn own_output(&self, coin: OutPoint) -> Option<Cow<'_, TxOut>> {
+        if self.loaded.contains_key(&coin.txid) {
+            return self.loaded_output(coin).map(Cow::Borrowed);
+        }
+        self.archive.own_output(coin).map(Cow::Owned)
+    }
+
+    /// The wallet's outputs in memory that pay a script, each with its transaction.
+    pub fn loaded_paying(&self, script: &Script) -> impl Iterator<Item = (&TxRecord, &TxOut)> {
+        let hash = self.script_hasher.hash_one(script);
+        let coins = self.by_script.range((hash, OutPoint::new(Txid::all_zeros(), 0))..);
+        let outputs = coins.take_while(move |(other, _)| *other == hash).filter_map(|(_, coin)| {
+            let record = self.loaded(&coin.txid)?;
+            Some((record, record.tx.output.get(coin.vout as usize)?))
+        });
+        outputs.filter(move |(_, output)| output.script_pubkey == *script)
+    }
+
+    pub fn loaded_spenders(&self, coin: OutPoint) -> impl Iterator<Item = Txid> {
+        self.spends.range(spends_of(coin, coin)).map(|(_, spender)| *spender)
+    }
+
+    pub fn spenders(&self, coin: OutPoint) -> impl Iterator<Item = Txid> {
+        // Archived transactions are confirmed, so none spends an open coin.
+        let may_be_archived = self.archive.len() > 0 && !self.open.contains(&coin);
+        let archived = may_be_archived.then_some(coin).into_iter().flat_map(|coin| self.archive.spenders(coin));
+        self.loaded_spenders(coin).chain(archived)
+    }
+
+    /// The transactions that spend any output of a transaction.
+    pub fn children(&self, txid: Txid) -> BTreeSet<Txid> {
+        let loaded = self.spends.range(spends_of(OutPoint::new(txid, 0), OutPoint::new(txid, u32::MAX)));
+        loaded.map(|(_, child)| *child).chain(self.archive.spends_from(&txid).map(|(_, child)| child)).collect()
+    }
+
+    pub fn funding(&self, record: &TxRecord) -> Funding {
+        let look_up =
+            || Funding::of(record.tx.input.iter().map(|input| Some(self.own_output(input.previous_output)?.value)));
+        match self.loaded.get(&record.txid) {
+            Some(loaded) => *loaded.funding.get_or_init(look_up),
+            None => self.archive.funding(record).unwrap_or_else(look_up),
+        }
+    }
+
+    pub fn is_from_me(&self, record: &TxRecord) -> bool {
+        let look_up = || record.spent_coins().any(|coin| self.own_output(coin).is_some());
+        self.loaded.get(&record.txid).map_or_else(look_up, |loaded| *loaded.is_from_me.get_or_init(look_up))
+    }
+
+    pub fn outline(&self, order: u64, txid: &Txid) -> Option<Outline<'_>> {
+        match self.loaded.get(txid) {
+            Some(loaded) => Some(Outline::of(&loaded.entry.record, loaded.funding.get().copied())),
+            None => self.archive.outline(order, txid),
+        }
+    }
+
+    pub fn newest_first(&self) -> impl Iterator<Item = Outline<'_>> {
+        let loaded = self.by_order.iter().rev().filter_map(|(order, txid)| self.outline(*order, txid));
+        let archived = self.archive.outlines(KeyOrder::Descending);
+        loaded.merge_by(archived, |one, other| (one.order, one.txid) > (other.order, other.txid))
+    }
+
+    /// Takes in all stored transactions that are not archived.
+    pub fn restore(&mut self, entries: Vec<Entry>) {
+        // Sets that are built at once have full nodes.
+        let records = || entries.iter().map(|entry| &entry.record);
+        self.by_order = records().map(|record| (record.order, record.txid)).collect();
+        self.spends = records().flat_map(|record| record.spent_coins().map(|coin| (coin, record.txid))).collect();
+        let outputs = entries.iter().flat_map(Entry::own_outputs);
+        self.by_script = outputs.map(|(coin, output)| (self.script_hash(output), coin)).collect();
+        self.loaded = entries.into_iter().map(|entry| (entry.record.txid, Loaded::new(entry))).collect();
+        let coins = self.loaded_entries().flat_map(|entry| self.open_outputs(entry));
+        self.open = coins.filter(|(_, is_open)| *is_open).map(|(coin, _)| coin).collect();
+        self.loaded.keys().copied().collect_vec().iter().for_each(|txid| self.resettle(txid));
+    }
+
+    /// Adds a transaction that is not known.
+    pub fn insert(&mut self, entry: Entry) {
+        let txid = entry.record.txid;
+        self.index(entry);
+        self.forget_funding_from(txid);
+        self.refresh(&txid);
+    }
+
+    pub fn remove(&mut self, txid: &Txid) -> bool {
+        self.load(txid);
+        let Some(entry) = self.unindex(txid) else { return false };
+        self.forget_funding_from(*txid);
+        entry.record.spent_coins().for_each(|coin| self.refresh_coin(coin));
+        true
+    }
+
+    /// Sets which outputs of a transaction are the wallet's.
+    pub fn set_own(&mut self, txid: &Txid, own: Vec<u32>) {
+        if self.entry(txid).is_some_and(|entry| entry.own != own) {
+            self.load(txid);
+            if let Some(entry) = self.unindex(txid) {
+                self.insert(Entry { own, ..entry });
+            }
+        }
+    }
+
+    /// Works out which of the coins that a transaction in memory creates or spends are open.
+    pub fn refresh(&mut self, txid: &Txid) {
+        let Some(loaded) = self.loaded.get(txid) else { return };
+        let tx = Arc::clone(&loaded.entry.record.tx);
+        for (coin, is_open) in self.open_outputs(&loaded.entry) {
+            self.set_open(coin, is_open);
+        }
+        self.resettle(txid);
+        if !tx.is_coinbase() {
+            tx.input.iter().for_each(|input| self.refresh_coin(input.previous_output));
+        }
+    }
+
+    /// The wallet's outputs of a transaction, and whether each is open.
+    fn open_outputs(&self, entry: &Entry) -> Vec<(OutPoint, bool)> {
+        let mut coins = entry.own_outputs().map(|(coin, _)| (coin, !self.is_closed_in_memory(coin))).collect_vec();
+        if coins.iter().any(|(_, is_open)| *is_open) {
+            let spent: BTreeSet<u32> = self.archive.spends_from(&entry.record.txid).map(|(vout, _)| vout).collect();
+            coins.iter_mut().for_each(|(coin, is_open)| *is_open &= !spent.contains(&coin.vout));
+        }
+        coins
+    }
+
+    fn is_closed_in_memory(&self, coin: OutPoint) -> bool {
+        self.loaded_spenders(coin).any(|spender| self.loaded(&spender).is_some_and(TxRecord::is_confirmed))
+    }
+
+    fn refresh_coin(&mut self, coin: OutPoint) {
+        let is_open = !self.is_closed_in_memory(coin)
+            && self.own_output(coin).is_some()
+            && (self.open.contains(&coin) || self.archive.spenders(coin).next().is_none());
+        if is_open {
+            self.load(&coin.txid);
+        }
+        if self.set_open(coin, is_open) {
+            self.resettle(&coin.txid);
+        }
+    }
+
+    /// Returns true if that is a change.
+    fn set_open(&mut self, coin: OutPoint, is_open: bool) -> bool {
+        if is_open { self.open.insert(coin) } else { self.open.remove(&coin) }
+    }
+
+    fn resettle(&mut self, txid: &Txid) {
+        let Some(loaded) = self.loaded.get_mut(txid) else { return };
+        let has_open_coin = self.open.range(OutPoint::new(*txid, 0)..).next().is_some_and(|coin| coin.txid == *txid);
+        let height = loaded.entry.record.confirmed().filter(|_| !has_open_coin).map(|block| block.height);
+        if let Some(before) = std::mem::replace(&mut loaded.settled_at, height) {
+            self.settled.remove(&(before, *txid));
+        }
+        self.settled.extend(height.map(|height| (height, *txid)));
+    }
+
+    /// The wallet's outputs of a transaction have changed, and with them the funding of its children.
+    fn forget_funding_from(&mut self, parent: Txid) {
+        for child in self.children(parent) {
+            if let Some(loaded) = self.load(&child) {
+                (loaded.funding, loaded.is_from_me) = Default::default();
+            }
+        }
+    }
+
+    /// A transaction in memory, after taking it out of the archive if it is there.
+    fn load(&mut self, txid: &Txid) -> Option<&mut Loaded> {
+        if !self.loaded.contains_key(txid) {
+            let entry = self.archive.remove(txid)?;
+            self.release();
+            self.index(entry);
+            self.resettle(txid);
+            self.moved.insert(*txid);
+        }
+        self.loaded.get_mut(txid).map(AsMut::as_mut)
+    }
+
+    /// Takes the transactions from a height up out of the archive.
+    pub fn load_from(&mut self, height: u32) {
+        for (_, _, txid) in self.archive.by_height(height, KeyOrder::Ascending).collect_vec() {
+            self.load(&txid);
+        }
+    }
+
+    pub fn has_surplus(&self) -> bool {
+        self.kept.is_some_and(|kept| self.settled.len() > kept)
+    }
+
+    /// Archives a batch of the oldest settled transactions, if too many are in memory.
+    pub fn archive_surplus(&mut self) {
+        let surplus = self.kept.map_or(0, |kept| self.settled.len().saturating_sub(kept)).min(ARCHIVE_BATCH);
+        for (_, txid) in self.settled.iter().take(surplus).copied().collect_vec() {
+            let funding = self.loaded(&txid).map(|record| self.funding(record));
+            if let Some((entry, funding)) = self.unindex(&txid).zip(funding) {
+                self.archive.insert(&entry, funding);
+                self.moved.insert(txid);
+            }
+        }
+        if surplus > 0 {
+            self.loaded.shrink_to(2 * self.loaded.len());
+        }
+    }
+
+    pub fn take_moved(&mut self) -> BTreeSet<Txid> {
+        std::mem::take(&mut self.moved)
+    }
+
+    pub fn mark_archive_stored(&mut self) {
+        self.archive.rows.mark_stored();
+    }
+
+    fn script_hash(&self, output: &TxOut) -> u64 {
+        self.script_hasher.hash_one(output.script_pubkey.as_script())
+    }
+
+    fn index(&mut self, entry: Entry) {
+        let TxRecord { txid, order, .. } = entry.record;
+        self.by_order.insert((order, txid));
+        self.spends.extend(entry.record.spent_coins().map(|coin| (coin, txid)));
+        for (coin, output) in entry.own_outputs() {
+            self.by_script.insert((self.script_hash(output), coin));
+        }
+        self.loaded.insert(txid, Loaded::new(entry));
+    }
+
+    fn unindex(&mut self, txid: &Txid) -> Option<Entry> {
+        let Loaded { entry, settled_at, .. } = *self.loaded.remove(txid)?;
+        self.by_order.remove(&(entry.record.order, *txid));
+        if let Some(height) = settled_at {
+            self.settled.remove(&(height, *txid));
+        }
+        for coin in entry.record.spent_coins() {
+            self.spends.remove(&(coin, *txid));
+        }
+        for (coin, output) in entry.own_outputs() {
+            self.by_script.remove(&(self.script_hash(output), coin));
+            self.open.remove(&coin);
+        }
+        Some(entry)
+    }
+}
+
+impl Loaded {
+    fn new(entry: Entry) -> Box<Self> {
+        Box::new(Self { entry, settled_at: None, funding: OnceLock::new(), is_from_me: OnceLock::new() })
+    }
+}
