@@ -194,6 +194,21 @@ impl ChainSync {
         self.advance(selector, disconnected)
     }
 
+    /// Fails if the wallet is behind the chain and its last block is still to be downloaded below an assumeutxo snapshot. Core
+    /// scans from that block, and refuses such a wallet. A shared wallet is exempt, because the other members need this one.
+    pub(crate) fn ensure_last_block(&self) -> Result<(), SyncError> {
+        let tip_height = self.chain.tip().height;
+        let own = self.ledger.lock().tip().filter(|own| own.height < tip_height);
+        let Some(last) = own.and_then(|own| self.chain.block_facts(&own.hash)) else { return Ok(()) };
+        let wallet = self.ledger.lock();
+        let is_needed = !wallet.is_shared() && !wallet.is_born_after_block(last.height, last.time);
+        drop(wallet);
+        if is_needed && self.chain.background_sync_target(&last.hash).is_some() {
+            return Err(SyncError::MissingBlock(last.hash));
+        }
+        Ok(())
+    }
+
     /// Disconnects blocks until the wallet's tip is in the active chain. Returns their number.
     fn rewind_to_fork(&self) -> Result<u32, SyncError> {
         let mut walked = 0;

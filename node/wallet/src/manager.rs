@@ -358,7 +358,13 @@ impl WalletManager {
     }
 
     pub(crate) fn loader(&self) -> Loader<'_> {
-        Loader { node: &self.node, registry: &self.registry, member: &self.member, startup: &self.startup }
+        Loader {
+            node: &self.node,
+            registry: &self.registry,
+            member: &self.member,
+            startup: &self.startup,
+            is_starting: false,
+        }
     }
 
     pub(crate) fn creator(&self) -> Creator<'_> {

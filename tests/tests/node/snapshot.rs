@@ -68,3 +68,26 @@ fn a_snapshot_is_validated_behind_the_tip_and_then_all_blocks_are_promised_again
     assert_eq!(new.best(), old.best());
     assert_eq!(new.call("verifychain", json!([4, 0])), json!(true));
 }
+
+#[test]
+fn a_wallet_that_stopped_at_the_base_is_refused_as_in_core_but_does_not_stop_a_start() {
+    let old = Daemon::start_new(Options::keyless().arg("-disablewallet"));
+    mine_unit_test_chain(&old);
+    let dump = old.datadir().join("coins.dat");
+    old.call("dumptxoutset", json!([dump, "latest"]));
+    let mut new = Daemon::start_new(Options::keyless().conf("keypool=1"));
+    give_headers(&old, &new);
+    new.call("loadtxoutset", json!([dump]));
+    new.call("setmocktime", json!([FIRST_SECOND + BASE_HEIGHT]));
+    new.call("createwallet", json!(["w"]));
+    new.call("unloadwallet", json!(["w"]));
+    new.call("loadwallet", json!(["w"]));
+    new.call("unloadwallet", json!(["w"]));
+
+    super::mine(&new, 2);
+    let refusal = new.fail("loadwallet", json!(["w"]));
+    assert!(refusal.code == -4 && refusal.message.ends_with("after node sync reaches height 111"), "{refusal}");
+    new.options.args.push("-wallet=w".to_owned());
+    new.restart();
+    assert_eq!(new.call("getwalletinfo", json!([]))["lastprocessedblock"]["height"], BASE_HEIGHT + 2);
+}

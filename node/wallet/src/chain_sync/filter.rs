@@ -10,6 +10,8 @@ use crate::ledger::SharedLedger;
 
 /// About this many scripts are derived in the time that it takes to read and decode a full block.
 const SCRIPTS_PER_BLOCK: usize = 250;
+/// A look-ahead of this size is derived for a scan of any length, which takes about 0.2 s.
+const SMALL_LOOKAHEAD: usize = 4_000;
 
 /// Chooses the blocks that a scan reads.
 pub(super) struct BlockSelector<'a> {
@@ -49,10 +51,12 @@ impl<'a> BlockSelector<'a> {
         Self { ledger, chain, watched: None }
     }
 
-    /// Uses filters for the heights `first..=last` if the node has them, and if the scan is long enough to gain by them.
+    /// Uses filters for the heights `first..=last` if the node has them, as Core does. The exception is a scan so short
+    /// that deriving a large look-ahead would take longer than reading every block.
     pub(super) fn filtered(ledger: &'a SharedLedger, chain: &'a dyn ChainView, first: u32, last: u32) -> Self {
         let blocks = (first..=last).count();
-        let pays_off = ledger.lock().keys().lookahead_keys().count() <= blocks.saturating_mul(SCRIPTS_PER_BLOCK);
+        let affordable = blocks.saturating_mul(SCRIPTS_PER_BLOCK).max(SMALL_LOOKAHEAD);
+        let pays_off = ledger.lock().keys().lookahead_keys().count() <= affordable;
         let has_filters = || chain.active_hash(first).and_then(|hash| chain.block_filter(first, &hash)).is_some();
         Self { ledger, chain, watched: (pays_off && has_filters()).then(WatchedScripts::default) }
     }

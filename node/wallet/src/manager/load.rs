@@ -116,6 +116,8 @@ pub(crate) struct Loader<'a> {
     pub registry: &'a Registry,
     pub member: &'a LocalMember,
     pub startup: &'a StartupList,
+    /// The node is starting, and would stop if the wallet were refused.
+    pub is_starting: bool,
 }
 
 impl Loader<'_> {
@@ -134,7 +136,8 @@ impl Loader<'_> {
         if self.registry.get(name).is_some() {
             return Ok(Vec::new());
         }
-        if let Some(warnings) = self.load_any(&reservation).await? {
+        let starting = Loader { is_starting: true, ..*self };
+        if let Some(warnings) = starting.load_any(&reservation).await? {
             return Ok(warnings);
         }
         tracing::warn!("Skipping -wallet {name}: this node has left its quorum, or has lost its share (repairshare)");
@@ -348,7 +351,8 @@ impl Loader<'_> {
             keypool_size: self.node.options.keypool,
             spend_zero_conf_change: self.node.options.spend_zero_conf_change,
         };
-        let mut wallet = if Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)? {
+        let is_stored = Wallet::exists(storage.as_ref()).map_err(DatabaseError::from)?;
+        let mut wallet = if is_stored {
             Wallet::load_with(storage, options, Some(self.node.chain.scripts()))
                 .map_err(|error| LoadError::DamagedLedger(rows::explain(&db, &error)))?
         } else {
@@ -367,7 +371,8 @@ impl Loader<'_> {
             .wallet()
             .reconcile(|hash| self.node.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
             .map_err(DatabaseError::from)?;
-        loaded.sync.catch_up_at_load().map_err(|error| match error {
+        let loadable = if is_stored && !self.is_starting { loaded.sync.ensure_last_block() } else { Ok(()) };
+        loadable.and_then(|()| loaded.sync.catch_up_at_load()).map_err(|error| match error {
             SyncError::MissingBlock(hash) => match self.node.chain.background_sync_target(&hash) {
                 Some(height) => LoadError::BackgroundSync(height),
                 None if self.node.chain.prune_height().is_some() => LoadError::Pruned,
