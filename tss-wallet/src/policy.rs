@@ -36,7 +36,7 @@ pub const MAX_DESTINATIONS: usize = 1_000;
 pub const MAX_NAME_BYTES: usize = 64;
 /// Longest window of a rolling limit: a year.
 pub const MAX_WINDOW_SECONDS: u64 = 366 * 24 * 60 * 60;
-/// The fee cap of the policy that a regtest wallet begins with.
+/// The fee cap of [`Policy::default_of`] on regtest.
 pub const REGTEST_MAX_FEE: Amount = Amount::from_sat(50 * 100_000_000);
 
 /// At most so much in so long, by the time of blocks. Fees count.

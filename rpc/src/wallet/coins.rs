@@ -53,10 +53,11 @@ pub(super) async fn listunspent(ctx: Ctx, args: Args) -> RpcResult {
     let filter = unspent_filter(&args, network)?;
     wallet.synced().await?;
     let show_reused = wallet.settings().avoid_reuse;
-    let found = select::query(wallet.as_ref(), |ledger| {
+    let mut found = select::query(wallet.as_ref(), |ledger| {
         let coins = ledger.unspent(&filter);
         coins.into_iter().map(|coin| known_coin(ledger, coin)).collect::<Vec<_>>()
     })?;
+    found.sort_by_key(output_type);
     let mut rows = Vec::with_capacity(found.len());
     for coin in found {
         let unconfirmed = coin.coin.confirmations == 0;
@@ -118,6 +119,29 @@ fn known_coin(ledger: &dyn Ledger, coin: Unspent) -> KnownCoin {
     let label = ledger.label(&coin.script);
     let key = ledger.key(&coin.script);
     KnownCoin { parent_descs: ledger.parent_descs(&coin.script), coin, label, key }
+}
+
+/// Core's `OutputType`. `listunspent` groups coins in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum OutputType {
+    Legacy,
+    P2shSegwit,
+    Bech32,
+    Bech32m,
+    Unknown,
+}
+
+fn output_type(known: &KnownCoin) -> OutputType {
+    let redeem_script = known.key.as_ref().and_then(|key| key.redeem_script.as_ref());
+    match &known.coin.script {
+        script if script.is_p2sh() && redeem_script.is_some_and(|redeem| redeem.is_witness_program()) => {
+            OutputType::P2shSegwit
+        }
+        script if script.is_p2pkh() || script.is_p2sh() => OutputType::Legacy,
+        script if script.is_p2wpkh() || script.is_p2wsh() => OutputType::Bech32,
+        script if script.is_p2tr() => OutputType::Bech32m,
+        _ => OutputType::Unknown,
+    }
 }
 
 fn unspent_row(known: &KnownCoin, ancestry: Option<Ancestry>, show_reused: bool, network: bitcoin::Network) -> Value {

@@ -8,6 +8,7 @@
 pub mod approvals;
 pub mod counter;
 pub mod decision;
+mod initial_policy;
 mod log_limits;
 pub mod participants;
 
@@ -92,7 +93,7 @@ impl PolicyEnforcer {
         let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
         let plain: VersionedPolicy = match db.get(Family::Claims, POLICY)? {
             Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(GuardError::Policy))?,
-            None => VersionedPolicy { version: 0, policy: Policy::default_of(network) },
+            None => initial_policy::establish(&db, network)?,
         };
         let stored = db.get(Family::Claims, RESTRICTED_POLICY)?;
         let extended = stored.map(|stored| VersionedPolicy::read_restricted(&stored).ok_or(GuardError::Policy));
