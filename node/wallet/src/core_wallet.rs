@@ -4,7 +4,9 @@
 //! are only recognized.
 
 mod keys;
+mod reader;
 mod records;
+mod requests;
 mod sqlite;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ use bitcoin::p2p::Magic;
 use bitcoin::{BlockHash, Network, OutPoint, ScriptBuf};
 use tss_wallet::wallet::labels::AddressEntry;
 use tss_wallet::wallet::record::TxRecord;
+use tss_wallet::wallet::requests::ReceiveRequest;
 use zeroize::Zeroizing;
 
 pub use crate::core_wallet::keys::KeyError;
@@ -145,6 +148,10 @@ pub(crate) struct CoreWallet {
     pub addresses: BTreeMap<ScriptBuf, AddressEntry>,
     /// Address book entries whose address cannot be decoded.
     pub invalid_addresses: Vec<String>,
+    /// The latest receive request of each address.
+    pub requests: BTreeMap<ScriptBuf, ReceiveRequest>,
+    /// How many receive requests are earlier ones for the same address, or cannot be used.
+    pub omitted_requests: usize,
     pub locked_coins: Vec<OutPoint>,
     /// The last block that Core processed, then ever more distant ancestors of it.
     pub locator: Vec<BlockHash>,

@@ -1,6 +1,7 @@
 //! Records that the members of a quorum share and Core has no method for: receive requests, and who gave a label.
 
 use bitcoin::{Script, ScriptBuf};
+use tss_wallet::wallet::requests::MAX_MESSAGE_BYTES;
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -12,7 +13,6 @@ use crate::table::{Arg, Kind, Method, RpcResult};
 use super::backend::{ReceiveRequest, Result, SharedWallet, WalletHandle};
 use super::{params, select};
 
-const MAX_MESSAGE_BYTES: usize = 10_000;
 const ADDRESS: Arg = Arg::req("address", Kind::Str).text();
 
 pub(super) const METHODS: &[Method] = &[

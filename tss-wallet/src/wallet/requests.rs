@@ -9,6 +9,9 @@ use super::Wallet;
 use super::outbox::{Change, Origin};
 use super::storage::{Durability, Row, StorageError, Table, Write};
 
+/// Longest message of a request.
+pub const MAX_MESSAGE_BYTES: usize = 10_000;
+
 const ROW_PREFIX: &[u8] = b"receive-request/";
 const CORRUPT: StorageError = StorageError::Corrupt { what: "receive request" };
 

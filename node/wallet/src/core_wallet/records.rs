@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bitcoin::address::NetworkUnchecked;
-use bitcoin::consensus::encode::{Decodable, VarInt};
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use bitcoin::{Address, BlockHash, OutPoint, ScriptBuf, Transaction, Txid};
 use tss_wallet::wallet::descriptors::with_checksum;
 use tss_wallet::wallet::labels::{AddressEntry, Purpose};
 use tss_wallet::wallet::record::{TxRecord, TxState};
+use tss_wallet::wallet::requests::ReceiveRequest;
 
 use crate::core_wallet::keys::{MasterKey, StoredKey};
-use crate::core_wallet::{CoreDescriptor, CoreTransaction, CoreWallet, CoreWalletError, Flags, InBlock};
+use crate::core_wallet::reader::Reader;
+use crate::core_wallet::{CoreDescriptor, CoreTransaction, CoreWallet, CoreWalletError, Flags, InBlock, requests};
 
 pub(super) const FLAGS_KEY: &[u8] = b"\x05flags";
 
@@ -49,34 +50,6 @@ fn unreadable(kind: &str) -> CoreWalletError {
     CoreWalletError::Damaged(format!("a \"{kind}\" record cannot be read"))
 }
 
-/// The unread rest of a key or value.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn next<T: Decodable>(&mut self) -> Option<T> {
-        T::consensus_decode_from_finite_reader(&mut self.0).ok()
-    }
-
-    /// Bytes with a length prefix.
-    fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.next::<VarInt>()?.0).ok()?;
-        self.0.split_off(..length)
-    }
-
-    /// Core does not require labels and comments to be UTF-8.
-    fn text(&mut self) -> Option<String> {
-        self.bytes().map(tss_wallet::text::encoding::escape_invalid)
-    }
-
-    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        (0..self.next::<VarInt>()?.0).map(|_| item(self)).collect()
-    }
-
-    fn text_pairs(&mut self) -> Option<Vec<(String, String)>> {
-        self.list(|reader| Some((reader.text()?, reader.text()?)))
-    }
-}
-
 type DescriptorId = [u8; 32];
 
 /// The records read so far.
@@ -90,6 +63,9 @@ pub(super) struct Records {
     master_keys: Vec<MasterKey>,
     transactions: Vec<CoreTransaction>,
     addresses: BTreeMap<String, AddressEntry>,
+    /// By their ids, which count up, and addresses.
+    requests: BTreeMap<(i64, String), ReceiveRequest>,
+    request_count: usize,
     locked_coins: Vec<OutPoint>,
     locator: Vec<BlockHash>,
     digest: sha256::HashEngine,
@@ -133,9 +109,13 @@ impl Records {
                 self.addresses.entry(key.text()?).or_default().purpose = purpose;
             }
             "destdata" => {
-                let address = key.text()?;
-                if key.bytes()? == b"used" {
+                let (address, topic) = (key.text()?, key.bytes()?);
+                if topic == b"used" {
                     self.addresses.entry(address).or_default().spent = true;
+                } else if topic.starts_with(b"rr") {
+                    // bitcoind loads a wallet whatever its requests hold, so an unreadable one is only left out.
+                    self.requests.extend(requests::decode(value).map(|(id, request)| ((id, address), request)));
+                    self.request_count += 1;
                 }
             }
             "lockedutxo" => self.locked_coins.push(key.next()?),
@@ -174,12 +154,19 @@ impl Records {
                 None => invalid_addresses.push(address),
             }
         }
+        let by_script =
+            |((_, address), request): ((i64, String), ReceiveRequest)| Some((script_of(&address)?, request));
+        let mut requests = BTreeMap::new();
+        // An address's latest request comes last, and replaces the others.
+        requests.extend(self.requests.into_iter().filter_map(by_script));
         Ok(CoreWallet {
             flags,
             descriptors: self.descriptors.into_values().collect(),
             transactions: self.transactions,
             addresses,
             invalid_addresses,
+            omitted_requests: self.request_count - requests.len(),
+            requests,
             locked_coins: self.locked_coins,
             locator: self.locator,
             digest: sha256::Hash::from_engine(self.digest),

@@ -1,17 +1,23 @@
-//! Copies a Bitcoin Core wallet into a loaded wallet: descriptors, history, and the blocks that Core had not seen.
+//! Copies a Bitcoin Core wallet into a loaded wallet: descriptors, history, receive requests, and the blocks that Core had
+//! not seen.
 //!
 //! Every step only adds, so a copy can be repeated. The last step stores the digest of Core's wallet. A wallet whose
 //! stored digest is missing or differs from that of the file beside it is therefore unfinished, or bitcoind has changed
 //! the file since.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bitcoin::ScriptBuf;
 use bitcoin::hashes::Hash;
 use keyless_rpc::wallet::backend::DescriptorRequest;
 use tss_wallet::Family;
 use tss_wallet::store::{Batch, Sync};
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::adopt::ForeignRecords;
 use tss_wallet::wallet::record::{BlockPosition, TxRecord, TxState};
+use tss_wallet::wallet::requests::{MAX_MESSAGE_BYTES, ReceiveRequest};
+use tss_wallet::wallet::storage::StorageError;
 use zeroize::Zeroizing;
 
 use crate::chain_sync::SyncError;
@@ -110,6 +116,7 @@ pub(crate) async fn copy(
         locked_coins: core.locked_coins,
     };
     wallet.wallet().adopt(records).map_err(DatabaseError::from)?;
+    add_requests(&mut wallet.wallet(), core.requests).map_err(DatabaseError::from)?;
     if let Some(start) = start {
         wallet.rescanner.rescan_blocks(start, None)?;
     }
@@ -119,6 +126,16 @@ pub(crate) async fn copy(
     wallet.ledger.db().write(&batch, Sync::Yes).map_err(DatabaseError::from)?;
     wallet.broadcaster.resubmit_after_load()?;
     Ok(warnings)
+}
+
+/// A request that is set here stays. One for another's address is ignored, because it would send a payer's money there.
+fn add_requests(wallet: &mut Wallet, requests: BTreeMap<ScriptBuf, ReceiveRequest>) -> Result<(), StorageError> {
+    for (script, request) in requests {
+        if wallet.is_mine(&script) && wallet.receive_request(&script).is_none() {
+            wallet.set_receive_request(&script, Some(request))?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives a transaction the state that it has in the active chain. If its block is not there, it is unconfirmed, and a
@@ -150,6 +167,13 @@ fn omissions(core: &CoreWallet) -> Vec<String> {
     if !core.invalid_addresses.is_empty() {
         warnings
             .push(format!("Address book entries with invalid addresses were left out: {:?}", core.invalid_addresses));
+    }
+    if core.omitted_requests > 0 {
+        warnings.push(format!(
+            "Receive requests left out: {}. Keyless keeps the latest one of each address, unless it is unreadable or its \
+             message is over {MAX_MESSAGE_BYTES} bytes. Bitcoin Core's file still has them all",
+            core.omitted_requests
+        ));
     }
     warnings
 }
