@@ -258,7 +258,7 @@ fn to_load(args: &Args, wallets: &Path) -> Vec<String> {
         let path = wallets.join(&name);
         if names.contains(&name) {
             args.init_warning(&format!("Ignoring duplicate -wallet {name}."));
-        } else if path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+        } else if WalletOptions::is_missing(wallets, &name) {
             args.init_warning(&format!(
                 "Skipping -wallet path that doesn't exist. Failed to load database path '{}'. Path does not exist.",
                 path.display()

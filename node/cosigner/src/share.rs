@@ -16,6 +16,7 @@ pub mod joins;
 pub mod journal;
 pub mod later_epochs;
 pub mod leases;
+pub mod names;
 pub mod nonces;
 pub mod payments;
 pub mod pending;

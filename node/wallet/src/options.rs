@@ -1,5 +1,6 @@
 //! The settings that all wallets of a node share. `keylessd` reads them from its options.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
-use crate::disk::container::Location;
+use crate::disk::container::{Location, is_share_by_path};
 use crate::node_files::NodeFiles;
 use crate::passphrase_file::PassphraseFile;
 
@@ -136,6 +137,12 @@ impl WalletOptions {
     pub fn has_unnamed_wallet(wallets: &Path) -> bool {
         let unnamed = Location::of(wallets, "");
         unnamed.has_wallet() || unnamed.core_file().is_some()
+    }
+
+    /// Whether nothing exists that a wallet of this name could be loaded from.
+    pub fn is_missing(wallets: &Path, name: &str) -> bool {
+        let is_absent = wallets.join(name).symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        is_absent && !is_share_by_path(wallets, name)
     }
 
     /// The wallets directory currently in effect.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::env::Environment;
+use crate::share::names;
 
 /// The local configuration of which members this co-signer creates wallets with.
 #[derive(Debug, Clone)]
@@ -50,7 +51,7 @@ pub enum Layout {
 impl Layout {
     pub fn wallet_dir(&self, name: &str) -> PathBuf {
         match self {
-            Self::Node { wallets, .. } => wallets.join(name),
+            Self::Node { wallets, .. } => names::share_dir(wallets, name),
             Self::Embedded { dir } => dir.clone(),
         }
     }

@@ -40,6 +40,7 @@ use crate::session::early_messages::EarlyMessages;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
+pub use crate::share::names::is_safe_name;
 use crate::share::pending::Pending;
 use crate::share::sealed::nonce;
 use crate::timeouts::{
@@ -50,15 +51,6 @@ use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Invitation, Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
-
-/// Longest name of a wallet, in bytes.
-const MAX_NAME: usize = 255;
-
-/// Whether a wallet name is a single, safe directory name under `wallets/`.
-pub fn is_safe_name(name: &str) -> bool {
-    let plain = !name.is_empty() && name.len() <= MAX_NAME && !matches!(name, "." | "..");
-    plain && !name.contains('/') && !name.chars().any(char::is_control)
-}
 
 fn params_of(
     cx: &Context,

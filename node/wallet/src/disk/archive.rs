@@ -92,6 +92,14 @@ struct Archive {
     parts: Vec<Part>,
 }
 
+impl Archive {
+    fn is_self_contained(&self) -> bool {
+        let has_own_files =
+            |part: &Part| part.files.iter().any(|(name, _)| SELF_CONTAINED_FILES.contains(&name.as_str()));
+        self.parts.first().is_some_and(has_own_files)
+    }
+}
+
 impl Part {
     /// Omits the previous epoch's share, which stays on disk until all members have the current one. Any t backups with
     /// that epoch's shares would yield the key, and a refresh is meant to make those shares worthless.
@@ -158,6 +166,11 @@ fn read(file: &Path) -> Result<Archive, ArchiveError> {
     Ok(archive)
 }
 
+/// Whether a file is the backup of a networked member's share.
+pub(crate) fn holds_share(file: &Path) -> bool {
+    read(file).is_ok_and(|archive| !archive.is_self_contained())
+}
+
 fn is_part(name: &str) -> bool {
     let number = name.strip_prefix("cosigner-").and_then(|number| number.parse::<u8>().ok());
     name.is_empty() || number.is_some_and(|number| (2..=15).contains(&number) && name == format!("cosigner-{number}"))
@@ -211,11 +224,7 @@ pub(crate) enum Unpack {
 /// Unpacks a backup into a wallet directory, and returns its open databases. The caller writes the `complete` marker.
 pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc<WalletDb>>, ArchiveError> {
     let archive = read(file)?;
-    let own = archive
-        .parts
-        .first()
-        .is_some_and(|part| part.files.iter().any(|(name, _)| SELF_CONTAINED_FILES.contains(&name.as_str())));
-    if purpose == Unpack::OpenClosed && !own {
+    if purpose == Unpack::OpenClosed && !archive.is_self_contained() {
         return Err(ArchiveError::NotSelfContained);
     }
     let is_valid =

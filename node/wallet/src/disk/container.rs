@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use keyless_cosigner::env::{Disk, Instant, open_when_free};
 use keyless_cosigner::error::state::StateError;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::{directory, names};
 use tss_wallet::WalletDb;
 use tss_wallet::store::StoreError;
 
@@ -84,6 +84,16 @@ pub(crate) fn is_container(file: &Path) -> std::io::Result<bool> {
     }
 }
 
+/// The `wallet.dat` of a directory, unless Keyless wrote it.
+fn foreign_file(dir: &Path) -> Option<PathBuf> {
+    Some(dir.join(FILE)).filter(|file| file.is_file() && !is_container(file).unwrap_or(false))
+}
+
+/// Whether a name is a path that stands for a networked member's share, which is not stored at that path.
+pub(crate) fn is_share_by_path(wallets: &Path, name: &str) -> bool {
+    names::is_path(name) && names::share_dir(wallets, name).is_dir()
+}
+
 /// A wallet's location on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Location {
@@ -98,16 +108,22 @@ pub(crate) struct Location {
 impl Location {
     /// The location of a wallet under the wallets directory. `name` may also be an absolute path.
     pub fn of(wallets: &Path, name: &str) -> Self {
+        if is_share_by_path(wallets, name) {
+            return Self::of_share_by_path(wallets, name);
+        }
         let dir = wallets.join(name);
         let (usual, beside_core) = (dir.join(FILE), dir.join(FILE_BESIDE_CORE));
         // The name of a legacy wallet can be that of its file.
-        let foreign = if Format::of(&dir) == Some(Format::Berkeley) {
-            Some(dir.clone())
-        } else {
-            Some(usual.clone()).filter(|file| file.is_file() && !is_container(file).unwrap_or(false))
-        };
+        let foreign = if Format::of(&dir) == Some(Format::Berkeley) { Some(dir.clone()) } else { foreign_file(&dir) };
         let file = if foreign.is_some() || beside_core.is_file() { beside_core } else { usual };
         Self { dir: if name.is_empty() { wallets.join(UNNAMED) } else { dir }, file, foreign }
+    }
+
+    /// The location of a networked member's share whose name is a path. Nothing is written at that path, but Bitcoin Core's
+    /// wallet may be there, as the source of a migration.
+    pub fn of_share_by_path(wallets: &Path, name: &str) -> Self {
+        let dir = names::share_dir(wallets, name);
+        Self { file: dir.join(FILE), dir, foreign: foreign_file(&wallets.join(name)) }
     }
 
     /// Bitcoin Core's wallet at this location. It may be damaged beyond recognition.

@@ -6,9 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use keyless_cosigner::share::directory;
+use keyless_cosigner::share::names::{self as share_names, PATHS};
 
 use crate::core_wallet::Format;
-use crate::disk::archive::FILE;
+use crate::disk::archive::{FILE, FILE_BESIDE_CORE};
 use crate::disk::container::{self, Location};
 
 /// Maximum directory depth searched for wallets.
@@ -82,8 +83,31 @@ fn is_normalized(name: &str) -> bool {
     !(climbing && name.ends_with('/'))
 }
 
-/// The subdirectories of `wallets/`.
+/// Whether a name leads into a directory that holds wallets of other names.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    [container::UNNAMED, PATHS].iter().any(|reserved| Path::new(name).starts_with(reserved))
+}
+
+/// Whether a share can be stored under a name that a peer has chosen. It must not hide a wallet that lies at that path.
+pub(crate) fn is_free_for_share(wallets: &Path, name: &str) -> bool {
+    let path = wallets.join(name);
+    let hides_wallet =
+        directory::is_ours(&path) || [FILE, FILE_BESIDE_CORE].iter().any(|file| path.join(file).exists());
+    !is_reserved(name) && !hides_wallet && directory::is_vacant(&share_names::share_dir(wallets, name))
+}
+
+/// The names of the wallets whose directories may hold a share.
 pub(crate) fn directories(wallets: &Path) -> Vec<String> {
+    subdirectories(wallets).into_iter().filter(|name| name != PATHS).chain(shares_by_path(wallets)).collect()
+}
+
+fn shares_by_path(wallets: &Path) -> Vec<String> {
+    let parent = wallets.join(PATHS);
+    let found = if parent.is_dir() { subdirectories(&parent) } else { Vec::new() };
+    found.iter().filter_map(|directory| share_names::of_directory(directory)).collect()
+}
+
+fn subdirectories(wallets: &Path) -> Vec<String> {
     let entries = match std::fs::read_dir(wallets) {
         Ok(entries) => entries,
         Err(error) => {
@@ -107,7 +131,8 @@ pub(crate) fn is_wallet(location: &Location) -> bool {
 
 /// Names of all wallets under a directory, at any depth. Bitcoin Core's are included.
 pub(crate) fn list(wallets: &Path) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = shares_by_path(wallets);
+    found.retain(|name| Location::of(wallets, name).has_wallet());
     if is_wallet(&Location::of(wallets, "")) {
         found.push(String::new());
     }
@@ -115,6 +140,7 @@ pub(crate) fn list(wallets: &Path) -> Vec<String> {
         tracing::warn!("Error scanning directory entries under {}: {error}", wallets.display());
     }
     found.sort();
+    found.dedup();
     found
 }
 
@@ -130,7 +156,7 @@ fn scan(wallets: &Path, dir: &Path, depth: usize, found: &mut Vec<String>) -> st
 
 fn scan_entry(wallets: &Path, path: &Path, depth: usize, found: &mut Vec<String>) -> std::io::Result<()> {
     let name = path.strip_prefix(wallets).ok().and_then(Path::to_str);
-    let Some(name) = name.filter(|name| *name != container::UNNAMED) else { return Ok(()) };
+    let Some(name) = name.filter(|name| !is_reserved(name)) else { return Ok(()) };
     if !fs::metadata(path)?.is_dir() {
         // A legacy wallet can be a file of any name. Core does not list its own backups, which end in `.bak`.
         if depth == 0 && name != FILE && !name.ends_with(".bak") && Format::of(path) == Some(Format::Berkeley) {

@@ -17,7 +17,7 @@ use crate::chain_view::ChainView;
 use crate::core_wallet::CoreWalletError;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
-use crate::disk::container::{ContainerError, UNNAMED};
+use crate::disk::container::{ContainerError, is_share_by_path};
 use crate::disk::names::{self, NameError};
 use crate::disk::unpacked::UnpackedError;
 use crate::options::WalletOptions;
@@ -31,7 +31,7 @@ pub enum VerificationError {
     NodeFile(String),
     #[error(
         "The wallet name '{}' cannot be used for a quorum of nodes, whose members each make a directory of that name. \
-         Choose a name of up to 255 bytes without '/' or control characters.",
+         Choose a name of up to 255 bytes without control characters. In a path, each '/' and '%' counts as three bytes.",
         escape_controls(.0)
     )]
     UnsafeName(String),
@@ -101,9 +101,13 @@ pub(crate) fn unusable(path: &Path, cause: impl Into<UnusableCause>) -> Unusable
 
 /// Rejects the wallet names that Core rejects, and paths of the node's own files.
 pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), VerificationError> {
+    // A peer may have chosen the name, and what lies at that path must not keep the share from loading.
+    if is_share_by_path(options.wallets_dir(), name) {
+        return Ok(());
+    }
     names::check(options.wallets_dir(), name)?;
     let dir = options.wallet_dir(name);
-    if options.files.owns(&dir) || Path::new(name).starts_with(UNNAMED) {
+    if options.files.owns(&dir) || names::is_reserved(name) {
         return Err(VerificationError::NodeFile(name.to_owned()));
     }
     Ok(())

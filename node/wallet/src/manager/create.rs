@@ -20,6 +20,7 @@ use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome, QuorumSp
 use tss_wallet::{MemberId, Roster, Split};
 
 use crate::chain_view::ChainView;
+use crate::disk::container::is_share_by_path;
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
 use crate::disk::{UNVERIFIED, archive};
 use crate::loaded_wallet::LoadedWallet;
@@ -222,7 +223,7 @@ impl Creator<'_> {
         let has_no_keys = self.has_no_quorum(request);
         let networked = self.networked(request);
         // A networked key generation reserves the directory itself.
-        let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(None) };
+        let directory = if networked.is_none() { self.member.reserve_directory(name) } else { Ok(Vec::new()) };
         let location = self.options.location(name);
         let dir = location.dir.clone();
         if location.has_own_data() || self.registry.get(name).is_some() {
@@ -236,8 +237,8 @@ impl Creator<'_> {
         let tip = self.chain.tip();
         let invitation = Invitation {
             version: PROTOCOL_VERSION,
-            // With embedded co-signers the name may be a path. They see only its last component.
-            name: last_component(name).to_owned(),
+            // Embedded co-signers see only the last component of a path.
+            name: if networked.is_some() { name } else { last_component(name) }.to_owned(),
             network: self.chain.network().magic().to_bytes(),
             genesis: self.chain.genesis(),
             threshold: 0,
@@ -289,6 +290,12 @@ impl Creator<'_> {
     ) -> Result<LoadOutcome, CreateError> {
         let name = request.name.as_str();
         let mut warnings = self.options.warnings.clone();
+        if Path::new(name).is_absolute() && is_share_by_path(self.options.wallets_dir(), name) {
+            warnings.push(format!(
+                "Nothing is stored at {name}: each member keeps its share in its own wallets directory. This one is in {}",
+                self.options.wallet_dir(name).display()
+            ));
+        }
         if let Err(error) = loaded.pool.fill_initial().await {
             warnings.push(error.to_string());
         }

@@ -14,6 +14,7 @@ use tss_wallet::{MemberId, Roster, RosterError, Split};
 
 use crate::database::DatabaseError;
 use crate::disk::archive;
+use crate::disk::container::Location;
 use crate::manager::load::{Loader, UnloadError};
 use crate::manager::member::LocalMember;
 use crate::manager::registry::Registry;
@@ -135,6 +136,7 @@ impl ShareDeletion<'_> {
             }
             return Err(UnloadError::NotLoaded.into());
         };
+        let Location { dir, file, .. } = self.options.location(name);
         let keys = loaded.quorum.signing_keys()?;
         let mut warnings = Vec::new();
         let is_out = !force && Self::leave(&keys, &mut warnings).await?;
@@ -167,7 +169,6 @@ impl ShareDeletion<'_> {
         }
         self.startup.set(name, Some(false), &mut warnings);
         // Remove only this wallet's files: other wallets may be nested in its directory.
-        let (dir, file) = (self.options.wallet_dir(name), self.options.location(name).file);
         let failed = |error| DatabaseError::File { path: dir.clone(), error };
         let mut parts = archive::parts_in(&dir).map_err(failed)?;
         // A closed development quorum is a single file.

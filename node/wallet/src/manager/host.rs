@@ -5,13 +5,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use keyless_cosigner::share::changes::Goal;
-use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::share::joins;
 use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
 use keyless_cosigner::{EpochState, Host, QuorumError};
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
+use crate::disk::names;
 use crate::imports::record;
 use crate::manager::WalletManager;
 use crate::payments::idempotent::find_claimed;
@@ -62,7 +63,7 @@ impl Host for WalletManager {
     }
 
     fn name_is_free(&self, name: &str) -> bool {
-        directory::is_vacant(&self.node.options.wallet_dir(name)) && !self.registry.is_reserved(name)
+        names::is_free_for_share(self.node.options.wallets_dir(), name) && !self.registry.is_reserved(name)
     }
 
     fn has_blocks(&self, earlier: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {

@@ -194,13 +194,14 @@ impl LocalMember {
     }
 
     /// Reserves a directory against ceremonies, whichever path names it. A ceremony creates its directory late, so
-    /// checking that none exists is not enough.
-    pub(crate) fn reserve_directory(&self, name: &str) -> Result<Option<Lock>, DirectoryReserved> {
+    /// checking that none exists is not enough. The name itself is reserved too, because a share of that name would hide
+    /// the directory.
+    pub(crate) fn reserve_directory(&self, name: &str) -> Result<Vec<Lock>, DirectoryReserved> {
+        let Some(cosigner) = self.core() else { return Ok(Vec::new()) };
         let dir = resolved(&self.options.wallet_dir(name));
         let below = dir.strip_prefix(resolved(self.options.wallets_dir())).ok().and_then(Path::to_str);
-        let name = below.unwrap_or(name);
-        let taken = || DirectoryReserved(name.to_owned());
-        self.core().map(|cosigner| cosigner.reserve(name).ok_or_else(taken)).transpose()
+        let names = below.filter(|below| *below != name).into_iter().chain([name]);
+        names.map(|name| cosigner.reserve(name).ok_or_else(|| DirectoryReserved(name.to_owned()))).collect()
     }
 
     /// Whether a directory holds an active or pending share of this node. Returns true if the directory cannot be read.

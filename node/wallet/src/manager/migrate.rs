@@ -54,8 +54,8 @@ pub enum MigrateError {
     #[error("Error: {OTHER_KIND}")]
     OtherKind,
     #[error(
-        "Error: A wallet of a quorum of nodes needs a plain name. Move {0} to <name>/wallet.dat in the wallets \
-         directory, and migrate it under that name"
+        "Error: A wallet of a quorum of nodes needs a name of 1 to 255 bytes without control characters. Move {0} to \
+         <name>/wallet.dat in the wallets directory, and migrate it under that name"
     )]
     NeedsName(String),
     #[error(

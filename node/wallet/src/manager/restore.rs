@@ -24,6 +24,7 @@ use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
 use keyless_cosigner::share::enforcer::PolicyEnforcer;
+use keyless_cosigner::share::names::is_path;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{EpochState, Host};
 use keyless_p2p::cosigners::PeerId;
@@ -36,6 +37,7 @@ use crate::chain_view::ChainView;
 use crate::core_wallet::Format;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, Unpack};
+use crate::disk::container::Location;
 use crate::disk::names::{self, directories};
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::durable;
@@ -134,7 +136,10 @@ impl Restorer<'_> {
         }
         check_name(self.options, name)?;
         let reservation = self.registry.reserve(name)?;
-        let location = self.options.location(name);
+        let mut location = self.options.location(name);
+        if is_path(name) && !location.is_taken() && archive::holds_share(&request.file) {
+            location = Location::of_share_by_path(self.options.wallets_dir(), name);
+        }
         let dir = &location.dir;
 
         if dir.exists() && !dir.is_dir() {
