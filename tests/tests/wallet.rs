@@ -5,12 +5,16 @@
 
 #[path = "wallet/client.rs"]
 mod client;
+#[path = "wallet/coins.rs"]
+mod coins;
 #[path = "wallet/descriptors.rs"]
 mod descriptors;
 #[path = "wallet/libraries.rs"]
 mod libraries;
 #[path = "wallet/loading.rs"]
 mod loading;
+#[path = "wallet/path_names.rs"]
+mod path_names;
 #[path = "wallet/payments.rs"]
 mod payments;
 #[path = "wallet/regtest.rs"]

@@ -3,13 +3,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bitcoin::consensus::serialize;
 use keyless_tests::fixture::{CONF, Fixture, PASSPHRASE};
 use keyless_tests::quorum::Discovery;
 use keyless_tests::rpc::sat;
+use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, RpcClient};
 use serde_json::{Value, json};
 
-use crate::AWAY;
+use crate::{AWAY, DEADLINE};
 
 fn wallet_file(node: &Daemon, name: &str) -> PathBuf {
     node.net_dir().join("wallets").join(name).join("wallet.dat")
@@ -248,6 +250,49 @@ fn an_encrypted_wallet_migrates_into_a_quorum_of_nodes_and_keeps_its_passphrase(
     wallet.call("walletpassphrase", json!([PASSPHRASE, 600]));
     assert_sweeps(&wallet);
     assert_eq!(startup_lists(node), (Value::Null, json!(["encrypted"])));
+}
+
+/// Stores a receive request as bitcoin-qt does. It was made `id` seconds after 1970.
+fn put_request(file: &Path, id: u32, address: &str, amount_sat: i64, message: &str) {
+    let text = |text: &str| serialize(&text.to_owned());
+    let key = ["destdata", address, &format!("rr{id}")].map(text).concat();
+    let entry = serialize(&(1_i32, i64::from(id), id, 1_i32));
+    let value = [entry, text(address), text("label"), serialize(&amount_sat), text(message), text(""), text("")];
+    let connection = rusqlite::Connection::open(file).unwrap();
+    connection.execute("INSERT INTO main VALUES (?1, ?2)", (key, value.concat())).unwrap();
+}
+
+#[test]
+fn a_wallet_at_a_path_migrates_into_a_quorum_of_nodes_with_its_receive_requests() {
+    const NAME: &str = "shop/keys";
+    let fixture = Fixture::unpack("bitcoind");
+    let members = [(); 2].map(|()| fixture.node("node"));
+    members.iter().for_each(|node| fs::remove_file(node.net_dir().join("settings.json")).unwrap());
+    let coins = fixture.recorded["keys"]["listunspent"].as_array().unwrap();
+    let first = coins[0]["address"].as_str().unwrap();
+    let second = coins.iter().filter_map(|coin| coin["address"].as_str()).find(|other| *other != first).unwrap();
+    put_wallet(&members[0], NAME, &original(&fixture, "keys"));
+    let file = wallet_file(&members[0], NAME);
+    put_request(&file, 9, first, 1, "replaced");
+    put_request(&file, 10, first, 150_000_000, "invoice 7");
+    put_request(&file, 11, second, 0, "any amount");
+    put_request(&file, 12, second, -1, "no valid amount");
+    put_request(&file, 13, AWAY, 1, "not this wallet's");
+
+    let quorum = Quorum::of(members.into(), 2, Discovery::Static).started();
+    let migrated = quorum.members[0].call("migratewallet", json!([NAME]));
+    assert!(migrated["warnings"].to_string().contains("Receive requests left out: 2."), "{migrated}");
+    assert_eq!(entries(file.parent().unwrap()), ["wallet.dat"]);
+    let requests = |member| {
+        sorted(&columns(
+            &quorum.wallet(member, NAME).call("listreceiverequests", json!([])),
+            "time address amount message",
+        ))
+    };
+    let expected = [json!([10.0, first, 1.5, "invoice 7"]), json!([11.0, second, null, "any amount"])];
+    assert_eq!(requests(0), expected);
+    quorum.wait_wallet(NAME);
+    until_true("the other member has the requests", DEADLINE, || requests(1) == expected);
 }
 
 #[test]

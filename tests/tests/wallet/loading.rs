@@ -52,9 +52,9 @@ fn a_local_wallet_takes_any_name_that_a_directory_can_have() {
 #[test]
 fn a_quorum_of_nodes_takes_a_backslash_and_shares_a_long_label() {
     let mut quorum = Quorum::configured(2, 2, Discovery::Static).conf("keypool=1").started();
-    for name in ["a/b", "a\nb", "a\u{202e}b"] {
+    for name in ["a\nb", "a\u{202e}b"] {
         let refusal = quorum.members[0].fail("createwallet", json!([name])).message;
-        assert!(refusal.contains("without '/' or control characters"), "{refusal}");
+        assert!(refusal.contains("without control characters"), "{refusal}");
     }
     quorum.create_wallet("office\\anna");
     let label = "x".repeat(1_001);
@@ -139,6 +139,12 @@ fn block_filters_skip_blocks_and_follow_the_lookahead() {
     wallet.call("rescanblockchain", json!([]));
     assert_eq!(node.log().matches("fast variant using block filters").count(), 2);
     assert!(node.log().contains("inspect block 8 ") && node.log().matches("(filter matched)").count() < 12);
+
+    node.call("unloadwallet", json!(["w"]));
+    mine(&node, 1, AWAY);
+    node.call("syncwithvalidationinterfacequeue", json!([]));
+    node.call("loadwallet", json!(["w"]));
+    assert_eq!(node.log().matches("fast variant using block filters").count(), 3, "a scan of one block");
 }
 
 #[test]
