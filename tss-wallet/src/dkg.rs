@@ -44,8 +44,8 @@ use crate::ids::{Epoch, Outgoing, PartyIndex, SessionId, WalletId, tagged_hash};
 use crate::keys::{Certificate, EcdsaModes, KeyShare, PublicKeys};
 use crate::pair_setup::{Answered, Committed, Opened, PairMessages, PairSetup};
 use crate::roster::Roster;
-use rounds::{Dealing, Dealt, NO_RESULT, Round, Rounds, Rules, Run};
-use wire::{Kind, encode};
+use rounds::{Dealing, NO_RESULT, Round, Rounds, Rules, Run};
+use wire::{Dealt, Kind, encode};
 
 const ECHO_ROUND: u8 = 3;
 const FIRST_TRIAL_ROUND: u8 = 4;

@@ -4,9 +4,11 @@
 //! process only through the sealed [`crate::store::ShareStore`]. Nothing here ever holds a group's private key.
 //! Source: BIP32 (public derivation), BIP44/49/84/86 (paths, all unhardened).
 
+mod account;
 mod certificate;
 mod imported;
 mod reference;
+mod scalar;
 mod share;
 #[cfg(test)]
 mod tests;
@@ -20,19 +22,18 @@ use secp256k1::PublicKey;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub use account::{AccountXpub, AddressType, Branch, ChainId, KeyId, KeyInfo, UnknownAddressType};
 pub use certificate::{Certificate, CertificateError};
 pub(crate) use certificate::{Halves, affine, interpolate, lagrange, point};
 pub use imported::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 pub use reference::{ChildStep, ImportedKeyRef, KeyRef};
-pub(crate) use share::{
-    DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier, scalar_from_bytes, times_generator,
-};
+pub(crate) use scalar::{scalar_from_bytes, times_generator};
+pub(crate) use share::{DklsParty, FrostPackage, ImportedSecrets, PairStates, frost_identifier};
 pub use share::{EcdsaModes, KeyShare};
 pub(crate) use tree::{Child, KeyTree, SharedKey};
 
 use crate::ids::{Epoch, MemberId, PartyIndex, WalletId, tagged_hash};
 use crate::roster::Roster;
-use crate::wallet::keychain::{AccountXpub, AddressType};
 
 /// The signature scheme of a group key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -18,12 +18,16 @@
 //! | [`sign`] | joint signing of many inputs at once: [`SigningSession`] |
 //! | [`seal`], [`store`] | sealing of secrets, the wallet's RocksDB, the store of share and bans |
 //! | [`mod@format`] | version tags of stored data |
+//! | `encoding` | the bytes of ceremony messages and key shares |
 //! | [`policy`], [`audit`] | what a member signs by itself; the hash-chained log of what it was asked and did |
 //! | [`wallet`] | addresses, coins, history, spending, PSBT |
 //! | [`text`] | escaping of text that another member wrote |
 //! | [`stack`] | wiping of the stack after work on secrets |
 //! | [`entropy`] | fresh entropy and the clock, for seeds and for the DKLs23 library's generator |
 //! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
+//!
+//! Imports point one way. `redeal` builds on `dkg`, `dkg` on `pair_setup` and `sign`, and these on `keys`. `wallet` builds on
+//! `keys` and knows no protocol.
 //!
 //! Each signing protocol is one module behind a trait: ECDSA in `sign::ecdsa_v2`, the DKLs23 library for members of earlier
 //! releases in `sign::ecdsa`, and FROST in `sign::schnorr`. None of their types shows in this crate's API.
@@ -39,6 +43,7 @@
 
 pub mod audit;
 pub mod dkg;
+mod encoding;
 pub mod entropy;
 pub mod envelope;
 pub mod format;

@@ -14,6 +14,7 @@
 //! all pairs, and a failed check ends the ceremony. Security argument: ADR 21.
 
 mod base_ot;
+mod error;
 mod reverse;
 #[cfg(test)]
 mod tests;
@@ -31,49 +32,22 @@ use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::RngCore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use thiserror::Error;
 use zeroize::Zeroizing;
 
+pub(crate) use error::PairError;
 pub(crate) use wire::PairMessage;
 
-use crate::dkg::DkgError;
-use crate::dkg::wire::{read, to_bytes};
+use crate::encoding::{read, to_bytes};
 use crate::entropy;
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::PairStates;
+use error::Fault;
 use wire::{First, Second, Seeds, Third, Transfer};
 
 /// One message for each peer, or one from each.
 pub(crate) type PairMessages = BTreeMap<PartyIndex, PairMessage>;
 
 const RNG_TAG: &str = "keyless/pair-setup/rng";
-
-/// Why the set-up with one peer failed.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-enum Fault {
-    #[error("{0}")]
-    Own(String),
-    #[error("the message is malformed")]
-    Malformed,
-    #[error("the pair's seeds are not those committed to")]
-    Seeds,
-    #[error("the challenge of the base oblivious transfer is inconsistent")]
-    Challenge,
-    #[error("the answer to the challenge of the base oblivious transfer is wrong")]
-    Answer,
-    #[error("the oblivious transfer extension failed its consistency check")]
-    Extension,
-}
-
-impl Fault {
-    fn blame(self, culprit: PartyIndex) -> DkgError {
-        match self {
-            Self::Own(what) => DkgError::Own(what),
-            Self::Malformed => DkgError::Malformed { culprit },
-            check => DkgError::InvalidShare { culprit, what: check.to_string() },
-        }
-    }
-}
 
 /// This member's side of all its pairs, at one stage: [`Committed`], [`Opened`] or [`Answered`].
 #[cfg_attr(test, derive(Clone))]
@@ -220,8 +194,8 @@ impl<Stage> PairSetup<Stage> {
         self,
         received: &PairMessages,
         mut step: impl FnMut(Pair, Stage, Message) -> Result<(), Fault>,
-    ) -> Result<(), DkgError> {
-        entropy::reseed().map_err(DkgError::Own)?;
+    ) -> Result<(), PairError> {
+        entropy::reseed().map_err(PairError::Own)?;
         self.pairs.into_iter().try_for_each(|(peer, entry)| {
             let (pair, stage) = *entry;
             let message = received.get(&peer).and_then(|message| read(&message.0)).ok_or(Fault::Malformed);
@@ -234,7 +208,7 @@ impl<Stage> PairSetup<Stage> {
         self,
         received: &PairMessages,
         mut step: impl FnMut(&Pair, Stage, Message) -> Result<(Next, Reply), Fault>,
-    ) -> Result<(PairSetup<Next>, PairMessages), DkgError> {
+    ) -> Result<(PairSetup<Next>, PairMessages), PairError> {
         let (mut pairs, mut replies) = (BTreeMap::new(), PairMessages::new());
         self.for_each(received, |pair, stage, message| {
             let (next, reply) = step(&pair, stage, message)?;
@@ -253,8 +227,8 @@ impl PairSetup<Committed> {
         me: PartyIndex,
         peers: impl Iterator<Item = PartyIndex>,
         seed: &[u8; 32],
-    ) -> Result<(Self, PairMessages), DkgError> {
-        let mut rng = entropy::hedged_rng(RNG_TAG, seed).map_err(DkgError::Own)?;
+    ) -> Result<(Self, PairMessages), PairError> {
+        let mut rng = entropy::hedged_rng(RNG_TAG, seed).map_err(PairError::Own)?;
         let (mut pairs, mut messages) = (BTreeMap::new(), PairMessages::new());
         for peer in peers {
             let mut pair = Pair { ceremony, me, peer, seeds: Seeds { zero: [0; 32], gadget: [0; 32] } };
@@ -274,22 +248,26 @@ impl PairSetup<Committed> {
     }
 
     /// Takes the messages of round 1 and returns those of round 2.
-    pub fn open(self, received: &PairMessages, seed: &[u8; 32]) -> Result<(PairSetup<Opened>, PairMessages), DkgError> {
-        let mut rng = entropy::hedged_rng(RNG_TAG, seed).map_err(DkgError::Own)?;
+    pub fn open(
+        self,
+        received: &PairMessages,
+        seed: &[u8; 32],
+    ) -> Result<(PairSetup<Opened>, PairMessages), PairError> {
+        let mut rng = entropy::hedged_rng(RNG_TAG, seed).map_err(PairError::Own)?;
         self.advance(received, |pair, stage, first| pair.open(stage, first, &mut rng))
     }
 }
 
 impl PairSetup<Opened> {
     /// Takes the messages of round 2 and returns those of round 3.
-    pub fn answer(self, received: &PairMessages) -> Result<(PairSetup<Answered>, PairMessages), DkgError> {
+    pub fn answer(self, received: &PairMessages) -> Result<(PairSetup<Answered>, PairMessages), PairError> {
         self.advance(received, Pair::answer)
     }
 }
 
 impl PairSetup<Answered> {
     /// Takes the messages of round 3.
-    pub fn finish(self, received: &PairMessages) -> Result<PairStates, DkgError> {
+    pub fn finish(self, received: &PairMessages) -> Result<PairStates, PairError> {
         let zero_seeds = Vec::with_capacity(self.pairs.len());
         let mut states = PairStates { zero_seeds, senders: BTreeMap::new(), receivers: BTreeMap::new() };
         self.for_each(received, |pair, stage, third| pair.finish(stage, third, &mut states))?;

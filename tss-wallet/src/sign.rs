@@ -22,31 +22,31 @@ mod ecdsa;
 mod ecdsa_v2;
 mod error;
 mod frost;
+mod item;
 mod mode;
 pub mod nonces;
 mod one_round;
 mod parallel;
 mod protocol13;
 mod roast;
+mod scalar;
 mod schnorr;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa};
 use error::Stop;
 pub use error::{SignError, Verdict};
+use item::{AnyKeyItem, AnyKeyParams, count_ecdsa};
 pub use mode::{EcdsaMode, LowR};
-pub use nonces::{Commitment, NonceError, NoncePool};
-pub use one_round::Commitments;
+pub use nonces::{Commitment, Commitments, NonceError, NoncePool};
 use parallel::Cost;
 pub use parallel::keep_on_this_thread;
 pub use roast::{Roast, Started};
 
 use crate::ids::{Outgoing, PartyIndex, Recipient, SessionId, tagged_hash};
-use crate::keys::{EcdsaModes, KeyShare, KeyTree, Scheme};
-use crate::wallet::keychain::KeyId;
+use crate::keys::{EcdsaModes, KeyId, KeyShare, KeyTree, Scheme};
 
 /// The most items of one ceremony. An ECDSA item costs 66 to 82 kB to each peer: see [`MAX_ECDSA_ITEMS`].
 pub const MAX_ITEMS: usize = 1000;

@@ -44,7 +44,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use crate::dkg::rounds::Dealt;
+use crate::dkg::wire::Dealt;
 use crate::ids::{Outgoing, PartyIndex};
 use crate::{Dkg, DkgError, KeyShare, PublicKeys, Redeal};
 

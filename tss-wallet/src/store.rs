@@ -109,7 +109,7 @@ pub enum StoreError {
     #[error("the wallet database {0} is in use by another process")]
     InUse(PathBuf),
     /// Written by another version.
-    #[error("{}", schema::describe_refusal(.0))]
+    #[error("{}", recovery::describe_refusal(.0))]
     Format(PathBuf),
     /// Its files were changed by something else, or the disk has failed.
     #[error("the wallet database {0} is damaged: {1}. Restore a backup, or have the share repaired (repairshare)")]

@@ -13,8 +13,9 @@ use rand_chacha::rand_core::RngCore;
 use zeroize::Zeroizing;
 
 use super::polynomial::{self, is_at};
-use super::wire::{EcdsaDealing, Proof, Round1, Round2, read};
+use super::wire::{EcdsaDealing, Proof, Round1, Round2};
 use super::{DkgError, own};
+use crate::encoding::read;
 use crate::entropy;
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{GroupKey, scalar_from_bytes};

@@ -4,6 +4,7 @@ use thiserror::Error;
 
 use super::SignedBroadcast;
 use crate::ids::PartyIndex;
+use crate::pair_setup::PairError;
 use crate::sign::SignError;
 
 /// Why a ceremony failed.
@@ -84,6 +85,16 @@ pub enum DkgError {
     /// A test signature failed.
     #[error("a test signature failed: {0}")]
     Trial(SignError),
+}
+
+impl From<PairError> for DkgError {
+    fn from(error: PairError) -> Self {
+        match error {
+            PairError::Own(what) => Self::Own(what),
+            PairError::Malformed { culprit } => Self::Malformed { culprit },
+            PairError::Check { culprit, what } => Self::InvalidShare { culprit, what },
+        }
+    }
 }
 
 impl DkgError {

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use zeroize::{Zeroize, Zeroizing};
 
-pub(crate) use complaint::{Dealing, Dealt};
+pub(crate) use complaint::Dealing;
 
-use super::wire::{BROADCAST, Inbox, Kind, decode, encode, frame};
+use super::wire::{BROADCAST, Dealt, Inbox, Kind, decode, encode, frame};
 use super::{DkgError, SignedBroadcast};
 use crate::identity::SigningIdentity;
 use crate::ids::{MemberId, Outgoing, PartyIndex, Recipient, tagged_hash};

@@ -15,8 +15,9 @@ use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use zeroize::Zeroizing;
 
-use super::wire::{Opening, Round1, Round2, read};
+use super::wire::{Opening, Round1, Round2};
 use super::{DkgError, own};
+use crate::encoding::read;
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{FrostPackage, GroupKey, frost_identifier};
 use crate::roster::Roster;

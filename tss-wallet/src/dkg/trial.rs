@@ -12,9 +12,8 @@ use zeroize::Zeroizing;
 use super::DkgError;
 use super::wire::{decode, encode};
 use crate::ids::{Outgoing, PartyIndex, Recipient, SessionId, tagged_hash};
-use crate::keys::{EcdsaModes, KeyShare};
+use crate::keys::{AddressType, Branch, ChainId, EcdsaModes, KeyId, KeyShare};
 use crate::sign::{EcdsaMode, LowR, SignError, SignItem, SignParams, SigningSession};
-use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
 type Bundle = Vec<(u8, Vec<u8>)>;
 

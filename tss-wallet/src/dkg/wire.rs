@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
+use zeroize::{Zeroize, Zeroizing};
 
 use super::DkgError;
-use super::rounds::Dealt;
+use crate::encoding::{read, to_bytes};
 use crate::ids::PartyIndex;
 use crate::pair_setup::PairMessage;
 
@@ -34,6 +34,17 @@ pub(crate) struct Round1 {
     pub frost_package: Vec<u8>,
     pub chain_commitment: [u8; 32],
     pub points_commitment: [u8; 32],
+}
+
+/// A fragment as its dealer has signed it for one index. Erased when dropped.
+#[cfg_attr(test, derive(Clone))]
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Dealt(pub(super) Vec<u8>);
+
+impl Drop for Dealt {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
 }
 
 /// To one peer in rounds 1 and 2. In round 3 the [`PairMessage`] travels alone.
@@ -75,20 +86,6 @@ pub(crate) struct Round2 {
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, DkgError> {
     to_bytes(message).map_err(|error| DkgError::Own(error.to_string()))
-}
-
-/// Encodes something into memory of the right size: what a buffer leaves behind as it grows would never be wiped.
-pub(crate) fn to_bytes<T: Serialize>(value: &T) -> postcard::Result<Vec<u8>> {
-    let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())?;
-    postcard::to_extend(value, Vec::with_capacity(size))
-}
-
-/// A message, if there is nothing behind it.
-pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((message, [])) => Some(message),
-        _ => None,
-    }
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(culprit: PartyIndex, bytes: &[u8]) -> Result<T, DkgError> {

@@ -10,8 +10,8 @@ use k256::Secp256k1;
 use keyless_golden::check;
 
 use super::{decoded_from, dkls_index, identity, member, point, scalar};
-use crate::dkg::rounds::Dealt;
 use crate::dkg::wire as dkg;
+use crate::dkg::wire::Dealt;
 use crate::pair_setup::{PairMessage, wire as pair};
 use crate::redeal::wire as reshare;
 use crate::{Envelope, Epoch, Expected, Head, SessionId, SignedBroadcast, WalletId};

@@ -7,7 +7,8 @@ use secp256k1::PublicKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::{PublicKeys, times_generator};
+use super::PublicKeys;
+use super::scalar::times_generator;
 use crate::ids::tagged_hash;
 use crate::stack;
 

@@ -5,7 +5,7 @@ use bitcoin::bip32::{ChainCode, ChildNumber, Fingerprint, Xpub};
 use secp256k1::{PublicKey, SECP256K1};
 use serde::{Deserialize, Serialize};
 
-use crate::wallet::keychain::KeyId;
+use super::account::KeyId;
 
 /// A key of a wallet. Every key can sign by both ECDSA and Schnorr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

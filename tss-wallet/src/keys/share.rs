@@ -12,15 +12,15 @@ use dkls23_secp256k1::protocols::{Parameters, PartyIndex as DklsIndex};
 use dkls23_secp256k1::utilities::multiplication::{MulReceiver, MulSender};
 use dkls23_secp256k1::utilities::zero_shares::{SeedPair, ZeroShare};
 use frost_secp256k1_tr as frost;
-use k256::elliptic_curve::PrimeField;
 use k256::{ProjectivePoint, Scalar, Secp256k1};
 use secp256k1::constants::SECRET_KEY_SIZE;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::certificate::{affine, point};
+use super::scalar::{scalar_from_bytes, times_generator};
 use super::{Certificate, CertificateError, ImportedKeys, PublicKeys, Scheme};
-use crate::dkg::wire::to_bytes;
+use crate::encoding::to_bytes;
 use crate::format::Format;
 use crate::ids::{PartyIndex, tagged_hash};
 
@@ -290,21 +290,7 @@ fn version_for(imported: &ImportedKeys) -> u8 {
     if imported.is_empty() { VERSION } else { VERSION_WITH_IMPORTS }
 }
 
-/// A secret times G. `None` unless the bytes are a canonical scalar other than zero.
-pub(crate) fn times_generator(secret: &[u8]) -> Option<secp256k1::PublicKey> {
-    let mut secret = secp256k1::SecretKey::from_slice(secret).ok()?;
-    let point = secret.public_key(secp256k1::SECP256K1);
-    secret.non_secure_erase();
-    Some(point)
-}
-
 /// The FROST identifier of a party: its index as a scalar.
 pub(crate) fn frost_identifier(party: PartyIndex) -> Option<frost::Identifier> {
     frost::Identifier::try_from(u16::from(party.get())).ok()
-}
-
-/// A canonical scalar.
-pub(crate) fn scalar_from_bytes(bytes: &[u8]) -> Option<Scalar> {
-    let repr = k256::FieldBytes::try_from(bytes).ok()?;
-    Scalar::from_repr(repr).into()
 }

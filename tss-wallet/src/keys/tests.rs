@@ -14,7 +14,6 @@ use secp256k1::{PublicKey, SECP256K1, SecretKey};
 use super::*;
 use crate::ids::MemberId;
 use crate::roster::Split;
-use crate::wallet::keychain::{Branch, ChainId, KeyId};
 
 fn keys(network: Network) -> (PublicKeys, SecretKey) {
     let secret = SecretKey::from_slice(&[0x42; 32]).unwrap();

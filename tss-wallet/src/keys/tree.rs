@@ -8,9 +8,9 @@ use bitcoin::bip32::{ChildNumber, Xpub};
 use secp256k1::{PublicKey, SECP256K1, Scalar, SecretKey};
 use zeroize::Zeroizing;
 
+use super::account::ChainId;
 use super::{ChildStep, DeriveError, KeyRef, KeyShare, PublicKeys, Scheme, account_path, scalar_from_bytes};
 use crate::ids::PartyIndex;
-use crate::wallet::keychain::ChainId;
 
 /// A key that the members hold Shamir shares of. It and its children sign by either scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl<'a> KeyTree<'a> {
     }
 
     #[cfg(test)]
-    pub fn child(&mut self, id: &crate::wallet::keychain::KeyId) -> Result<Child, DeriveError> {
+    pub fn child(&mut self, id: &super::KeyId) -> Result<Child, DeriveError> {
         self.branch(&id.chain)?.leaf(Some(id.index))
     }
 

@@ -24,7 +24,8 @@ use serde::{Deserialize, Serialize};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 use zeroize::Zeroizing;
 
-use super::{Fault, random_bits};
+use super::error::Fault;
+use super::random_bits;
 use crate::ids::tagged_hash;
 
 /// The number of transfers: the library's OT extension needs this many.

@@ -14,7 +14,8 @@ use rand_chacha::ChaCha20Rng;
 use zeroize::Zeroizing;
 
 use super::base_ot::COUNT;
-use super::{Fault, random_bits};
+use super::error::Fault;
+use super::random_bits;
 use crate::ids::tagged_hash;
 
 /// The extension's receiver, waiting for the sender's salt.

@@ -20,7 +20,7 @@ const SENDER: u8 = 1;
 const RECEIVER: u8 = 2;
 
 /// Sets up the pair of members 1 and 2, each in its own ceremony. `tamper` gets each message with its round and sender.
-fn run_in(ceremonies: [u8; 2], mut tamper: impl FnMut(u8, u8, &mut Vec<u8>)) -> Result<[PairStates; 2], DkgError> {
+fn run_in(ceremonies: [u8; 2], mut tamper: impl FnMut(u8, u8, &mut Vec<u8>)) -> Result<[PairStates; 2], PairError> {
     let mut deliver = |round: u8, from: u8, sent: PairMessages| {
         let mut message = sent.into_values().next().unwrap();
         tamper(round, from, &mut message.0);
@@ -45,7 +45,7 @@ fn run_with<T: Serialize + DeserializeOwned>(
     round: u8,
     from: u8,
     change: impl Fn(&mut T),
-) -> Result<[PairStates; 2], DkgError> {
+) -> Result<[PairStates; 2], PairError> {
     run_in([5, 5], |at, by, bytes| {
         if (at, by) == (round, from) {
             let mut message: T = read(bytes).unwrap();
@@ -56,7 +56,7 @@ fn run_with<T: Serialize + DeserializeOwned>(
 }
 
 #[track_caller]
-fn assert_blames(result: Result<[PairStates; 2], DkgError>, culprit: u8, fault: Fault) {
+fn assert_blames(result: Result<[PairStates; 2], PairError>, culprit: u8, fault: Fault) {
     assert_eq!(result.err(), Some(fault.blame(party(culprit))));
 }
 

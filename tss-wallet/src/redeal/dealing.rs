@@ -19,7 +19,7 @@ use crate::dkg::DkgError;
 use crate::dkg::polynomial::{self, Secrets, evaluations, flatten, is_at, points_of};
 use crate::dkg::wire::encode;
 use crate::ids::{MemberId, PartyIndex, tagged_hash};
-use crate::keys::{KeyShare, Scheme, lagrange, point, scalar_from_bytes};
+use crate::keys::{KeyShare, Scheme, point, scalar_from_bytes};
 
 /// What this member deals: its two polynomials at every new index.
 #[cfg_attr(test, derive(Clone))]
@@ -48,14 +48,6 @@ fn own(what: &str) -> DkgError {
     DkgError::Own(what.to_owned())
 }
 
-/// The weight of a dealer's share in the private key.
-pub(super) fn weight(params: &RedealParams, dealer: &MemberId) -> Option<Scalar> {
-    let indices = params.dealer_indices();
-    let index = params.old.roster.index_of(dealer)?.get();
-    let position = indices.iter().position(|other| *other == index)?;
-    lagrange(&indices, 0)?.get(position).copied()
-}
-
 /// The commitment of round 1.
 pub(super) fn commitment(params_hash: &[u8; 32], dealer: &MemberId, points: &Points, imported: &[u8]) -> [u8; 32] {
     let (ecdsa, schnorr) = (flatten(&points.ecdsa), flatten(&points.schnorr));
@@ -72,7 +64,7 @@ impl Dealing {
         imported: ImportedDealing,
         seed: &[u8; 32],
     ) -> Result<Self, DkgError> {
-        let weight = weight(params, dealer).ok_or_else(|| own("not a dealer"))?;
+        let weight = params.weight(dealer).ok_or_else(|| own("not a dealer"))?;
         let mut rng = ChaCha20Rng::from_seed(tagged_hash("keyless/redeal/polynomials", &[seed]));
         let (threshold, count) = (params.roster.threshold(), params.roster.count());
         let ecdsa = Zeroizing::new(share.dkls().poly_point * weight);
@@ -116,7 +108,7 @@ pub(super) fn check_points(
     points: &Points,
 ) -> Result<(), DkgError> {
     let index = params.old.roster.index_of(dealer).ok_or_else(|| own("not a dealer"))?;
-    let weight = weight(params, dealer).ok_or_else(|| own("not a dealer"))?;
+    let weight = params.weight(dealer).ok_or_else(|| own("not a dealer"))?;
     for (scheme, keys) in [(Scheme::Ecdsa, &points.ecdsa), (Scheme::Schnorr, &points.schnorr)] {
         let at_zero = polynomial::constant_term(culprit, keys, params.roster.threshold(), params.roster.count())?;
         let share = params.old.share_of(scheme, index).and_then(point).ok_or_else(|| own("a public share"))?;
@@ -180,7 +172,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::ids::{Epoch, SessionId, WalletId};
-    use crate::keys::{Certificate, GroupKey, PublicKeys, interpolate};
+    use crate::keys::{Certificate, GroupKey, PublicKeys, interpolate, lagrange};
     use crate::roster::{Roster, Split};
 
     /// Keys whose shares lie on 5 + 7x, for both schemes.
@@ -229,7 +221,7 @@ pub(super) mod tests {
         let (params, dealer) = (params(3, 5), MemberId([1; 32]));
         let culprit = PartyIndex::new(1).unwrap();
         let check = |points: &Points| check_points(&params, culprit, &dealer, points);
-        let own = Scalar::from(12_u64) * weight(&params, &dealer).unwrap();
+        let own = Scalar::from(12_u64) * params.weight(&dealer).unwrap();
         check(&dealt(own, 3, 5)).unwrap();
         check(&dealt(own, 2, 5)).unwrap();
         let what = |points: &Points| match check(points) {
@@ -252,7 +244,7 @@ pub(super) mod tests {
         let public = params.old.share_of(Scheme::Ecdsa, PartyIndex::new(1).unwrap()).and_then(point).unwrap();
         let given = [(2, Scalar::from(21_u64)), (4, Scalar::from(34_u64))];
         let known = [
-            public * weight(&params, &dealer).unwrap(),
+            public * params.weight(&dealer).unwrap(),
             ProjectivePoint::GENERATOR * given[0].1,
             ProjectivePoint::GENERATOR * given[1].1,
         ];
@@ -274,7 +266,7 @@ pub(super) mod tests {
     fn the_sum_of_all_dealings_begins_with_the_private_key() {
         let params = params(3, 5);
         let at = |x: u64| Scalar::from(5_u64) + Scalar::from(7_u64) * Scalar::from(x);
-        let deal = |byte: u8| dealt(at(u64::from(byte)) * weight(&params, &MemberId([byte; 32])).unwrap(), 3, 5);
+        let deal = |byte: u8| dealt(at(u64::from(byte)) * params.weight(&MemberId([byte; 32])).unwrap(), 3, 5);
         let dealt = [deal(1), deal(3)];
         let shares = public_shares(&params, dealt.iter()).unwrap();
         for keys in [&shares.ecdsa, &shares.schnorr] {

@@ -22,7 +22,6 @@ use secp256k1::schnorr::Signature;
 use secp256k1::{Keypair, Message, PublicKey, SECP256K1};
 use zeroize::Zeroizing;
 
-use super::dealing::weight;
 use super::{RedealImports, RedealParams, own};
 use crate::dkg::DkgError;
 use crate::dkg::polynomial::evaluations;
@@ -76,7 +75,7 @@ impl ImportedDealing {
         }
         // With fresh entropy, because the seed outlives this call, and the coefficients and one share give the key.
         let mut rng = entropy::hedged_rng("keyless/redeal/imported", seed).map_err(DkgError::Own)?;
-        let weight = weight(params, dealer).ok_or_else(|| own("not a dealer"))?;
+        let weight = params.weight(dealer).ok_or_else(|| own("not a dealer"))?;
         for key in imports.held.keys() {
             let secret = share.imported_secret(key).ok_or_else(|| own("it has no share of an imported key"))?;
             dealing.push(&evaluations(&Zeroizing::new(*secret * weight), threshold, count, &mut rng))?;
@@ -199,7 +198,7 @@ fn blame(
     let due_from = |dealer: &MemberId| match imports.held.public_shares(key) {
         Some(shares) => {
             let share = shares.get(params.old.roster.index_of(dealer)?.position())?;
-            Some(projective(share)? * weight(params, dealer)?)
+            Some(projective(share)? * params.weight(dealer)?)
         }
         None => projective(key),
     };

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use k256::Scalar;
 use thiserror::Error;
 
 use crate::ids::{Epoch, MemberId, PartyIndex, SessionId, tagged_hash};
-use crate::keys::{CertificateError, PublicKeys};
+use crate::keys::{CertificateError, PublicKeys, lagrange};
 use crate::roster::Roster;
 
 /// What all who take part must agree on beforehand.
@@ -132,6 +133,14 @@ impl RedealParams {
     /// The dealers' indices in the present epoch.
     pub(super) fn dealer_indices(&self) -> Vec<u8> {
         self.dealers.iter().filter_map(|member| self.old.roster.index_of(member)).map(PartyIndex::get).collect()
+    }
+
+    /// The weight of a dealer's share in the private key.
+    pub(super) fn weight(&self, dealer: &MemberId) -> Option<Scalar> {
+        let indices = self.dealer_indices();
+        let index = self.old.roster.index_of(dealer)?.get();
+        let position = indices.iter().position(|other| *other == index)?;
+        lagrange(&indices, 0)?.get(position).copied()
     }
 
     pub(super) fn absent_indices(&self) -> BTreeSet<PartyIndex> {

@@ -12,13 +12,13 @@ use super::imported_dealing::{self, DealerPoints};
 use super::wire::{Commit, Fragments, Open, Points, PrivateOpen};
 use super::{CERTIFICATE_ROUND, FIRST_TRIAL_ROUND, Made, Redeal, SHARES, State, dealing, own, position_index};
 use crate::dkg::DkgError;
-use crate::dkg::rounds::{Dealt, Round};
+use crate::dkg::rounds::Round;
 use crate::dkg::trial::Trial;
-use crate::dkg::wire::{Kind, encode};
+use crate::dkg::wire::{Dealt, Kind, encode};
 use crate::identity::SIGNATURE_BYTES;
 use crate::ids::{Outgoing, PartyIndex};
 use crate::keys::{Certificate, FrostPackage, ImportedSecrets, KeyShare, PublicKeys, frost_identifier};
-use crate::pair_setup::{Answered, Committed, Opened, PairMessage, PairMessages, PairSetup};
+use crate::pair_setup::{Answered, Committed, Opened, PairError, PairMessage, PairMessages, PairSetup};
 
 impl Redeal {
     pub(super) fn step(&mut self) -> Result<Vec<Outgoing>, DkgError> {
@@ -95,9 +95,9 @@ impl Redeal {
     /// Unpacks a step of the pair set-up, which only a member that will hold a share runs.
     fn pair_step<Stage>(
         &self,
-        step: Option<Result<(PairSetup<Stage>, PairMessages), DkgError>>,
+        step: Option<Result<(PairSetup<Stage>, PairMessages), PairError>>,
     ) -> Result<(Option<PairSetup<Stage>>, PairMessages), DkgError> {
-        let (pairs, messages) = step.transpose().map_err(|error| self.rename(error))?.unzip();
+        let (pairs, messages) = step.transpose().map_err(|error| self.rename(error.into()))?.unzip();
         Ok((pairs, messages.unwrap_or_default()))
     }
 
@@ -274,8 +274,9 @@ impl Redeal {
         self.rounds.compare()?;
         let received = self.take_pair_messages()?;
         if let (Some(share), Some(pairs)) = (&mut made.share, pairs) {
-            *share =
-                Arc::new(share.with_pairs(pairs.finish(&received).map_err(|error| self.rename(error))?, self.modes));
+            *share = Arc::new(
+                share.with_pairs(pairs.finish(&received).map_err(|error| self.rename(error.into()))?, self.modes),
+            );
         }
         let (trial, bundles) = match &made.share {
             Some(share) => {

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::dkg::rounds::Dealt;
+use crate::dkg::wire::Dealt;
 use crate::pair_setup::PairMessage;
 
 /// To all: what is dealt is committed to before anyone opens.

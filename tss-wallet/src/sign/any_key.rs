@@ -1,5 +1,5 @@
-//! Items that any key of a wallet signs, by either scheme. A [`SignItem`] is the special case of a generated key that signs
-//! for its own address type.
+//! Items that any key of a wallet signs, by either scheme. A [`SignItem`](super::SignItem) is the special case of a
+//! generated key that signs for its own address type.
 //!
 //! A key's Shamir shares serve both schemes, and a pair's DKLs23 state serves all keys. Start a session with
 //! [`SigningSession::start_any_key`](super::SigningSession::start_any_key) or
@@ -8,148 +8,17 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
-use bitcoin::TapNodeHash;
-use bitcoin::hashes::Hash;
 use bitcoin::key::TapTweak;
 use secp256k1::{Message, SECP256K1};
 
+pub use super::item::{AnyKeyItem, AnyKeyParams, SignMethod, count_ecdsa};
 pub use super::one_round::{Expected, answer, answer_and_expect, nonce_use};
 use super::parallel::{self, Cost};
 use super::{
     ECDSA_ITEM_BYTES, FRAMING_BYTES, HEADER_BYTES, LENGTH_BYTES, SCHNORR_ITEM_BYTES, SCHNORR_SHARE_ROUND, SignError,
-    SignItem, SignParams, Signature, Task, ecdsa, schnorr, tasks,
+    Signature, Task, ecdsa, schnorr, tasks,
 };
-use crate::ids::{PartyIndex, SessionId, tagged_hash};
-use crate::keys::{KeyRef, KeyShare, Scheme};
-use crate::wallet::keychain::KeyId;
-
-/// How a key signs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SignMethod {
-    /// ECDSA, with low R and low S.
-    Ecdsa,
-    /// BIP340 under the taproot output key that has the key as its internal key.
-    TweakedSchnorr {
-        /// The root of the output's script tree, if it has one.
-        merkle_root: Option<TapNodeHash>,
-    },
-    /// BIP340 under the key itself: in a taproot leaf, or for `rawtr()`.
-    Schnorr,
-}
-
-impl SignMethod {
-    /// The method by which a generated key signs for its own address.
-    #[must_use]
-    pub const fn of_address(key: KeyId) -> Self {
-        match Scheme::of(key.chain.address_type) {
-            Scheme::Ecdsa => Self::Ecdsa,
-            Scheme::Schnorr => Self::TweakedSchnorr { merkle_root: None },
-        }
-    }
-
-    /// The threshold scheme that makes the signature.
-    #[must_use]
-    pub const fn scheme(self) -> Scheme {
-        match self {
-            Self::Ecdsa => Scheme::Ecdsa,
-            Self::TweakedSchnorr { .. } | Self::Schnorr => Scheme::Schnorr,
-        }
-    }
-}
-
-/// One signature to make.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AnyKeyItem {
-    /// The key, before any taproot tweak.
-    pub key: KeyRef,
-    /// The scheme and the tweak.
-    pub method: SignMethod,
-    /// A sighash or a message hash.
-    pub message: [u8; 32],
-}
-
-impl From<SignItem> for AnyKeyItem {
-    fn from(SignItem { key, message }: SignItem) -> Self {
-        Self { key: KeyRef::Generated(key), method: SignMethod::of_address(key), message }
-    }
-}
-
-impl AnyKeyItem {
-    pub(super) fn from_all(items: &[SignItem]) -> Vec<Self> {
-        items.iter().copied().map(Self::from).collect()
-    }
-
-    pub(super) const fn scheme(&self) -> Scheme {
-        self.method.scheme()
-    }
-
-    /// The key of an item that a [`SignItem`] can express. Such items are hashed as protocol 13 hashes them.
-    pub(super) fn address_key(&self) -> Option<KeyId> {
-        match self.key {
-            KeyRef::Generated(key) if self.method == SignMethod::of_address(key) => Some(key),
-            _ => None,
-        }
-    }
-
-    /// A hash of key, method and message.
-    pub(super) fn digest(&self) -> [u8; 32] {
-        // Each form of the key and of the method has its own length.
-        let key = match self.key {
-            KeyRef::Generated(key) => key_bytes(key),
-            KeyRef::Imported(key) => {
-                let step = key.child.map(|step| [&step.chain_code[..], &step.index.to_be_bytes()].concat());
-                [&key.dealt.serialize()[..], &step.unwrap_or_default()].concat()
-            }
-        };
-        let (method, merkle_root): (u8, &[u8]) = match &self.method {
-            SignMethod::Ecdsa => (0, &[]),
-            SignMethod::TweakedSchnorr { merkle_root } => {
-                (1, merkle_root.as_ref().map_or(&[], |root| root.as_byte_array()))
-            }
-            SignMethod::Schnorr => (2, &[]),
-        };
-        tagged_hash("keyless/signing/any-key", &[&key, &[method], merkle_root, &self.message])
-    }
-
-    /// The item's part of a session's binding. No address type has the purpose 0.
-    pub(super) fn binding_bytes(&self) -> Vec<u8> {
-        match self.address_key() {
-            Some(key) => [&key_bytes(key)[..], &self.message].concat(),
-            None => [&[0][..], &self.digest()].concat(),
-        }
-    }
-}
-
-fn key_bytes(key: KeyId) -> Vec<u8> {
-    [&[key.chain.address_type.purpose() as u8, key.chain.branch.number() as u8][..], &key.index.to_be_bytes()].concat()
-}
-
-/// What all signers of a session must agree on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AnyKeyParams {
-    /// Fresh for each attempt.
-    pub session: SessionId,
-    /// Exactly t members, this one among them.
-    pub signers: Vec<PartyIndex>,
-    /// What to sign, in the same order for all.
-    pub items: Vec<AnyKeyItem>,
-    /// Members this one must not run DKLs23 with any more; see [`SignError::Ban`].
-    pub banned: BTreeSet<PartyIndex>,
-}
-
-impl From<&SignParams> for AnyKeyParams {
-    fn from(SignParams { session, signers, items, banned }: &SignParams) -> Self {
-        Self { session: *session, signers: signers.clone(), items: AnyKeyItem::from_all(items), banned: banned.clone() }
-    }
-}
-
-/// The number of items that are signed by ECDSA.
-#[must_use]
-pub fn count_ecdsa(items: &[AnyKeyItem]) -> usize {
-    items.iter().filter(|item| item.method == SignMethod::Ecdsa).count()
-}
+use crate::keys::KeyShare;
 
 /// Longest payload of a message about these items, in bytes.
 #[must_use]

@@ -5,14 +5,16 @@
 //! points that their sender saw, so a signer that shows different points to different peers frames nobody.
 
 mod decoy;
+mod item;
 mod low_r;
 mod messages;
 mod phases;
 mod shares;
 
+pub(super) use item::{Item, Kept1, Kept2};
 pub(super) use low_r::is_low;
 pub(super) use messages::{View, bytes_per_peer, same_view, with_view};
-pub(super) use phases::{Item, Kept, Kept1, Kept2, Signer};
+pub(super) use phases::{Kept, Signer};
 pub(super) use shares::{Partial, combine, release, view_of};
 
 use super::error::Stop;

@@ -14,22 +14,19 @@ use std::collections::BTreeMap;
 
 use bitcoin::TapTweakHash;
 use frost_secp256k1_tr::{Ciphersuite, Field, Secp256K1ScalarField, Secp256K1Sha256TR as Suite};
-use secp256k1::{Message, Parity, PublicKey, SECP256K1, SecretKey, XOnlyPublicKey};
+use secp256k1::{Message, Parity, PublicKey, SECP256K1, XOnlyPublicKey};
 use zeroize::Zeroizing;
 
-use super::any_key::SignMethod;
-use super::nonces::{Commitment, Nonce};
+use super::item::SignMethod;
+use super::nonces::{Commitment, Commitments, Nonce};
 use super::parallel::{self, Cost};
-use super::{Commitments, SignError, Signature, Task};
+use super::scalar::{Scalar, scalar, scalar_bytes, secret_share, times_generator};
+use super::{SignError, Signature, Task};
 use crate::ids::PartyIndex;
 use crate::keys::{KeyShare, SharedKey};
 
-pub(super) type Scalar = <Secp256K1ScalarField as Field>::Scalar;
-
 /// One signer's signature shares, in the order of the items.
 pub(super) type Shares = Vec<Scalar>;
-
-pub(super) const SHARE_BYTES: usize = 32;
 
 /// The public side of signing a list of items with one set of commitments.
 #[cfg_attr(test, derive(Clone))]
@@ -200,42 +197,12 @@ impl Transcript {
     }
 }
 
-/// This member's share of a key, in the FROST crate's scalar type.
-pub(super) fn secret_share(share: &KeyShare, key: &SharedKey) -> Result<Zeroizing<Scalar>, SignError> {
-    let secret = key.secret_share(share).ok_or_else(SignError::no_share)?;
-    let bytes = Zeroizing::new(<[u8; SHARE_BYTES]>::from(secret.to_bytes()));
-    scalar(&bytes).map(Zeroizing::new).ok_or_else(|| SignError::own("its share is not a scalar"))
-}
-
 /// The secret that hedges an item's nonce: this member's share of the item's key. A key can sign under many tweaks, so a hash
 /// of the item is added, unless the key signs for its own address.
 pub(super) fn hedge(share: &KeyShare, task: &Task) -> Result<Zeroizing<Scalar>, SignError> {
     let tweak = scalar(&task.child.tweak.to_be_bytes()).ok_or_else(|| SignError::own("a tweak is not a scalar"))?;
     let separator = task.item.address_key().map_or_else(|| Suite::H3(&task.item.digest()), |_| Scalar::ZERO);
     Ok(Zeroizing::new(*secret_share(share, &task.child.root)? + tweak + separator))
-}
-
-/// A nonce from 32 random bytes, hedged with a secret.
-pub(super) fn derive_nonce(random: &[u8; 32], secret: &Scalar) -> Scalar {
-    let secret = Zeroizing::new(scalar_bytes(secret));
-    Suite::H3(&Zeroizing::new([random.as_slice(), secret.as_slice()].concat()))
-}
-
-/// Takes constant time. `None` for zero.
-pub(super) fn times_generator(factor: &Scalar) -> Option<PublicKey> {
-    let mut key = SecretKey::from_slice(Zeroizing::new(scalar_bytes(factor)).as_slice()).ok()?;
-    let point = key.public_key(SECP256K1);
-    key.non_secure_erase();
-    Some(point)
-}
-
-/// `None` unless the number is below the group order.
-pub(super) fn scalar(bytes: &[u8; SHARE_BYTES]) -> Option<Scalar> {
-    Secp256K1ScalarField::deserialize(bytes).ok()
-}
-
-pub(super) fn scalar_bytes(scalar: &Scalar) -> [u8; SHARE_BYTES] {
-    Secp256K1ScalarField::serialize(scalar)
 }
 
 /// For public factors only. Here and in [`sum`], `None` is the point at infinity.

@@ -16,9 +16,9 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::MAX_ITEMS;
-use super::frost::{self, Scalar};
 use super::parallel::{self, Cost};
-use crate::ids::tagged_hash;
+use super::scalar::{self, Scalar};
+use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{KeyShare, Scheme, SharedKey};
 
 const POINT_BYTES: usize = 33;
@@ -98,9 +98,12 @@ impl Commitment {
     }
 }
 
+/// Of each signer, one for each item, in the order of the items.
+pub type Commitments = BTreeMap<PartyIndex, Vec<Commitment>>;
+
 /// Fresh nonces, hedged with the member's share. Public ones are what [`Nonce::public`] says.
 pub(super) fn fresh(share: &KeyShare, count: usize, seed: &[u8; 32]) -> Vec<Nonce> {
-    frost::secret_share(share, &SharedKey::Generated(Scheme::Schnorr))
+    scalar::secret_share(share, &SharedKey::Generated(Scheme::Schnorr))
         .map(|secret| hedged(&secret, count, seed))
         .unwrap_or_default()
 }
@@ -115,8 +118,8 @@ pub(super) fn generate(tag: &str, seed: &[u8; 32], secrets: &[Scalar]) -> Option
     let mut random = Zeroizing::new(vec![[[0; 32]; 2]; secrets.len()]);
     ChaCha20Rng::from_seed(tagged_hash(tag, &[seed])).fill_bytes(random.as_flattened_mut().as_flattened_mut());
     let nonces = parallel::map(Cost::Curve, random.iter().zip(secrets), |(random, secret)| {
-        let secret = Zeroizing::new(random.each_ref().map(|random| frost::derive_nonce(random, secret)));
-        let [hiding, binding] = secret.each_ref().map(frost::times_generator);
+        let secret = Zeroizing::new(random.each_ref().map(|random| scalar::derive_nonce(random, secret)));
+        let [hiding, binding] = secret.each_ref().map(scalar::times_generator);
         Some(Nonce { secret, public: Commitment::of([hiding?, binding?]) })
     });
     nonces.into_iter().collect()
@@ -266,7 +269,7 @@ mod tests {
 
     /// Of no member's share.
     fn made(count: usize, seed: u8) -> Vec<Nonce> {
-        hedged(&frost::scalar(&[1; 32]).unwrap(), count, &[seed; 32])
+        hedged(&scalar::scalar(&[1; 32]).unwrap(), count, &[seed; 32])
     }
 
     fn told(pool: &mut NoncePool, count: usize, seed: u8) -> Vec<Commitment> {

@@ -5,18 +5,16 @@
 //! showing others different commitments.
 //! Refuses ECDSA items, and commitments that are not one for each signer and item.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::any_key::AnyKeyParams;
-use super::frost::{self, Shares, Transcript};
-use super::nonces::{Commitment, Nonce};
+use super::frost::{Shares, Transcript};
+use super::item::AnyKeyParams;
+use super::nonces::{Commitments, Nonce};
+use super::scalar::scalar_bytes;
 use super::schnorr::{View, view_of};
 use super::{BINDING_BYTES, SCHNORR_SHARE_ROUND, SignError, Signature, binding, check_params, tasks};
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::{KeyShare, Scheme};
-
-/// Of each signer, one for each item, in the order of the items.
-pub type Commitments = BTreeMap<PartyIndex, Vec<Commitment>>;
 
 /// What signers sign, and for which commitments.
 pub(super) struct Prepared {
@@ -64,7 +62,7 @@ pub fn answer_and_expect(
     let mut body = vec![SCHNORR_SHARE_ROUND];
     body.extend_from_slice(&prepared.binding);
     body.extend_from_slice(&prepared.view);
-    body.extend(shares.iter().flat_map(frost::scalar_bytes));
+    body.extend(shares.iter().flat_map(scalar_bytes));
     Ok((body, Expected(prepared.transcript)))
 }
 

@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa};
 use super::frost::Shares;
-use super::nonces::{self, Commitment, Nonce};
-use super::one_round::{Commitments, Prepared};
+use super::item::{AnyKeyItem, AnyKeyParams, count_ecdsa};
+use super::nonces::{self, Commitment, Commitments, Nonce};
+use super::one_round::Prepared;
 use super::{MAX_ITEMS, SignError, SignItem, Signature};
 use crate::ids::{PartyIndex, SessionId};
 use crate::keys::KeyShare;

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 use super::error::Stop;
-use super::frost::{self, SHARE_BYTES, Shares, Transcript};
-use super::nonces::{self, COMMITMENT_BYTES, Commitment, Nonce};
-use super::{Batch, Commitments, PerPeer, Received, SignError, Step, Task};
+use super::frost::{self, Shares, Transcript};
+use super::nonces::{self, COMMITMENT_BYTES, Commitment, Commitments, Nonce};
+use super::scalar::{SHARE_BYTES, scalar_bytes};
+use super::{Batch, PerPeer, Received, SignError, Step, Task};
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::keys::KeyShare;
 
@@ -68,7 +69,7 @@ impl SchnorrBatch {
         let view = view_of(&all);
         let transcript = Transcript::new(&self.share, &self.tasks, &all)?;
         let own = transcript.sign(&self.share, nonces)?;
-        let message: Vec<u8> = view.into_iter().chain(own.iter().flat_map(frost::scalar_bytes)).collect();
+        let message: Vec<u8> = view.into_iter().chain(own.iter().flat_map(scalar_bytes)).collect();
         self.state = State::Signed { transcript, own, view };
         Ok(Step::Share(self.to_all(&message)))
     }

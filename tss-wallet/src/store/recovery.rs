@@ -94,8 +94,22 @@ fn check(path: &Path, synced: Option<u64>, migrations: &[Migration]) -> Result<D
     }
 }
 
+/// The text of [`StoreError::Format`]. That released variant carries only the path, so the tag is read again here.
+pub(super) fn describe_refusal(path: &Path) -> String {
+    let tag = read_format_tag(path).unwrap_or_default();
+    match schema::check_row_format(Family::Keys, FORMAT_KEY, &tag) {
+        Err(newer) => format!("{}: {newer}", path.display()),
+        Ok(()) => format!(
+            "the wallet database {} has the unknown format \"{}\"; this release reads {}. Restore a backup",
+            path.display(),
+            tag.escape_ascii(),
+            schema::newest_format(schema::MIGRATIONS).tag()
+        ),
+    }
+}
+
 /// The version tag of a database, read without changing it.
-pub(super) fn read_format_tag(path: &Path) -> Option<Vec<u8>> {
+fn read_format_tag(path: &Path) -> Option<Vec<u8>> {
     format_tag(&open_read_only(path, LENIENT).ok()?).ok()?
 }
 

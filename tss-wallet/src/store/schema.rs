@@ -3,9 +3,7 @@
 //! One version covers the keys and values of all rows. A migration and its new version tag are one atomic, synced
 //! batch, so a crash leaves the database at one version or the next.
 
-use std::path::Path;
-
-use super::{Batch, Family, StoreError, Sync, WalletDb, recovery};
+use super::{Batch, Family, StoreError, Sync, WalletDb};
 use crate::format::{Format, NewerFormat};
 
 /// Computes the writes that turn a database of one version into the next.
@@ -31,7 +29,7 @@ const fn format_after(migrations: &[Migration]) -> Format {
 }
 
 /// The newest format that opens.
-fn newest_format(migrations: &[Migration]) -> Format {
+pub(super) fn newest_format(migrations: &[Migration]) -> Format {
     format_of(format_after(migrations).version().max(IMPORTED_KEYS_VERSION))
 }
 
@@ -69,18 +67,4 @@ pub fn check_row_format(family: Family, key: &[u8], value: &[u8]) -> Result<(), 
     let format = newest_format(MIGRATIONS);
     let version = format.parse(value).filter(|_| family == Family::Keys && key == FORMAT_KEY);
     version.map_or(Ok(()), |version| format.check(version))
-}
-
-/// The text of [`StoreError::Format`]. That released variant carries only the path, so the tag is read again here.
-pub(super) fn describe_refusal(path: &Path) -> String {
-    let tag = recovery::read_format_tag(path).unwrap_or_default();
-    match check_row_format(Family::Keys, FORMAT_KEY, &tag) {
-        Err(newer) => format!("{}: {newer}", path.display()),
-        Ok(()) => format!(
-            "the wallet database {} has the unknown format \"{}\"; this release reads {}. Restore a backup",
-            path.display(),
-            tag.escape_ascii(),
-            newest_format(MIGRATIONS).tag()
-        ),
-    }
 }

@@ -8,9 +8,8 @@ use bitcoin::{OutPoint, ScriptBuf, Txid};
 
 use super::Wallet;
 use super::labels::AddressEntry;
-use super::outbox::{Change, Origin};
+use super::outbox::{Change, Origin, notes_of};
 use super::record::{TxRecord, TxState};
-use super::sharing::notes_of;
 use super::storage::{Durability, StorageError, Write};
 
 /// The records of another wallet.

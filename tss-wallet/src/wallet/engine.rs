@@ -13,8 +13,7 @@ use bitcoin::{PublicKey, Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
 use self::satisfy::Satisfier;
-use super::keychain::AddressType;
-use crate::keys::PrivateKeyToDeal;
+use crate::keys::{AddressType, PrivateKeyToDeal};
 
 /// Why the engine refused, in its own words.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

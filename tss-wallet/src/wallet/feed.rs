@@ -15,9 +15,8 @@ use super::keychain::Branch;
 use super::keychain::imported::ScriptId;
 use super::labels::Purpose;
 use super::ledger::Arrival;
-use super::outbox::{Change, Origin};
+use super::outbox::{Change, Origin, notes_of};
 use super::record::{BlockPosition, TxState};
-use super::sharing::notes_of;
 use super::storage::{Durability, StorageError, Write};
 
 /// Seconds a block's time may be before the wallet's birth and still be looked at.

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bitcoin::{OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
+use super::record::TxRecord;
 use super::storage::{Row, StorageError, Table, Write};
 
 const ROW_PREFIX: &[u8] = b"outbox/";
@@ -31,6 +32,18 @@ pub enum Change {
     Descriptor(String),
     ReceiveRequest(ScriptBuf),
     OutputNote(OutPoint),
+}
+
+/// The changes that carry what a user has noted about a transaction.
+pub(super) fn notes_of(record: &TxRecord) -> impl Iterator<Item = Change> + use<> {
+    let has_notes = record.comment.is_some() || record.comment_to.is_some() || record.replaces.is_some();
+    let is_abandoned = record.is_abandoned() && !record.tx.is_coinbase();
+    let changes = [
+        has_notes.then_some(Change::Notes(record.txid)),
+        record.replaced_by.map(|_| Change::Replacement(record.txid)),
+        is_abandoned.then_some(Change::Abandoned(record.txid)),
+    ];
+    changes.into_iter().flatten()
 }
 
 /// What caused a change.

@@ -10,7 +10,7 @@ use super::Wallet;
 use super::coverage::Coverage;
 use super::feed::{SendNote, Touched};
 use super::ledger::Arrival;
-use super::outbox::{Change, Origin, Outbox};
+use super::outbox::{Change, Origin, Outbox, notes_of};
 use super::record::{BlockPosition, TxRecord, TxState};
 use super::storage::{Durability, StorageError, Table, Write};
 
@@ -238,16 +238,4 @@ impl Sighting {
     pub fn of(record: &TxRecord) -> Self {
         Self { order: record.order, time_received: record.time_received, time_smart: record.time_smart }
     }
-}
-
-/// The changes that carry what a user has noted about a transaction.
-pub(super) fn notes_of(record: &TxRecord) -> impl Iterator<Item = Change> + use<> {
-    let has_notes = record.comment.is_some() || record.comment_to.is_some() || record.replaces.is_some();
-    let is_abandoned = record.is_abandoned() && !record.tx.is_coinbase();
-    let changes = [
-        has_notes.then_some(Change::Notes(record.txid)),
-        record.replaced_by.map(|_| Change::Replacement(record.txid)),
-        is_abandoned.then_some(Change::Abandoned(record.txid)),
-    ];
-    changes.into_iter().flatten()
 }

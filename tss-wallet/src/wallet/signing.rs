@@ -14,6 +14,7 @@ use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxOut, Witness};
 use secp256k1::SECP256K1;
 
 use super::Wallet;
+pub use super::engine::satisfy::{InputError, RawSigned};
 use super::keychain::{AddressType, KeyInfo};
 
 /// The sighash type of one signature.
@@ -92,13 +93,6 @@ impl SighashChoice {
 /// Asks whether an input is complete: the transaction, the input, what it spends, and all that is spent if known.
 /// The error is Core's name for what the script said.
 pub type ScriptCheck<'a> = dyn Fn(&Transaction, usize, &TxOut, Option<&[TxOut]>) -> Result<(), String> + 'a;
-
-/// What is wrong with one input, in Core's words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InputError {
-    pub input: usize,
-    pub text: String,
-}
 
 /// A coin that a transaction to be signed spends.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -238,20 +232,6 @@ pub struct RawSigning {
     outputs: Option<Vec<TxOut>>,
     /// In the order of the inputs.
     items: Vec<SigningItem>,
-}
-
-/// What became of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RawSigned {
-    pub tx: Transaction,
-    /// Empty when the transaction is complete.
-    pub errors: Vec<InputError>,
-}
-
-impl RawSigned {
-    pub fn complete(&self) -> bool {
-        self.errors.is_empty()
-    }
 }
 
 impl Wallet {

@@ -11,11 +11,12 @@ mod golden;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 use super::Rounds;
-use crate::dkg::wire::{encode, read};
+use crate::dkg::wire::{Dealt, encode};
 use crate::dkg::{DkgError, SignedBroadcast};
+use crate::encoding::read;
 use crate::ids::{PartyIndex, tagged_hash};
 
 /// Of a fragment with its signature, without imported keys. Honest ones have 162 at most.
@@ -29,17 +30,6 @@ pub(crate) struct Dealing {
     pub told: u8,
     /// Whether a fragment fits what was told, at the index that it was dealt for.
     pub fits: fn(PartyIndex, &[u8], &[u8]) -> bool,
-}
-
-/// A fragment as its dealer has signed it for one index. Erased when dropped.
-#[cfg_attr(test, derive(Clone))]
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Dealt(Vec<u8>);
-
-impl Drop for Dealt {
-    fn drop(&mut self) {
-        self.0.zeroize();
-    }
 }
 
 /// What one member shows of another.

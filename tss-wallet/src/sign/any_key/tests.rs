@@ -2,18 +2,21 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
+use bitcoin::TapNodeHash;
 use bitcoin::bip32::ChildNumber;
+use bitcoin::hashes::Hash;
 use secp256k1::{PublicKey, SecretKey};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::keys::{ChildStep, ImportedKeyRef, ImportedKeys};
+use crate::ids::{PartyIndex, SessionId};
+use crate::keys::{AddressType, Branch, ChainId, ChildStep, ImportedKeyRef, ImportedKeys, KeyId, KeyRef};
+use crate::sign::scalar::scalar_bytes;
 use crate::sign::{EcdsaMode, LowR, NoncePool, Roast, SigningSession, frost};
 use crate::simulator::{generated_shares, packets};
-use crate::wallet::keychain::{AddressType, Branch, ChainId};
 
 /// Private keys whose public keys have an even and an odd y.
 const IMPORTED: [u64; 2] = [1, 6];
@@ -139,7 +142,7 @@ fn binding_nonce_use_and_hedge_differ_for_each_key_and_method() {
     distinct(&items, &|item| crate::sign::binding(share, &params(vec![item])));
     let schnorr: Vec<AnyKeyItem> = items.into_iter().filter(|item| item.method != SignMethod::Ecdsa).collect();
     distinct(&schnorr, &|item| nonce_use(&params(vec![item])));
-    let hedge = |item| frost::scalar_bytes(&frost::hedge(share, &tasks(share, &[item]).unwrap()[0]).unwrap());
+    let hedge = |item| scalar_bytes(&frost::hedge(share, &tasks(share, &[item]).unwrap()[0]).unwrap());
     distinct(&schnorr, &hedge);
 }
 

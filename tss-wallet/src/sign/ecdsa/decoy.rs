@@ -10,8 +10,8 @@ use std::hint::black_box;
 use dkls23_secp256k1::protocols::PartyIndex as DklsIndex;
 use dkls23_secp256k1::protocols::signing::{KeepPhase1to2, SignData, TransmitPhase1to2, UniqueKeep1to2};
 
+use super::item::{Item, Kept1, phase2_of, run_as_child};
 use super::messages::{Encoded, PHASE1_BYTES, decode, encode};
-use super::phases::{Item, Kept1, phase2_of, run_as_child};
 use crate::ids::PartyIndex;
 use crate::keys::DklsParty;
 

@@ -12,7 +12,7 @@ use k256::{FieldBytes, Scalar};
 use secp256k1::{PublicKey, SECP256K1};
 use zeroize::Zeroizing;
 
-use super::phases::Item;
+use super::item::Item;
 use super::shares::{Partial, x_of};
 use crate::ids::tagged_hash;
 use crate::sign::SignError;

@@ -6,25 +6,22 @@
 //! A batch gets one verdict, after an amount of work that does not depend on which item failed a check. Phase 2 tests the
 //! pair's OT secret, so [`Decoy`] work evens out a failure. Phase 3 tests per-item values and runs every item.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use dkls23_secp256k1::protocols::derivation::DerivData;
-use dkls23_secp256k1::protocols::signing::{
-    KeepPhase1to2, KeepPhase2to3, SignData, TransmitPhase1to2, TransmitPhase2to3, UniqueKeep1to2, UniqueKeep2to3,
-};
-use dkls23_secp256k1::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, PartyIndex as DklsIndex};
+use dkls23_secp256k1::protocols::signing::{SignData, TransmitPhase1to2, TransmitPhase2to3};
+use dkls23_secp256k1::protocols::{PartiesMessage, PartyIndex as DklsIndex};
 use k256::elliptic_curve::group::GroupEncoding;
 use k256::{AffinePoint, ProjectivePoint, Secp256k1};
 use secp256k1::PublicKey;
-use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::decoy::Decoy;
-use super::messages::{Encoded, PHASE1_BYTES, PHASE2_BYTES, by_item, decode, encode, join};
+use super::item::{Item, Kept1, Kept2, encode_each, phase2_of, run_as_child};
+use super::messages::{Encoded, PHASE1_BYTES, by_item, decode, join};
 use super::shares::Partial;
-use crate::entropy;
-use crate::ids::{PartyIndex, tagged_hash};
+use crate::ids::PartyIndex;
 use crate::keys::{DklsParty, KeyShare};
 use crate::sign::error::Stop;
 use crate::sign::parallel::{self, Cost};
@@ -34,34 +31,14 @@ use crate::sign::{PerPeer, Received, SignError, Task, Verdict};
 /// verdict does not depend on the number of cores.
 const CHECK_GROUP: usize = 16;
 
-pub type Kept1 = (UniqueKeep1to2<Secp256k1>, BTreeMap<DklsIndex, KeepPhase1to2<Secp256k1>>);
-pub type Kept2 = (UniqueKeep2to3<Secp256k1>, BTreeMap<DklsIndex, KeepPhase2to3<Secp256k1>>);
-
 /// The secrets of each item between two phases. The next phase consumes them.
 pub struct Kept<T>(Vec<T>);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-impl<T: Serialize + serde::de::DeserializeOwned> Clone for Kept<T> {
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Clone for Kept<T> {
     fn clone(&self) -> Self {
         Self(postcard::from_bytes(&postcard::to_allocvec(&self.0).unwrap()).unwrap())
-    }
-}
-
-/// One signature to make, with its child key.
-#[derive(Clone)]
-pub struct Item {
-    pub position: usize,
-    pub public_key: PublicKey,
-    pub(super) data: SignData,
-    derived: DerivData<Secp256k1>,
-}
-
-impl Item {
-    /// Gives the item the id of its `run`-th execution in the session, to which the library binds nonces and checks.
-    pub fn bind(&mut self, binding: &[u8; 32], run: u8) {
-        let position = self.position.to_be_bytes();
-        self.data.sign_id = tagged_hash("keyless/signing/item", &[binding, &position, &[run]]).to_vec();
     }
 }
 
@@ -176,44 +153,6 @@ impl Signer {
     }
 }
 
-/// Phase 2 of one item.
-pub(super) fn phase2_of(
-    party: &DklsParty,
-    item: &Item,
-    (unique, keep): Kept1,
-    messages: &[TransmitPhase1to2],
-) -> Result<(Kept2, Encoded), SignError> {
-    let (unique, keep, transmit) =
-        run_as_child(party, item, |party, data| party.sign_phase2(data, unique, keep, messages))?;
-    Ok(((unique, keep), encode_each(&transmit, PHASE2_BYTES, |message| &message.parties)?))
-}
-
-/// Runs a library phase on the current thread, with a copy of `party` that holds the item's child key.
-pub(super) fn run_as_child<T>(
-    party: &DklsParty,
-    item: &Item,
-    phase: impl FnOnce(&DklsParty, &SignData) -> Result<T, Abort>,
-) -> Result<T, SignError> {
-    let mut child = party.clone();
-    child.poly_point = item.derived.poly_point;
-    child.pk = item.derived.pk;
-    child.derivation_data = item.derived.clone();
-    entropy::reseed().map_err(SignError::OwnState)?;
-    let output = phase(&child, &item.data).map_err(|abort| sign_error(&abort))?;
-    // The thread outlives the session, and its generator's key could reproduce the nonces.
-    entropy::reseed().map_err(SignError::OwnState)?;
-    Ok(output)
-}
-
-fn encode_each<T: Serialize>(
-    messages: &[T],
-    bytes: usize,
-    parties: impl Fn(&T) -> &PartiesMessage,
-) -> Result<Encoded, SignError> {
-    let one = |message| Ok((ours(parties(message).receiver).ok_or(SignError::InvalidResult)?, encode(message, bytes)?));
-    messages.iter().map(one).collect()
-}
-
 fn collect_outputs<T>(outputs: Vec<(T, Encoded)>) -> Result<(Kept<T>, PerPeer), SignError> {
     let (kept, messages): (Vec<T>, Vec<Encoded>) = outputs.into_iter().unzip();
     Ok((Kept(kept), join(messages)?))
@@ -231,32 +170,4 @@ fn one_verdict<T>(results: Vec<Result<T, SignError>>) -> Result<Vec<T>, Stop> {
 
 fn is_ban(error: &SignError) -> bool {
     error.verdict() == Verdict::Ban
-}
-
-fn ours(index: DklsIndex) -> Option<PartyIndex> {
-    PartyIndex::new(index.as_u8()).ok()
-}
-
-fn sign_error(abort: &Abort) -> SignError {
-    let what = abort.description();
-    if let AbortKind::BanCounterparty(party) = abort.kind {
-        return match ours(party) {
-            Some(culprit) => SignError::Ban { culprit, what },
-            None => SignError::OwnState(what),
-        };
-    }
-    let named = match &abort.reason {
-        AbortReason::CommitmentMismatch { counterparty }
-        | AbortReason::TrivialInstancePoint { counterparty }
-        | AbortReason::ProofVerificationFailed { counterparty } => ours(*counterparty),
-        AbortReason::UnexpectedSender { sender } | AbortReason::DuplicateSender { sender } => ours(*sender),
-        AbortReason::MissingMulState { .. } | AbortReason::InvalidLocalState { .. } => {
-            return SignError::OwnState(what);
-        }
-        _ => None,
-    };
-    match named {
-        Some(culprit) => SignError::InvalidShare { culprit, what },
-        None => SignError::Unattributed(what),
-    }
 }

@@ -12,8 +12,8 @@ use k256::{Scalar, Secp256k1};
 use secp256k1::{Message, Parity, PublicKey, SECP256K1};
 use zeroize::Zeroizing;
 
+use super::item::Item;
 use super::messages::{SHARE_BYTES, View, by_item, decode, encode, join};
-use super::phases::Item;
 use crate::ids::{PartyIndex, tagged_hash};
 use crate::sign::parallel::{self, Cost};
 use crate::sign::{PerPeer, Received, SignError, Signature};

@@ -10,14 +10,14 @@ use library::keys::{EvenY, KeyPackage, PublicKeyPackage, SigningShare, Tweak, Ve
 use library::round1::{SigningCommitments, SigningNonces};
 use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::SeedableRng;
+use secp256k1::SecretKey;
 
 use super::*;
 use crate::ids::{Recipient, SessionId, tagged_hash};
-use crate::keys::{KeyTree, frost_identifier};
+use crate::keys::{AddressType, Branch, ChainId, KeyId, KeyTree, frost_identifier};
 use crate::sign::any_key::AnyKeyItem;
 use crate::sign::{LowR, NoncePool, Roast, SignItem, SignParams, SigningSession, answer, nonce_use};
 use crate::simulator::by_hand::shares_by_hand;
-use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
 /// Enough to use several threads.
 const ITEMS: u32 = 24;

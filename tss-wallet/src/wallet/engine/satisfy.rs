@@ -9,7 +9,6 @@ use bitcoin::taproot::{ControlBlock, TapNodeHash};
 use bitcoin::{ScriptBuf, TapLeafHash, Transaction, TxOut};
 
 use super::{EngineError, Solver};
-use crate::wallet::signing::RawSigned;
 
 /// Where in an input a key signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +97,27 @@ pub struct TransactionJob<'a> {
     /// The output that each input spends. `Amount::MAX_MONEY` stands for an unknown amount.
     pub coins: &'a [Option<TxOut>],
     pub inputs: Vec<WalletInput>,
+}
+
+/// What is wrong with one input, in Core's words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InputError {
+    pub input: usize,
+    pub text: String,
+}
+
+/// A raw transaction after signing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RawSigned {
+    pub tx: Transaction,
+    /// Empty when the transaction is complete.
+    pub errors: Vec<InputError>,
+}
+
+impl RawSigned {
+    pub fn complete(&self) -> bool {
+        self.errors.is_empty()
+    }
 }
 
 /// Reads, updates and finalizes PSBTs and raw transactions. PSBTs are base64 text, of version 0 or 2.

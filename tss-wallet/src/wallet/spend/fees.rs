@@ -8,7 +8,7 @@ use std::fmt;
 
 use bitcoin::{Amount, Script, Transaction, TxOut, VarInt};
 
-use crate::wallet::keychain::AddressType;
+use crate::keys::AddressType;
 
 /// Weight of outpoint, sequence and script length of an input.
 const INPUT_BASE_WEIGHT: u64 = (32 + 4 + 4 + 1) * 4;
