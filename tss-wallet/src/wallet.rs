@@ -18,7 +18,8 @@
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
-//! | [`spend`] | coin selection, fees, change |
+//! | [`groupings`] | which addresses the history shows to have one owner |
+//! | [`spend`] | coin selection, fees, change; sweeps; the review of a transaction made elsewhere |
 //! | [`solving`] | how scripts of others are spent |
 //! | [`export`] | a copy that only watches |
 //! | [`signing`], [`psbt`], [`message`] | what must be signed, and where signatures go |
@@ -43,6 +44,7 @@ pub mod funding;
 mod generated;
 #[cfg(test)]
 mod golden;
+pub mod groupings;
 pub mod history;
 pub mod imports;
 pub mod keychain;

@@ -1,11 +1,7 @@
 //! `listaddressgroupings`: addresses that past transactions show to be of one owner.
-//!
-//! Addresses are one group when they were spent from together, or when one took the change of the others. Source:
-//! Core's `GetAddressGroupings`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use bitcoin::{Amount, ScriptBuf};
+use bitcoin::Amount;
+use tss_wallet::wallet::groupings::{Groupings, OwnOutput};
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -20,7 +16,7 @@ pub(super) async fn listaddressgroupings(ctx: Ctx, _args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     select::query(wallet.as_ref(), |ledger| {
         let balances = ledger.address_balances();
-        let groups = groups(ledger).into_iter().map(|group| {
+        let groups = groupings(ledger).into_groups().map(|group| {
             Value::arr(group.iter().filter_map(|script| {
                 let address = params::address_of(script, network)?;
                 let balance = balances.get(script).copied().unwrap_or(Amount::ZERO);
@@ -33,62 +29,14 @@ pub(super) async fn listaddressgroupings(ctx: Ctx, _args: Args) -> RpcResult {
     })?
 }
 
-/// Disjoint sets of scripts.
-#[derive(Default)]
-struct Union {
-    group_of: BTreeMap<ScriptBuf, usize>,
-    groups: BTreeMap<usize, BTreeSet<ScriptBuf>>,
-    next: usize,
-}
-
-impl Union {
-    /// These scripts, and all that are in a group with one of them, are one group.
-    fn join(&mut self, scripts: BTreeSet<ScriptBuf>) {
-        let touched: BTreeSet<usize> = scripts.iter().filter_map(|script| self.group_of.get(script).copied()).collect();
-        let mut merged = scripts;
-        for group in touched {
-            merged.append(&mut self.groups.remove(&group).unwrap_or_default());
-        }
-        let id = self.next;
-        self.next += 1;
-        for script in &merged {
-            self.group_of.insert(script.clone(), id);
-        }
-        self.groups.insert(id, merged);
+fn groupings(ledger: &dyn Ledger) -> Groupings {
+    let mut groupings = Groupings::default();
+    for WalletTx { tx, .. } in ledger.txids().iter().filter_map(|txid| ledger.transaction(txid, true)) {
+        let spent = tx.input.iter().filter_map(|input| ledger.own_output(&input.previous_output));
+        let own =
+            tx.output.iter().map(|output| output.script_pubkey.as_script()).filter(|script| ledger.is_mine(script));
+        let own: Vec<_> = own.map(|script| OwnOutput { script, is_change: ledger.is_change(script) }).collect();
+        groupings.add_transaction(spent.map(|coin| coin.script_pubkey).collect(), &own);
     }
-}
-
-fn groups(ledger: &dyn Ledger) -> Vec<BTreeSet<ScriptBuf>> {
-    let mut union = Union::default();
-    for txid in ledger.txids() {
-        let Some(tx) = ledger.transaction(&txid, true) else { continue };
-        let spent = spent_scripts(ledger, &tx);
-        if !spent.is_empty() {
-            let change = tx.tx.output.iter().map(|output| &output.script_pubkey);
-            let change = change.filter(|script| ledger.is_change(script)).cloned();
-            union.join(spent.into_iter().chain(change).collect());
-        }
-        for output in &tx.tx.output {
-            if ledger.is_mine(&output.script_pubkey) {
-                union.join(BTreeSet::from([output.script_pubkey.clone()]));
-            }
-        }
-    }
-    union.groups.into_values().collect()
-}
-
-/// Scripts of ours that a transaction spends from.
-fn spent_scripts(ledger: &dyn Ledger, tx: &WalletTx) -> BTreeSet<ScriptBuf> {
-    let mut scripts = BTreeSet::new();
-    for input in &tx.tx.input {
-        let parent = ledger.transaction(&input.previous_output.txid, false);
-        let script = usize::try_from(input.previous_output.vout)
-            .ok()
-            .and_then(|vout| parent.as_ref()?.tx.output.get(vout))
-            .map(|output| &output.script_pubkey);
-        if let Some(script) = script.filter(|script| ledger.is_mine(script)) {
-            scripts.insert(script.clone());
-        }
-    }
-    scripts
+    groupings
 }

@@ -3,6 +3,7 @@
 //! Source: Core's `FundTransaction` of `wallet/rpc/spend.cpp`: the same checks in the same order, the same texts.
 
 use bitcoin::Network;
+use tss_wallet::wallet::spend::TRUC_MAX_WEIGHT;
 
 use crate::amount;
 use crate::args;
@@ -17,8 +18,6 @@ use super::solving;
 const MIN_INPUT_WEIGHT: i64 = 165;
 /// Heaviest transaction that is relayed.
 const MAX_STANDARD_TX_WEIGHT: i64 = 400_000;
-/// Heaviest transaction of version 3.
-const TRUC_MAX_WEIGHT: u64 = 40_000;
 const TRUC_VERSION: i32 = 3;
 
 /// Every option that any of the three knows, in Core's (alphabetical) order.

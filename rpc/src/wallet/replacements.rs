@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bitcoin::consensus::deserialize;
 use bitcoin::{Amount, Network, Psbt, Transaction, TxOut, Txid};
+use tss_wallet::wallet::spend::replacement::{Effect, unsigned_txid};
 
 use crate::backend::Ctx;
 use crate::json::Value;
@@ -12,13 +13,6 @@ use crate::json::Value;
 use super::backend::{ApprovalRequest, Ledger, Payment, WalletTx};
 use super::policy::payments_value;
 use super::{entries, select};
-
-/// The ID of a transaction before it was signed.
-fn unsigned_txid(tx: &Transaction) -> Txid {
-    let mut tx = tx.clone();
-    tx.input.iter_mut().for_each(|input| input.script_sig = bitcoin::ScriptBuf::new());
-    tx.compute_txid()
-}
 
 /// The wallet's transactions that spend a coin of an unsigned transaction, and have confirmed or still can.
 #[derive(Default)]
@@ -49,15 +43,12 @@ pub(super) fn payments_of(ledger: &dyn Ledger, tx: &Transaction) -> Vec<Payment>
 }
 
 fn effect(old: &[Payment], new: &[Payment]) -> &'static str {
-    let sorted = |payments: &[Payment]| {
-        let mut pairs: Vec<_> = payments.iter().map(|payment| (payment.script.clone(), payment.amount)).collect();
-        pairs.sort();
-        pairs
-    };
-    match (sorted(old), sorted(new)) {
-        (old, new) if old == new => "feebump",
-        (_, new) if new.is_empty() => "cancellation",
-        _ => "different",
+    let [old, new] =
+        [old, new].map(|payments| payments.iter().map(|paid| (paid.script.as_script(), paid.amount)).collect());
+    match Effect::of(old, new) {
+        Effect::FeeBump => "feebump",
+        Effect::Cancellation => "cancellation",
+        Effect::Different => "different",
     }
 }
 
@@ -100,21 +91,4 @@ pub(super) fn of_request(ctx: &Ctx, request: &ApprovalRequest, network: Network)
         describe(ledger, &spenders(ledger, &tx).others, &approval.payments, approval.fee, network)
     };
     select::query(wallet.as_ref(), describe).ok()?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_same_payments_make_a_fee_bump() {
-        let pay = |script: u8, sat| Payment { script: vec![script].into(), amount: Amount::from_sat(sat) };
-        let old = [pay(1, 500), pay(2, 700)];
-        assert_eq!(effect(&old, &[pay(2, 700), pay(1, 500)]), "feebump");
-        assert_eq!(effect(&[], &[]), "feebump");
-        assert_eq!(effect(&old, &[]), "cancellation");
-        for new in [&[pay(1, 500)][..], &[pay(1, 500), pay(3, 700)], &[pay(1, 500), pay(2, 700), pay(2, 700)]] {
-            assert_eq!(effect(&old, new), "different");
-        }
-    }
 }

@@ -1,10 +1,8 @@
 //! Payments that are reviewed before they are signed: `reviewpsbt` describes a PSBT from the wallet's own records, and
 //! `sendpsbt` has exactly its transaction signed and broadcast.
 
-use std::collections::BTreeSet;
-
-use bitcoin::{Amount, Transaction, TxOut, Txid};
-use tss_wallet::wallet::spend::fees::{money, signed_weight, vbytes};
+use bitcoin::{OutPoint, Transaction, Txid};
+use tss_wallet::wallet::spend::review::{Conflict, Review, ReviewError};
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
@@ -44,11 +42,7 @@ pub(super) const METHODS: &[Method] = &[
 /// A transaction that spends only the wallet's coins.
 struct Draft {
     tx: Transaction,
-    /// The output that each input spends.
-    coins: Vec<TxOut>,
-    fee: Amount,
-    /// The size once signed, at most.
-    vsize: u64,
+    review: Review,
     spenders: Spenders,
 }
 
@@ -61,67 +55,40 @@ impl Draft {
         select::query(wallet, |ledger| Self::of(ledger, tx))?
     }
 
-    /// Amounts come from the ledger, never from the PSBT.
     fn of(ledger: &dyn Ledger, tx: Transaction) -> Result<Self> {
-        let bad = RpcError::invalid_parameter;
-        if tx.input.is_empty() || tx.output.is_empty() {
-            return Err(bad("The PSBT needs at least one input and one output".to_owned()));
-        }
-        let (mut coins, mut sizes, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for outpoint in tx.input.iter().map(|input| input.previous_output) {
-            if !seen.insert(outpoint) {
-                return Err(bad(format!("The PSBT spends {outpoint} twice")));
-            }
-            let coin = ledger.own_output(&outpoint);
-            let spending = coin.as_ref().and_then(|coin| ledger.spending(&coin.script_pubkey));
-            let (coin, spending) = coin.zip(spending).ok_or_else(|| {
-                bad(format!(
-                    "The PSBT spends {outpoint}, which is not a coin of this wallet. To sign only this wallet's inputs \
-                     of a joint transaction, use walletprocesspsbt"
-                ))
-            })?;
-            coins.push(coin);
-            sizes.push((spending.weight, spending.segwit));
-        }
-        let fee = total(&coins).zip(total(&tx.output)).and_then(|(spent, paid)| spent.checked_sub(paid));
-        let fee = fee.ok_or_else(|| bad("The PSBT's outputs are worth more than its inputs".to_owned()))?;
-        let (vsize, spenders) = (vbytes(signed_weight(&tx, &sizes)), replacements::spenders(ledger, &tx));
-        Ok(Self { tx, coins, fee, vsize, spenders })
+        let own_coin = |outpoint: &OutPoint| {
+            let coin = ledger.own_output(outpoint)?;
+            ledger.spending(&coin.script_pubkey).map(|spending| (coin, spending))
+        };
+        let review = Review::of(&tx, own_coin).map_err(refusal)?;
+        Ok(Self { review, spenders: replacements::spenders(ledger, &tx), tx })
     }
 
     /// Refuses a fee that the wallet would not choose, and any replacement but the one that the caller names.
     async fn check(&self, wallet: &dyn WalletHandle, replaces: Option<Txid>) -> Result<()> {
-        let others = &self.spenders.others;
-        if let Some(other) = others.iter().find(|other| other.confirmations > 0) {
-            let text = format!("{} has spent a coin of this transaction, and is confirmed", other.txid());
-            return Err(RpcError::wallet(format!("{text}. Nothing was sent")));
-        }
-        if let Some(other) = others.iter().find(|other| Some(other.txid()) != replaces) {
-            let text = format!("{} already spends a coin of this transaction. Nothing was sent", other.txid());
-            return Err(RpcError::wallet(format!("{text}: draft it again, with the coins that are free now")));
-        }
-        if let Some(txid) = replaces.filter(|_| others.is_empty()) {
-            let text = format!("{txid} shares no coin with this transaction, or can no longer confirm");
-            return Err(RpcError::invalid_parameter(format!("{text}. Nothing was sent")));
-        }
-        let max_fee = wallet.settings().max_tx_fee;
-        if self.fee > max_fee {
-            let (fee, max_fee) = (money(self.fee), money(max_fee));
-            return Err(RpcError::wallet(format!("The fee of {fee} BTC is above -maxtxfee ({max_fee} BTC)")));
-        }
-        let rate = FeeRate { sat_per_kvb: self.fee.to_sat().saturating_mul(1_000) / self.vsize };
+        let others = self.spenders.others.iter();
+        let conflicts: Vec<_> =
+            others.map(|other| Conflict { txid: other.txid(), confirmed: other.confirmations > 0 }).collect();
+        self.review.check(&conflicts, replaces, wallet.settings().max_tx_fee).map_err(refusal)?;
+        let rate = FeeRate { sat_per_kvb: self.review.rate().0 };
         wallet.fee_rate(FeeChoice::Rate { rate, override_min: false }).await.map(|_| ())
     }
 }
 
-fn total(outputs: &[TxOut]) -> Option<Amount> {
-    outputs.iter().try_fold(Amount::ZERO, |sum, output| sum.checked_add(output.value))
+fn refusal(error: ReviewError) -> RpcError {
+    match error {
+        ReviewError::ConfirmedConflict(_) | ReviewError::UnnamedConflict(_) | ReviewError::MaxFeeExceeded { .. } => {
+            RpcError::wallet(error.to_string())
+        }
+        _ => RpcError::invalid_parameter(error.to_string()),
+    }
 }
 
 async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
-    let Draft { tx, coins, fee, vsize, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
+    let Draft { tx, review, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
+    let Review { coins, fee, vsize, .. } = review;
     select::query(wallet.as_ref(), |ledger| {
         let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| {
             let row = Value::obj().with("txid", outpoint.txid).with("vout", outpoint.vout).with("amount", coin.value);

@@ -6,10 +6,14 @@
 
 mod error;
 pub mod fees;
+pub mod lock_time;
 pub mod mempool;
 mod params;
 mod partition;
+pub mod replacement;
+pub mod review;
 mod select;
+pub mod sweep;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -36,6 +40,8 @@ use super::record::TRUC_VERSION;
 const FOREIGN_CHANGE_SPEND_VBYTES: u64 = 91;
 /// Coins of one script that are spent together at most.
 const MAX_GROUP_COINS: usize = 100;
+/// The heaviest transaction of version 3.
+pub const TRUC_MAX_WEIGHT: u64 = 40_000;
 /// The heaviest transaction of version 3 that spends an unconfirmed one.
 const TRUC_CHILD_MAX_WEIGHT: u64 = 4_000;
 
@@ -494,10 +500,7 @@ fn unsigned(
     let preset = chosen.iter().any(|(_, input)| input.sequence.is_some());
     let lock_time = match (params.lock_time, params.anti_fee_sniping) {
         (Some(lock_time), _) => lock_time,
-        (None, Some(height)) if !preset => {
-            let back = if rng.gen_range(0..10) == 0 { rng.gen_range(0..100) } else { 0 };
-            LockTime::from_height(height.saturating_sub(back)).unwrap_or(LockTime::ZERO)
-        }
+        (None, Some(height)) if !preset => lock_time::against_fee_sniping(height, rng),
         (None, _) => LockTime::ZERO,
     };
     Transaction { version: Version(params.version), lock_time, input: inputs, output: outputs }

@@ -12,6 +12,7 @@ use rand::seq::SliceRandom;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::locks::AlreadyClaimed;
+use tss_wallet::wallet::spend::lock_time::is_tip_current;
 use tss_wallet::wallet::spend::{ChangeSpec, CoinPartition, Draft, PresetInput, Recipient, SpendError, SpendParams};
 use tss_wallet::wallet::storage::StorageError;
 
@@ -25,9 +26,6 @@ use crate::payments::mempool::NodeMempool;
 
 /// How long after a collision with another member's payment this member prefers its own part of the coins.
 const CONTENTION_TTL: Duration = Duration::from_secs(60);
-
-/// No anti-fee-sniping lock time is set if the tip is older than this.
-const MAX_TIP_AGE_S: u64 = 8 * 60 * 60;
 
 /// Why a payment could not be funded.
 #[derive(Debug, thiserror::Error)]
@@ -171,7 +169,7 @@ impl Funder {
         }
         let tip = self.ledger.lock().tip()?;
         let facts = self.chain.block_facts(&tip.hash)?;
-        (u64::from(facts.time).saturating_add(MAX_TIP_AGE_S) >= self.chain.now()).then_some(tip.height)
+        is_tip_current(u64::from(facts.time), self.chain.now()).then_some(tip.height)
     }
 
     /// Runs `fund` after preparing a change address for it.
