@@ -26,6 +26,7 @@
 //! | [`descriptors`] | descriptors as others import them |
 //! | [`imports`] | imported descriptors |
 //! | [`engine`] | the interface to Core's descriptor and PSBT code |
+//! | `superseded` | the deprecated PSBT and descriptor code that the engine replaces |
 //! | [`adopt`] | history and labels taken over from another wallet program |
 //! | [`requests`], [`notes`] | receive requests; notes on transactions and outputs |
 //! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and its rescans |
@@ -64,6 +65,7 @@ pub mod signing;
 pub mod solving;
 pub mod spend;
 pub mod storage;
+mod superseded;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

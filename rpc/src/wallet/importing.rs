@@ -4,7 +4,7 @@
 //! `ProcessDescriptorImport`.
 
 use bitcoin::{Network, ScriptBuf};
-use tss_wallet::wallet::descriptors::{is_derivable, with_checksum};
+use tss_wallet::wallet::descriptors::with_checksum;
 use tss_wallet::wallet::keychain::imported::Scripts;
 
 use crate::args::{self, Args};
@@ -365,7 +365,10 @@ fn normalized(desc: &str) -> String {
 }
 
 /// Where the scripts of a descriptor come from, once Core has read it.
+#[allow(deprecated, reason = "a wallet without an engine has no other reader")]
 async fn scripts_of(ctx: &Ctx, desc: &str, range: Option<&Range>) -> Result<Scripts> {
+    use tss_wallet::wallet::descriptors::is_derivable;
+
     let body = without_checksum(desc);
     let inner = |name: &str| body.strip_prefix(name).and_then(|rest| rest.strip_suffix(')'));
     if let Some(hex) = inner("raw(") {

@@ -27,6 +27,7 @@ pub(super) fn data(engine: Option<&dyn ScriptEngine>, value: &Value) -> Result<S
     for text in each(value, "descriptors", |text| Ok(text.to_owned()))? {
         match engine {
             Some(engine) => add_descriptor(engine, &text, &mut data).map_err(|error| error.message),
+            #[allow(deprecated, reason = "a wallet without an engine has no other reader")]
             None => data.add_descriptor(&text),
         }
         .map_err(|why| RpcError::invalid_parameter(format!("Unable to parse descriptor '{text}': {why}")))?;

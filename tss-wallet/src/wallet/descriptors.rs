@@ -7,6 +7,8 @@ mod text;
 pub use self::text::{branch_descriptor, key_descriptor, single_key_descriptor, with_checksum};
 use super::Wallet;
 use super::keychain::{ChainId, KeyInfo};
+#[allow(deprecated, reason = "the released path")]
+pub use super::superseded::solving::is_derivable;
 
 /// One row of `listdescriptors`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,12 +23,6 @@ pub struct DescriptorInfo {
     /// First and last index watched, both inclusive; none for a single script.
     pub range: Option<(u32, u32)>,
     pub next_index: u32,
-}
-
-/// Whether `miniscript` can derive from a descriptor that Core has read, without its checksum.
-pub fn is_derivable(desc: &str) -> bool {
-    desc.parse::<miniscript::Descriptor<miniscript::DescriptorPublicKey>>()
-        .is_ok_and(|parsed| parsed.at_derivation_index(0).is_ok())
 }
 
 impl Wallet {

@@ -226,8 +226,10 @@ impl Wallet {
                 None => SpendError::PresetNotFound(preset.outpoint),
             })?;
             let spending = self.keys.spending(&prevout.script_pubkey);
-            let spending = spending.or_else(|| {
-                params.solving.spending_with(self.keys.engine().map(AsRef::as_ref), &prevout.script_pubkey)
+            let spending = spending.or_else(|| match self.keys.engine() {
+                Some(engine) => params.solving.solve(engine.as_ref(), &prevout.script_pubkey),
+                #[allow(deprecated, reason = "a wallet without an engine has no other reader")]
+                None => params.solving.spending(&prevout.script_pubkey),
             });
             let taproot = prevout.script_pubkey.is_p2tr().then(|| input_weight(AddressType::Bech32m));
             let weight = preset.weight.map(Weight::to_wu).or(spending.map(|spending| spending.weight)).or(taproot);

@@ -1,7 +1,7 @@
 //! Wallets without a quorum: public descriptors taken in, addresses from them, their coins, and all of it kept.
 
 use bitcoin::Network;
-use tss_wallet::wallet::descriptors::{branch_descriptor, is_derivable};
+use tss_wallet::wallet::descriptors::{self, branch_descriptor};
 use tss_wallet::wallet::imports::{Import, ImportFailure, Imports};
 use tss_wallet::wallet::keychain::imported::Scripts;
 use tss_wallet::wallet::keychain::{AddressType, Branch};
@@ -84,11 +84,12 @@ fn a_range_only_grows() {
 }
 
 #[test]
+#[allow(deprecated, reason = "`is_derivable` must keep working")]
 fn scripts_without_a_descriptor_are_watched_and_not_solvable() {
     let mut wallet = watching(&MemoryStore::default());
     let script = crate::support::Scene::new().address(AddressType::Legacy);
     let desc = "addr(x)#abc";
-    assert!(!is_derivable("addr(x)"));
+    assert!(!descriptors::is_derivable("addr(x)"));
     let request = Import { scripts: Scripts::Fixed(vec![script.clone()]), label: "cold".into(), ..import(desc, false) };
     wallet.import(request).unwrap();
     assert!(wallet.is_mine(&script));

@@ -1,4 +1,5 @@
 //! PSBTs: filled, signed, made final, and refused.
+#![allow(deprecated, reason = "the superseded PSBT code must keep working")]
 
 use bitcoin::absolute::LockTime;
 use bitcoin::psbt::{Input, PsbtSighashType};

@@ -1,4 +1,5 @@
 //! Raw transactions and messages.
+#![allow(deprecated, reason = "the superseded signing of raw transactions must keep working")]
 
 use std::collections::BTreeMap;
 
