@@ -12,7 +12,7 @@ use keyless_p2p::cosigners::{self, address};
 use keyless_rpc::server::Gateway;
 use keyless_rpc::subnet::parse_address;
 
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 use crate::rpc_options::file_option;
 
 /// Reads the options, and warns if the console is reachable beyond loopback. `None` if the console is off.

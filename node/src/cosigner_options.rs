@@ -20,7 +20,7 @@ use keyless_wallet::node_files::NodeFiles;
 use keyless_wallet::{PortOptions, SetupOptions};
 
 use crate::alerts::options::{self as webhook_options, WebhookOptions};
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 use crate::proxy_options;
 
 /// The key of the co-signer port's onion service. It is not the Bitcoin port's key, so that the addresses are unrelated.

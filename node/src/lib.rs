@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | [`app`] | start, daemonizing, stop: the order of everything |
 //! | [`p2p_options`], [`proxy_options`], [`rpc_options`], [`cosigner_options`] | options, read into the configurations of the crates |
+//! | `option_error` | why an option was refused |
 //! | [`wallet_options`] | the options of the wallets, which live in `keyless-wallet` and sign through `keyless-cosigner` |
 //! | [`events`] | the kernel's notifications, handed on |
 //! | [`bitcoin_chain`], [`kernel_view`] | the kernel as the Bitcoin network sees it, and as wallets do |
@@ -30,6 +31,7 @@ pub mod cosigner_options;
 pub mod events;
 pub mod kernel_view;
 pub mod metrics;
+mod option_error;
 pub mod p2p_options;
 pub mod proxy_options;
 pub mod publisher;

@@ -12,15 +12,12 @@ use keyless_kernel::chain::ChainParams;
 use keyless_p2p::bitcoin::NetAddr;
 use keyless_p2p::bitcoin::config::{Bind, Config, Outbound, parse_whitebind, parse_whitelist};
 
+pub use crate::option_error::OptionError;
+
 const CLIENT_VERSION: &str = "31.99.0";
 /// Core's `MAX_SUBVERSION_LENGTH`, bytes.
 const MAX_USER_AGENT_BYTES: usize = 256;
 const SAFE_COMMENT_PUNCTUATION: &str = " .,;-_?@";
-
-/// An option of the network was refused; the text is Core's, without `Error: `.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct OptionError(pub String);
 
 /// Reads all options of the Bitcoin network.
 pub fn config(args: &Args, chain: &ChainParams) -> Result<Config, OptionError> {

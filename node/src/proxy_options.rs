@@ -11,7 +11,7 @@ use keyless_p2p::bitcoin::config::{Config, I2p, Outbound, Password, Proxies, Pro
 use keyless_p2p::bitcoin::{Net, Nets};
 use keyless_p2p::cosigners::{OnionService, Privacy};
 
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 
 const TOR_SOCKS_PORT: u16 = 9050;
 const TOR_CONTROL_PORT: u16 = 9051;

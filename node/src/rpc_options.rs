@@ -7,7 +7,7 @@ use bitcoin::Network;
 use keyless_kernel::Args;
 use keyless_rpc::server::{Config, Roles};
 
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 
 /// The RPC port that Core uses for a chain.
 pub fn default_port(network: Network) -> u16 {

@@ -10,7 +10,8 @@
 //! `message`, `wire` and `transport` the formats, `socket` and `stream` the tasks that do I/O and what they speak over,
 //! `inbox` the owner's queue, `net_addr` addresses on all networks, `i2p` the bridge to I2P, `tor` the control port of
 //! Tor, `bans` what is remembered about hosts, [`permissions`] what some peers may do beyond others, `rolling` sets that
-//! forget, `capture` the files of `-capturemessages`.
+//! forget, `capture` the files of `-capturemessages`, `command` and `info` what a handle asks and is told, `connection` a
+//! connection's number and type.
 //!
 //! The owner is a plain thread because the chain's calls block; sockets are tokio tasks. Nothing here calls
 //! the chain from a tokio worker.
@@ -18,11 +19,14 @@
 mod bans;
 mod capture;
 pub mod chain;
+mod command;
 pub mod config;
+mod connection;
 mod downloads;
 pub mod handle;
 mod i2p;
 mod inbox;
+mod info;
 mod message;
 pub mod net_addr;
 mod owner;

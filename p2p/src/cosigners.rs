@@ -26,9 +26,9 @@
 //! - `hello`, `receiver`, `transmitter`, `link_state`: a link's negotiation, its two halves and what they share
 //! - `send_queue`, `send_window`, `reassembly`, `measure`: the order of frames, how much is in flight, pieces, deadlines
 //! - `protocol13`: the framing for members that negotiate nothing
-//! - `wire`, `link`, `swarm`, `owner`, `discovery`, `book`, `shared`, `events`: frames, one
-//!   connection, libp2p set-up, the task that owns all, what discovery tells it, known addresses,
-//!   the snapshot for handles, the queue of events
+//! - `wire`, `link`, `swarm`, `owner`, `book`, `shared`, `events`, `error`: frames, one
+//!   connection, libp2p set-up, the task that owns all and follows discovery, known addresses,
+//!   the snapshot for handles, the queue of events, why a start or a change of members failed
 
 pub mod address;
 pub mod carrier;
@@ -45,7 +45,7 @@ pub mod setup_code;
 
 mod book;
 mod dial_policy;
-mod discovery;
+mod error;
 mod events;
 mod hello;
 mod link;

@@ -31,6 +31,20 @@ pub fn signed_to_value(amount: SignedAmount) -> Value {
     Value::Num(format!("{sign}{}.{:08}", magnitude / COIN, magnitude % COIN))
 }
 
+/// An amount of money: coins with eight decimals.
+impl From<Amount> for Value {
+    fn from(amount: Amount) -> Value {
+        to_value(amount)
+    }
+}
+
+/// A signed amount of money: coins with eight decimals.
+impl From<SignedAmount> for Value {
+    fn from(amount: SignedAmount) -> Value {
+        signed_to_value(amount)
+    }
+}
+
 /// An amount in coins, from a number or a string. Errors are -3 with Core's texts.
 pub fn from_value(value: &Value) -> Result<Amount, RpcError> {
     fixed_from_value(value, COIN_DECIMALS).map(Amount::from_sat)

@@ -14,9 +14,18 @@ pub(crate) mod tests;
 
 use crate::table::{Kind, Method};
 
-/// The full help of a method, or `None` if it has no page.
-pub(crate) fn text(method: &Method) -> Option<String> {
-    page_of(method.name).map(|page| render::help(method, page))
+impl Method {
+    /// The whole help text, ending in a newline. For a wallet method it includes arguments, result and examples.
+    pub fn help(&self) -> String {
+        if let Some(page) = page_of(self.name) {
+            return render::help(self, page);
+        }
+        let mut text = format!("{}\n", self.usage());
+        if !self.summary.is_empty() {
+            text.push_str(&format!("\n{}\n", self.summary));
+        }
+        text
+    }
 }
 
 fn page_of(name: &str) -> Option<&'static Page> {

@@ -214,20 +214,6 @@ impl From<f64> for Value {
     }
 }
 
-/// An amount of money: coins with eight decimals.
-impl From<bitcoin::Amount> for Value {
-    fn from(amount: bitcoin::Amount) -> Value {
-        crate::amount::to_value(amount)
-    }
-}
-
-/// A signed amount of money: coins with eight decimals.
-impl From<bitcoin::SignedAmount> for Value {
-    fn from(amount: bitcoin::SignedAmount) -> Value {
-        crate::amount::signed_to_value(amount)
-    }
-}
-
 impl From<()> for Value {
     fn from((): ()) -> Value {
         Value::Null

@@ -19,6 +19,7 @@ mod listen;
 mod psbt_size;
 mod rest;
 mod roles;
+mod url;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -38,13 +39,14 @@ use crate::json::Value;
 use crate::subnet::Subnet;
 
 use auth::Access;
-pub use auth::COOKIE_USER;
 pub use caller::Caller;
 use dispatch::Dispatcher;
 use gate::Gate;
 pub use gateway::Gateway;
 pub use roles::{FORBIDDEN, RoleError, Roles};
 
+/// The user of the cookie file.
+pub const COOKIE_USER: &str = "__cookie__";
 /// Connections open at once; more wait to be accepted.
 pub const MAX_CONNECTIONS: usize = 2048;
 /// How long a stop waits for running calls.

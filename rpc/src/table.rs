@@ -331,18 +331,6 @@ impl Method {
         line
     }
 
-    /// The whole help text, ending in a newline. For a wallet method it includes arguments, result and examples.
-    pub fn help(&self) -> String {
-        if let Some(text) = crate::help::text(self) {
-            return text;
-        }
-        let mut text = format!("{}\n", self.usage());
-        if !self.summary.is_empty() {
-            text.push_str(&format!("\n{}\n", self.summary));
-        }
-        text
-    }
-
     /// Whether this many positional arguments are allowed.
     pub fn allows_count(&self, count: usize) -> bool {
         let required = self.args.iter().rposition(|arg| !arg.optional).map_or(0, |last| last + 1);

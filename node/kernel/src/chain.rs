@@ -3,31 +3,23 @@
 //! A block that was accepted for processing is not yet valid: [`BlockOutcome::verdict`] carries Core's judgement, and is
 //! `None` as long as there is none (a block beside the active chain is stored unjudged).
 
+pub(crate) mod tip;
+pub(crate) mod verdict;
+
 use std::os::raw::c_int;
 
 use bitcoin::block::Header;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Block, BlockHash, OutPoint, ScriptBuf, TxOut, Work};
 
+pub use self::tip::Tip;
+use self::tip::{read_tip, read_work};
+use self::verdict::read_verdict;
+pub use self::verdict::{BlockVerdict, BlockVerdictKind};
 use crate::codec::{Answer, Fields};
 use crate::error::KernelError;
 use crate::ffi;
 use crate::node::Kernel;
-
-/// The tip of a chain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Tip {
-    /// Its hash.
-    pub hash: BlockHash,
-    /// Its height.
-    pub height: u32,
-    /// Work of the chain up to it.
-    pub chainwork: Work,
-    /// Time in its header, in seconds since 1970.
-    pub time: u32,
-    /// Median of the last eleven header times.
-    pub median_time: u32,
-}
 
 /// What the block index knows of a header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,59 +64,6 @@ pub struct BlockOutcome {
     pub new: bool,
     /// Core's judgement, once there is one.
     pub verdict: Option<BlockVerdict>,
-}
-
-/// Core's judgement of a block or header.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BlockVerdict {
-    /// What kind of judgement.
-    pub kind: BlockVerdictKind,
-    /// Reject reason, as in BIP22 answers (`bad-txnmrklroot`); empty when valid.
-    pub reason: String,
-    /// More detail for logs.
-    pub debug: String,
-}
-
-/// Kinds of judgement, named as Core's `BlockValidationResult`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BlockVerdictKind {
-    /// Valid, and connected.
-    Valid,
-    /// Against consensus rules.
-    Consensus,
-    /// Known invalid, reason not kept.
-    CachedInvalid,
-    /// Proof of work or time of the header.
-    InvalidHeader,
-    /// Data does not fit the header's commitment: says nothing about the block itself.
-    Mutated,
-    /// Its parent is not known.
-    MissingPrev,
-    /// An ancestor is invalid.
-    InvalidPrev,
-    /// More than two hours in the future.
-    TimeFuture,
-    /// Its chain has too little work.
-    LowWork,
-    /// An error of this node (disk, memory): says nothing about the block.
-    NodeError,
-}
-
-impl BlockVerdictKind {
-    fn from_code(code: u8) -> Self {
-        match code {
-            0 => Self::Valid,
-            1 => Self::Consensus,
-            2 => Self::CachedInvalid,
-            3 => Self::InvalidHeader,
-            4 => Self::Mutated,
-            5 => Self::MissingPrev,
-            6 => Self::InvalidPrev,
-            7 => Self::TimeFuture,
-            8 => Self::LowWork,
-            _ => Self::NodeError,
-        }
-    }
 }
 
 /// An unspent (or, in undo data, spent) output.
@@ -341,14 +280,6 @@ fn join_hashes(hashes: &[BlockHash]) -> Vec<u8> {
     hashes.iter().flat_map(|hash| hash.to_byte_array()).collect()
 }
 
-fn read_work(f: &mut Fields<'_>) -> Result<Work, KernelError> {
-    Ok(Work::from_le_bytes(f.hash32()?))
-}
-
-pub(crate) fn read_tip(f: &mut Fields<'_>) -> Result<Tip, KernelError> {
-    Ok(Tip { hash: f.block_hash()?, height: f.u32()?, chainwork: read_work(f)?, time: f.u32()?, median_time: f.u32()? })
-}
-
 pub(crate) fn read_info(f: &mut Fields<'_>) -> Result<BlockInfo, KernelError> {
     let (hash, header, height) = (f.block_hash()?, f.consensus()?, f.u32()?);
     let (chainwork, median_time, tx_count) = (read_work(f)?, f.u32()?, f.u32()?);
@@ -365,10 +296,6 @@ pub(crate) fn read_info(f: &mut Fields<'_>) -> Result<BlockInfo, KernelError> {
         in_active_chain: flags & 4 != 0,
         failed: flags & 8 != 0,
     })
-}
-
-pub(crate) fn read_verdict(f: &mut Fields<'_>) -> Result<BlockVerdict, KernelError> {
-    Ok(BlockVerdict { kind: BlockVerdictKind::from_code(f.u8()?), reason: f.string()?, debug: f.string()? })
 }
 
 fn read_coin(f: &mut Fields<'_>) -> Result<Coin, KernelError> {

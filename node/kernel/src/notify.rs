@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, BlockHash, Transaction, Txid, Wtxid};
 
-use crate::chain::{BlockVerdict, Tip};
+use crate::chain::tip::{Tip, read_tip};
+use crate::chain::verdict::{BlockVerdict, read_verdict};
 use crate::codec::Fields;
 use crate::error::KernelError;
 
@@ -176,7 +177,7 @@ pub(crate) struct Sink(pub(crate) Arc<dyn Notifications>);
 fn decode(kind: u32, f: &mut Fields<'_>) -> Result<Notification, KernelError> {
     Ok(match kind {
         1 => Notification::TipChanged {
-            tip: crate::chain::read_tip(f)?,
+            tip: read_tip(f)?,
             fork: f.option(|f| f.block_hash())?,
             initial_download: f.bool()?,
         },
@@ -188,7 +189,7 @@ fn decode(kind: u32, f: &mut Fields<'_>) -> Result<Notification, KernelError> {
         },
         3 => Notification::BlockDisconnected { hash: f.block_hash()?, height: f.u32()?, block: f.bytes()?.to_vec() },
         4 => Notification::NewPowValidBlock { hash: f.block_hash()?, height: f.u32()? },
-        5 => Notification::BlockChecked { hash: f.block_hash()?, verdict: crate::chain::read_verdict(f)? },
+        5 => Notification::BlockChecked { hash: f.block_hash()?, verdict: read_verdict(f)? },
         6 => Notification::TxAdded {
             tx: f.consensus()?,
             txid: f.txid()?,

@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use super::event::{Format, Topic};
 use super::webhook::Target;
 use crate::console;
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 use crate::rpc_options::file_option;
 
 /// Where Debian, Fedora, openSUSE and Alpine keep the system's certificate authorities.

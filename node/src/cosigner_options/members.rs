@@ -11,7 +11,7 @@ use keyless_p2p::cosigners::{ChainId, EntryError, MemberError, Name, Names, Peer
 use keyless_wallet::SetupOptions;
 
 use crate::kernel_view::{COSIGNER_SETTING, settings_list};
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 
 /// The values of an option, by where they come from.
 struct Values {

@@ -6,7 +6,7 @@ use bitcoin::Network;
 use keyless_kernel::Args;
 
 use crate::cosigner_options::CosignerOptions;
-use crate::p2p_options::OptionError;
+use crate::option_error::OptionError;
 
 /// In BTC/kvB. The same as on regtest without a configuration file.
 const FALLBACK_FEE: &str = "0.0002";

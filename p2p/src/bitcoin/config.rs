@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use bitcoin::p2p::Magic;
+use zeroize::Zeroizing;
 
 use super::net_addr::{Net, NetAddr, Nets};
 pub use super::permissions::{PermissionError, Permissions, Subnet, WhitelistEntry, parse_whitebind, parse_whitelist};
-pub use super::tor::{Password, TorControl};
 
 /// Core's `DEFAULT_MAX_PEER_CONNECTIONS`.
 pub const DEFAULT_MAX_CONNECTIONS: usize = 125;
@@ -84,6 +84,41 @@ impl Proxies {
             Net::I2p => self.i2p.as_ref(),
         }
     }
+}
+
+/// A password of the operator's.
+#[derive(Clone, Default)]
+pub struct Password(pub(super) Zeroizing<String>);
+
+impl Password {
+    pub fn new(text: String) -> Self {
+        Self(Zeroizing::new(text))
+    }
+}
+
+impl std::fmt::Debug for Password {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
+
+/// What is asked of Tor.
+#[derive(Clone, Debug)]
+pub struct TorControl {
+    /// `-torcontrol`, as host and port.
+    pub address: String,
+    /// `-torpassword`; empty for none.
+    pub password: Password,
+    /// Where the service's key is kept.
+    pub key_file: PathBuf,
+    /// Where the service's connections are to come in.
+    pub target: SocketAddr,
+    /// The service's port: the network's default one, whatever `target` has, so that it tells nothing.
+    pub port: u16,
+    /// Tor's proxy is to be asked for: none was named.
+    pub asks_for_proxy: bool,
+    /// Once there is a proxy, addresses on Tor are called (`-onlynet` allows it).
+    pub calls: bool,
 }
 
 /// How I2P is reached.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bitcoin::BlockHash;
 
 use super::chain::BlockRef;
-use super::handle::PeerId;
+use super::connection::PeerId;
 
 /// Core's `MAX_BLOCKS_IN_TRANSIT_PER_PEER`.
 pub(crate) const MAX_IN_FLIGHT: usize = 16;

@@ -3,212 +3,22 @@
 //! Calls block until the owner answers, which may wait for a block being validated; call them from blocking
 //! threads. [`Handle::notify`] never blocks and may be called anywhere. A stopped network answers with nothing.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bitcoin::p2p::ServiceFlags;
-
 use super::chain::ChainEvent;
-use super::config::Proxies;
+use super::command::{Command, Reply};
+pub use super::command::{FetchError, Whom};
+pub use super::connection::{ConnectionType, PeerId};
 use super::inbox::Inbox;
-use super::net_addr::{NetAddr, Nets};
-use super::permissions::{Permissions, Subnet};
+pub use super::info::{AddedNode, Ban, ConnectionCounts, NetTotals, NetworkInfo, PeerInfo, UploadTarget};
+use super::permissions::Subnet;
 
 /// Longest wait for an answer of the owner.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(120);
-
-/// Core's `NodeId`: counts connections from 0.
-pub type PeerId = u64;
-
-/// Why a connection exists. Names are `getpeerinfo`'s.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ConnectionType {
-    Inbound,
-    Manual,
-    OutboundFullRelay,
-    BlockRelay,
-    Feeler,
-    AddrFetch,
-    PrivateBroadcast,
-}
-
-impl ConnectionType {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Inbound => "inbound",
-            Self::Manual => "manual",
-            Self::OutboundFullRelay => "outbound-full-relay",
-            Self::BlockRelay => "block-relay-only",
-            Self::Feeler => "feeler",
-            Self::AddrFetch => "addr-fetch",
-            Self::PrivateBroadcast => "private-broadcast",
-        }
-    }
-}
-
-/// Everything `getpeerinfo` prints, in its order.
-#[derive(Clone, Debug)]
-pub struct PeerInfo {
-    pub id: PeerId,
-    /// As given to `addnode`, or `ip:port`.
-    pub addr: String,
-    pub addrbind: Option<NetAddr>,
-    /// Our address as the peer sees it.
-    pub addrlocal: Option<SocketAddr>,
-    /// A network's name, or `not_publicly_routable`.
-    pub network: &'static str,
-    /// The autonomous system, with `-asmap`.
-    pub mapped_as: Option<u32>,
-    pub services: ServiceFlags,
-    pub relay_txes: bool,
-    pub last_inv_sequence: u64,
-    pub inv_to_send: u64,
-    /// Seconds since the epoch, 0 for never; so all times below.
-    pub last_send: u64,
-    pub last_recv: u64,
-    pub last_transaction: u64,
-    pub last_block: u64,
-    pub bytes_sent: u64,
-    pub bytes_recv: u64,
-    pub conn_time: u64,
-    pub time_offset: i64,
-    pub ping_time: Option<Duration>,
-    pub min_ping: Option<Duration>,
-    pub ping_wait: Option<Duration>,
-    pub version: u32,
-    pub subver: String,
-    pub inbound: bool,
-    pub bip152_hb_to: bool,
-    pub bip152_hb_from: bool,
-    pub presynced_headers: i64,
-    pub synced_headers: i64,
-    pub synced_blocks: i64,
-    /// Heights of blocks asked from this peer.
-    pub inflight: Vec<u32>,
-    pub addr_relay_enabled: bool,
-    pub addr_processed: u64,
-    pub addr_rate_limited: u64,
-    pub permissions: Permissions,
-    /// sat/kvB.
-    pub min_fee_filter: u64,
-    pub bytes_sent_per_msg: BTreeMap<String, u64>,
-    pub bytes_recv_per_msg: BTreeMap<String, u64>,
-    pub connection_type: ConnectionType,
-    /// `detecting`, `v1` or `v2`.
-    pub transport: &'static str,
-    /// Hex, empty for v1.
-    pub session_id: String,
-}
-
-/// `getnettotals`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NetTotals {
-    pub bytes_recv: u64,
-    pub bytes_sent: u64,
-    pub upload: UploadTarget,
-}
-
-/// State of `-maxuploadtarget`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UploadTarget {
-    pub timeframe_secs: u64,
-    pub target_bytes: u64,
-    pub target_reached: bool,
-    pub serve_historical_blocks: bool,
-    pub bytes_left_in_cycle: u64,
-    pub time_left_in_cycle_secs: u64,
-}
-
-/// What `getnetworkinfo` needs from here.
-#[derive(Clone, Debug)]
-pub struct NetworkInfo {
-    pub user_agent: String,
-    pub protocol_version: u32,
-    pub services: ServiceFlags,
-    pub local_relay: bool,
-    /// Median over outbound peers.
-    pub time_offset: i64,
-    pub active: bool,
-    pub connections: ConnectionCounts,
-    /// Address and score.
-    pub local_addresses: Vec<(NetAddr, u32)>,
-    /// Networks that are dialed, and through what.
-    pub reachable: Nets,
-    pub proxies: Proxies,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ConnectionCounts {
-    pub inbound: usize,
-    pub outbound: usize,
-}
-
-/// `getaddednodeinfo`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AddedNode {
-    pub node: String,
-    /// Remote address, and whether the connection came from there.
-    pub connected: Option<(SocketAddr, bool)>,
-}
-
-/// `listbanned`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ban {
-    pub subnet: Subnet,
-    /// Seconds since the epoch.
-    pub created: u64,
-    pub until: u64,
-}
-
-/// Which peers to disconnect.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Whom {
-    /// By `getpeerinfo`'s `addr`, exactly.
-    Address(String),
-    Id(PeerId),
-    Subnet(Subnet),
-}
-
-type Reply<T> = SyncSender<T>;
-
-/// What callers ask of the owner.
-#[derive(Debug)]
-pub(crate) enum Command {
-    Peers(Reply<Vec<PeerInfo>>),
-    Info(Reply<NetworkInfo>),
-    Totals(Reply<NetTotals>),
-    AddNode { node: String, v2: bool, reply: Reply<bool> },
-    RemoveNode { node: String, reply: Reply<bool> },
-    AddedNodes(Reply<Vec<AddedNode>>),
-    Connect { node: String, kind: ConnectionType, v2: bool, reply: Reply<bool> },
-    Disconnect { whom: Whom, reply: Reply<bool> },
-    PingAll,
-    SetActive(bool),
-    Ban { subnet: Subnet, until: u64, exact: bool, reply: Reply<bool> },
-    Unban { subnet: Subnet, reply: Reply<bool> },
-    Bans(Reply<Vec<Ban>>),
-    ClearBans(Reply<()>),
-    SendRaw { id: PeerId, command: String, payload: Vec<u8>, reply: Reply<bool> },
-    FetchBlock { id: PeerId, hash: bitcoin::BlockHash, reply: Reply<Result<(), FetchError>> },
-    Advance(Duration),
-}
-
-/// Why `getblockfrompeer` cannot ask. Texts are Core's.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FetchError {
-    #[error("Peer does not exist")]
-    NoPeer,
-    #[error("Pre-SegWit peer")]
-    PreSegwit,
-    #[error("Already requested from this peer")]
-    AlreadyRequested,
-    #[error("Failed to fetch block from peer")]
-    Failed,
-}
 
 /// The network could not start.
 #[derive(Debug, thiserror::Error)]

@@ -12,22 +12,20 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
 use super::net_addr::{Net, NetAddr};
-use super::socket::SocketEvent;
 
+mod accept;
+mod error;
 mod key;
 mod sam;
 
+pub(crate) use accept::accept_all;
+use error::SamError;
 use key::PrivateKey;
-use sam::SamError;
 
 /// SAM 3.1 knows no ports; all addresses have this one.
 pub(crate) const PORT: u16 = 0;
 /// Questions to the own session that may wait.
 const MAX_ASKS: usize = 64;
-/// Pauses after the bridge failed while we listen: the first, what each adds, the last.
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-const PAUSE_STEP: Duration = Duration::from_secs(1);
-const PAUSE_LAST: Duration = Duration::from_secs(5 * 60);
 /// Once something comes in, who it is from has to follow within this.
 const PEER_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -259,52 +257,4 @@ pub(crate) async fn dial(way: Way, to: &NetAddr) -> Result<Connected, (SamError,
             Err((error, session))
         }
     }
-}
-
-/// Accepts peers, and tells the address they reach us by, until the owner is gone.
-pub(crate) async fn accept_all(own: Own, events: mpsc::Sender<SocketEvent>) {
-    let mut pause = PAUSE_FIRST;
-    let mut told = None;
-    loop {
-        let accepted = tokio::select! {
-            accepted = accept_one(&own, &mut told, &events) => accepted,
-            () = events.closed() => return,
-        };
-        match accepted {
-            Ok(event) => {
-                pause = PAUSE_FIRST;
-                if events.send(event).await.is_err() {
-                    return;
-                }
-            }
-            Err(_) => {
-                tokio::select! {
-                    () = tokio::time::sleep(pause) => pause = (pause + PAUSE_STEP).min(PAUSE_LAST),
-                    () = events.closed() => return,
-                }
-            }
-        }
-    }
-}
-
-async fn accept_one(
-    own: &Own,
-    told: &mut Option<NetAddr>,
-    events: &mpsc::Sender<SocketEvent>,
-) -> Result<SocketEvent, SamError> {
-    let listening = own.listen().await;
-    let now = listening.as_ref().ok().map(|(_, ready)| ready.me);
-    if *told != now {
-        // An owner that is gone is noticed by the caller.
-        if let Some(address) = told.take() {
-            let _ = events.send(SocketEvent::Reachable { address, up: false }).await;
-        }
-        if let Some(address) = now {
-            let _ = events.send(SocketEvent::Reachable { address, up: true }).await;
-        }
-        *told = now;
-    }
-    let (mut stream, ready) = listening.inspect_err(|error| tracing::error!("Couldn't listen: {error}"))?;
-    let remote = own.wait_for_peer(&mut stream, &ready).await?;
-    Ok(SocketEvent::AcceptedI2p { stream, remote, me: ready.me })
 }

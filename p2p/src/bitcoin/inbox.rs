@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use tokio::sync::Notify;
 
 use super::chain::ChainEvent;
-use super::handle::Command;
+use super::command::Command;
 
 /// Commands waiting at once; further callers are refused.
 const MAX_COMMANDS: usize = 1_024;

@@ -13,7 +13,7 @@ use bitcoin::{BlockHash, Txid, Wtxid};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::chain::{HeaderRef, LowWorkSync};
-use super::handle::{ConnectionType, PeerId};
+use super::connection::{ConnectionType, PeerId};
 use super::net_addr::{Gossip, NetAddr};
 use super::permissions::Permissions;
 use super::rolling::RollingSet;
@@ -460,6 +460,17 @@ impl Peer {
         let Some(txs) = &mut self.txs else { return };
         if ready && !txs.known.contains(&id) && txs.to_send.len() < limit {
             txs.to_send.insert(wtxid);
+        }
+    }
+
+    /// Core's name of the network that it is on.
+    pub(crate) fn network_name(&self) -> &'static str {
+        if self.onion {
+            "onion"
+        } else if !self.target.is_routable() {
+            "not_publicly_routable"
+        } else {
+            self.target.net().name()
         }
     }
 }

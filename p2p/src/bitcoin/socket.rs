@@ -5,7 +5,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bitcoin::p2p::Magic;
@@ -14,11 +14,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::config::Proxy;
-use super::handle::PeerId;
+use super::connection::PeerId;
 use super::i2p;
 use super::net_addr::NetAddr;
 use super::stream::{self, Stream, WriteHalf};
-use super::transport::{self, Input, Opened, Opening, Seal, TransportError, Unseal};
+use super::transport::{self, Counters, Input, Opened, Opening, Seal, TransportError, Unseal};
 use super::wire::{Frame, FrameError, HEADER_BYTES, MAX_PAYLOAD};
 
 /// Messages waiting to be written to one peer; one more disconnects it.
@@ -116,15 +116,6 @@ impl DialError {
     fn of_node(text: String) -> Self {
         Self { text, by_proxy: false, session: None }
     }
-}
-
-/// Live byte counts of one connection.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) received: AtomicU64,
-    pub(crate) sent: AtomicU64,
-    /// Bytes queued and not yet written.
-    pub(crate) queued: AtomicUsize,
 }
 
 /// A message to write.

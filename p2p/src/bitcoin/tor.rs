@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
+use super::config::TorControl;
 use super::net_addr::NetAddr;
 use super::socket::SocketEvent;
 use reply::{Conversation, Reply, ReplyError};
@@ -34,41 +35,6 @@ const NEW_KEY: &str = "NEW:ED25519-V3";
 const DEFAULT_PROXY: &str = "127.0.0.1:9050";
 const SERVER_KEY: &[u8] = b"Tor safe cookie authentication server-to-controller hash";
 const CLIENT_KEY: &[u8] = b"Tor safe cookie authentication controller-to-server hash";
-
-/// A password of the operator's.
-#[derive(Clone, Default)]
-pub struct Password(Zeroizing<String>);
-
-impl Password {
-    pub fn new(text: String) -> Self {
-        Self(Zeroizing::new(text))
-    }
-}
-
-impl std::fmt::Debug for Password {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("<redacted>")
-    }
-}
-
-/// What is asked of Tor.
-#[derive(Clone, Debug)]
-pub struct TorControl {
-    /// `-torcontrol`, as host and port.
-    pub address: String,
-    /// `-torpassword`; empty for none.
-    pub password: Password,
-    /// Where the service's key is kept.
-    pub key_file: PathBuf,
-    /// Where the service's connections are to come in.
-    pub target: SocketAddr,
-    /// The service's port: the network's default one, whatever `target` has, so that it tells nothing.
-    pub port: u16,
-    /// Tor's proxy is to be asked for: none was named.
-    pub asks_for_proxy: bool,
-    /// Once there is a proxy, addresses on Tor are called (`-onlynet` allows it).
-    pub calls: bool,
-}
 
 /// Why there is no service. Texts are Core's, without `tor: `.
 #[derive(Debug, thiserror::Error)]

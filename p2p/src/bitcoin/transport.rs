@@ -4,15 +4,14 @@
 //! seam is [`Opening`] (which bytes come first), [`Unseal`] (bytes to frames) and [`Seal`] (messages to bytes).
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bip324::{GarbageResult, Handshake, InboundCipher, OutboundCipher, PacketType, Role, VersionResult};
 use bitcoin::p2p::Magic;
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::handle::PeerId;
-use super::socket::Counters;
+use super::connection::PeerId;
 use super::stream::{ReadHalf, WriteHalf};
 use super::wire::{self, FrameError, FrameHeader, HEADER_BYTES, MAX_PAYLOAD, WireError};
 
@@ -94,6 +93,15 @@ pub(crate) enum Opening {
     Initiate,
     /// We were called: v2, unless the first bytes are those of v1.
     Respond,
+}
+
+/// Live byte counts of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) received: AtomicU64,
+    pub(crate) sent: AtomicU64,
+    /// Bytes queued and not yet written.
+    pub(crate) queued: AtomicUsize,
 }
 
 /// Reads of one connection, counted; bytes read too far are kept.

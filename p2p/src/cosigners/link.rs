@@ -23,7 +23,7 @@ use super::link_state::LinkHandle;
 use super::measure::{self, millis};
 use super::receiver::Receiver;
 use super::shared::Shared;
-use super::swarm::PROTOCOL;
+use super::streams::PROTOCOL;
 use super::transmitter::Transmitter;
 use super::wire::{self, HEADER_BYTES, HELLO};
 

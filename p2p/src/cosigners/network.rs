@@ -3,10 +3,8 @@
 //! Owns nothing but channels: the swarm belongs to the task in `owner`. Dropping the last handle
 //! stops that task; [`Network::shutdown`] also waits for it.
 
-use std::io;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
 
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::{mpsc, oneshot};
@@ -17,52 +15,16 @@ use super::address::{from_socket, to_socket};
 use super::carrier::{Carrier, PeerStatus, SendError};
 use super::config::{Config, Member};
 use super::dial_policy::DialPolicy;
+pub use super::error::{MemberChangeError, StartError};
 use super::events::{Events, channel};
 use super::limits::{COMMAND_QUEUE, MAX_MEMBERS};
 use super::link_status::{FrameGroup, LinkStatus};
 use super::onion::Onion;
 use super::options::Options;
 use super::owner::{Command, Owner};
+pub use super::shared::RefusedPeer;
 use super::shared::Shared;
 use super::swarm;
-
-/// Why the network did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error("Unable to bind to {address} on this computer: {source}")]
-    Bind { address: Multiaddr, source: io::Error },
-    #[error("Invalid -cosignerbind address '{0}' (use /ip4/<address>/tcp/<port>)")]
-    BadListenAddress(Multiaddr),
-    #[error("Cannot start the co-signer network: {0}")]
-    Setup(String),
-    #[error("{0} did not start to listen in time")]
-    ListenTimeout(Multiaddr),
-    #[error("the list of co-signers names this node itself")]
-    OwnPeer,
-    #[error("too many co-signers: at most {MAX_MEMBERS} are allowed")]
-    TooManyMembers,
-}
-
-/// Why the allow-list did not change.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MemberChangeError {
-    #[error("this is the PeerId of this node itself")]
-    Own,
-    #[error("too many co-signers: at most {MAX_MEMBERS} are allowed")]
-    TooMany,
-    #[error("not on the list of co-signers")]
-    Unknown,
-    #[error("the co-signer network has stopped")]
-    Stopped,
-}
-
-/// A stranger that tried to connect.
-#[derive(Clone, Debug)]
-pub struct RefusedPeer {
-    pub peer: PeerId,
-    pub address: Multiaddr,
-    pub last: SystemTime,
-}
 
 /// Handle of the running network; cheap to clone.
 #[derive(Clone, Debug)]

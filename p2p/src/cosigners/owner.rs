@@ -5,6 +5,8 @@
 //! Both sides dial directly. The member with the lower PeerId also dials through relays, and opens
 //! the stream. Backoff is short at first, so that a restarted member is back within a moment.
 
+mod discovery;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -25,7 +27,7 @@ use super::book::{Book, Source};
 use super::carrier::{DownReason, Event};
 use super::config::{Config, Discovery, Hello};
 use super::dial_policy::DialPolicy;
-use super::discovery;
+use super::error::MemberChangeError;
 use super::events::EventSender;
 use super::limits::{
     DHT_QUERY_INTERVAL, DIAL_BACKOFF_FIRST, MAX_MEMBERS, MIN_STREAM_INTERVAL, REFUSED_BACKOFF, REFUSED_LOG_INTERVAL,
@@ -33,13 +35,12 @@ use super::limits::{
 };
 use super::link::{Ended, Link, Origin};
 use super::link_status::Route;
-use super::network::{MemberChangeError, RefusedPeer};
 use super::onion::{Onion, OnionEvent};
 use super::peer::{Connection, Current, Peer, STREAM_DEADLINE, Traffic, is_relayed};
 use super::relay::{Reservations, circuit_address, relay_in};
-use super::shared::Shared;
+use super::shared::{RefusedPeer, Shared};
 use super::streams::Accepted;
-use super::swarm::{Behaviour, BehaviourEvent};
+use super::swarm::{Behaviour, BehaviourEvent, short_dial_error};
 
 /// A direct dial has this long before relays are tried beside it.
 const DIRECT_HEAD_START: Duration = Duration::from_secs(1);
@@ -53,10 +54,10 @@ pub(crate) enum Command {
 }
 
 pub(crate) struct Owner {
-    pub(super) swarm: Swarm<Behaviour>,
-    pub(super) shared: Arc<Shared>,
-    pub(super) book: Book,
-    pub(super) discovery: Discovery,
+    swarm: Swarm<Behaviour>,
+    shared: Arc<Shared>,
+    book: Book,
+    discovery: Discovery,
     policy: Arc<DialPolicy>,
     reservations: Reservations,
     onion: Option<Onion>,
@@ -170,17 +171,17 @@ impl Owner {
         self.book.remove(peer);
         self.policy.forget(peer);
         self.reservations.forget(peer);
-        discovery::forget(&mut self.swarm, peer);
+        self.swarm.behaviour_mut().forget_addresses(peer);
         self.shared.remove(peer);
         Ok(())
     }
 
-    pub(super) fn is_member(&self, peer: &PeerId) -> bool {
+    fn is_member(&self, peer: &PeerId) -> bool {
         self.peers.contains_key(peer)
     }
 
     /// Members without a link, and those on a relay for which no direct address is known.
-    pub(super) fn sought(&self) -> impl Iterator<Item = PeerId> + '_ {
+    fn sought(&self) -> impl Iterator<Item = PeerId> + '_ {
         let is_sought = |peer, link: &Current| link.relay.is_some() && self.book.addresses(peer).is_empty();
         let sought =
             self.peers.iter().filter(move |(peer, state)| state.link.as_ref().is_none_or(|link| is_sought(peer, link)));
@@ -188,7 +189,7 @@ impl Owner {
     }
 
     /// A new address is reason to try at once.
-    pub(super) fn learn(&mut self, peer: PeerId, source: Source, address: Multiaddr) {
+    fn learn(&mut self, peer: PeerId, source: Source, address: Multiaddr) {
         let Some(state) = self.peers.get_mut(&peer) else { return };
         if self.book.add(peer, source, address) {
             state.next = Instant::now();
@@ -197,7 +198,7 @@ impl Owner {
         self.publish_addresses(&peer);
     }
 
-    pub(super) fn publish_addresses(&self, peer: &PeerId) {
+    fn publish_addresses(&self, peer: &PeerId) {
         if self.is_member(peer) {
             self.shared.set_addresses(peer, self.book.addresses(peer));
             self.policy.set_trust(*peer, self.book.trust(peer));
@@ -206,7 +207,7 @@ impl Owner {
 
     /// The route of an open connection, given the address at which the member says it sees this node. Tor delivers an
     /// inbound connection like any local process, so only the member can tell that it dialed an onion address.
-    pub(super) fn refine_route(&mut self, peer: &PeerId, id: ConnectionId, observed: &Multiaddr) -> Option<Route> {
+    fn refine_route(&mut self, peer: &PeerId, id: ConnectionId, observed: &Multiaddr) -> Option<Route> {
         let state = self.peers.get_mut(peer)?;
         if state.connections.route(id)? == Route::Direct && is_onion(observed) {
             state.connections.set_route(id, Route::Tor);
@@ -327,7 +328,7 @@ impl Owner {
     fn on_dial_error(&mut self, peer: PeerId, id: ConnectionId, error: &DialError) {
         let Some(state) = self.peers.get_mut(&peer) else { return };
         if state.circuit_dials.finish(id) {
-            debug!(%peer, error = discovery::short_dial_error(error), "no relay reaches the co-signer");
+            debug!(%peer, error = short_dial_error(error), "no relay reaches the co-signer");
             self.report_direct_failure(&peer);
         } else if state.direct_dials.finish(id) {
             let reason = match error {
@@ -340,7 +341,7 @@ impl Owner {
                     }
                     DownReason::WrongIdentity(*obtained)
                 }
-                other => DownReason::DialFailed(discovery::short_dial_error(other)),
+                other => DownReason::DialFailed(short_dial_error(other)),
             };
             let reason = state.wrong_addresses.clear().map_or(reason, DownReason::WrongIdentity);
             self.on_direct_failure(peer, reason);

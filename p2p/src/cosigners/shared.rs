@@ -16,7 +16,14 @@ use super::link_state::{LinkHandle, LinkState};
 use super::link_status::{Capabilities, FrameGroup, LinkStatus, RemoteLink, Route};
 use super::measure;
 use super::names::Names;
-use super::network::RefusedPeer;
+
+/// A stranger that tried to connect.
+#[derive(Clone, Debug)]
+pub struct RefusedPeer {
+    pub peer: PeerId,
+    pub address: Multiaddr,
+    pub last: SystemTime,
+}
 
 /// Where frames for a peer that is up are put.
 #[derive(Debug)]

@@ -13,10 +13,11 @@ use libp2p::swarm::{
     ConnectionClosed, ConnectionDenied, ConnectionId, DialFailure, FromSwarm, ListenFailure, NetworkBehaviour,
     THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
-use libp2p::{PeerId, Stream};
+use libp2p::{PeerId, Stream, StreamProtocol};
 use libp2p_stream::{Control, IncomingStreams};
 
-use super::swarm::PROTOCOL;
+/// The stream that carries frames.
+pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/keyless/cosigner");
 
 /// A stream that the remote side opened.
 #[derive(Debug)]

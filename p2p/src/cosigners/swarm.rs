@@ -9,26 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use libp2p::core::transport::TransportError;
 use libp2p::identity::PublicKey;
 use libp2p::kad::store::MemoryStore;
 use libp2p::swarm::behaviour::toggle::Toggle;
-use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
+use libp2p::swarm::{DialError, NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, StreamProtocol, Swarm};
 use libp2p::{identify, kad, mdns, relay};
 use libp2p_allow_block_list::AllowedPeers;
 use libp2p_connection_limits::ConnectionLimits;
 use tracing::warn;
 
-use super::address::to_socket;
+use super::address::{to_socket, without_peer};
 use super::config::{Config, Hello};
 use super::dial_policy::DialPolicy;
-use super::network::StartError;
+use super::error::StartError;
 use super::options::Privacy;
 use super::streams::Streams;
 use super::{limits, transport};
 
-/// The stream that carries frames.
-pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/keyless/cosigner");
 const IDENTIFY_PROTOCOL: &str = "/keyless/id/1";
 /// A query asks one member and then connects to the next, which takes several round trips.
 const DHT_QUERY_DEADLINE: Duration = Duration::from_secs(20);
@@ -43,6 +42,15 @@ pub(crate) struct Behaviour {
     pub(crate) kad: Toggle<kad::Behaviour<MemoryStore>>,
     relay: relay::Behaviour,
     relay_client: relay::client::Behaviour,
+}
+
+impl Behaviour {
+    /// Takes a peer out of Kademlia's table.
+    pub(super) fn forget_addresses(&mut self, peer: &PeerId) {
+        if let Some(kad) = self.kad.as_mut() {
+            kad.remove_peer(peer);
+        }
+    }
 }
 
 pub(crate) fn build(
@@ -185,4 +193,33 @@ fn interface_addresses(bound: &[SocketAddr]) -> Vec<Multiaddr> {
         addresses.extend(covered.map(|ip| super::address::from_socket(SocketAddr::new(ip, wildcard.port()))));
     }
     addresses
+}
+
+/// One line for operators instead of libp2p's nested text.
+pub(super) fn short_dial_error(error: &DialError) -> String {
+    match error {
+        DialError::Transport(attempts) => {
+            let texts: Vec<String> = attempts
+                .iter()
+                .take(3)
+                .map(|(address, error)| match error {
+                    TransportError::Other(error) => format!("{} ({})", without_peer(address.clone()), innermost(error)),
+                    TransportError::MultiaddrNotSupported(_) => {
+                        format!("{} (not supported)", without_peer(address.clone()))
+                    }
+                })
+                .collect();
+            texts.join(", ")
+        }
+        DialError::Denied { cause } => format!("denied: {cause}"),
+        other => other.to_string(),
+    }
+}
+
+fn innermost(error: &std::io::Error) -> String {
+    let mut source: &dyn std::error::Error = error;
+    while let Some(inner) = source.source() {
+        source = inner;
+    }
+    source.to_string()
 }

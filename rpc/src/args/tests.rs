@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 use super::*;
 use crate::code;
-use crate::table::{Arg, Category, Kind};
+use crate::table::{Arg, Category, Kind, Method};
 
 static OPTIONS: &[Arg] = &[Arg::opt("fee", Kind::Amount), Arg::opt("lock|lock_unspents", Kind::Bool)];
 static METHOD: Method = Method::kernel(

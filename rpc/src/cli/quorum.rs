@@ -1,6 +1,7 @@
 //! `-quorum`: the members of each wallet, whether they can sign, and what to do next.
 
 mod advice;
+mod report;
 mod view;
 
 use tss_wallet::text::escape_controls;

@@ -16,10 +16,8 @@ use rand::RngCore as _;
 use sha2::Sha256;
 use tracing::{info, warn};
 
-use super::{Config, Roles, StartReason};
+use super::{COOKIE_USER, Config, Roles, StartReason};
 
-/// The user of the cookie file.
-pub const COOKIE_USER: &str = "__cookie__";
 const COOKIE_BYTES: usize = 32;
 const SALT_BYTES: usize = 16;
 

@@ -24,12 +24,10 @@ use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Trans
 use crate::error::RpcError;
 
 pub use changes::{
-    ApprovalKind, ApprovalRequest, MemberChange, QuorumStatus, RemoteMember, RemoteQuorum, RemoteWallet,
-    ReplacementRequest, RequestAnswer, RequestCourse, RequestState, ShareChange,
+    ApprovalKind, ApprovalRequest, MemberChange, PendingApproval, QuorumStatus, RemoteMember, RemoteQuorum,
+    RemoteWallet, ReplacementRequest, RequestAnswer, RequestCourse, RequestState, ShareChange,
 };
-pub use guard::{
-    AuditCheck, AuditEntry, Blame, Guarded, Payment, PendingApproval, PolicyAnswer, PolicyInfo, PolicyStatus,
-};
+pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyInfo, PolicyStatus};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger, LedgerInfo,
@@ -39,8 +37,8 @@ pub use scripts::{DescriptorRequest, HdKeyView, ScriptWallet};
 pub use shared::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, SharedWallet};
 pub use spend::{
     BumpRequest, Bumped, ChangeChoice, ChosenInput, DEFAULT_MAX_DEPTH, DEFAULT_TX_VERSION, EstimateMode, FeeChoice,
-    FeeRate, FeeReason, Funded, InputError, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement, Reviewed,
-    SendNote, Sent, SighashType, SignedTransaction, SpendRequest,
+    FeeRate, FeeReason, Funded, InputError, Payment, PrevOut, ProcessedPsbt, PsbtOptions, Recipient, Replacement,
+    Reviewed, SendNote, Sent, SighashType, SignedTransaction, SpendRequest,
 };
 pub use tss_wallet::wallet::funding::Funding;
 pub use tss_wallet::wallet::imports::{Import, Imports};

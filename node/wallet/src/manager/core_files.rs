@@ -1,4 +1,4 @@
-//! Loading and listing of wallets whose `wallet.dat` is Bitcoin Core's (ADR 4).
+//! Reading and listing of wallets whose `wallet.dat` is Bitcoin Core's (ADR 4).
 //!
 //! Core's file is only read. A watch-only wallet is copied into a Keyless wallet beside it at its first load, and again
 //! after bitcoind has changed it. A wallet with keys waits for `migratewallet`.
@@ -6,17 +6,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use keyless_rpc::wallet::backend::{CreateWallet, WalletOnDisk};
+use keyless_rpc::wallet::backend::WalletOnDisk;
 
 use crate::core_wallet::{self, CoreWallet, CoreWalletError, Format};
-use crate::disk::container::Location;
-use crate::disk::without_keys::{create_dir_without_keys, has_no_keys};
-use crate::disk::{archive, names};
+use crate::disk::names;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
-use crate::manager::checks::{UnusableCause, ensure_vacant, unusable};
+use crate::manager::checks::UnusableCause;
 use crate::manager::core_copy::{self, CopyState};
-use crate::manager::load::{LoadError, Loader};
-use crate::manager::registry::NameReservation;
 
 /// The entries of `listwalletdir`. A wallet that cannot be loaded as it is has a warning.
 pub(crate) fn list(node: &NodeServices) -> Vec<WalletOnDisk> {
@@ -48,50 +44,6 @@ pub(crate) fn read_watch_only(
     }
     let core = read(node, file)?;
     if core.flags.watch_only { Ok(core) } else { Err(has_keys) }
-}
-
-/// Creates and loads the Keyless copy of a watch-only wallet. A failure leaves no copy. Returns warnings.
-pub(crate) async fn load_watch_only(
-    loader: &Loader<'_>,
-    reservation: &NameReservation<'_>,
-    location: &Location,
-    core: CoreWallet,
-) -> Result<Vec<String>, LoadError> {
-    let (name, dir, chain) = (reservation.name.as_str(), location.dir.as_path(), loader.node.chain.as_ref());
-    core_copy::rescan_start(chain, &core)?;
-    // A crash left an unfinished copy.
-    if has_no_keys(dir) {
-        archive::remove_failed(dir).await;
-    }
-    ensure_vacant(dir)?;
-    let request = CreateWallet {
-        name: name.to_owned(),
-        disable_private_keys: true,
-        blank: core.flags.blank,
-        avoid_reuse: core.flags.avoid_reuse,
-        ..CreateWallet::default()
-    };
-    let copied = async {
-        let db = create_dir_without_keys(loader.node.env.store.as_ref(), dir)?;
-        let wallet = loader.open_ledger(name, db, None, Some(&request))?;
-        let texts = core_copy::public_descriptors(&core);
-        Ok(core_copy::copy(&wallet, chain, core, texts).await?)
-    };
-    let copied: Result<Vec<String>, LoadError> = copied.await;
-    match &copied {
-        Ok(_) => tracing::info!(wallet = name, "copied Bitcoin Core's watch-only wallet; its file stays unchanged"),
-        Err(_) => {
-            // Not loaded if the failure came before that.
-            let _ = loader.unload_reserved(reservation).await;
-            archive::remove_failed(dir).await;
-            if let Err(error) = archive::remove(&location.file).await
-                && error.kind() != std::io::ErrorKind::NotFound
-            {
-                return Err(unusable(&location.file, error).into());
-            }
-        }
-    }
-    copied
 }
 
 /// Compares a wallet that was just loaded with the Core wallet beside it, and updates a watch-only copy. Returns

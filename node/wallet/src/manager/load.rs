@@ -22,16 +22,17 @@ use tss_wallet::wallet::{Kind, Wallet, WalletOptions as LedgerOptions, WalletPar
 
 use crate::backup::last_backup;
 use crate::chain_sync::SyncError;
+use crate::core_wallet::CoreWallet;
 use crate::database::DatabaseError;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError};
-use crate::disk::container::ContainerError;
-use crate::disk::without_keys::{CreateDirError, has_no_keys};
+use crate::disk::container::{ContainerError, Location};
+use crate::disk::without_keys::{CreateDirError, create_dir_without_keys, has_no_keys};
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::manager::checks::{
-    UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, unusable,
+    UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, ensure_vacant, unusable,
 };
-use crate::manager::core_copy::CopyError;
+use crate::manager::core_copy::{self, CopyError};
 use crate::manager::core_files;
 use crate::manager::last_version;
 use crate::manager::member::LocalMember;
@@ -172,10 +173,54 @@ impl Loader<'_> {
         if !location.has_wallet() {
             let core = core_files::read_watch_only(self.node, file, UnusableCause::NotMigrated);
             let core = core.map_err(|cause| self.unusable(name, cause))?;
-            return core_files::load_watch_only(self, reservation, &location, core).await.map(Some);
+            return self.load_watch_only(reservation, &location, core).await.map(Some);
         }
         let Some(wallet) = self.open(reservation).await? else { return Ok(None) };
         Ok(Some([unlock(&wallet), core_files::follow(self.node, &wallet, file).await].concat()))
+    }
+
+    /// Creates and loads the Keyless copy of a watch-only wallet of Core's. A failure leaves no copy. Returns warnings.
+    pub(crate) async fn load_watch_only(
+        &self,
+        reservation: &NameReservation<'_>,
+        location: &Location,
+        core: CoreWallet,
+    ) -> Result<Vec<String>, LoadError> {
+        let (name, dir, chain) = (reservation.name.as_str(), location.dir.as_path(), self.node.chain.as_ref());
+        core_copy::rescan_start(chain, &core)?;
+        // A crash left an unfinished copy.
+        if has_no_keys(dir) {
+            archive::remove_failed(dir).await;
+        }
+        ensure_vacant(dir)?;
+        let request = CreateWallet {
+            name: name.to_owned(),
+            disable_private_keys: true,
+            blank: core.flags.blank,
+            avoid_reuse: core.flags.avoid_reuse,
+            ..CreateWallet::default()
+        };
+        let copied = async {
+            let db = create_dir_without_keys(self.node.env.store.as_ref(), dir)?;
+            let wallet = self.open_ledger(name, db, None, Some(&request))?;
+            let texts = core_copy::public_descriptors(&core);
+            Ok(core_copy::copy(&wallet, chain, core, texts).await?)
+        };
+        let copied: Result<Vec<String>, LoadError> = copied.await;
+        match &copied {
+            Ok(_) => tracing::info!(wallet = name, "copied Bitcoin Core's watch-only wallet; its file stays unchanged"),
+            Err(_) => {
+                // Not loaded if the failure came before that.
+                let _ = self.unload_reserved(reservation).await;
+                archive::remove_failed(dir).await;
+                if let Err(error) = archive::remove(&location.file).await
+                    && error.kind() != std::io::ErrorKind::NotFound
+                {
+                    return Err(unusable(&location.file, error).into());
+                }
+            }
+        }
+        copied
     }
 
     fn unusable(&self, name: &str, cause: UnusableCause) -> LoadError {

@@ -106,7 +106,7 @@ impl Migrator<'_> {
         let core = core_files::read(node, file)?;
         let was_loaded = self.loader.registry.get(name).is_some();
         let migrated = if core.flags.watch_only && !location.has_wallet() {
-            Ok(core_files::load_watch_only(&self.loader, &reservation, &location, core).await?)
+            Ok(self.loader.load_watch_only(&reservation, &location, core).await?)
         } else {
             self.copy(&reservation, file, core, passphrase).await
         };

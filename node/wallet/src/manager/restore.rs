@@ -225,7 +225,7 @@ impl Restorer<'_> {
             .and_then(|()| durable::replace(&file, &[&std::fs::read(&request.file)?]))
             .map_err(|error| unusable(dir, error))?;
         let location = self.options.location(&request.name);
-        let loaded = core_files::load_watch_only(&self.loader, reservation, &location, core).await;
+        let loaded = self.loader.load_watch_only(reservation, &location, core).await;
         if loaded.is_err() {
             std::fs::remove_file(&file).map_err(|error| unusable(dir, error))?;
         }

@@ -5,7 +5,7 @@ use bitcoin::block::Header;
 use bitcoin::{BlockHash, Txid};
 
 use super::relay::Malformed;
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 
 /// What the first look at a compact block says.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 
 use bitcoin::{Txid, Wtxid};
 
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::net_addr::NetAddr;
 
 /// A transaction for one connection.

@@ -4,7 +4,7 @@
 use bitcoin::{Txid, Wtxid};
 
 use super::TxRef;
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 
 /// A payload that is not what its type says; the text is Core's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bitcoin::Wtxid;
 
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::net_addr::NetAddr;
 
 /// What speaks for an inbound peer, or against it. Times are since the epoch, zero for never.

@@ -9,7 +9,7 @@ use std::path::Path;
 use data_encoding::BASE64;
 use zeroize::Zeroizing;
 
-use super::SamError;
+use super::error::SamError;
 
 /// A destination is this long, and as much longer as the two bytes before its end say.
 const DESTINATION_BYTES: usize = 387;

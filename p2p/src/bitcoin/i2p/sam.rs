@@ -7,6 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
+use super::error::SamError;
 use super::key::{self, PrivateKey};
 use crate::bitcoin::net_addr::NetAddr;
 
@@ -16,55 +17,6 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// The router may have to ask its network first.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(3 * 60);
 const PEEK_BYTES: usize = 2_048;
-
-/// Why the bridge did not do what it was asked. Texts are Core's where it has one.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SamError {
-    #[error("Cannot connect to {0}")]
-    Unreachable(String),
-    #[error("Missing {key}= in the reply to \"{request}\"")]
-    Missing { key: &'static str, request: String },
-    #[error("Reply to \"{0}\": had a RESULT not equal to OK.")]
-    NotOk(String),
-    #[error("\"{0}\"")]
-    Refused(String),
-    /// The peer is not there, or does not answer; the bridge did its work.
-    #[error("\"{0}\"")]
-    PeerUnreachable(String),
-    #[error("Invalid session id")]
-    InvalidId,
-    #[error("unexpected reply that hints the session is unusable: {0}")]
-    SessionClosed(String),
-    #[error("Cannot decode Base64")]
-    Base64,
-    #[error("not a destination")]
-    Destination,
-    #[error("the private key is too short")]
-    ShortKey,
-    #[error("{0}: {1}")]
-    KeyFile(String, io::Error),
-    #[error("Received too many bytes without a terminator")]
-    LongLine,
-    #[error("Connection unexpectedly closed by peer")]
-    Closed,
-    #[error("Receive timeout")]
-    Timeout,
-    #[error("the node stops")]
-    Stopped,
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-impl SamError {
-    /// The bridge is at fault, not the peer.
-    pub(crate) fn is_of_bridge(&self) -> bool {
-        !matches!(self, Self::PeerUnreachable(_))
-    }
-
-    pub(super) fn ends_session(&self) -> bool {
-        matches!(self, Self::SessionClosed(_))
-    }
-}
 
 /// An answer. It may hold a private key.
 struct Reply {

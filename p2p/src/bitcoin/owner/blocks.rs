@@ -10,7 +10,7 @@ use super::handshake::misbehaving;
 use super::headers::{deserves_punishment, no_work, reference};
 use super::{Owner, Step, gone};
 use crate::bitcoin::chain::{BlockOutcome, BlockRef, HeaderInfo};
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::message::{self, MAX_HEADERS, MessageError};
 use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;

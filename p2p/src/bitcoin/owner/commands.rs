@@ -3,7 +3,8 @@
 use std::sync::mpsc::SyncSender;
 
 use super::Owner;
-use crate::bitcoin::handle::{Command, PeerId, Whom};
+use crate::bitcoin::command::{Command, Whom};
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::permissions::Subnet;
 
 impl Owner {

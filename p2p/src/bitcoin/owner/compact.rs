@@ -12,8 +12,8 @@ use super::handshake::{COMPACT_BLOCKS_VERSION, misbehaving};
 use super::headers::reference;
 use super::{Halt, Owner, Step};
 use crate::bitcoin::chain::{BlockRef, CompactAnswer, CompactEnd, CompactStart, HeaderInfo, Malformed};
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::downloads::MAX_IN_FLIGHT;
-use crate::bitcoin::handle::PeerId;
 use crate::bitcoin::message::Reader;
 use crate::bitcoin::peer::Peer;
 

@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 use super::service::random_wait;
 use super::{Owner, gone};
 use crate::bitcoin::config::Outbound;
-use crate::bitcoin::handle::{ConnectionType, PeerId};
+use crate::bitcoin::connection::{ConnectionType, PeerId};
 use crate::bitcoin::net_addr::{Net, NetAddr};
 use crate::bitcoin::peer::Peer;
 

@@ -15,7 +15,7 @@ use super::report::LOCAL_MANUAL;
 use super::service::random_wait;
 use super::{Owner, Step, gone};
 use crate::bitcoin::chain::AddressSource;
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::message;
 use crate::bitcoin::net_addr::{Gossip, Net, NetAddr, is_routable};
 use crate::bitcoin::peer::Peer;
@@ -56,17 +56,6 @@ pub(super) struct RelayKeys(RandomState);
 impl RelayKeys {
     fn hash(&self, of: impl std::hash::Hash) -> u64 {
         self.0.hash_one(of)
-    }
-}
-
-/// Core's name of the network an address belongs to.
-pub(super) fn network_name(peer: &Peer) -> &'static str {
-    if peer.onion {
-        "onion"
-    } else if !peer.target.is_routable() {
-        "not_publicly_routable"
-    } else {
-        peer.target.net().name()
     }
 }
 
@@ -215,7 +204,7 @@ impl Owner {
         if peer.has(Permissions::ADDR) {
             return draw(self);
         }
-        let key = (peer.bound, network_name(peer));
+        let key = (peer.bound, peer.network_name());
         match self.samples.0.get(&key) {
             Some((kept, until)) if *until >= now => kept.clone(),
             _ => {

@@ -6,7 +6,7 @@ use bitcoin::p2p::ServiceFlags;
 
 use super::{Halt, Owner, Step, gone, private};
 use crate::bitcoin::chain::RelayPeer;
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::message::{
     FEATURE_VERSION, MIN_PEER_PROTOCOL_VERSION, PROTOCOL_VERSION, Reader, SHORT_IDS_BLOCKS_VERSION, Version,
     WTXID_RELAY_VERSION,

@@ -8,7 +8,7 @@ use super::Owner;
 use super::connections::Arrival;
 use super::report::LOCAL_MANUAL;
 use crate::bitcoin::config::{Config, Proxy};
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::i2p::{self, Own, Session, Way};
 use crate::bitcoin::net_addr::{Net, NetAddr};
 use crate::bitcoin::permissions::Permissions;

@@ -14,7 +14,7 @@ use rand::seq::SliceRandom;
 
 use super::{Halt, Owner, Step};
 use crate::bitcoin::config::Proxy;
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::message::{Version, WTXID_RELAY_VERSION};
 use crate::bitcoin::net_addr::{Net, Nets};
 use crate::bitcoin::peer::Peer;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::Owner;
-use super::gossip::network_name;
-use crate::bitcoin::handle::{NetTotals, NetworkInfo, PeerInfo, UploadTarget};
+use crate::bitcoin::info::{NetTotals, NetworkInfo, PeerInfo, UploadTarget};
 use crate::bitcoin::message::PROTOCOL_VERSION;
 use crate::bitcoin::peer::Peer;
 
@@ -64,7 +63,7 @@ impl Owner {
             addr: peer.name.clone(),
             addrbind: peer.bound,
             addrlocal: peer.address_of_us,
-            network: network_name(peer),
+            network: peer.network_name(),
             mapped_as: self.chain.mapped_as(&peer.target),
             services: peer.services,
             relay_txes: txs.is_some_and(|txs| txs.wanted),

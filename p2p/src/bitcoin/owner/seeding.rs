@@ -15,7 +15,7 @@ use super::Owner;
 use super::service::random_wait;
 use crate::bitcoin::chain::AddressSource;
 use crate::bitcoin::config::{Config, Outbound};
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::net_addr::{Gossip, Net, NetAddr, Nets, is_routable};
 use crate::bitcoin::socket;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::{Owner, Step, gone, private};
-use crate::bitcoin::handle::ConnectionType;
+use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::message::{BIP0031_VERSION, FEEFILTER_VERSION, Reader, SENDHEADERS_VERSION};
 use crate::bitcoin::peer::{Peer, Transport};
 use crate::bitcoin::permissions::Permissions;

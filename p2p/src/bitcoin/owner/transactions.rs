@@ -6,7 +6,7 @@ use bitcoin::{Txid, Wtxid};
 use super::inventory::spoken_id;
 use super::{Owner, Step, gone};
 use crate::bitcoin::chain::{Relayed, TxRef};
-use crate::bitcoin::handle::PeerId;
+use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;
 

@@ -1,9 +1,12 @@
 //! Against a Tor made by hand.
 
+use std::path::PathBuf;
+
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::bitcoin::config::Password;
 use crate::bitcoin::net_addr::Net;
 
 const SERVICE: &str = "pg6mmjiyjmcrsslvykfwnntlaru7p5svn6y2ymmju6nubxndf4pscryd";

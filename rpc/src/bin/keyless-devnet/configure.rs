@@ -9,8 +9,6 @@ use crate::Result;
 use crate::devnet::{Devnet, create_private_dir, write_whole};
 use crate::member::Member;
 
-/// Where the search for free ports may begin.
-pub const FIRST_PORTS: RangeInclusive<u16> = 1_024..=65_000;
 /// Below the ports that Linux gives to outgoing connections. With a random start, two devnets rarely get the same
 /// ports, even if one is down while the other is created.
 const RANDOM_PORTS: RangeInclusive<u16> = 20_000..=32_000;

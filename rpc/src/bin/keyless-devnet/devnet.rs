@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +18,8 @@ use crate::member::Member;
 pub const WALLET: &str = "quorum";
 const STATE_FILE: &str = "devnet.json";
 const DEFAULT_MEMBERS: u8 = 3;
+/// Where the search for free ports may begin.
+const FIRST_PORTS: RangeInclusive<u16> = 1_024..=65_000;
 const NAMES: [&str; MAX_MEMBERS] = [
     "alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy", "kim", "leo", "maria", "niaj",
     "olivia",
@@ -145,7 +148,7 @@ impl Devnet {
         let threshold = request.threshold.unwrap_or_else(|| Roster::default_threshold(members.into()));
         let devnet = Self { location, state: State { members, threshold, port: request.port, funded: false } };
         devnet.state.check()?;
-        if let Some(port) = request.port.filter(|port| !crate::configure::FIRST_PORTS.contains(port)) {
+        if let Some(port) = request.port.filter(|port| !FIRST_PORTS.contains(port)) {
             return Err(format!("--port {port} is out of range. Use a port from 1024 to 65000."));
         }
         if let Some(taken) = devnet.members().iter().find(|member| member.dir.symlink_metadata().is_ok()) {

@@ -3,8 +3,8 @@
 use bitcoin::hex::FromHex;
 
 use super::hex_line;
-use crate::server::connection::url_decode;
 use crate::server::http1::Response;
+use crate::server::url::url_decode;
 
 /// `.bin`, `.hex`, `.json`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bitcoin::{Amount, Txid};
+use bitcoin::{Amount, ScriptBuf, Txid};
 
-use super::{Payment, PendingApproval, SigningSession};
+use super::{Payment, SigningSession};
 
 /// What an approval request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +50,28 @@ pub struct MemberChange {
     pub threshold: u16,
     /// `None` for a new wallet.
     pub old_threshold: Option<u16>,
+}
+
+/// One entry of `listpendingapprovals`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingApproval {
+    pub id: String,
+    /// Whose operator is asked: with embedded co-signers there are several of them here.
+    pub member: String,
+    pub coordinator: String,
+    pub txid: Option<Txid>,
+    /// Consensus encoding, unsigned; a PSBT where a sighash type is neither DEFAULT nor ALL.
+    pub transaction: Vec<u8>,
+    pub text: Option<String>,
+    /// Of a message: the script of the address that signs it.
+    pub signer: Option<ScriptBuf>,
+    pub payments: Vec<Payment>,
+    pub change: Amount,
+    pub fee: Option<Amount>,
+    pub agreed: Vec<String>,
+    pub rule: String,
+    pub asked: u64,
+    pub expires: u64,
 }
 
 /// One entry of `listpendingapprovals`, with its subject.

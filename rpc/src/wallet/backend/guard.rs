@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
+use bitcoin::{Amount, Psbt, Txid};
 use tss_wallet::MemberId;
 use tss_wallet::policy::{Policy, Restrictions};
 
-use super::{ApprovalRequest, RequestCourse, Result};
+use super::{ApprovalRequest, Payment, PendingApproval, RequestCourse, Result};
 use crate::error::RpcError;
 
 /// `getsigningpolicy`.
@@ -30,13 +30,6 @@ pub struct PolicyStatus {
     pub used: BTreeMap<u64, Amount>,
 }
 
-/// A payment of a transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Payment {
-    pub script: ScriptBuf,
-    pub amount: Amount,
-}
-
 /// `testsigningpolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyAnswer {
@@ -49,28 +42,6 @@ pub struct PolicyAnswer {
     pub payments: Vec<Payment>,
     pub change: Amount,
     pub fee: Option<Amount>,
-}
-
-/// One entry of `listpendingapprovals`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingApproval {
-    pub id: String,
-    /// Whose operator is asked: with embedded co-signers there are several of them here.
-    pub member: String,
-    pub coordinator: String,
-    pub txid: Option<Txid>,
-    /// Consensus encoding, unsigned; a PSBT where a sighash type is neither DEFAULT nor ALL.
-    pub transaction: Vec<u8>,
-    pub text: Option<String>,
-    /// Of a message: the script of the address that signs it.
-    pub signer: Option<ScriptBuf>,
-    pub payments: Vec<Payment>,
-    pub change: Amount,
-    pub fee: Option<Amount>,
-    pub agreed: Vec<String>,
-    pub rule: String,
-    pub asked: u64,
-    pub expires: u64,
 }
 
 /// One entry of `getauditlog`.

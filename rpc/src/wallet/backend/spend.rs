@@ -6,6 +6,13 @@ use super::AddressType;
 use tss_wallet::SessionId;
 use tss_wallet::wallet::solving::SolvingData;
 
+/// A payment of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Payment {
+    pub script: ScriptBuf,
+    pub amount: Amount,
+}
+
 /// A fee rate in satoshi for 1,000 virtual bytes, the unit in which Core counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FeeRate {

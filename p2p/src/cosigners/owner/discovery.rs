@@ -3,19 +3,18 @@
 //! Owns the handling of mDNS, Kademlia and identify events.
 //! Peers that are not on the allow-list are passed over in silence: any host may announce itself.
 
-use libp2p::core::transport::TransportError;
-use libp2p::swarm::{ConnectionId, DialError};
-use libp2p::{Multiaddr, PeerId, Swarm};
+use libp2p::swarm::ConnectionId;
+use libp2p::{Multiaddr, PeerId};
 use libp2p::{identify, kad, mdns};
 use rand::seq::IteratorRandom as _;
 
-use super::address::{is_loopback, without_peer};
-use super::book::Source;
-use super::config::is_dialable;
-use super::limits::{DHT_QUERIES_PER_ROUND, MAX_ADDRESSES_PER_PEER};
-use super::link_status::Route;
-use super::owner::Owner;
-use super::swarm::{Behaviour, BehaviourEvent};
+use super::Owner;
+use crate::cosigners::address::{is_loopback, without_peer};
+use crate::cosigners::book::Source;
+use crate::cosigners::config::is_dialable;
+use crate::cosigners::limits::{DHT_QUERIES_PER_ROUND, MAX_ADDRESSES_PER_PEER};
+use crate::cosigners::link_status::Route;
+use crate::cosigners::swarm::BehaviourEvent;
 
 impl Owner {
     pub(super) fn on_discovery(&mut self, event: BehaviourEvent) {
@@ -62,7 +61,7 @@ impl Owner {
         let Some(route) = self.refine_route(&peer, connection, observed) else { return };
         let same_host = route == Route::Direct && is_loopback(observed);
         // What it names now replaces what it named before.
-        forget(&mut self.swarm, &peer);
+        self.swarm.behaviour_mut().forget_addresses(&peer);
         let usable = addresses
             .into_iter()
             .map(without_peer)
@@ -88,39 +87,4 @@ impl Owner {
             kad.get_closest_peers(peer);
         }
     }
-}
-
-pub(super) fn forget(swarm: &mut Swarm<Behaviour>, peer: &PeerId) {
-    if let Some(kad) = swarm.behaviour_mut().kad.as_mut() {
-        kad.remove_peer(peer);
-    }
-}
-
-/// One line for operators instead of libp2p's nested text.
-pub(super) fn short_dial_error(error: &DialError) -> String {
-    match error {
-        DialError::Transport(attempts) => {
-            let texts: Vec<String> = attempts
-                .iter()
-                .take(3)
-                .map(|(address, error)| match error {
-                    TransportError::Other(error) => format!("{} ({})", without_peer(address.clone()), innermost(error)),
-                    TransportError::MultiaddrNotSupported(_) => {
-                        format!("{} (not supported)", without_peer(address.clone()))
-                    }
-                })
-                .collect();
-            texts.join(", ")
-        }
-        DialError::Denied { cause } => format!("denied: {cause}"),
-        other => other.to_string(),
-    }
-}
-
-fn innermost(error: &std::io::Error) -> String {
-    let mut source: &dyn std::error::Error = error;
-    while let Some(inner) = source.source() {
-        source = inner;
-    }
-    source.to_string()
 }

@@ -1,0 +1,54 @@
+//! What a handle asks of the owner.
+
+use std::sync::mpsc::SyncSender;
+use std::time::Duration;
+
+use super::connection::{ConnectionType, PeerId};
+use super::info::{AddedNode, Ban, NetTotals, NetworkInfo, PeerInfo};
+use super::permissions::Subnet;
+
+/// Which peers to disconnect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Whom {
+    /// By `getpeerinfo`'s `addr`, exactly.
+    Address(String),
+    Id(PeerId),
+    Subnet(Subnet),
+}
+
+pub(super) type Reply<T> = SyncSender<T>;
+
+/// What callers ask of the owner.
+#[derive(Debug)]
+pub(crate) enum Command {
+    Peers(Reply<Vec<PeerInfo>>),
+    Info(Reply<NetworkInfo>),
+    Totals(Reply<NetTotals>),
+    AddNode { node: String, v2: bool, reply: Reply<bool> },
+    RemoveNode { node: String, reply: Reply<bool> },
+    AddedNodes(Reply<Vec<AddedNode>>),
+    Connect { node: String, kind: ConnectionType, v2: bool, reply: Reply<bool> },
+    Disconnect { whom: Whom, reply: Reply<bool> },
+    PingAll,
+    SetActive(bool),
+    Ban { subnet: Subnet, until: u64, exact: bool, reply: Reply<bool> },
+    Unban { subnet: Subnet, reply: Reply<bool> },
+    Bans(Reply<Vec<Ban>>),
+    ClearBans(Reply<()>),
+    SendRaw { id: PeerId, command: String, payload: Vec<u8>, reply: Reply<bool> },
+    FetchBlock { id: PeerId, hash: bitcoin::BlockHash, reply: Reply<Result<(), FetchError>> },
+    Advance(Duration),
+}
+
+/// Why `getblockfrompeer` cannot ask. Texts are Core's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FetchError {
+    #[error("Peer does not exist")]
+    NoPeer,
+    #[error("Pre-SegWit peer")]
+    PreSegwit,
+    #[error("Already requested from this peer")]
+    AlreadyRequested,
+    #[error("Failed to fetch block from peer")]
+    Failed,
+}
