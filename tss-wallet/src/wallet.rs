@@ -17,13 +17,15 @@
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
-//! | [`spend`] | coin selection, fees, change |
+//! | [`groupings`] | which addresses the history shows to have one owner |
+//! | [`spend`] | coin selection, fees, change; sweeps; the review of a transaction made elsewhere |
 //! | [`solving`] | how scripts of others are spent |
 //! | [`export`] | a copy that only watches |
 //! | [`signing`], [`psbt`], [`message`] | what must be signed, and where signatures go |
 //! | [`descriptors`] | descriptors as others import them |
 //! | [`imports`] | imported descriptors |
 //! | [`engine`] | the interface to Core's descriptor and PSBT code |
+//! | `superseded` | the deprecated PSBT and descriptor code that the engine replaces |
 //! | [`adopt`] | history and labels taken over from another wallet program |
 //! | [`requests`], [`notes`] | receive requests; notes on transactions and outputs |
 //! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and its rescans |
@@ -42,6 +44,7 @@ pub mod funding;
 mod generated;
 #[cfg(test)]
 mod golden;
+pub mod groupings;
 pub mod history;
 pub mod imports;
 pub mod keychain;
@@ -61,6 +64,7 @@ pub mod signing;
 pub mod solving;
 pub mod spend;
 pub mod storage;
+mod superseded;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
