@@ -8,6 +8,7 @@ pub mod chain;
 pub mod cluster;
 pub mod disk;
 pub mod entropy;
+pub mod errors;
 pub mod links;
 pub mod process;
 pub mod runtime;

@@ -37,6 +37,7 @@
 //! | `status` | readiness to sign, and metrics |
 //! | `loaded_wallet` | one loaded wallet, composed of the components above |
 //! | `manager` | the set of wallets: start, create, load, restore, migrate, repair, delete |
+//! | `errors` | the typed errors, exported for the simulation |
 //! | `rpc` | the traits of `keyless_rpc`, its result types and all RPC error codes |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
@@ -49,6 +50,7 @@ mod core_wallet;
 mod database;
 mod disk;
 pub mod durable;
+pub mod errors;
 mod feed;
 mod fees;
 mod gossip;

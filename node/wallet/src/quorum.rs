@@ -54,7 +54,7 @@ pub enum NoKeysError {
 #[error("{error}{}", .stale.as_ref().map(|stale| format!(" ({stale})")).unwrap_or_default())]
 pub struct WithStaleNote<E: std::error::Error> {
     pub error: E,
-    stale: Option<Box<QuorumError>>,
+    pub stale: Option<Box<QuorumError>>,
 }
 
 /// The share and quorum of one loaded wallet, if it has keys.

@@ -52,7 +52,7 @@ pub enum VerificationError {
 #[error("{UNVERIFIED}Failed to load database path '{path}'. {cause}")]
 pub struct UnusableWallet {
     path: PathBuf,
-    cause: Box<UnusableCause>,
+    pub cause: Box<UnusableCause>,
 }
 
 /// Why a path or a backup holds no usable wallet.

@@ -13,6 +13,7 @@ use crate::backup::{BackupError, ExportError};
 use crate::chain_sync::rescan::RescanError;
 use crate::database::{DatabaseError, with_next_step};
 use crate::disk::without_keys::CreateDirError;
+use crate::errors::report;
 use crate::fees::FeeError;
 use crate::imports::ImportError;
 use crate::manager::allowlist::AllowlistError;
@@ -46,7 +47,9 @@ macro_rules! into_rpc_error {
     ($($error:ty),* $(,)?) => {$(
         impl From<$error> for RpcError {
             fn from(error: $error) -> Self {
-                Self::new(error.code(), with_next_step(error.to_string()))
+                let converted = Self::new(error.code(), with_next_step(error.to_string()));
+                report(&converted.message, error);
+                converted
             }
         }
     )*};
@@ -97,13 +100,15 @@ impl From<BackupError> for RpcError {
     fn from(error: BackupError) -> Self {
         // Core gives only this generic message for the failures that can also occur there.
         let failed = "Error: Wallet backup failed!";
-        match error {
+        let converted = match error {
             BackupError::NodeFile(_) | BackupError::WrongSealKey(_) | BackupError::Share(_) => {
                 Self::wallet(format!("{failed} {error}"))
             }
             _ if reports_full_disk(&error.to_string()) => Self::wallet(with_next_step(format!("{failed} {error}"))),
             _ => Self::wallet(failed),
-        }
+        };
+        report(&converted.message, error);
+        converted
     }
 }
 

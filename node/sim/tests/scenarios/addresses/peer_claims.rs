@@ -3,10 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use bitcoin::ScriptBuf;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::address_lease;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{AddressLabel, Blob, Message, Status};
 use keyless_sim::cluster::{Cluster, until};
+use keyless_sim::{assert_cause, assert_missing};
 use tss_wallet::Epoch;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
@@ -29,7 +31,7 @@ async fn member_that_derives_different_addresses_cannot_confirm_lease() {
     until("the liar is there", || core.is_member_online(&liar)).await;
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(60)).await.unwrap_err();
-    assert!(error.message.contains(&format!("{} (derives other addresses)", peer_name(&liar))), "{error}");
+    assert_missing!(error, peer_name(&liar), Absence::OtherAddresses);
     cluster.hub.attach(&third);
     wallet.keypool_refill(Some(60)).await.unwrap();
     drop((wallet, core));
@@ -80,7 +82,7 @@ async fn earlier_key_sets_are_accepted_once_and_limited_in_number() {
     for (said, seen) in cases {
         *shown.lock().unwrap() = said;
         let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-        assert!(error.message.contains(&format!("which only {seen} of 2 members show")), "{error}");
+        assert_cause!(error, Absence::UnprovenEpoch { count, needed: 2, .. } if *count == seen);
     }
     cluster.shutdown().await;
 }

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use bitcoin::{Network, ScriptBuf};
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{ApprovalKind, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until};
+use keyless_sim::errors::reports;
 use tokio::time::sleep;
 
 use crate::approvals::waiting_changes::{A_WHILE, answer, ended, latest, on_signet, requests};
@@ -48,7 +52,8 @@ async fn member_finds_its_wallet_and_is_repaired_with_its_fingerprint() {
 
     assert_eq!(node.manager.repair_share_of("w", None, "0123").await.unwrap_err().code, -8);
     let error = node.manager.repair_share_of("w", None, OTHER_FINGERPRINT).await.unwrap_err();
-    assert!(error.message.contains(&quorum.fingerprint) && requests(&cluster.nodes[0]).is_empty(), "{error}");
+    assert_cause!(error, QuorumError::OtherFingerprint { reported, .. } if *reported == quorum.fingerprint);
+    assert!(requests(&cluster.nodes[0]).is_empty());
 
     let typed = quorum.fingerprint.replace(' ', "").to_uppercase();
     node.manager.repair_share_of("w", None, &typed).await.unwrap_err();
@@ -113,7 +118,8 @@ async fn locked_helper_is_asked_as_soon_as_it_is_unlocked() {
     let (lost, heir) = lose_machine(&mut cluster).await;
     cluster.nodes[1].wallet("w").encrypt("secret").await.unwrap();
     let error = heir.manager.repair_share_of("w", Some(&lost), &fingerprint(&cluster).await).await.unwrap_err();
-    assert!(error.message.contains("its share is locked") && error.message.contains("by itself"), "{error}");
+    assert_cause!(error, QuorumError::Continues { .. });
+    assert!(reports(&error, &Refusal::Locked), "{error}");
     cluster.nodes[1].wallet("w").unlock("secret", 600).await.unwrap();
     until("it is asked", || !requests(&cluster.nodes[1]).is_empty()).await;
     for helper in &cluster.nodes {

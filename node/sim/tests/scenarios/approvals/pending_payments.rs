@@ -15,8 +15,10 @@ use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
 };
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, payment, send, until};
+use keyless_wallet::errors::WaitError;
 use tokio::time::Instant;
 use tss_wallet::policy::{Action, Policy};
 use tss_wallet::wallet::keychain::AddressType;
@@ -144,7 +146,8 @@ async fn unloading_wallet_pauses_payment_awaiting_approval() {
     manager.load("w", None).await.unwrap();
     until("it is made", || cluster.chain.mempool_len() == 1).await;
     let row = cluster.nodes[0].wallet("w").signing_sessions().pop().unwrap();
-    assert!(row.state == "done" && error.message.ends_with(&row.id[..8]), "{row:?}: {error}");
+    assert_eq!(row.state, "done", "{row:?}");
+    assert_cause!(error, WaitError::Interrupted { session } if session.to_string() == row.id);
     cluster.shutdown().await;
 }
 

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{Amount, Txid};
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::authorize;
 use keyless_cosigner::schema::keys::POLICY;
 use keyless_cosigner::schema::records::VersionedPolicy;
@@ -17,10 +19,10 @@ use keyless_cosigner::wire::{Blob, InputKey, Subject};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
 use keyless_sim::cluster::{Cluster, payment, send};
-use keyless_sim::links;
+use keyless_sim::{assert_cause, assert_missing, has_cause, links};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tss_wallet::policy::{Action, ApprovalRules, Limit, Policy};
+use tss_wallet::policy::{Action, ApprovalRules, Denial, Limit, Policy};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{Family, MemberId};
@@ -124,9 +126,12 @@ async fn a_required_member_ends_the_request_by_rejecting_even_after_it_has_appro
         if members == [0] {
             wallets[1].answer_approval(&id, None).await.unwrap();
         }
-        let error = paying.await.unwrap().unwrap_err().message;
-        let expected = format!("needs the approval of {} (its operator rejected this: not ours)", name(&cluster, 2));
-        assert!(error.contains(&expected), "{error}");
+        let error = paying.await.unwrap().unwrap_err();
+        assert!(
+            has_cause!(error, QuorumError::ApprovalDenied(_)) || has_cause!(error, Absence::ApprovalDenied(_)),
+            "{error}"
+        );
+        assert_missing!(error, name(&cluster, 2), Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "not ours");
         agreed(&cluster, RequestState::Rejected).await;
         assert_eq!(cluster.chain.mempool_len(), 0);
         cluster.shutdown().await;
@@ -136,24 +141,28 @@ async fn a_required_member_ends_the_request_by_rejecting_even_after_it_has_appro
 #[keyless_sim::test]
 async fn an_approval_that_cannot_be_had_is_a_refusal_that_says_why() {
     let (cluster, wallets) = funded().await;
-    let refusal = async |payer: usize| send(&wallets[payer], LARGE).await.unwrap_err().message;
+    let refusal = async |payer: usize| send(&wallets[payer], LARGE).await.unwrap_err();
     let stranger =
         ApprovalRules { approvers: [("large".to_owned(), [MemberId([1; 32])].into())].into(), ..Default::default() };
     assert_eq!(wallets[0].set_restricted_policy(small_and_large(), stranger.into()).await.unwrap_err().code, -8);
 
     require(&cluster, &[0], &[2]).await;
     wallets[0].suspend(&name(&cluster, 2), Some("stolen")).await.unwrap();
-    assert!(refusal(0).await.contains("which is suspended there or no longer a member"));
+    let error = refusal(0).await;
+    assert_cause!(error, Refusal::Policy(Denial::Missing { what }) if what.ends_with("suspended there or no longer a member"));
     wallets[0].suspend(&name(&cluster, 2), None).await.unwrap();
     wallets[2].set_signing_policy(strict(Vec::new())).await.unwrap();
-    assert!(refusal(0).await.contains(&format!("needs the approval of {} (no rule", name(&cluster, 2))));
+    let error = refusal(0).await;
+    assert_cause!(error, QuorumError::ApprovalDenied(_));
+    assert_missing!(error, name(&cluster, 2), Absence::Refused(Refusal::Policy(Denial::NoRule)));
 
     // A member of an earlier release can neither give nor collect approvals, and still makes the payments that need none.
     require(&cluster, &[0, 1], &[1, 2]).await;
     wallets[2].set_signing_policy(small_and_large()).await.unwrap();
     links::set_featureless(cluster.nodes[2].options.identity.peer_id(), true);
-    assert!(refusal(0).await.contains("it does not support signed approvals: upgrade Keyless there"));
-    assert!(refusal(2).await.contains("upgrade Keyless on the member that asks"));
+    assert_missing!(refusal(0).await, name(&cluster, 2), Absence::NoSignedApprovals);
+    let error = refusal(2).await;
+    assert_cause!(error, Refusal::Policy(Denial::Missing { what }) if what.contains("upgrade Keyless on the member that asks"));
     send(&wallets[2], SMALL).await.unwrap();
     assert!(wallets.iter().all(|wallet| wallet.pending_approvals().unwrap().is_empty()));
     cluster.shutdown().await;

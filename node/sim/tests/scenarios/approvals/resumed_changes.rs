@@ -4,11 +4,15 @@ use std::path::Path;
 
 use bitcoin::secp256k1::{SECP256K1, SecretKey};
 use bitcoin::{Amount, CompressedPublicKey, Network, PrivateKey, ScriptBuf};
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::wallet::backend::{
     CreateWallet, DescriptorRequest, Encryption, QuorumSpec, RequestCourse, RequestState, Wallets,
 };
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};
+use keyless_wallet::errors::{ApprovalError, CreateError};
 use tokio::time::sleep;
 use tss_wallet::wallet::descriptors::with_checksum;
 
@@ -67,7 +71,7 @@ async fn repair_of_a_lost_share_outlasts_a_crash() {
 async fn departure_outlasts_a_crash() {
     let mut cluster = on_signet(3).await;
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();
-    assert!(error.message.contains("continues by itself"), "{error}");
+    assert_cause!(error, QuorumError::Continues { .. });
     let id = latest(&cluster.nodes[0]).session.id;
     crash_and_start(&mut cluster, 0).await;
     for node in &cluster.nodes[1..] {
@@ -95,7 +99,8 @@ async fn new_wallet_outlasts_a_crash_of_the_caller_and_of_a_member_that_has_appr
         ..CreateWallet::default()
     };
     let error = cluster.nodes[0].manager.create(request("w")).await.unwrap_err();
-    assert!(error.message.contains("continues by itself") && error.message.contains("encryptwallet"), "{error}");
+    assert_cause!(error, CreateError::ContinuesWithPassphrase(QuorumError::Continues { .. }));
+    assert!(error.message.contains("encryptwallet"), "{error}");
     assert!(!contains(cluster.nodes[0].dir.path(), b"the passphrase"));
     answer_join(&cluster.nodes[1], None);
     for index in 0..3 {
@@ -148,7 +153,7 @@ async fn imports_wait_sealed_beside_each_other_and_outlast_a_crash() {
     for key in keys {
         let request = DescriptorRequest::inactive(with_checksum(format!("wpkh({key})")).into(), 1);
         let error = wallet.scripts().unwrap().import_descriptor(request).await.unwrap_err();
-        assert!(error.message.contains("continues by itself"), "{error}");
+        assert_cause!(error, QuorumError::Continues { .. });
         let dir = cluster.nodes[0].dir.path();
         assert!(!contains(dir, key.to_wif().as_bytes()) && !contains(dir, &key.to_bytes()));
         changes.push(latest(&cluster.nodes[0]).session.id);
@@ -171,7 +176,7 @@ async fn imports_wait_sealed_beside_each_other_and_outlast_a_crash() {
     let reason = listed(&cluster.nodes[2], &changes[1], RequestState::Rejected).await.reason.unwrap();
     assert!(reason.contains("whose key?") && requests(&cluster.nodes[2]).is_empty(), "{reason}");
     let late = cluster.nodes[2].wallet("w").answer_approval(&ids[1], None).await.unwrap_err();
-    assert!(late.message.contains("whose key?"), "{late}");
+    assert_cause!(late, ApprovalError::Ended { ending: Ending::Rejected(reason), .. } if reason.contains("whose key?"));
     assert_eq!(epochs(&cluster).await, [1, 1, 1]);
     cluster.shutdown().await;
 }

@@ -13,11 +13,14 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, RequestCourse, RequestState, SendNote, UnspentFilter, Wallets,
 };
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, options, payment, until, wait_for};
 use keyless_sim::disk::CrashImage;
 use keyless_wallet::WalletOptions;
+use keyless_wallet::errors::{ApprovalError, WaitError};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tss_wallet::policy::Denial;
 
 use crate::approvals::pending_payments::{SMALL, approve, cluster_requiring_approval, nobody};
 use crate::policy::enforcement::{strict, wait_for_approval_request};
@@ -152,7 +155,7 @@ async fn background_payment_outlasts_a_crash_of_each_member_unchanged() {
         .read(&mut |ledger| comment = ledger.transaction(&tx.compute_txid(), false).unwrap().comment);
     assert_eq!(comment.as_deref(), Some("rent"));
     let late = answer(&cluster.nodes[2], &course.id, None).await.unwrap_err();
-    assert!(late.message.ends_with(&format!("it was paid as {}", tx.compute_txid())), "{late}");
+    assert_cause!(late, ApprovalError::Ended { ending: Ending::Paid(txid), is_withdrawn: false } if *txid == tx.compute_txid());
     cluster.shutdown().await;
 }
 
@@ -192,7 +195,7 @@ async fn retry_on_another_member_is_refused_without_a_key_and_pays_once_with_one
     let course = asked(&cluster).await;
     let caller = crash(&mut cluster, 0).await;
     let refused = call(&cluster.nodes[0], None).await.unwrap().unwrap_err();
-    assert!(refused.message.contains("was cut off") && refused.message.contains(&course.id[..8]), "{refused}");
+    assert_cause!(refused, WaitError::Elsewhere { request, .. } if request.to_string() == course.id);
     caller.start(&mut cluster).await;
     for node in &cluster.nodes[1..] {
         answer(node, &course.id, Some("no")).await.unwrap();
@@ -229,13 +232,13 @@ async fn every_member_sees_how_a_request_ended_and_cannot_approve_it() {
     cluster.nodes[0].wallet("w").send(&payment(nobody(), SMALL), &SendNote::default()).await.unwrap();
     assert_eq!(share_state(&cluster, 0).facts().with_prefix(Topic::REQUEST, &[]).unwrap(), []);
     let free = free_coins(&cluster.nodes[0]);
-    let is_over = async |cluster: &Cluster, state, words: &str| {
+    let is_over = async |cluster: &Cluster, state, is_expected: fn(&Ending) -> bool| {
         let course = agreed(cluster, state).await;
         assert!(course.ended.is_some() && course.waiting_for.is_empty(), "{course:?}");
         for node in &cluster.nodes[1..] {
             assert_eq!(node.wallet("w").pending_approvals().unwrap(), []);
             let error = answer(node, &course.id, None).await.unwrap_err();
-            assert!(error.message.contains(words), "{error}");
+            assert_cause!(error, ApprovalError::Ended { ending, .. } if is_expected(ending));
         }
         until("its coins are free", || free_coins(&cluster.nodes[0]) == free).await;
         // The next request is listed after this one.
@@ -251,14 +254,16 @@ async fn every_member_sees_how_a_request_ended_and_cannot_approve_it() {
     assert_eq!(course.answers[0].rejection.as_deref(), Some("not our invoice"));
     assert_eq!(course.waiting_for, [name(&cluster, 2)]);
     answer(&cluster.nodes[2], &id, Some("too much")).await.unwrap();
-    is_over(&cluster, RequestState::Rejected, "not our invoice").await;
+    let is_rejected =
+        |ending: &Ending| matches!(ending, Ending::Rejected(reason) if reason.contains("not our invoice"));
+    is_over(&cluster, RequestState::Rejected, is_rejected).await;
 
     // The node crashes as soon as the abort has returned.
     let session = send_later(&cluster.nodes[0]).await;
     asked(&cluster).await;
     assert!(cluster.nodes[0].wallet("w").abort_session(&session).await.unwrap());
     crash_and_start(&mut cluster, 0).await;
-    is_over(&cluster, RequestState::Aborted, "aborted").await;
+    is_over(&cluster, RequestState::Aborted, |ending| *ending == Ending::Aborted).await;
 
     let _cut_off = call(&cluster.nodes[0], None);
     asked(&cluster).await;
@@ -268,12 +273,13 @@ async fn every_member_sees_how_a_request_ended_and_cannot_approve_it() {
     caller.start(&mut cluster).await;
     until("its node knows", || cluster.nodes[0].wallet("w").signing_sessions().iter().all(|row| row.state == "failed"))
         .await;
-    is_over(&cluster, RequestState::Expired, "not approved in time").await;
+    is_over(&cluster, RequestState::Expired, |ending| *ending == Ending::Expired).await;
 
     cluster.nodes[0].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
     call(&cluster.nodes[0], None).await.unwrap().unwrap_err();
-    let reason = is_over(&cluster, RequestState::Refused, "it was refused").await.reason.unwrap();
-    assert!(reason.contains("no rule of its policy allows this"), "{reason}");
+    let reason =
+        is_over(&cluster, RequestState::Refused, |ending| matches!(ending, Ending::Refused(_))).await.reason.unwrap();
+    assert!(reason.contains(&Denial::NoRule.to_string()), "{reason}");
     assert_eq!(cluster.chain.mempool_len(), 1);
     cluster.shutdown().await;
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use keyless_cosigner::wire::approval::COOKIE_USER;
 use keyless_rpc::caller::scope;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, payment};
+use keyless_wallet::errors::ApprovalError;
 use tokio::time::sleep;
 use tss_wallet::policy::{Action, ApprovalRules, Policy};
 
@@ -32,7 +34,7 @@ async fn pay_as(user: &str, wallet: &Arc<dyn WalletHandle>) {
 async fn approve_as(user: &str, wallet: &Arc<dyn WalletHandle>) -> bool {
     let id = wait_for_approval_request(wallet).await.id;
     let answered = scope(user, wallet.answer_approval(&id, None)).await;
-    answered.inspect_err(|error| assert!(error.message.contains("needs another user to approve"), "{error}")).is_ok()
+    answered.inspect_err(|error| assert_cause!(*error, ApprovalError::OwnRequest(asker) if asker == user)).is_ok()
 }
 
 #[keyless_sim::test]

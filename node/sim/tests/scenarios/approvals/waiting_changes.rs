@@ -4,9 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::error::Missing;
+use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::wallet::backend::{ApprovalKind, ApprovalRequest, RequestState, ShareChange, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};
+use keyless_wallet::errors::ApprovalError;
 use tokio::time::{Instant, sleep};
 
 use crate::approvals::resumed_changes::listed;
@@ -55,8 +60,8 @@ async fn ask_to_raise_threshold(cluster: &Cluster) -> [String; 3] {
     let error = cluster.nodes[0].wallet("w").reshare(3, &members).await.unwrap_err();
     let id = latest(&cluster.nodes[0]).session.id;
     assert_eq!(error.code, -4);
-    assert!(error.message.contains("continues by itself") && error.message.ends_with(&id[..8]), "{error}");
-    assert!(!error.message.contains("missing"), "{error}");
+    assert_cause!(error, QuorumError::Continues { change, .. } if change.to_string() == id);
+    assert_cause!(error, QuorumError::Continues { missing, .. } if missing.0.iter().all(Missing::awaits_operator));
     members
 }
 
@@ -172,7 +177,8 @@ async fn wait_ends_on_rejection_abort_replacement_competition_expiry_and_unload(
     for other in &cluster.nodes[1..] {
         listed(other, &latest(node).session.id, RequestState::Aborted).await;
         let error = other.wallet("w").answer_approval(&request.approval.id, None).await.unwrap_err();
-        assert!(error.message.contains("aborted") && requests(other).is_empty(), "{error}");
+        assert_cause!(error, ApprovalError::Ended { ending: Ending::Aborted, .. });
+        assert!(requests(other).is_empty());
     }
     sleep(A_WHILE).await;
     assert_eq!(epochs(&cluster).await, [2, 2, 2]);

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::Cluster;
+use keyless_wallet::errors::ArchiveError;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::restore::{back_up, lose, restore};
@@ -70,6 +72,7 @@ async fn share_backup_cannot_be_loaded_as_a_wallet_file() {
     std::fs::create_dir_all(&dir).unwrap();
     std::fs::copy(&copy, dir.join("wallet.dat")).unwrap();
     let error = node.manager.load("w", None).await.unwrap_err();
+    assert_cause!(error, ArchiveError::NotSelfContained);
     assert!(error.message.contains("use restorewallet"), "{error}");
     assert!(node.manager.list().is_empty());
     cluster.nodes.push(node);

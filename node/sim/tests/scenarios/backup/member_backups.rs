@@ -9,13 +9,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::env::{Disk, open_when_free};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::Identity;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{RestoreWallet, SighashType, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, options, send, wait_for};
 use keyless_sim::stored_quorum::copy;
 use keyless_wallet::WalletOptions;
+use keyless_wallet::errors::{BackupError, RestoreError, UnusableCause};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::AddressType;
@@ -123,7 +126,7 @@ async fn restore_refuses_a_foreign_chain_but_accepts_a_syncing_one() {
     let signet = Arc::new(FakeChain::on(bitcoin::Network::Signet));
     let node = machine(&signet).await;
     let error = restore(&node, &file, false).await.unwrap_err();
-    assert!(error.message.contains("It is a wallet of another chain."), "{error}");
+    assert_cause!(error, UnusableCause::OtherChain);
     let identity = Identity::load_or_create(&node.options.files.identity()).unwrap();
     assert_ne!(identity.peer_id(), lost.identity.peer_id());
     node.manager.shutdown().await;
@@ -206,10 +209,8 @@ async fn node_with_a_share_cannot_restore_another_members_identity() {
     let node = &others.nodes[0];
     for loaded in [true, false] {
         let error = restore(node, &file, false).await.unwrap_err();
-        for who in [&cluster.nodes[0], node] {
-            assert!(error.message.contains(&who.options.identity.peer_id().to_string()), "{error}");
-        }
-        assert!(error.message.contains("takes part in no quorum wallet yet"), "{error}");
+        let [in_backup, own] = [&cluster.nodes[0], node].map(|node| node.options.identity.peer_id());
+        assert_cause!(error, RestoreError::NodeHasShares { theirs, mine } if *theirs == in_backup.to_string() && *mine == own);
         assert!(!node.options.wallets_dir.join("w").exists() && !node.options.files.identity().exists());
         if loaded {
             node.manager.unload("v", None).await.unwrap();
@@ -244,7 +245,7 @@ async fn backups_sign_after_total_loss_only_if_restored_with_force() {
             wait_for("they sign", async || send(&wallet, SOME).await.is_ok()).await;
         } else {
             let error = send(&wallet, SOME).await.unwrap_err();
-            assert!(error.message.contains("restored from a backup"), "{error}");
+            assert_cause!(error, Refusal::Restored);
             for node in std::mem::take(&mut cluster.nodes) {
                 destroy(node, &cluster.hub).await;
             }
@@ -411,7 +412,7 @@ async fn backup_never_overwrites_node_files_and_fails_if_it_would_not_open() {
     for needed in [&seal_key, &link, &closed, &closing].into_iter().chain(&of_wallets) {
         let before = std::fs::read(needed).unwrap();
         let error = wallet.backup(needed).await.unwrap_err();
-        assert!(error.message.ends_with("is one of this node's own files, and no backup"), "{error}");
+        assert_cause!(error, BackupError::NodeFile(_));
         assert_eq!(std::fs::read(needed).unwrap(), before);
     }
     let file = options.wallets_dir.join("w.bak");
@@ -420,7 +421,7 @@ async fn backup_never_overwrites_node_files_and_fails_if_it_would_not_open() {
     }
     std::fs::write(&seal_key, [7; 32]).unwrap();
     let error = wallet.backup(&file).await.unwrap_err();
-    assert!(error.message.contains("cosigner_seal_key does not open its share"), "{error}");
+    assert_cause!(error, BackupError::WrongSealKey(_));
     assert_eq!(cluster.nodes[1].manager.verify_backup(&file, None).await.unwrap().reason, None);
     drop(wallet);
     cluster.shutdown().await;
@@ -436,7 +437,7 @@ async fn backup_never_overwrites_a_closed_wallet_nested_in_an_external_one() {
     std::fs::create_dir_all(closed.parent().unwrap()).unwrap();
     node.wallet(name).backup(&closed).await.unwrap();
     let error = node.wallet(name).backup(&closed).await.unwrap_err();
-    assert!(error.message.ends_with("is one of this node's own files, and no backup"), "{error}");
+    assert_cause!(error, BackupError::NodeFile(_));
     node.manager.shutdown().await;
 }
 

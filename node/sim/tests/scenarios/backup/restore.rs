@@ -19,6 +19,8 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Loaded, PsbtOptions, RestoreWallet, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use keyless_sim::{assert_cause, has_cause};
+use keyless_wallet::errors::{RestoreError, UnpackedError, UnusableCause};
 use rand::seq::SliceRandom;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{Epoch, MemberId, ShareStore};
@@ -74,10 +76,10 @@ async fn wait_for_signing_counter(cluster: &Cluster, index: usize, of: usize) {
     until("it has heard how much the other one has signed", || reached() == Some(Epoch(1))).await;
 }
 
-async fn restore_error(node: &Node, file: &Path, force: bool) -> String {
+async fn restore_error(node: &Node, file: &Path, force: bool) -> RpcError {
     let error = restore(node, file, force).await.expect_err("it is refused");
     assert!(!node.options.wallets_dir.join("w").exists(), "nothing is left of it");
-    error.message
+    error
 }
 
 /// Verifies the signatures of a P2WPKH input and a Taproot input using only libsecp256k1.
@@ -159,18 +161,18 @@ async fn restored_share_needs_confirmation_and_active_quorum_refuses_stale_backu
     cluster.nodes.insert(0, node);
     for force in [false, true] {
         let error = restore_error(&cluster.nodes[0], &old[0], force).await;
-        assert!(error.contains("it is of epoch 0, and the quorum is in epoch 1"), "{error}");
-        assert!(error.contains("repairshare \"w\""), "{error}");
+        assert_cause!(error, UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 1"));
+        assert!(error.message.contains("repairshare \"w\""), "{error}");
     }
     let error = restore_error(&cluster.nodes[0], &new[1], false).await;
-    assert!(error.contains("which is another node by this one's configuration"), "{error}");
+    assert_cause!(error, RestoreError::MemberIsOtherNode { .. });
     let mut bytes = std::fs::read(&new[0]).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 4;
     let flipped = kept.path().join("flipped");
     std::fs::write(&flipped, bytes).unwrap();
     let error = restore_error(&cluster.nodes[0], &flipped, true).await;
-    assert!(error.contains("not in recognized format"), "{error}");
+    assert!(error.message.contains("not in recognized format"), "{error}");
     restore(&cluster.nodes[0], &new[0], false).await.unwrap();
     wait_for("it signs", async || send(&cluster.nodes[0].wallet("w"), PAYMENT_AMOUNT).await.is_ok()).await;
 
@@ -182,10 +184,11 @@ async fn restored_share_needs_confirmation_and_active_quorum_refuses_stale_backu
         assert!(waits.warnings.iter().any(|warning| warning.ends_with("once more with force")), "{:?}", waits.warnings);
     }
     let error = send(&cluster.nodes[0].wallet("w"), PAYMENT_AMOUNT).await.unwrap_err();
-    assert!(error.message.contains("restored from a backup"), "{error}");
+    assert_cause!(error, Refusal::Restored);
     // A backup from another epoch is refused, because it would replace the unconfirmed share. Restoring the same backup
     // with force accepts that share, which then confirms the other node's.
     let error = restore(&cluster.nodes[0], &new[0], true).await.unwrap_err();
+    assert_cause!(error, RestoreError::OtherShareUnconfirmed { .. });
     assert!(error.code == -36 && error.message.contains("deleteshare \"w\" \"w\" true"), "{error}");
     restore(&cluster.nodes[0], &old[0], true).await.unwrap();
     wait_for("they sign", async || send(&cluster.nodes[1].wallet("w"), PAYMENT_AMOUNT).await.is_ok()).await;
@@ -235,7 +238,7 @@ async fn force_restored_members_resume_despite_later_epoch_after_operator_approv
         let wallet = cluster.nodes[index].wallet("w");
         wait_for("its operator is asked", async || !wallet.pending_approvals().unwrap().is_empty()).await;
         for error in [send(&wallet, PAYMENT_AMOUNT).await.unwrap_err(), wallet.refresh_shares().await.unwrap_err()] {
-            assert!(error.message.contains(&Refusal::NeedsOperator.to_string()), "{error}");
+            assert_cause!(error, Refusal::NeedsOperator);
             assert!(!error.message.contains("repairshare"), "{error}");
         }
         let asked = wallet.pending_approvals().unwrap();
@@ -272,7 +275,7 @@ async fn force_restored_members_stop_signing_when_later_epoch_appears() {
         let asked = wallet.pending_approvals().unwrap();
         let refused = async || {
             let error = send(&wallet, PAYMENT_AMOUNT).await.unwrap_err();
-            assert!(error.message.contains(&Refusal::NeedsOperator.to_string()), "{error}");
+            assert_cause!(error, Refusal::NeedsOperator);
         };
         refused().await;
         wallet.answer_approval(&asked[0].id, Some("they may be alive")).await.unwrap();
@@ -334,8 +337,8 @@ async fn force_restored_share_that_no_peer_can_confirm_is_repaired() {
     .await;
     let asked = wallet.pending_approvals().unwrap();
     wallet.answer_approval(&asked[0].id, None).await.unwrap();
-    let refused = async || send(&wallet, PAYMENT_AMOUNT).await.unwrap_err().message;
-    wait_for("it says what helps", async || refused().await.contains(&Refusal::NotComparable.to_string())).await;
+    let refused = async || send(&wallet, PAYMENT_AMOUNT).await.unwrap_err();
+    wait_for("it says what helps", async || has_cause!(refused().await, Refusal::NotComparable)).await;
     let core = node.manager.core().unwrap();
     core.set_membership(MembershipConfig { repairs_itself: true, ..core.membership() });
     wait_for("it has a new share, and pays", async || send(&wallet, PAYMENT_AMOUNT).await.is_ok()).await;
@@ -359,7 +362,7 @@ async fn active_quorum_refuses_backup_from_before_threshold_cut_and_member_remov
     let node = lose(cluster.nodes.remove(3), &cluster.chain, &cluster.hub).await;
     for force in [false, true] {
         let error = restore_error(&node, &old[3], force).await;
-        assert!(error.contains("it is of epoch 0, and the quorum is in epoch 2"), "{error}");
+        assert_cause!(error, UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 2"));
     }
     cluster.nodes.push(node);
     cluster.shutdown().await;
@@ -388,7 +391,7 @@ async fn corrupted_or_wrong_wallet_backup_is_refused_without_side_effects() {
     node.manager.load("v", None).await.unwrap();
     cluster.nodes.insert(0, node);
     let error = restore_error(&cluster.nodes[0], &other, true).await;
-    assert!(error.contains("the copy of a share of wallet \"v\": restore it under that name"), "{error}");
+    assert_cause!(error, UnusableCause::OtherName(name) if name == "v");
     assert!(cluster.nodes[0].wallet("v").quorum().await.unwrap().is_some());
 
     let bytes = std::fs::read(&good).unwrap();
@@ -400,7 +403,7 @@ async fn corrupted_or_wrong_wallet_backup_is_refused_without_side_effects() {
         bytes[bit / 8] ^= 1 << (bit % 8);
         std::fs::write(&flipped, bytes).unwrap();
         let error = restore_error(&cluster.nodes[0], &flipped, true).await;
-        assert!(error.contains("not in recognized format"), "bit {bit}: {error}");
+        assert!(error.message.contains("not in recognized format"), "bit {bit}: {error}");
         let check = cluster.nodes[0].manager.verify_backup(&flipped, None).await.unwrap();
         assert!(check.reason.is_some(), "bit {bit}");
     }
@@ -446,11 +449,11 @@ async fn unencrypted_backup_is_refused_when_passphrase_is_given() {
     let file = back_up(&cluster, kept.path(), "open").await.remove(0);
     let node = lose(cluster.nodes.remove(0), &cluster.chain, &cluster.hub).await;
     let reason = node.manager.verify_backup(&file, Some("words")).await.unwrap().reason.unwrap();
-    assert!(reason.contains("it is sealed with none"), "{reason}");
+    assert!(reason.contains(&UnpackedError::NotSealed.to_string()), "{reason}");
     let (name, passphrase) = ("w".to_owned(), Some("words".to_owned()));
     let request = RestoreWallet { name, file: file.clone(), passphrase, ..RestoreWallet::default() };
     let error = node.manager.restore(request).await.unwrap_err();
-    assert!(error.message.contains(&reason), "{error}");
+    assert_cause!(error, UnpackedError::NotSealed);
     assert_eq!(node.manager.verify_backup(&file, Some("")).await.unwrap().reason, None);
     restore(&node, &file, false).await.unwrap();
     cluster.nodes.push(node);

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bitcoin::ScriptBuf;
 use keyless_cosigner::EpochState;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{PendingApproval, WalletHandle};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until};
 use tss_wallet::wallet::keychain::AddressType;
@@ -46,13 +48,13 @@ async fn refresh_by_the_banned_member_does_not_lift_the_ban() {
     ban(&cluster, 1, 0);
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
     let error = sign(&wallets[0], &key).await.unwrap_err();
-    assert!(error.message.contains("the signature failed with it"), "{error}");
+    assert_cause!(error, Absence::InFailedSet);
     for epoch in [1, 2] {
         assert_eq!(wallets[0].refresh_shares().await.unwrap().epoch, epoch);
         until("the other is in the new epoch too", || u64::from(share_state(&cluster, 1).epoch().0) == epoch).await;
         assert_eq!(share_state(&cluster, 1).bans().len(), 1);
         let error = sign(&wallets[0], &key).await.unwrap_err();
-        assert!(error.message.contains("the signature failed with it"), "{error}");
+        assert_cause!(error, Absence::InFailedSet);
     }
     // A restart does not lift the ban either.
     wallets.clear();

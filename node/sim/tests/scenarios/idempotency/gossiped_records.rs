@@ -1,6 +1,5 @@
 //! Gossiped idempotency records survive the loss of a signer's disk and the departure of the signers.
 
-use keyless_cosigner::wire::idempotency::digest;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,11 +9,14 @@ use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::gossip::payments;
 use keyless_cosigner::protocol::idempotency;
 use keyless_cosigner::wire::idempotency::GossipedPayment;
+use keyless_cosigner::wire::idempotency::digest;
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
+use keyless_wallet::errors::SendError;
 use tokio::time::Instant;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::store::{Batch, Sync};
@@ -59,10 +61,7 @@ async fn assert_not_paid_again(cluster: &Cluster, node: usize, txid: Txid) {
     let wallet = cluster.nodes[node].wallet("w");
     wallet.synced().await.unwrap();
     let error = pay(&wallet, Amount::ONE_BTC).await.unwrap_err();
-    assert!(
-        error.message.contains(&format!("took {txid} for the payment of idempotency_key \"{IDEMPOTENCY_KEY}\"")),
-        "{error}"
-    );
+    assert_cause!(error, SendError::OnlyGossiped { key, txid: told } if key == IDEMPOTENCY_KEY && *told == txid);
     assert_eq!(cluster.chain.mempool_len(), 1);
 }
 

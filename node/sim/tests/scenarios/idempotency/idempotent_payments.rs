@@ -1,7 +1,5 @@
 //! Idempotent payments are made once, however often and at whichever member they are requested.
 
-use keyless_cosigner::wire::idempotency::digest;
-use keyless_cosigner::wire::idempotency::unsigned_txid;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +8,8 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::idempotency;
+use keyless_cosigner::wire::idempotency::digest;
+use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_cosigner::wire::idempotency::{KeyAnswer, KeyRequest};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, SignRequest};
@@ -17,8 +17,10 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate, Replacement, SendNote, WalletHandle};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, payment};
+use keyless_wallet::errors::SendError;
 use tokio::time::Instant;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -42,7 +44,7 @@ async fn pay_with_key(name: &str, wallet: &Arc<dyn WalletHandle>, amount: Amount
 
 async fn assert_key_used_up(name: &str, wallet: &Arc<dyn WalletHandle>) {
     let error = pay_with_key(name, wallet, ONE).await.unwrap_err();
-    assert!(error.message.contains(&format!("\"{name}\" can no longer confirm")), "{error}");
+    assert_cause!(error, SendError::Conflicted { key, .. } if key == name);
 }
 
 /// Drops payment announcements between members. They share one mempool, so a rebroadcast would evict the transaction's
@@ -222,7 +224,7 @@ async fn key_reused_for_a_different_payment_is_refused_with_the_original_txid() 
     let txid = pay(&wallets[0], ONE).await.unwrap();
     for wallet in &wallets {
         let error = pay(wallet, ONE * 2).await.unwrap_err();
-        assert!(error.message.contains(&format!("belongs to another payment, {txid}")), "{error}");
+        assert_cause!(error, SendError::KeyReused { txid: original, .. } if *original == txid);
     }
     assert_eq!(cluster.chain.mempool_len(), 1);
     cluster.shutdown().await;
@@ -239,14 +241,14 @@ async fn uncorroborated_record_is_neither_trusted_nor_paid_again() {
     let share_state = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
     share_state.payments().remember_payment("invoice 7", unsigned_txid(&made), &inputs).unwrap();
     let error = pay(&wallets[0], ONE).await.unwrap_err();
-    assert!(error.message.contains(&format!("1 of the co-signers take {other} for the payment")), "{error}");
+    assert_cause!(error, SendError::TooFewWitnesses { txid, witnesses: 1, .. } if *txid == other);
     assert_eq!(cluster.chain.mempool_len(), 1);
     drop(share_state);
     // The offline member may have been a signer. But this member signed the transaction itself, and so would know the
     // idempotency key.
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
     let error = pay(&wallets[0], ONE).await.unwrap_err();
-    assert!(error.message.contains(&format!("1 of the co-signers take {other} for the payment")), "{error}");
+    assert_cause!(error, SendError::TooFewWitnesses { txid, witnesses: 1, .. } if *txid == other);
     drop(wallets);
     cluster.shutdown().await;
 }
@@ -363,7 +365,7 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
     share_state.payments().remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
     let error = pay_with_key("invoice 12", &wallets[0], ONE).await.unwrap_err();
-    assert!(error.message.contains(&format!("{other} spends its coin now")), "{error}");
+    assert_cause!(error, SendError::CoinSpentInMempool { by, .. } if *by == other);
     drop(share_state);
     cluster.shutdown().await;
 }
@@ -385,7 +387,7 @@ async fn retry_of_a_replaced_payment_returns_the_replacement() {
     // Another member cannot distinguish the replacement from an unrelated payment.
     wallets[1].synced().await.unwrap();
     let error = pay(&wallets[1], ONE).await.unwrap_err();
-    assert!(error.message.contains(&format!("no longer confirm: {now} has spent its coins, and pays")), "{error}");
+    assert_cause!(error, SendError::Conflicted { substitute, .. } if *substitute == Some(now));
     assert_eq!(cluster.chain.mempool_len(), 0);
     cluster.shutdown().await;
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::acknowledgement::Acknowledgements;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, KeygenProgress, Message};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, until};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -101,10 +103,10 @@ async fn unfinished_keygens_are_limited_and_can_be_abandoned() {
         .collect();
     for made in begun {
         let error = made.await.unwrap().unwrap_err();
-        assert!(error.message.contains("does not answer"), "{error}");
+        assert_cause!(error, Absence::Silent);
     }
     let error = cluster.nodes[0].create("w").await.unwrap_err();
-    assert!(error.message.contains(&Refusal::Unfinished(MAX_UNFINISHED_KEYGENS).to_string()), "{error}");
+    assert_cause!(error, Refusal::Unfinished(MAX_UNFINISHED_KEYGENS));
     // Two operators delete the first wallet. The other wallets become active once messages are delivered again.
     for node in &cluster.nodes[1..] {
         node.manager.delete_share("v0", true).await.unwrap();

@@ -7,11 +7,13 @@ use bitcoin::absolute::LockTime;
 use bitcoin::transaction::Version;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Witness};
 use keyless_cosigner::env::Chain;
-use keyless_p2p::cosigners::PeerId;
+use keyless_cosigner::error::Absence;
+use keyless_p2p::cosigners::{DownReason, PeerId};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{SendNote, SpendRequest, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, payment, send, until};
+use keyless_sim::{assert_cause, assert_missing};
 use tokio::time::{Instant, sleep};
 use tss_wallet::policy::Action;
 use tss_wallet::wallet::keychain::AddressType;
@@ -133,7 +135,7 @@ async fn call_fails_within_seconds_if_the_quorum_is_down() {
         let started = Instant::now();
         let error = call(&cluster, asked).await.unwrap_err();
         assert!(started.elapsed() < 3 * SECOND, "{asked:?}: {:?}", started.elapsed());
-        assert!(error.message.contains(&format!("{} (connection lost", peer(&cluster, 1))), "{asked:?}: {error}");
+        assert_missing!(error, peer(&cluster, 1), Absence::Offline { reason: DownReason::ConnectionLost, .. });
     }
     restart_first(&mut cluster, false).await;
     let started = Instant::now();
@@ -200,7 +202,7 @@ async fn signer_that_is_a_block_behind_is_waited_for() {
     let request = SpendRequest { lock_time: Some(102), ..payment(nowhere(), Amount::ONE_BTC) };
     let started = Instant::now();
     let error = wallet.send(&request, &SendNote::default()).await.unwrap_err();
-    assert!(error.message.contains("its chain ends at block 101, this one at 102"), "{error}");
+    assert_cause!(error, Absence::ChainBehind { theirs: 101, mine: 102 });
     assert!(started.elapsed() < 7 * SECOND, "{:?}", started.elapsed());
     tokio::spawn(async move {
         sleep(3 * SECOND).await;

@@ -1,11 +1,12 @@
 //! A quorum in which some members have negotiated an older protocol version.
 
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::extension::Notice;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, Frame, Message};
 use keyless_p2p::cosigners::Event;
 use keyless_sim::cluster::Cluster;
-use keyless_sim::links;
+use keyless_sim::{assert_cause, assert_missing, links};
 use tss_wallet::MemberId;
 
 use crate::support::scripted_member::ScriptedMember;
@@ -17,8 +18,7 @@ async fn ceremonies_wait_for_an_outdated_member_and_name_it() {
     for protocol in [13, 14] {
         links::set_protocol(old, protocol);
         for error in [wallet.refresh_shares().await.unwrap_err(), cluster.nodes[0].create("v").await.unwrap_err()] {
-            let named = format!("{old} (it speaks protocol version {protocol}: upgrade Keyless there)");
-            assert!(error.message.contains(&named), "{error}");
+            assert_missing!(error, old, Absence::MustUpgrade(spoken) if *spoken == u32::from(protocol));
         }
     }
     let share_state = crate::rollback::detection::share_state(&cluster, 0);
@@ -54,6 +54,6 @@ async fn unknown_notice_is_not_taken_for_an_answer() {
         refilled = wallet.keypool_refill(Some(100)) => refilled.unwrap_err(),
         () = refuses => unreachable!(),
     };
-    assert!(error.message.contains(&Refusal::Locked.to_string()), "{error}");
+    assert_cause!(error, Refusal::Locked);
     cluster.shutdown().await;
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::error::state::{GuardError, StateError};
 use keyless_cosigner::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use keyless_cosigner::share::approvals::Asked;
@@ -15,6 +17,8 @@ use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
 use keyless_sim::cluster::{Cluster, fund, send};
+use keyless_sim::{assert_cause, assert_missing};
+use keyless_wallet::errors::PaymentError;
 use tokio::time::Instant;
 use tss_wallet::audit::{self, AuditError, Entry};
 use tss_wallet::policy::{Action, Conditions, Denial, Facts, Limit, Policy, Rule, Spend, Subject, Verdict};
@@ -70,15 +74,14 @@ async fn each_member_enforces_its_own_policy_and_the_error_shows_why() {
     let error = send(&wallets[0], ONE * 2).await.unwrap_err();
     assert_eq!(error.code, -4);
     for index in [1, 2] {
-        let peer = cluster.nodes[index].options.identity.peer_id().to_string();
-        let shown = format!("{peer} (no rule of its policy allows this; to allow it, add a matching rule to rules)");
-        assert!(error.message.contains(&shown), "{error}");
+        let peer = cluster.nodes[index].options.identity.peer_id();
+        assert_missing!(error, peer, Absence::Refused(Refusal::Policy(Denial::NoRule)));
     }
     send(&wallets[0], ONE).await.unwrap();
     // The coordinator enforces its own policy too.
     wallets[0].set_signing_policy(strict(Vec::new())).await.unwrap();
     let error = send(&wallets[0], ONE).await.unwrap_err();
-    assert!(error.message.contains("this node refuses to sign: no rule of its policy allows this"), "{error}");
+    assert_cause!(error, QuorumError::OwnRefusal(Refusal::Policy(Denial::NoRule)));
     cluster.shutdown().await;
 }
 
@@ -96,7 +99,7 @@ async fn spending_limit_holds_across_coordinators() {
         wallet.synced().await.unwrap();
         match send(wallet, ONE).await {
             Ok(_) => sent += 1,
-            Err(error) => assert!(error.message.contains("above its limit of"), "{error}"),
+            Err(error) => assert_cause!(error, Refusal::Policy(Denial::Limit { .. })),
         }
     }
     // In a 2-of-3 quorum any two signer sets overlap, so at most 3/2 of the limit can be spent. Each payment's fee
@@ -159,8 +162,11 @@ async fn insufficient_funds_error_mentions_reserved_coins() {
     let task = tokio::spawn(async move { send(&sender, ONE * 190).await });
     let pending = wait_for_approval_request(&wallets[1]).await;
     let error = send(&wallets[0], ONE * 20).await.unwrap_err();
-    let text = "Insufficient funds; coins of payments under way are set aside (listsigningsessions)";
-    assert_eq!(error.message, text);
+    assert_cause!(error, PaymentError::CoinsStillReserved(_));
+    assert!(
+        error.message.starts_with("Insufficient funds; ") && error.message.contains("listsigningsessions"),
+        "{error}"
+    );
     wallets[1].answer_approval(&pending.id, None).await.unwrap();
     task.await.unwrap().unwrap();
     assert_eq!(send(&wallets[0], ONE * 20).await.unwrap_err().message, "Insufficient funds");
@@ -222,7 +228,7 @@ async fn rejected_payment_fails_with_the_operators_reason() {
         wallet.answer_approval(&pending.id, Some("not today")).await.unwrap();
     }
     let error = task.await.unwrap().unwrap_err();
-    assert!(error.message.contains("its operator rejected this: not today"), "{error}");
+    assert_cause!(error, Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "not today");
     cluster.shutdown().await;
 }
 
@@ -267,7 +273,7 @@ async fn policy_spending_and_audit_log_survive_a_restart() {
     assert_eq!(wallet.verify_audit_log().await.unwrap(), before);
     wallet.synced().await.unwrap();
     let error = send(&wallet, ONE).await.unwrap_err();
-    assert!(error.message.contains("above its limit of"), "{error}");
+    assert_cause!(error, Refusal::Policy(Denial::Limit { .. }));
     cluster.shutdown().await;
 }
 

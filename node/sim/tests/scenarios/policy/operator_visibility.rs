@@ -6,8 +6,10 @@ use keyless_cosigner::wire::Message;
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::audit::{self, ExportError};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, send, wait_for};
+use keyless_wallet::errors::DeleteError;
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
 
@@ -128,6 +130,7 @@ async fn member_left_out_of_refresh_shows_no_share_and_does_not_count_as_ready()
     cluster.hub.detach(&second);
     assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are online and have a share");
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();
+    assert_cause!(error, DeleteError::MembersMissing { others_can_sign: false, .. });
     assert!(error.message.contains("Do not use force"), "{error}");
     // The stale member reports this itself, based on the epoch certificate from a single other member.
     let stale = cluster.nodes[2].wallet("w");

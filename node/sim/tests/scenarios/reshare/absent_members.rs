@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
 use keyless_cosigner::MembershipConfig;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Proposal, ReshareKind};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, wait_for};
+use keyless_sim::{assert_cause, assert_missing};
+use tss_wallet::MemberId;
+use tss_wallet::policy::Denial;
 
 use crate::reshare::epoch_switch::{epochs, read};
 use crate::reshare::missed_membership_change::name;
@@ -102,8 +106,8 @@ async fn excluding_a_partitioned_member_needs_operator_action_and_warns() {
     cluster.hub.cut(&peer(0), &peer(2));
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.refresh_shares().await.unwrap_err();
-    let why = format!("{} (it sees {} there and ready", name(&cluster, 1), name(&cluster, 2));
-    assert!(error.message.contains(&why), "{error}");
+    let seen = MemberId(cluster.nodes[2].options.identity.public_key());
+    assert_missing!(error, name(&cluster, 1), Absence::Refused(Refusal::NotAbsent(members)) if *members == [seen]);
     assert_eq!(epochs(&cluster).await, [0, 0, 0]);
     cluster.nodes[1].wallet("w").suspend(&name(&cluster, 2), Some("a test")).await.unwrap();
     let done = wallet.refresh_shares().await.unwrap();
@@ -120,8 +124,7 @@ async fn suspended_coordinator_gets_the_suspension_as_the_refresh_error() {
     let cluster = Cluster::with_wallet(3).await;
     cluster.nodes[0].wallet("w").suspend(&name(&cluster, 1), Some("a test")).await.unwrap();
     let error = cluster.nodes[1].wallet("w").refresh_shares().await.unwrap_err();
-    let why = format!("{} (its operator has suspended", name(&cluster, 0));
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, name(&cluster, 0), Absence::Refused(Refusal::Suspended(_)));
     cluster.shutdown().await;
 }
 
@@ -131,13 +134,12 @@ async fn rejected_reshare_reports_the_member_and_its_reason() {
     let wallets = [0, 1, 2].map(|index| cluster.nodes[index].wallet("w"));
     let members = [0, 1, 2].map(|index| name(&cluster, index));
     let asked = wallets[0].reshare(2, &members).await.unwrap_err();
-    assert!(asked.message.contains("has not approved this yet"), "{asked}");
+    assert_cause!(asked, Refusal::NeedsApproval);
     let question = |index: usize| wallets[index].pending_approvals().unwrap().remove(0).id;
     wallets[2].answer_approval(&question(2), Some("who is that?")).await.unwrap();
     wallets[1].answer_approval(&question(1), None).await.unwrap();
-    let why = format!("{} (its operator rejected this: who is that?)", members[2]);
     let error = wallets[0].reshare(2, &members).await.unwrap_err();
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, members[2], Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "who is that?");
     // The second operator approves continuing without the member that rejected the change.
     wallets[1].answer_approval(&question(1), None).await.unwrap();
     let done = wallets[0].reshare(2, &members).await.unwrap();

@@ -12,9 +12,11 @@ use keyless_cosigner::wire::{Message, Proposal};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
 use keyless_sim::links::{self, Link};
+use keyless_wallet::errors::DeleteError;
 use tss_wallet::{Epoch, KeyShare, MemberId, WalletDb};
 
 use crate::reshare::epoch_switch::{epochs, read};
@@ -188,7 +190,7 @@ async fn share_is_not_erased_until_the_others_commit_the_new_epoch() {
     });
     let leaves = &cluster.nodes[2];
     let error = leaves.manager.delete_share("w", false).await.unwrap_err();
-    assert!(error.message.contains("Its share is kept until they have"), "{error}");
+    assert_cause!(error, DeleteError::Deferred { .. });
     assert_eq!(epochs(&cluster).await, [0, 0, 0]);
     send(&leaves.wallet("w"), SOME).await.unwrap();
     cluster.hub.clear_rule();

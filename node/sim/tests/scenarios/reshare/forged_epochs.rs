@@ -8,12 +8,14 @@ use std::time::Duration;
 use bitcoin::secp256k1::{PublicKey, SECP256K1, SecretKey};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::address_lease;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{self, Blob, Frame, Message, PROTOCOL_VERSION, Status, WalletStatus};
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_p2p::cosigners::{Event, public_key_of};
+use keyless_p2p::cosigners::{DownReason, Event, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_missing;
 use keyless_sim::cluster::{Cluster, fund, send, until};
 use tokio::time::Instant;
 use tss_wallet::keys::Certificate;
@@ -137,8 +139,7 @@ async fn forged_epoch_does_not_block_refresh_or_payments() {
 
     cluster.hub.detach(&cluster.nodes[1].options.identity.peer_id());
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    let why = format!("{} (it says that it is in epoch 9, which only 1 of 2 members show)", peer_name(&liar));
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, peer_name(&liar), Absence::UnprovenEpoch { epoch: Epoch(9), count: 1, needed: 2 });
     cluster.shutdown().await;
 }
 
@@ -218,8 +219,8 @@ async fn unresponsive_members_are_reported_within_two_seconds() {
     let started = Instant::now();
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}: {error}", started.elapsed());
-    assert!(error.message.contains(&format!("{silent} (does not answer)")), "{error}");
-    assert!(error.message.contains(&format!("{} (it says that it is in epoch 9", peer_name(&liar))), "{error}");
+    assert_missing!(error, silent, Absence::Silent);
+    assert_missing!(error, peer_name(&liar), Absence::UnprovenEpoch { epoch: Epoch(9), .. });
     cluster.shutdown().await;
 }
 
@@ -242,11 +243,8 @@ async fn outdated_protocol_version_is_reported_before_any_ceremony() {
     let creation = cluster.nodes[0].create("v").await.unwrap_err();
     assert!(started.elapsed() < 2 * Duration::from_secs(3), "{:?}", started.elapsed());
     for error in [refresh, creation] {
-        assert!(
-            error.message.contains(&format!("{old} (it speaks protocol version {version}: upgrade Keyless there)")),
-            "{error}"
-        );
-        assert!(error.message.contains(&format!("{away} (connection lost")), "{error}");
+        assert_missing!(error, old, Absence::MustUpgrade(spoken) if *spoken == version);
+        assert_missing!(error, away, Absence::Offline { reason: DownReason::ConnectionLost, .. });
     }
     cluster.shutdown().await;
 }

@@ -7,10 +7,13 @@ use bitcoin::{Amount, Network};
 use keyless_cosigner::wire::Message;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::errors::is_missing;
 use keyless_sim::links::{self, Link};
-use tss_wallet::MemberId;
+use keyless_wallet::errors::{DeleteError, LoadError};
+use tss_wallet::{MemberId, RosterError};
 
 use crate::reshare::epoch_switch::read;
 use crate::reshare::missed_membership_change::{CERTIFICATE, is_of_round, name, three_of_four};
@@ -36,8 +39,7 @@ async fn quorum_continues_after_a_member_deletes_its_share() {
     // A 2-of-2 quorum cannot continue with one member.
     let error = cluster.nodes[1].manager.delete_share("w", false).await.unwrap_err();
     assert_eq!(error.code, -8);
-    assert!(error.message.contains("at least 2 members"), "{error}");
-    assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
+    assert_cause!(error, DeleteError::TooFewRemain { error: RosterError::TooFewMembers(1), others_can_sign: false });
     let (_, warnings) = cluster.nodes[1].manager.delete_share("w", true).await.unwrap();
     assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
     assert!(send(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.is_err());
@@ -80,8 +82,9 @@ async fn share_is_not_deleted_while_the_others_are_unreachable() {
     others.iter().for_each(|peer| cluster.hub.detach(peer));
     let error = cluster.nodes[2].manager.delete_share("w", false).await.unwrap_err();
     assert_eq!(error.code, -8);
-    assert!(error.message.ends_with("without them, which is safe only if they still have theirs"), "{error}");
-    assert!(error.message.contains(&name(&cluster, 0)) && error.message.contains(&name(&cluster, 1)), "{error}");
+    assert_cause!(error, DeleteError::MembersMissing { others_can_sign: true, .. });
+    assert!(error.message.contains("safe only if they still have theirs"), "{error}");
+    assert!(others.iter().all(|peer| is_missing(&error, peer)), "{error}");
     others.iter().for_each(|peer| cluster.hub.attach(peer));
     wait_for("it signs as before", async || send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.is_ok()).await;
     cluster.shutdown().await;
@@ -94,6 +97,7 @@ async fn deleting_a_share_warns_if_another_member_has_lost_its_share() {
     let node = lose_a_disk(&mut cluster).await;
     cluster.nodes.push(node);
     let error = cluster.nodes[0].manager.delete_share("w", false).await.unwrap_err();
+    assert_cause!(error, DeleteError::MembersMissing { others_can_sign: false, .. });
     assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
     let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
     assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
@@ -131,7 +135,7 @@ async fn removed_member_erases_its_share_once_the_others_prove_they_can_sign() {
     drop(wallet);
     cluster.hub.detach(&second);
     let error = left.manager.delete_share("w", false).await.unwrap_err();
-    assert!(error.message.contains("too few of them are there to show that they can sign"), "{error}");
+    assert_cause!(error, DeleteError::SuccessorsOffline { .. });
     cluster.hub.attach(&second);
     let (log, _) = left.manager.delete_share("w", false).await.unwrap();
     assert!(log.unwrap().is_file() && left.manager.list().is_empty() && !left.options.wallets_dir.join("w").exists());
@@ -175,7 +179,7 @@ async fn node_starts_after_removal_from_a_quorum_whose_wallet_was_unloaded() {
     assert_eq!(log.count("Skipping -wallet w: this node has left its quorum"), 1);
     assert!(!cluster.chain.startup().contains(&"w".to_owned()), "it is asked for no more");
     let error = left.manager.load("w", None).await.unwrap_err();
-    assert!(error.message.contains("it has left the quorum"), "{error}");
+    assert_cause!(error, LoadError::NoShare);
     // The node also starts with no co-signers configured.
     cluster.hub.detach(&left.options.identity.peer_id());
     let left = started_with(left, "w", &cluster.chain, None).await;

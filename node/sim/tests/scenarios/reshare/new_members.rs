@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, Network};
 use keyless_cosigner::MembershipConfig;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Message, PROTOCOL_VERSION, Proposal, ReshareKind};
 use keyless_p2p::cosigners::PeerId;
@@ -14,8 +15,11 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, wait_for};
+use keyless_sim::errors::reports;
 use keyless_sim::stored_quorum::copy;
+use keyless_sim::{assert_cause, assert_missing};
 use keyless_wallet::ChainView;
+use tss_wallet::policy::Denial;
 use tss_wallet::seal::SealKey;
 use tss_wallet::wallet::storage::{Durability, Storage, Table, Write};
 use tss_wallet::{
@@ -48,7 +52,7 @@ async fn joining_off_regtest_requires_operator_approval_of_fingerprint() {
     let (wallet, newcomer) = (cluster.nodes[0].wallet("w"), Arc::clone(&cluster.nodes[3].manager));
     let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
     let error = wallet.reshare(2, &next).await.unwrap_err();
-    assert!(error.message.contains(&format!("{} (its operator has not approved this yet)", next[2])), "{error}");
+    assert_missing!(error, next[2], Absence::Refused(Refusal::NeedsApproval));
     let asked = newcomer.pending_joins();
     assert_eq!((asked.len(), asked[0].rule.as_str(), &asked[0].coordinator), (1, "join", &next[0]));
     let text = asked[0].text.clone().unwrap();
@@ -60,7 +64,8 @@ async fn joining_off_regtest_requires_operator_approval_of_fingerprint() {
 
     assert!(newcomer.answer_join(&asked[0].id, Some("never heard of it")).unwrap());
     let error = wallet.reshare(2, &next).await.unwrap_err();
-    assert!(error.message.contains("never heard of it") && newcomer.list().is_empty(), "{error}");
+    assert_missing!(error, next[2], Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "never heard of it");
+    assert!(newcomer.list().is_empty());
 
     // A refresh changes the shares and hence the fingerprint, so the join needs a new approval.
     wallet.refresh_shares().await.unwrap();
@@ -84,8 +89,7 @@ async fn keygen_off_regtest_that_differs_from_config_requires_every_operators_ap
     let request = || CreateWallet { name: "w".to_owned(), quorum: Some(quorum.clone()), ..CreateWallet::default() };
     let error = cluster.nodes[0].manager.create(request()).await.unwrap_err();
     for index in [1, 2] {
-        let waits = format!("{} (its operator has not approved this yet)", name(&cluster, index));
-        assert!(error.message.contains(&waits), "{error}");
+        assert_missing!(error, name(&cluster, index), Absence::Refused(Refusal::NeedsApproval));
         let manager = &cluster.nodes[index].manager;
         let asked = manager.pending_joins();
         assert_eq!(asked.len(), 1);
@@ -135,7 +139,7 @@ async fn node_that_pruned_needed_blocks_refuses_share_from_members_without_facts
     keyless_sim::links::set_featureless(node.options.identity.peer_id(), true);
     cluster.chain.prune(2);
     let error = node.manager.repair_share("w", None).await.unwrap_err();
-    assert!(error.message.contains(&Refusal::Pruned.to_string()), "{error}");
+    assert!(reports(&error, &Refusal::Pruned), "{error}");
     assert!(!node.options.wallets_dir.join("w").exists());
     cluster.nodes.push(node);
     cluster.shutdown().await;
@@ -315,7 +319,7 @@ async fn node_refuses_concurrent_reshares_of_two_wallets_with_same_name() {
     let (first, core) = (reshare([0, 1, 4]), Arc::clone(cluster.nodes[4].manager.core().unwrap()));
     wait_for("it takes part", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
     let error = reshare([2, 3, 4]).await.unwrap().unwrap_err();
-    assert!(error.message.contains(&Refusal::NameTaken("w".to_owned()).to_string()), "{error}");
+    assert_cause!(error, Refusal::NameTaken(name) if name == "w");
     cluster.hub.clear_rule();
     first.await.unwrap().unwrap();
     drop(core);

@@ -6,12 +6,19 @@ use std::time::Duration;
 
 use bitcoin::{Network, ScriptBuf};
 use keyless_cosigner::MembershipConfig;
+use keyless_cosigner::error::{Absence, Obstacle};
 use keyless_cosigner::wire::Message;
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_p2p::cosigners::DownReason;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
+use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, wait_for};
+use keyless_sim::errors::absences;
+use keyless_sim::{assert_cause, assert_missing};
 use tokio::time::Instant;
+use tss_wallet::RedealRefusal;
 
 use crate::backup::restore::lose;
 use crate::reshare::epoch_switch::read;
@@ -29,21 +36,20 @@ async fn error_off_regtest_identifies_member_that_lags_or_is_on_another_chain() 
     for _ in 0..BLOCKS {
         cluster.chain.mine(&ScriptBuf::new_op_return([]));
     }
-    let behind = format!("{} (its chain ends at block 0, this one at {BLOCKS})", name(&cluster, 2));
     let error = cluster.nodes[0].create("v").await.unwrap_err();
-    assert!(error.message.contains(&behind), "{error}");
+    assert_missing!(error, name(&cluster, 2), Absence::ChainBehind { theirs: 0, mine } if *mine == u32::from(BLOCKS));
     // Bring the fork to the same height as the other members' chain.
     for _ in 0..BLOCKS {
         fork.mine(&ScriptBuf::new_op_return([1]));
     }
-    let why = format!("{} (it is on another chain", name(&cluster, 2));
+    let forked = name(&cluster, 2);
     let started = Instant::now();
     let error = cluster.nodes[0].create("v").await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, forked, Absence::OtherChain { .. });
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.refresh_shares().await.unwrap_err();
-    assert!(error.message.contains(&awaiting_approval_text(&cluster, 1)), "{error}");
+    assert!(awaits_approval(&error, &cluster, 1), "{error}");
     let question = answer(&cluster, 1, None).await;
     assert!(question.contains(&format!("without {}, who cannot sign until", name(&cluster, 2))), "{question}");
     let done = wallet.refresh_shares().await.unwrap();
@@ -51,12 +57,12 @@ async fn error_off_regtest_identifies_member_that_lags_or_is_on_another_chain() 
     drop(wallet);
     hub.detach(&cluster.nodes[1].options.identity.peer_id());
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, forked, Absence::OtherChain { .. });
     cluster.shutdown().await;
 }
 
-fn awaiting_approval_text(cluster: &Cluster, index: usize) -> String {
-    format!("{} (its operator has not approved this yet)", name(cluster, index))
+fn awaits_approval(error: &RpcError, cluster: &Cluster, index: usize) -> bool {
+    absences(error, &name(cluster, index)).contains(&&Absence::Refused(Refusal::NeedsApproval))
 }
 
 /// Answers the first pending approval request at a node. Returns the request's text.
@@ -83,13 +89,13 @@ async fn refusing_member_is_left_out_if_allowed_and_otherwise_reported() {
         configure(&cluster, index, |policy| policy.repairs_itself = false);
     }
     let error = wallet.reshare(2, &members).await.unwrap_err();
-    assert!([1, 2].iter().all(|index| error.message.contains(&awaiting_approval_text(&cluster, *index))), "{error}");
+    assert!([1, 2].iter().all(|index| awaits_approval(&error, &cluster, *index)), "{error}");
     answer(&cluster, 1, None).await;
     let error = wallet.reshare(2, &members).await.unwrap_err();
-    assert!(error.message.contains(&awaiting_approval_text(&cluster, 2)), "whoever waits is not left out: {error}");
+    assert!(awaits_approval(&error, &cluster, 2), "a member that waits is not left out: {error}");
     answer(&cluster, 2, Some("not now")).await;
     let error = wallet.reshare(2, &members).await.unwrap_err();
-    assert!(error.message.contains(&awaiting_approval_text(&cluster, 1)), "it is asked about that too: {error}");
+    assert!(awaits_approval(&error, &cluster, 1), "it is asked about that too: {error}");
     answer(&cluster, 1, None).await;
     let done = wallet.reshare(2, &members).await.unwrap();
     assert_eq!((done.epoch, done.absent), (1, vec![name(&cluster, 2)]));
@@ -104,7 +110,7 @@ async fn refusing_member_is_left_out_if_allowed_and_otherwise_reported() {
     let started = Instant::now();
     let error = wallet.reshare(2, &next).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
-    assert!([1, 3].iter().all(|index| error.message.contains(&awaiting_approval_text(&cluster, *index))), "{error}");
+    assert!([1, 3].iter().all(|index| awaits_approval(&error, &cluster, *index)), "{error}");
     drop(wallet);
     cluster.shutdown().await;
 }
@@ -115,8 +121,8 @@ async fn error_for_member_missing_from_cosigner_list_suggests_addcosigner() {
     let mut cluster = Cluster::with_wallet(3).await;
     let node = cluster.nodes.remove(0).restart(&cluster.chain, Some(&Hub::new())).await;
     let error = node.wallet("w").refresh_shares().await.unwrap_err();
-    let why = format!("{} (not on the list of co-signers: addcosigner)", name(&cluster, 0));
-    assert!(error.message.contains(&why), "{error}");
+    assert_missing!(error, name(&cluster, 0), Absence::NotConfigured);
+    assert!(error.message.contains("addcosigner"), "{error}");
     cluster.nodes.push(node);
     cluster.shutdown().await;
 }
@@ -133,12 +139,9 @@ async fn repair_reports_all_missing_members_within_three_seconds() {
     let started = Instant::now();
     let error = cluster.nodes[4].manager.repair_share("w", None).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(3), "{:?}: {error}", started.elapsed());
-    let reasons = [
-        "only 2 of the 3 required share holders can take part".to_owned(),
-        format!("{} (does not answer)", name(&cluster, 2)),
-        format!("{} (connection lost", name(&cluster, 3)),
-    ];
-    assert!(reasons.iter().all(|reason| error.message.contains(reason)), "{error}");
+    assert_cause!(error, Obstacle::Rules(RedealRefusal::TooFewDealers { got: 2, needed: 3 }));
+    assert_missing!(error, silent, Absence::Silent);
+    assert_missing!(error, away, Absence::Offline { reason: DownReason::ConnectionLost, .. });
     cluster.shutdown().await;
 }
 

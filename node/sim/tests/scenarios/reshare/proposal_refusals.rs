@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network};
-use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{
     Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader,
 };
+use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send};
 use tokio::time::Instant;
@@ -495,7 +496,7 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     assert!(new.iter().all(|member| names.contains(&peer_name(&member.member_id()))), "{names}");
     // The node also refuses to coordinate such a refresh.
     let error = one.asker.wallet().refresh_shares().await.unwrap_err();
-    assert!(error.message.contains("epoch 1, which it signed for, may be in force at"), "{error}");
+    assert_cause!(error, QuorumError::OwnRefusal(Refusal::Unsettled(1, _)));
     // With one of the two new members in this reshare, the other cannot sign in the pending epoch.
     let mut with_one = Proposal { kind: ReshareKind::Reshare, ..next.clone() };
     with_one.facts.members = vec![victim, me, new[0].member_id()];

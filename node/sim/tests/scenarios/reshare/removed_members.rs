@@ -6,6 +6,7 @@ use std::time::Duration;
 use keyless_cosigner::MembershipConfig;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::{Cluster, until};
+use keyless_sim::errors::{is_missing, relays};
 use tokio::time::{Instant, sleep};
 
 use crate::approvals::waiting_changes::{answer, ended, latest, on_signet, requests};
@@ -43,7 +44,7 @@ async fn repair_of_a_stale_member_neither_asks_nor_awaits_a_removed_one() {
     sleep(Duration::from_millis(100)).await;
     let started = Instant::now();
     let error = stale.manager.repair_share("w", None).await.unwrap_err();
-    assert!(!error.message.contains(&name(&cluster, REMOVED)), "{error}");
+    assert!(!is_missing(&error, &peer(REMOVED)) && !relays(&error, &peer(REMOVED)), "{error}");
     assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 
     for helper in &cluster.nodes[..STALE] {

@@ -6,18 +6,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::Amount;
-use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::env::{Disk, open_when_free};
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
+use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, WalletHandle, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::errors::{is_missing, relays, reports};
+use keyless_sim::{assert_cause, assert_missing, has_cause};
+use keyless_wallet::errors::InvalidQuorum;
 use tokio::time::Instant;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{Family, MemberId};
+use tss_wallet::{Family, MemberId, RosterError};
 
 use crate::reshare::epoch_switch::read;
 use crate::reshare::missed_membership_change::{CERTIFICATE, LAST_TRIAL, is_of_round, name};
@@ -78,10 +82,11 @@ async fn member_that_missed_a_refresh_gets_an_error_and_recovers_by_repair() {
     let stale = cluster.nodes[2].wallet("w");
     wait_for("it is told why", async || {
         let error = send(&stale, ONE).await.unwrap_err();
-        error.message.contains("the quorum is in epoch 1: run repairshare \"w\" here")
+        has_cause!(error, QuorumError::Stale { wallet, theirs: 1, .. } if wallet == "w")
     })
     .await;
     let error = stale.refresh_shares().await.unwrap_err();
+    assert_cause!(error, QuorumError::Stale { wallet, theirs: 1, .. } if wallet == "w");
     assert!(error.message.contains("run repairshare \"w\" here"), "{error}");
     let repaired = cluster.nodes[2].manager.repair_share("w", None).await.unwrap();
     assert_eq!((repaired.epoch, repaired.absent.len()), (2, 0));
@@ -145,21 +150,20 @@ async fn repair_needs_approval_from_each_helper_outside_regtest() {
     cluster.hub.detach(&sleeper);
     // The refresh leaves the offline member without a current share, so the other operator must approve it first.
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    assert!(error.message.contains("has not approved this yet"), "{error}");
+    assert_cause!(error, Refusal::NeedsApproval);
     let other = cluster.nodes[1].wallet("w");
     let asked = other.pending_approvals().unwrap();
     other.answer_approval(&asked[0].id, None).await.unwrap();
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     cluster.hub.attach(&sleeper);
-    let refused = async || cluster.nodes[2].manager.repair_share("w", None).await.unwrap_err().message;
-    wait_for("it is refused for want of approvals", async || refused().await.contains("has not approved this yet"))
-        .await;
+    let refused = async || cluster.nodes[2].manager.repair_share("w", None).await.unwrap_err();
+    wait_for("it is refused for want of approvals", async || has_cause!(refused().await, Refusal::NeedsApproval)).await;
     for index in [0, 1] {
         let wallet = cluster.nodes[index].wallet("w");
         let waiting = wallet.pending_approvals().unwrap();
         assert_eq!(waiting.len(), 1, "{waiting:?}");
         assert_eq!(waiting[0].rule, "roster change");
-        assert!(refused().await.contains(&name(&cluster, index)));
+        assert!(is_missing(&refused().await, &name(&cluster, index)));
         wallet.answer_approval(&waiting[0].id, None).await.unwrap();
     }
     wait_for("it is repaired", async || cluster.nodes[2].manager.repair_share("w", None).await.is_ok()).await;
@@ -181,7 +185,7 @@ async fn removed_suspended_member_can_rejoin_once_resumed() {
     }
     cluster.nodes[0].wallet("w").reshare(2, &all[..2]).await.unwrap();
     let error = cluster.nodes[0].wallet("w").reshare(2, &all).await.unwrap_err();
-    assert!(error.message.contains(&format!("{} (suspended here)", all[2])), "{error}");
+    assert_missing!(error, all[2], Absence::Suspended);
     for node in &cluster.nodes[..2] {
         node.wallet("w").suspend(&all[2], None).await.unwrap();
     }
@@ -260,7 +264,7 @@ async fn refresh_with_too_few_members_lists_the_missing_within_three_seconds() {
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
     assert_eq!(error.code, -4);
-    assert!(error.message.contains(&name(&cluster, 1)) && error.message.contains(&name(&cluster, 2)), "{error}");
+    assert!([1, 2].iter().all(|index| is_missing(&error, &name(&cluster, *index))), "{error}");
     assert_eq!(epoch(&cluster.nodes[0]).await, 0);
     cluster.shutdown().await;
 }
@@ -342,11 +346,11 @@ async fn repair_refuses_a_nonmember_and_replacement_by_an_existing_member() {
     let (mut cluster, node) = with_a_lost_disk().await;
     let stranger = peer_name(&MemberId([9; 32]));
     let error = node.manager.repair_share("w", Some(&stranger)).await.unwrap_err();
-    assert!(error.message.contains(&Refusal::NoMember(stranger).to_string()), "{error}");
+    assert_cause!(error, Refusal::NoMember(peer) if *peer == stranger);
     // An existing member cannot take another member's place.
     let (member, lost) = (&cluster.nodes[0].manager, peer_name(&node.manager.core().unwrap().me()));
     let error = member.repair_share("w", Some(&lost)).await.unwrap_err();
-    assert!(error.message.contains(&format!("{} is a member already", name(&cluster, 0))), "{error}");
+    assert!(relays(&error, &format!("{} is a member already", name(&cluster, 0))), "{error}");
     cluster.nodes.push(node);
     cluster.shutdown().await;
 }
@@ -371,7 +375,7 @@ async fn empty_database_left_by_a_crash_does_not_block_repair() {
     }
     // A database that may contain rows is left untouched.
     let error = node.manager.repair_share("w", None).await.unwrap_err();
-    assert!(error.message.contains("already has a wallet"), "{error}");
+    assert!(reports(&error, &Refusal::NameTaken("w".to_owned())), "{error}");
     std::fs::remove_file(db.join("000004.log")).unwrap();
     wait_for("it is repaired", async || node.manager.repair_share("w", None).await.is_ok()).await;
     cluster.nodes.push(node);
@@ -499,16 +503,16 @@ async fn suspended_member_is_excluded_until_resumed() {
     send(&wallet, ONE).await.unwrap();
     cluster.hub.detach(&cluster.nodes[2].options.identity.peer_id());
     let error = send(&wallet, ONE).await.unwrap_err();
-    assert!(error.message.contains("suspended here"), "{error}");
+    assert_missing!(error, name(&cluster, 1), Absence::Suspended);
     let error = send(&cluster.nodes[1].wallet("w"), ONE).await.unwrap_err();
-    assert!(error.message.contains("has suspended"), "{error}");
+    assert_cause!(error, Refusal::Suspended(_));
     assert_eq!(wallet.suspend("12D3KooW", None).await.unwrap_err().code, -5);
     wallet.suspend(&name(&cluster, 1), None).await.unwrap();
     send(&wallet, ONE).await.unwrap();
     // A member can suspend its own share.
     wallet.suspend(&name(&cluster, 0), Some("holiday")).await.unwrap();
     assert!(send(&wallet, ONE).await.is_err());
-    assert!(send(&cluster.nodes[1].wallet("w"), ONE).await.unwrap_err().message.contains("has suspended"));
+    assert_cause!(send(&cluster.nodes[1].wallet("w"), ONE).await.unwrap_err(), Refusal::Suspended(_));
     cluster.shutdown().await;
 }
 
@@ -525,10 +529,11 @@ async fn embedded_cosigners_refresh_change_threshold_and_reload() {
     let done = wallet.reshare(3, &members).await.unwrap();
     assert_eq!((done.epoch, done.threshold), (2, 3));
     send(&wallet, Amount::from_int_btc(40)).await.unwrap();
-    for (threshold, why) in [(1, "is below 2"), (258, "is above the number of members 3")] {
-        let error = wallet.reshare(threshold, &members).await.unwrap_err();
-        assert_eq!((error.code, error.message), (-8, format!("Invalid quorum: threshold {threshold} {why}")));
-    }
+    let (low, high) =
+        (wallet.reshare(1, &members).await.unwrap_err(), wallet.reshare(258, &members).await.unwrap_err());
+    assert_eq!((low.code, high.code), (-8, -8));
+    assert_cause!(low, InvalidQuorum::Roster(RosterError::ThresholdTooLow(1)));
+    assert_cause!(high, InvalidQuorum::ThresholdTooHigh { threshold: 258, members: 3 });
     drop(wallet);
     node.manager.unload("w", None).await.unwrap();
     node.manager.load("w", None).await.unwrap();

@@ -12,6 +12,7 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
+use keyless_sim::errors::{is_missing, relays};
 use keyless_sim::links::{self, Link};
 use tokio::time::Instant;
 
@@ -152,7 +153,7 @@ async fn ceremony_waits_for_connecting_members_and_reports_disconnected_pair() {
     let started = Instant::now();
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(8), "{:?}: {error}", started.elapsed());
-    let named = |peer: &PeerId| error.message.contains(&peer.to_string());
+    let named = |peer: &PeerId| is_missing(&error, peer) || relays(&error, peer);
     assert!(named(&second) && named(&last), "{error}");
     let name = CreateWallet { name: "v".to_owned(), ..CreateWallet::default() };
     let started = Instant::now();
@@ -218,7 +219,7 @@ async fn member_offline_too_long_is_notified_of_abort_on_reconnect() {
     let session = core.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap().id;
     cluster.hub.detach(&last);
     let error = refresh.await.unwrap().unwrap_err();
-    assert!(error.message.contains(&last.to_string()), "{error}");
+    assert!(is_missing(&error, &last), "{error}");
     let heard = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&heard);
     cluster.hub.set_rule(move |from, to, bytes| {
@@ -246,7 +247,7 @@ async fn member_restart_aborts_ceremony_immediately() {
     cluster.nodes.push(node);
     let error = refresh.await.unwrap().unwrap_err();
     assert!(back.elapsed() < Duration::from_secs(8), "{:?}: {error}", back.elapsed());
-    assert!(error.message.contains(&last.to_string()), "{error}");
+    assert!(is_missing(&error, &last) || relays(&error, &last), "{error}");
     cluster.shutdown().await;
 }
 

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::Redealt;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
+use keyless_sim::errors::reports;
 use tokio::task::JoinHandle;
 use tss_wallet::ShareStore;
 
@@ -52,11 +54,11 @@ fn release_held_frames(cluster: &Cluster) {
 }
 
 async fn assert_refresh_failed(cluster: Cluster, begun: JoinHandle<Result<Redealt, RpcError>>) {
-    let why = format!("its operator has suspended {}", name(&cluster, COMPROMISED));
+    let why = Refusal::Suspended(name(&cluster, COMPROMISED));
     let error = begun.await.unwrap().unwrap_err();
-    assert!(error.message.contains(&name(&cluster, COMPROMISED)) && error.message.contains("suspended"), "{error}");
+    assert!(reports(&error, &why), "{error}");
     let log = cluster.nodes[0].wallet("w").audit_log(100, 0).await.unwrap();
-    assert!(log.iter().any(|entry| entry.outcome == "failed" && entry.detail.contains(&why)), "{log:?}");
+    assert!(log.iter().any(|entry| entry.outcome == "failed" && entry.detail.contains(&why.to_string())), "{log:?}");
     let store = ShareStore::new(share_state(&cluster, 0).db().clone(), cluster.nodes[0].manager.core().unwrap().me());
     assert!(store.promised().unwrap().is_empty(), "it has signed for an epoch");
     drop(store);

@@ -8,20 +8,23 @@ use std::time::Duration;
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Disk, open_when_free};
+use keyless_cosigner::error::Obstacle;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, Message, counter};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, send, until, wait_for};
+use keyless_sim::errors::reports;
 use keyless_sim::stored_quorum::copy;
+use keyless_sim::{assert_cause, has_cause};
 use keyless_wallet::WalletOptions;
 use rand::Rng;
 use tokio::time::Instant;
 use tss_wallet::policy::{Action, Limit, Policy};
 use tss_wallet::sign::Commitment;
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{MemberId, SigningIdentity};
+use tss_wallet::{MemberId, RedealRefusal, SigningIdentity};
 
 use crate::policy::enforcement::{rule, strict};
 use crate::signing::request_refusals::Requester;
@@ -29,7 +32,6 @@ use crate::signing::taproot_one_round::sign;
 use crate::support::scripted_member::{message, spend};
 
 const SOME: Amount = Amount::from_sat(100_000);
-const ROLLED_BACK_ERROR: &str = "it was rolled back to an old state";
 
 pub fn replace(dir: &Path, with: &Path) {
     std::fs::remove_dir_all(dir).unwrap();
@@ -104,9 +106,9 @@ async fn rolled_back_member_refuses_everything_until_repaired() {
     let cluster = rolled_back(3, false).await;
     wait_for("it is fenced", async || share_state(&cluster, 1).is_rolled_back()).await;
     let forgetful = cluster.nodes[1].wallet("w");
-    assert!(send(&forgetful, SOME).await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
-    assert!(forgetful.keypool_refill(Some(60)).await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
-    assert!(forgetful.refresh_shares().await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
+    assert_cause!(send(&forgetful, SOME).await.unwrap_err(), Refusal::RolledBack);
+    assert_cause!(forgetful.keypool_refill(Some(60)).await.unwrap_err(), Refusal::RolledBack);
+    assert_cause!(forgetful.refresh_shares().await.unwrap_err(), Refusal::RolledBack);
     // The rolled-back member does not deal in another member's repair either, because two members with current state
     // are available.
     let third = cluster.nodes[2].options.identity.peer_id();
@@ -115,7 +117,7 @@ async fn rolled_back_member_refuses_everything_until_repaired() {
         _ => Fate::Deliver,
     });
     let error = cluster.nodes[0].manager.repair_share("w", None).await.unwrap_err();
-    assert!(error.message.contains(ROLLED_BACK_ERROR), "{error}");
+    assert!(reports(&error, &Refusal::RolledBack), "{error}");
     cluster.hub.clear_rule();
     // It also refuses other coordinators, however many members report its signing counter.
     cluster.hub.detach(&third);
@@ -126,13 +128,14 @@ async fn rolled_back_member_refuses_everything_until_repaired() {
         wallet.refresh_shares().await.unwrap_err(),
     ];
     for error in refused {
-        assert!(error.message.contains("of the 2 required") || error.message.contains(ROLLED_BACK_ERROR), "{error}");
+        let has_too_few = has_cause!(error, Obstacle::Rules(RedealRefusal::TooFewDealers { needed: 2, .. }));
+        assert!(has_too_few || has_cause!(error, Refusal::RolledBack), "{error}");
     }
     cluster.hub.attach(&third);
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert!(share_state(&cluster, 1).is_rolled_back());
     let error = send(&forgetful, SOME).await.unwrap_err();
-    assert!(error.message.contains(ROLLED_BACK_ERROR), "{error}");
+    assert_cause!(error, Refusal::RolledBack);
 
     wait_for("it is repaired", async || cluster.nodes[1].manager.repair_share("w", None).await.is_ok()).await;
     assert!(!share_state(&cluster, 1).is_rolled_back());
@@ -235,7 +238,7 @@ async fn rolled_back_member_of_n_of_n_deals_only_for_its_own_repair() {
     let cluster = rolled_back(2, false).await;
     wait_for("it is fenced", async || share_state(&cluster, 1).is_rolled_back()).await;
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
-    assert!(error.message.contains("of the 2 required"), "{error}");
+    assert_cause!(error, Obstacle::Rules(RedealRefusal::TooFewDealers { needed: 2, .. }));
     assert!(send(&cluster.nodes[0].wallet("w"), SOME).await.is_err());
     cluster.nodes[1].manager.repair_share("w", None).await.unwrap();
     wait_for("they sign", async || send(&cluster.nodes[0].wallet("w"), SOME).await.is_ok()).await;
@@ -275,7 +278,7 @@ async fn pay_again(cluster: Cluster) {
 #[keyless_sim::test]
 async fn rolled_back_members_repair_each_other() {
     let cluster = both_rolled_back(false).await;
-    assert!(send(&cluster.nodes[0].wallet("w"), SOME).await.unwrap_err().message.contains(ROLLED_BACK_ERROR));
+    assert_cause!(send(&cluster.nodes[0].wallet("w"), SOME).await.unwrap_err(), Refusal::RolledBack);
     cluster.nodes[0].manager.repair_share("w", None).await.unwrap();
     pay_again(cluster).await;
 }
@@ -285,6 +288,7 @@ async fn members_rolled_back_to_an_earlier_epoch_need_approval_to_repair() {
     let cluster = both_rolled_back(true).await;
     for index in [1, 0] {
         let error = cluster.nodes[0].manager.repair_share("w", None).await.unwrap_err();
+        assert!(reports(&error, &Refusal::NeedsOperator), "{error}");
         assert!(error.message.contains("listpendingapprovals"), "{error}");
         let wallet = cluster.nodes[index].wallet("w");
         let asked = wallet.pending_approvals().unwrap();
@@ -296,7 +300,7 @@ async fn members_rolled_back_to_an_earlier_epoch_need_approval_to_repair() {
     for (index, node) in cluster.nodes[..2].iter().enumerate() {
         assert!(share_state(&cluster, index).is_rolled_back());
         let error = send(&node.wallet("w"), SOME).await.unwrap_err();
-        assert!(error.message.contains(ROLLED_BACK_ERROR), "{error}");
+        assert_cause!(error, Refusal::RolledBack);
     }
     cluster.nodes[0].manager.repair_share("w", None).await.unwrap();
     pay_again(cluster).await;
@@ -423,7 +427,7 @@ impl RollbackScenario {
         let mut why = String::new();
         wait_for("it says why", async || {
             why = sign(&wallet, spend(coin)).await.expect_err("it has forgotten a payment, and signs another one");
-            why.contains(ROLLED_BACK_ERROR) || why.contains("above its limit of")
+            why.contains(&Refusal::RolledBack.to_string()) || why.contains("above its limit of")
         })
         .await;
         why
@@ -453,7 +457,7 @@ impl RollbackScenario {
         .await;
         let reasons = [self.refused(0, second).await, self.refused(1, second).await];
         let is_fenced = share_state(&self.cluster, 1).is_rolled_back();
-        assert!(reasons.iter().all(|why| why.contains(ROLLED_BACK_ERROR) == is_fenced), "{reasons:?}");
+        assert!(reasons.iter().all(|why| why.contains(&Refusal::RolledBack.to_string()) == is_fenced), "{reasons:?}");
         if !is_fenced {
             self.give().await;
         }

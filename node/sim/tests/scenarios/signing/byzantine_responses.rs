@@ -9,6 +9,7 @@ use std::time::Duration;
 use bitcoin::hashes::Hash;
 use bitcoin::sighash::{EcdsaSighashType, SighashCache};
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf};
+use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::refusal::Refusal;
@@ -16,6 +17,7 @@ use keyless_cosigner::wire::{self, Blob, Frame, InputKey, Message, SessionHeader
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
 use keyless_sim::stored_quorum::copy;
@@ -277,7 +279,8 @@ impl WithholdingScenario {
     async fn fails(&self) {
         self.cluster.hub.detach(&self.honest);
         let error = send(&self.cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.unwrap_err();
-        assert!(error.message.contains("Others may still complete the transaction"), "{error}");
+        assert_cause!(error, QuorumError::HalfSigned(_));
+        assert!(error.message.contains("listtransactions"), "{error}");
     }
 
     async fn reconnect_honest_member(&self) {

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::env::{Disk, open_when_free};
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, fund, send};
+use keyless_sim::errors::is_missing;
 use keyless_wallet::WalletManager;
 use tokio::time::Instant;
 use tss_wallet::store::LET_GO;
@@ -32,7 +35,7 @@ async fn payments_survive_one_offline_member_and_the_error_lists_two() {
     let error = send(&wallet, ONE).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(3));
     assert_eq!(error.code, -4);
-    assert!(error.message.contains(&peer(1).to_string()) && error.message.contains(&peer(2).to_string()), "{error}");
+    assert!(is_missing(&error, &peer(1)) && is_missing(&error, &peer(2)), "{error}");
     let mut held = 0;
     cluster.nodes[0]
         .manager
@@ -113,13 +116,13 @@ async fn keygen_error_identifies_offline_or_refusing_members() {
     let started = Instant::now();
     let error = cluster.nodes[0].create("w").await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(3));
-    assert!(error.message.contains(&peer.to_string()), "{error}");
+    assert!(is_missing(&error, &peer), "{error}");
     cluster.hub.attach(&peer);
 
     std::fs::create_dir(cluster.nodes[1].options.wallets_dir.join("taken")).unwrap();
     std::fs::write(cluster.nodes[1].options.wallets_dir.join("taken/wallet.dat"), "of Core").unwrap();
     let error = cluster.nodes[0].create("taken").await.unwrap_err();
-    assert!(error.message.contains("already has a wallet"), "{error}");
+    assert_cause!(error, Refusal::NameTaken(name) if name == "taken");
 
     cluster.nodes[0].create("w").await.unwrap();
     let error = cluster.nodes[1].create("w").await.unwrap_err();

@@ -15,8 +15,10 @@ use keyless_cosigner::wire::{
 };
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{WalletHandle, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
+use keyless_wallet::errors::ApprovalError;
 use tss_wallet::policy::{Action, Conditions, Denial, Limit, Policy, Rule};
 use tss_wallet::sign::EcdsaMode;
 use tss_wallet::store::{Batch, Sync};
@@ -451,10 +453,10 @@ async fn policy_violation_gets_specific_denial() {
     let late = asker.wallet().pending_approvals().unwrap().remove(0);
     asker.cluster.chain.mine(&ScriptBuf::new_op_return([]));
     let expired = asker.wallet().answer_approval(&late.id, None).await.unwrap_err();
-    assert!(expired.message.contains("the request has expired"), "{expired}");
+    assert_cause!(expired, ApprovalError::Expired);
     assert_eq!(asker.refused(|_| {}).await, Refusal::NeedsApproval);
     let unknown_outpoint = asker.wallet().answer_approval(&"00".repeat(32), None).await.unwrap_err();
-    assert!(unknown_outpoint.message.contains("no such request is waiting"), "{unknown_outpoint}");
+    assert_cause!(unknown_outpoint, ApprovalError::UnknownRequest);
     let pending = asker.wallet().pending_approvals().unwrap().remove(0);
     asker.wallet().answer_approval(&pending.id, Some("no")).await.unwrap();
     assert_eq!(asker.refused(|_| {}).await, Refusal::Policy(Denial::Rejected("no".to_owned())));

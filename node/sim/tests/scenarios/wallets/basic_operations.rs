@@ -13,8 +13,10 @@ use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{
     BumpRequest, CreateWallet, FeeChoice, FeeRate, Replacement, RestoreWallet, SendNote, WalletHandle, Wallets,
 };
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, payment, send, until};
+use keyless_wallet::errors::{ArchiveError, PaymentError, UnusableCause};
 use tokio::time::Instant;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -260,7 +262,7 @@ async fn sendall_does_not_spend_coin_reserved_by_another_member() {
     drop(taken);
     task.await.unwrap().unwrap();
     let error = wallet.send_built(swept).await.unwrap_err();
-    assert!(error.message.ends_with("was spent by another request"), "{error}");
+    assert_cause!(error, PaymentError::CoinSpent(_));
     cluster.shutdown().await;
 }
 
@@ -332,7 +334,7 @@ async fn wallet_file_survives_crash_while_opening_or_closing() {
     *damaged.last_mut().unwrap() ^= 1;
     std::fs::write(dir.join("wallet.dat"), damaged).unwrap();
     let error = node.manager.load("w", None).await.unwrap_err();
-    assert!(error.message.ends_with("the copy was changed or cut off since it was made."), "{}", error.message);
+    assert_cause!(error, ArchiveError::Changed);
     assert_eq!(entries(&dir), ["wallet.dat"]);
     node.manager.shutdown().await;
 }
@@ -355,7 +357,7 @@ async fn wallet_nested_under_closed_wallet_is_preserved_under_any_name() {
     let node = node.restart(&chain, None).await;
     assert_eq!(node.manager.list(), below);
     let error = node.manager.load("w", None).await.unwrap_err();
-    assert!(error.message.contains("Another wallet lies in"), "{}", error.message);
+    assert_cause!(error, ArchiveError::Occupied(_));
     node.manager.unload("w/db", None).await.unwrap();
     std::fs::rename(wallets.join("w/db"), wallets.join("elsewhere")).unwrap();
     for name in ["w", "elsewhere"] {
@@ -436,7 +438,7 @@ async fn an_exported_wallet_watches_the_same_addresses_and_signs_nothing() {
     assert!(watch.forget(Txid::all_zeros()).await.unwrap_err().message.ends_with("does not belong to this wallet"));
     let elsewhere = Node::embedded(&Arc::new(FakeChain::on(bitcoin::Network::Signet))).await;
     let refused = elsewhere.manager.restore(copy).await.unwrap_err();
-    assert!(refused.message.ends_with("It is a wallet of another chain."), "{}", refused.message);
+    assert_cause!(refused, UnusableCause::OtherChain);
     elsewhere.manager.shutdown().await;
     node.manager.shutdown().await;
 }

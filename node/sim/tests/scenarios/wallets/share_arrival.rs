@@ -1,7 +1,6 @@
 //! Conflicts when a share or wallet arrives at a node: existing files, another wallet with the same name, queries about
 //! another share, and release of the share or shutdown of the node.
 
-use keyless_cosigner::Host;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,12 +10,16 @@ use std::time::Duration;
 use bitcoin::Amount;
 use futures::FutureExt;
 use keyless_cosigner::Cosigner;
+use keyless_cosigner::Host;
 use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
+use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use keyless_wallet::errors::{DirectoryReserved, VerificationError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tss_wallet::store::{Batch, Sync};
@@ -36,13 +39,13 @@ fn is_in_ceremony(core: &Cosigner) -> bool {
 }
 
 /// Returns the errors from restoring `file` as `name` and from creating a wallet called `name`.
-async fn refusals(node: &Node, name: &str, file: &Path) -> [String; 2] {
+async fn refusals(node: &Node, name: &str, file: &Path) -> [RpcError; 2] {
     let watching = CreateWallet { name: name.to_owned(), disable_private_keys: true, ..CreateWallet::default() };
     let copy = RestoreWallet { name: name.to_owned(), file: file.to_owned(), ..RestoreWallet::default() };
     [node.manager.restore(copy).await, node.manager.create(watching).await].map(|made| {
         let error = made.unwrap_err();
         assert_eq!(error.code, -4, "{error}");
-        error.message
+        error
     })
 }
 
@@ -58,7 +61,7 @@ async fn wallet_path_cannot_overlap_existing_or_node_files() {
     std::fs::write(&notes, "no backup").unwrap();
 
     for error in refusals(node, elsewhere.path().to_str().unwrap(), &notes).await {
-        assert!(error.ends_with("/db' is there, and would be taken for a part of the wallet."), "{error}");
+        assert_cause!(error, VerificationError::Occupied { part, .. } if part.ends_with("db"));
     }
     // A half-created database left by a crash does not block wallet creation.
     let begun = node.options.wallets_dir.join("blank/db");
@@ -71,8 +74,8 @@ async fn wallet_path_cannot_overlap_existing_or_node_files() {
     let seal_key = node.options.files.seal_key();
     for name in [own, &link, &node.options.files.identity()].map(|path| path.to_str().unwrap()) {
         let loaded = node.manager.load(name, None).await.unwrap_err();
-        for error in refusals(node, name, &notes).await.into_iter().chain([loaded.message]) {
-            assert!(error.ends_with("The node uses that path for its own files."), "{error}");
+        for error in refusals(node, name, &notes).await.into_iter().chain([loaded]) {
+            assert_cause!(error, VerificationError::NodeFile(_));
         }
     }
     assert!(notes.is_file() && seal_key.is_file());
@@ -91,7 +94,7 @@ async fn keygen_leaves_a_concurrently_created_database_untouched() {
         Fate::Deliver
     });
     let error = cluster.nodes[0].create("w").await.unwrap_err();
-    assert!(error.message.contains(&Refusal::NameTaken("w".to_owned()).to_string()), "{error}");
+    assert_cause!(error, Refusal::NameTaken(name) if name == "w");
     assert!(path.join("CURRENT").is_file());
     cluster.shutdown().await;
 }
@@ -155,7 +158,7 @@ async fn create_and_restore_are_refused_while_a_share_of_that_name_is_dealt() {
     let dir = node.options.wallets_dir.join("w");
     for name in ["w", "w/", dir.to_str().unwrap()] {
         for error in refusals(&node, name, &files[2]).await {
-            assert_eq!(error, "Error: this node is being dealt a share of a wallet \"w\"");
+            assert_cause!(error, DirectoryReserved { .. });
         }
     }
     assert!(!dir.exists());

@@ -1,15 +1,17 @@
 //! Unreadable database rows. A row that protects funds or records a promise blocks whatever depends on it; other rows
 //! are logged and kept.
 
-use keyless_cosigner::share::pending::stored_acknowledgements;
 use std::sync::Arc;
 
 use bitcoin::Amount;
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::{reshare, rollback, status};
 use keyless_cosigner::share::blame;
+use keyless_cosigner::share::pending::stored_acknowledgements;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{SessionHeader, idempotency};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::Cluster;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family, SessionId, SigningIdentity};
@@ -92,7 +94,7 @@ async fn an_unreadable_idempotency_record_stops_a_second_payment() {
     // The coordinator has no record of the key, and the only other signers cannot read theirs.
     damage(&share_state(&cluster, 2), Family::Claims, &key);
     let error = pay(&wallets[1], Amount::ONE_BTC).await.unwrap_err();
-    assert!(error.message.contains("a payment cannot be read"), "{error}");
+    assert_cause!(error, Refusal::Storage(cause) if cause.contains("a payment cannot be read"));
     assert_eq!(cluster.chain.mempool_len(), 0);
     cluster.shutdown().await;
 }
