@@ -74,7 +74,7 @@ pub fn run(argv: &[OsString], commit: &str) -> i32 {
     }
     // Blocks, the stores of all wallets and connections share it.
     if let Err(error) = rlimit::increase_nofile_limit(MAX_FILES) {
-        eprintln!("Warning: the limit of open files stays as it is: {error}");
+        eprintln!("Warning: cannot raise the limit of open files: {error}");
     }
     keyless_kernel::memory::limit_retained_memory();
     if Kernel::prepare(&args).is_err() {

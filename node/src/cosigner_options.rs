@@ -181,7 +181,9 @@ fn threshold(args: &Args, cosigners: Option<usize>) -> Result<Option<u8>, Option
     }
     let Some(cosigners) = cosigners else {
         return Err(bad(
-            "it is about a quorum of nodes (-cosigner); embedded co-signers take theirs from -devquorum".to_owned()
+            "it applies only to a quorum of nodes (-cosigner); set the threshold of embedded co-signers with \
+             -devquorum"
+                .to_owned(),
         ));
     };
     let members = cosigners.saturating_add(1);
@@ -199,7 +201,7 @@ fn refresh_interval(args: &Args) -> Result<Option<Duration>, OptionError> {
 fn parse_refresh_interval(text: &str) -> Result<Option<Duration>, OptionError> {
     match text.parse::<u64>() {
         Ok(secs) => Ok((secs > 0).then(|| Duration::from_secs(secs))),
-        Err(_) => Err(OptionError(format!("Invalid -refreshinterval value '{text}': it is a number of seconds"))),
+        Err(_) => Err(OptionError(format!("Invalid -refreshinterval value '{text}': use a whole number of seconds"))),
     }
 }
 

@@ -276,10 +276,12 @@ impl ChainView for KernelView {
         let configured = others > before.len() - values.len();
         values.extend(cosigner.map(str::to_owned));
         if values != before && !self.write_list(COSIGNER_SETTING, values) {
-            return Err("settings.json could not be written: the next start does not know of this");
+            return Err("settings.json could not be written: this change is lost at the next start");
         }
         if configured {
-            return Err("it is named in the configuration too (-cosigner), which is read again at the next start");
+            return Err(
+                "it is also named in the configuration (-cosigner); remove it there, or it returns at the next start",
+            );
         }
         Ok(())
     }
@@ -313,7 +315,7 @@ impl KernelView {
         if written.is_ok()
             && let Err(error) = durable::sync(&file)
         {
-            tracing::warn!(file = %file.display(), %error, "settings.json is not on the disk yet");
+            tracing::warn!(file = %file.display(), %error, "settings.json could not be synced to the disk");
         }
         written.inspect_err(|error| tracing::warn!(%error, "settings.json could not be written")).is_ok()
     }

@@ -145,7 +145,11 @@ impl Metrics {
         registry.register("blames", "Accusations of other members", self.blames.clone());
         registry.register("requests_dropped", "Requests above a member's rate", self.dropped.clone());
         registry.register("members", "Members of the wallet's quorum", self.members.clone());
-        registry.register("members_online", "Of these, connected; this one counts", self.members_online.clone());
+        registry.register(
+            "members_online",
+            "Connected members of the quorum, including this one",
+            self.members_online.clone(),
+        );
         registry.register("sessions", "Open sessions", self.sessions.clone());
         registry.register("approvals_pending", "Requests that wait for this operator", self.approvals_pending.clone());
         registry.register("addresses_ready", "Confirmed addresses in the pools", self.addresses_ready.clone());

@@ -239,7 +239,8 @@ fn options_are_refused_as_bitcoind_refuses_them() {
         (&["-cosigner=nonsense"], "Error: Invalid -cosigner value 'nonsense': 'nonsense' is not a PeerId"),
         (
             &["-threshold=2"],
-            "Error: Invalid -threshold value '2': it is about a quorum of nodes (-cosigner); embedded co-signers take theirs from -devquorum",
+            "Error: Invalid -threshold value '2': it applies only to a quorum of nodes (-cosigner); set the threshold \
+             of embedded co-signers with -devquorum",
         ),
         (
             &["-cosignerdiscovery=smoke", "-cosignerbind=/ip4/127.0.0.1/tcp/0"],

@@ -169,7 +169,7 @@ pub enum Verdict {
 /// reasons to ask the operator; stored approvals are matched against their texts, which must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Denial {
-    #[error("it has no signing policy for this wallet (setsigningpolicy)")]
+    #[error("it has no signing policy for this wallet; set one with setsigningpolicy")]
     NoPolicy,
     #[error("the fee of {fee} sat is above its cap of {cap} sat; to allow it, raise max_fee")]
     Fee { fee: u64, cap: u64 },

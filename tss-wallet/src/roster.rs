@@ -33,7 +33,8 @@ pub enum RosterError {
     },
     /// 2t ≤ n without consent to a split.
     #[error(
-        "threshold {threshold} of {members} members lets two disjoint quorums sign apart; at least {least} is needed"
+        "threshold {threshold} of {members} members lets two disjoint groups sign independently; at least {least} is \
+         needed"
     )]
     Split {
         /// t

@@ -32,7 +32,8 @@ pub enum QuorumError {
     #[error("key generation failed: {0}")]
     Ceremony(CeremonyFailure),
     #[error(
-        "key generation is not complete: waiting for {0}. The wallet will appear when they are back, or is dropped"
+        "key generation is not complete: waiting for {0}. When they are back online, the wallet is either completed or \
+         discarded"
     )]
     Unfinished(MissingList),
     #[error("the quorum cannot {what}: {ready} of {needed} needed co-signers {is} ready; missing: {missing}",
@@ -87,13 +88,13 @@ pub enum QuorumError {
     )]
     Stale { wallet: String, mine: u32, theirs: u32 },
     #[error(
-        "the members or the threshold have changed since this was asked for (epoch {epoch}), and it would undo that: look at \
-         getquoruminfo, and ask again"
+        "the members or the threshold have changed since this request (epoch {epoch}), and it would undo that change. \
+         Check getquoruminfo, and repeat the command if it is still needed"
     )]
     Overtaken { epoch: u32 },
-    #[error("the quorum goes on without this member since epoch {epoch}: deleteshare erases its share")]
+    #[error("the quorum goes on without this member since epoch {epoch}. Run deleteshare to erase its share")]
     Out { epoch: u32 },
-    #[error("too many signing sessions are open")]
+    #[error("too many signing sessions are open. Try again when some have ended (listsigningsessions)")]
     Busy,
     #[error("the session was stopped")]
     Stopped,

@@ -157,7 +157,7 @@ impl Outbox {
             };
             let pause = pause(if error.is_outage() { outages } else { failures });
             if unix_time().saturating_sub(time) >= MAX_AGE_SECS {
-                warn!(webhook = self.server(), event = id, %error, "an event was not delivered, and is dropped for its age");
+                warn!(webhook = self.server(), event = id, %error, "an event was not delivered, and is now too old to retry");
                 self.remove(number);
             } else {
                 warn!(webhook = self.server(), event = id, %error, retry_secs = pause.as_secs(), "an event was not delivered");

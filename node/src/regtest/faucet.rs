@@ -31,7 +31,7 @@ pub enum FaucetError {
         .available.to_string_in(Denomination::Bitcoin)
     )]
     Exhausted { available: Amount },
-    #[error("Other blocks kept replacing the faucet's block. Try again when less is being mined.")]
+    #[error("Other blocks kept replacing the faucet's block. Pause other mining, and try again.")]
     Outrun,
     #[error(transparent)]
     Node(#[from] RpcError),

@@ -273,7 +273,7 @@ impl AddressPool {
             let end = range.first.saturating_add(range.count);
             if let Err(error) = self.ledger.lock().leased_elsewhere(range.chain, range.first..end) {
                 let wallet = self.ledger.name();
-                tracing::error!(wallet, %error, "another coordinator's addresses could not be noted");
+                tracing::error!(wallet, %error, "addresses leased by another member could not be stored");
             }
         }
         self.extend_lookahead();

@@ -32,9 +32,9 @@ use crate::quorum::{Keys, Quorum, QuorumAccess};
 pub enum BackupError {
     #[error("it is the wallet's own file")]
     WalletFile,
-    #[error("{0} is one of this node's own files, and no backup")]
+    #[error("{0} is one of this node's own files. Choose another destination")]
     NodeFile(PathBuf),
-    #[error("This node's cosigner_seal_key does not open its share, so no copy of it would: {0}")]
+    #[error("This node's cosigner_seal_key does not open its share, so a backup could not be restored: {0}")]
     WrongSealKey(StateError),
     #[error(transparent)]
     Archive(#[from] ArchiveError),

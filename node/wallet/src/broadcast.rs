@@ -108,7 +108,7 @@ impl Broadcaster {
         match self.chain.submit(tx, true) {
             Ok(()) => {
                 if let Err(error) = self.sync.record_in_mempool(&mut wallet, tx) {
-                    tracing::error!(wallet = self.ledger.name(), %error, "a sent transaction could not be noted");
+                    tracing::error!(wallet = self.ledger.name(), %error, "a sent transaction could not be recorded");
                 }
                 drop(wallet);
                 self.sent.notify_waiters();

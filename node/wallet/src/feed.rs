@@ -99,7 +99,7 @@ impl ChainFeed {
             return;
         }
         if queue.events.len() >= MAX_EVENTS {
-            tracing::warn!("wallets fall behind: they will read the chain again");
+            tracing::warn!("the wallets have fallen behind the chain events, and will catch up from the stored blocks");
             let lost = queue.events.len() as u64;
             queue.events.clear();
             queue.transactions = 0;

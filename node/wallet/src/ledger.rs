@@ -107,7 +107,7 @@ impl SharedLedger {
         if self.db.recover().is_ok()
             && let Err(error) = self.db.sync_if_due()
         {
-            tracing::error!(wallet = self.name, %error, "what was written may not be on the disk");
+            tracing::error!(wallet = self.name, %error, "the wallet database could not be synced; recent changes may not be on the disk");
         }
     }
 

@@ -169,7 +169,7 @@ impl LoadedWallet {
         self.replicator.close().await;
         self.automatic_backup.close().await;
         if let Err(error) = self.wallet().settle() {
-            tracing::warn!(wallet = self.name(), %error, "addresses set aside will not be given out");
+            tracing::warn!(wallet = self.name(), %error, "reserved addresses could not be returned to the pool, and will be skipped");
         }
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = self.keys() {
             embedded.stop().await;
@@ -184,8 +184,13 @@ impl LoadedWallet {
         match location.pack().await {
             Ok(()) => {}
             // Calls that are still running keep the database open, so the wallet stays a directory.
-            Err(ContainerError::InUse) => tracing::info!(wallet = name, "the closed wallet stays a directory"),
-            Err(error) => tracing::warn!(wallet = name, %error, "the closed wallet stays a directory"),
+            Err(ContainerError::InUse) => tracing::info!(
+                wallet = name,
+                "the closed wallet could not be packed into wallet.dat, and stays a directory"
+            ),
+            Err(error) => {
+                tracing::warn!(wallet = name, %error, "the closed wallet could not be packed into wallet.dat, and stays a directory")
+            }
         }
     }
 }

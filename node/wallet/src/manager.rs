@@ -104,7 +104,7 @@ impl WalletManager {
         if unfinished.exists()
             && let Err(error) = std::fs::remove_dir_all(&unfinished)
         {
-            tracing::warn!(%error, "what a crash left of an unpacked copy could not be removed");
+            tracing::warn!(%error, "an unpacked backup left by a crash could not be removed");
         }
         let options = Arc::new(options);
         Ok(Arc::new_cyclic(|this| Self {
@@ -259,7 +259,7 @@ impl WalletManager {
             if self.node.options.location(name).is_packed() {
                 archive::remove_failed(&dir).await;
             } else if dir.join("identity").is_file() || archive::is_interrupted_restore(&dir) {
-                tracing::warn!(wallet = name, "a wallet whose making or restoring never ended is dropped");
+                tracing::warn!(wallet = name, "discarding a wallet whose creation or restore was interrupted");
                 archive::remove_failed(&dir).await;
                 // An empty directory would keep the name taken. A directory with other contents stays.
                 let _ = std::fs::remove_dir(&dir);
@@ -334,7 +334,7 @@ impl WalletManager {
             if let Some(task) = task
                 && task.await.is_err()
             {
-                tracing::error!("the thread of the wallets ended with a panic");
+                tracing::error!("the wallets' thread panicked");
             }
             let wallets = this.registry.take_all();
             for wallet in wallets {
@@ -345,7 +345,7 @@ impl WalletManager {
             this.startup.hide_from_bitcoind(&this.node.options);
         });
         if let Err(error) = ended.await {
-            tracing::error!(%error, "the wallets did not end as they should");
+            tracing::error!(%error, "the wallets did not shut down cleanly");
         }
         if let Some(network) = self.member.network() {
             network.shutdown().await;

@@ -33,7 +33,7 @@ pub enum PassphraseError {
     Incorrect,
     #[error("Error: Failed to encrypt the wallet. {0}")]
     EncryptionFailed(#[source] StateError),
-    #[error("Error: A change of the wallet's shares is under way. Try again after it")]
+    #[error("Error: A change of the wallet's shares is under way. Try again when it has ended")]
     ReshareInProgress,
     #[error(transparent)]
     NoKeys(#[from] NoKeysError),

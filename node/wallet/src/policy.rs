@@ -32,8 +32,7 @@ use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess};
 use crate::signer::{Signer, SigningError};
 
 /// Warning for an operator who rejects a request after this member has released its partial signature.
-const TOO_LATE: &str =
-    "This member has given its part of the signature before. The others may complete it all the same.";
+const TOO_LATE: &str = "This member has already given its part of the signature, so the others may still complete it.";
 
 /// Warning for an operator who rejects a request that other members have signed.
 const SIGNED_BY_OTHERS: &str = "Other members have already signed this request. The rejection does not undo that.";

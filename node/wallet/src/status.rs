@@ -77,7 +77,7 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
     match share_state.own_refusal(&core.me()) {
         None => {}
         Some(refusal @ Refusal::Restored) if !share_state.is_forced() => {
-            return Some(format!("{refusal}. If they are lost too, restorewallet takes it by force"));
+            return Some(format!("{refusal}. If they are lost too, run restorewallet with force"));
         }
         Some(refusal) => return Some(refusal.to_string()),
     }
@@ -119,7 +119,7 @@ fn cannot_sign(keys: &Keys) -> Option<String> {
         (1 + able, "can write to their disks"),
     ] {
         if count < needed {
-            return Some(format!("wallet \"{name}\": {count} of {needed} needed members are there and {what}"));
+            return Some(format!("wallet \"{name}\": {count} of {needed} needed members are online and {what}"));
         }
     }
     share_state.share().is_none().then(|| format!("wallet \"{name}\": its share is locked"))

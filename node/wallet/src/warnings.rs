@@ -92,8 +92,8 @@ fn suspended(suspension: Suspension, me: MemberId) -> Warning {
         format!("The operator of {by} has suspended {whom}{why}. Contact that operator.")
     } else {
         format!(
-            "The operator of {by} has suspended {whom}{why}. That binds only their node; to suspend it here too, run \
-             suspendcosigner."
+            "The operator of {by} has suspended {whom}{why}. That applies only to their node; to suspend it here too, \
+             run suspendcosigner."
         )
     };
     let mut warning = Warning::new(WarningKind::MemberSuspended, message);

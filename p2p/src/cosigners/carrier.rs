@@ -19,9 +19,9 @@ pub enum DownReason {
     WrongIdentity(PeerId),
     #[error("connection lost")]
     ConnectionLost,
-    #[error("nothing heard for {0} ms")]
+    #[error("nothing received for {0} ms")]
     Silent(u64),
-    #[error("took no data for {0} ms")]
+    #[error("read no data for {0} ms")]
     NotReading(u64),
     #[error("closed the connection before its hello (is this node on its list of co-signers?)")]
     ClosedBeforeHello,
@@ -39,7 +39,7 @@ pub enum DownReason {
     FrameTooLarge(u64),
     #[error("replaced by a new connection")]
     Replaced,
-    #[error("two processes have its identity, as where a restored copy and the original run: stop one of them")]
+    #[error("two processes use its identity, such as a restored backup and the original node: stop one of them")]
     RunsTwice,
     #[error("the peer stopped")]
     PeerStopped,

@@ -113,7 +113,7 @@ async fn establish(
             match opening.await.map_err(|_| DownReason::NoHello(millis(deadline)))? {
                 Ok(stream) => stream,
                 Err(OpenStreamError::UnsupportedProtocol(_)) => {
-                    return Err(DownReason::BadFrame("the peer is no co-signer".to_owned()));
+                    return Err(DownReason::BadFrame("the peer is not a co-signer".to_owned()));
                 }
                 Err(_) => return Err(DownReason::ClosedBeforeHello),
             }

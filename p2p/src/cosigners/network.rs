@@ -157,7 +157,7 @@ impl Network {
         if let Some(task) = task
             && let Err(error) = task.await
         {
-            tracing::error!(%error, "the co-signer network ended badly");
+            tracing::error!(%error, "the co-signer network stopped with an error");
         }
     }
 

@@ -111,7 +111,7 @@ impl Owner {
                 Some(ended) = self.links.join_next() => match ended {
                     Ok(ended) => self.on_link_ended(ended),
                     Err(error) => {
-                        warn!(%error, "a co-signer link ended badly");
+                        warn!(%error, "a co-signer link stopped with an error");
                         self.bury_dead_links();
                     }
                 },
@@ -425,7 +425,7 @@ impl Owner {
 
     fn on_stream(&mut self, Accepted { peer, connection, stream }: Accepted) {
         if self.opens(&peer) {
-            debug!(%peer, "a stream from the side that should wait for ours is dropped");
+            debug!(%peer, "dropping an inbound stream: this node opens the stream of this link");
             return;
         }
         let Some(state) = self.peers.get_mut(&peer) else { return };
@@ -435,7 +435,7 @@ impl Owner {
             && last.elapsed() < MIN_STREAM_INTERVAL
             && (relayed || !was_relayed)
         {
-            debug!(%peer, "streams follow each other too fast");
+            debug!(%peer, "the co-signer opens streams too quickly");
             return;
         }
         state.last_stream = Some((Instant::now(), relayed));
@@ -458,7 +458,7 @@ impl Owner {
             let reason = DownReason::ConnectionLost;
             self.shared.down(&peer, generation, reason.clone());
             if !self.events.try_send(Event::Down(peer, reason.clone())) {
-                warn!(%peer, "the end of a link could not be told");
+                warn!(%peer, "the end of a link could not be reported");
             }
             self.on_link_ended(Ended { peer, generation, reason, was_up: true });
         }

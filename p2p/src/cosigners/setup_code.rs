@@ -94,7 +94,7 @@ impl fmt::Display for ChainId {
 pub enum SetupCodeError {
     #[error("it does not start with {PREFIX}. Copy the setupcode that getcosignerinfo shows on the other member")]
     NotACode,
-    #[error("it is mistyped: character {position}, {character:?}, occurs in no code. Copy it again")]
+    #[error("it is mistyped: character {position}, {character:?}, is not valid in a setup code. Copy it again")]
     BadCharacter { position: usize, character: char },
     #[error("it is mistyped: its checksum does not match. Copy it again")]
     Checksum,

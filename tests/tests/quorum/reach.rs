@@ -134,7 +134,7 @@ fn addresses_are_taken_as_printed_and_as_in_bitcoin_conf() {
     a.restart();
     until_true("the link is up again", DEADLINE, || cosigner(&a, &id_b)["online"] == json!(true));
     let warnings = a.call("removecosigner", json!([id_b]))["warnings"].to_string();
-    assert!(warnings.contains("named in the configuration too"), "{warnings}");
+    assert!(warnings.contains("also named in the configuration"), "{warnings}");
     a.stop();
     b.stop();
 }

@@ -43,7 +43,9 @@ pub enum DkgError {
     },
     /// A member with other parameters: wallet, network, roster, threshold, options. Whoever proposed them may have told
     /// the two of them different ones, so this names nobody.
-    #[error("member {with} takes part with other parameters: one of the two has them wrong, or was told others")]
+    #[error(
+        "member {with} uses other parameters than this member: one of the two is wrong, or was sent different ones"
+    )]
     OtherParameters {
         /// Whose they are.
         with: PartyIndex,
@@ -57,7 +59,7 @@ pub enum DkgError {
         what: String,
     },
     /// A fragment of a share that contradicts what its dealer has told all.
-    #[error("member {culprit} dealt a fragment that does not fit what it told all")]
+    #[error("member {culprit} dealt a fragment that does not match its commitments")]
     WrongFragment {
         /// Who dealt it.
         culprit: PartyIndex,
@@ -65,13 +67,13 @@ pub enum DkgError {
         shown: Vec<u8>,
     },
     /// A member complained, and what it shows is no fault of anybody's.
-    #[error("member {culprit} complained of what is nobody's fault")]
+    #[error("member {culprit} made a false complaint")]
     FalseComplaint {
         /// Who complained.
         culprit: PartyIndex,
     },
     /// A member said one thing to some and another thing to others.
-    #[error("member {culprit} told members different things")]
+    #[error("member {culprit} sent conflicting messages to different members")]
     Equivocation {
         /// Who did.
         culprit: PartyIndex,
@@ -79,7 +81,7 @@ pub enum DkgError {
         shown: Box<[SignedBroadcast; 2]>,
     },
     /// A check failed that names nobody.
-    #[error("the ceremony is void and nobody can be named for it: {0}")]
+    #[error("the ceremony failed, and the member at fault cannot be identified: {0}")]
     Unattributed(String),
     /// A test signature failed.
     #[error("a test signature failed: {0}")]

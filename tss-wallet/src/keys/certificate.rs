@@ -50,7 +50,7 @@ pub enum CertificateError {
         members: usize,
     },
     /// The public shares do not belong to one sharing of the group key.
-    #[error("the public shares do not make the group key")]
+    #[error("the public shares do not interpolate to the group key")]
     Inconsistent,
     /// More members consented than [`MAX_MEMBERS`].
     #[error("{0} members dealt for the epoch and left it, more than a quorum has")]

@@ -50,7 +50,7 @@ pub enum SignError {
     #[error("the nonce commitments do not fit the request")]
     Commitments,
     /// A banned partner.
-    #[error("member {0} is banned from signing with this member until the pair is set up anew")]
+    #[error("member {0} is banned from signing with this member until their pairwise setup is redone")]
     Banned(PartyIndex),
     /// No such child key.
     #[error(transparent)]
@@ -106,7 +106,7 @@ pub enum SignError {
         with: PartyIndex,
     },
     /// The signature does not verify and no member can be named: try other signers.
-    #[error("the signature is not valid and nobody can be named for it: {0}")]
+    #[error("the signature is not valid, and the member at fault cannot be identified: {0}")]
     Unattributed(String),
     /// A library returned a signature that libsecp256k1 does not accept.
     #[error("the signature does not verify")]

@@ -136,7 +136,7 @@ pub enum AccountError {
     Missing(AddressType),
     #[error("two account keys for {0} addresses")]
     Twice(AddressType),
-    #[error("the account key for {0} addresses is of another network's kind")]
+    #[error("the account key for {0} addresses is for another network")]
     WrongNetwork(AddressType),
     #[error("the account key for {0} addresses cannot be derived from")]
     Underivable(AddressType),

@@ -15,9 +15,12 @@ pub enum CeremonyFailure {
     Invalid(#[from] Refusal),
     #[error("{error}{}", .culprit.as_ref().map(|member| format!(" ({})", peer_name(member))).unwrap_or_default())]
     Protocol { error: DkgError, culprit: Option<MemberId> },
-    #[error("{0}; a check had failed before, and whose fault it was shows only once all have compared")]
+    #[error(
+        "{0}; a check had already failed, but the member at fault cannot be identified until all members have compared \
+         their messages"
+    )]
     AfterFailedCheck(MissingList),
-    #[error("the coordinator has not taken over what this member added to {0}")]
+    #[error("the coordinator left this member's contribution out of {0}")]
     ContributionDropped(&'static str),
     /// A bug in this member.
     #[error("{0}")]
@@ -45,7 +48,7 @@ impl From<DkgError> for CeremonyFailure {
 /// Why a refresh, reshare or repair cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("another ceremony of this wallet is under way")]
+    #[error("another ceremony of this wallet is under way. Try again when it has ended")]
     UnderWay,
     #[error("not every participant has accepted the proposal")]
     Declined,

@@ -18,7 +18,9 @@ pub enum FactError {
     QuotaUsed,
     #[error("a shared record in the name of {} lacks that member's signature", peer_name(.0))]
     Forged(MemberId),
-    #[error("the wallet has yet to apply the shared records that it received; is it loaded?")]
+    #[error(
+        "the wallet has not yet applied the shared records that it received. Check that it is loaded (listwallets)"
+    )]
     Backlog,
     #[error(transparent)]
     State(#[from] StateError),

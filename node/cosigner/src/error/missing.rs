@@ -72,13 +72,13 @@ impl fmt::Display for MissingList {
 /// Why a member takes no part.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Absence {
-    #[error("{}: addcosigner", DownReason::Removed)]
+    #[error("{}; add it with addcosigner", DownReason::Removed)]
     NotConfigured,
     #[error("{reason}; {}", last_seen(*.seen_seconds_ago))]
     Offline { reason: DownReason, seen_seconds_ago: Option<u64> },
     #[error("does not answer")]
     Silent,
-    #[error("answers, and does not go on")]
+    #[error("answers, but makes no progress")]
     Stalled,
     #[error("{0}")]
     Refused(Refusal),
@@ -105,15 +105,15 @@ pub enum Absence {
     NoShare,
     #[error("it has no share of this epoch; run repairshare there")]
     NeedsRepair,
-    #[error("no share came of the repair")]
+    #[error("it reported a repair, but this node received no share")]
     RepairFailed,
     #[error("excluded after a failed check")]
     Banned,
     #[error("suspended here")]
     Suspended,
-    #[error("the signature failed with it")]
+    #[error("it was a signer in a failed attempt")]
     InFailedSet,
-    #[error("it says that it is in epoch {epoch}, which only {count} of {needed} members show")]
+    #[error("it claims epoch {epoch}, which only {count} of the {needed} needed members confirm")]
     UnprovenEpoch { epoch: Epoch, count: usize, needed: u8 },
     #[error("its chain ends at block {theirs}, this one at {mine}")]
     ChainBehind { theirs: u32, mine: u32 },

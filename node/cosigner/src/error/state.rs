@@ -38,13 +38,13 @@ impl StateError {
 pub enum GuardError {
     #[error("the signing policy cannot be read")]
     Policy,
-    #[error("the memory of signed requests cannot be read")]
+    #[error("the record of signed requests cannot be read")]
     Book,
     #[error("the audit log is damaged: {0}")]
     Audit(#[from] AuditError),
     #[error("an approval cannot be read")]
     Approval,
-    #[error("the count of signatures cannot be read")]
+    #[error("the signing counter cannot be read")]
     Fence,
     #[error("it cannot be written")]
     Encode,

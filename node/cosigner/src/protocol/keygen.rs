@@ -192,7 +192,7 @@ pub async fn on_invitation(cx: &Arc<Context>, from: MemberId, header: SessionHea
     let result: Result<_, QuorumError> = async {
         let begun = channel.await_begin(from, KEYGEN_BEGIN, |_| true, ceremony_failed).await?;
         if !contributions::are_complete(&begun.0, roster.members(), &cx.me(), &part) {
-            return Err(ceremony_failed(CeremonyFailure::ContributionDropped("its name")));
+            return Err(ceremony_failed(CeremonyFailure::ContributionDropped("the ceremony's ID")));
         }
         let (pending, acks) = ceremony(cx, &channel, &roster, &invitation, begun).await?;
         finish(cx, &channel, &roster, pending, acks).await

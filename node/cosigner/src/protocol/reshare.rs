@@ -520,7 +520,7 @@ pub async fn on_proposal(cx: &Arc<Context>, from: MemberId, header: SessionHeade
         let timeout = RESHARE_BEGIN.plus(imports::reply_time(proposal, &imports));
         let (parts, early) = channel.await_begin(from, timeout, |member| *member == from, failed).await?;
         if !contributions::are_complete(&parts, &participants, &cx.me(), &part) {
-            return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's name")));
+            return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's ID")));
         }
         params.context = contributions::bind(params.context, &parts);
         Ceremony { cx, channel: &channel, params, imports, secrets: &[], proposal, share_state: share_state.as_ref() }

@@ -95,7 +95,7 @@ pub struct SessionInfo {
 pub enum OpenError {
     #[error("too many sessions are open")]
     TooMany,
-    #[error("this session is open already")]
+    #[error("this session is already open")]
     Twice,
     #[error("the co-signer is stopping")]
     Stopping,

@@ -28,9 +28,9 @@ pub enum WireError {
     Body,
     #[error("the message has a required field, {0}, that this version does not know")]
     UnknownField(u16),
-    #[error("the message is in the wrong place")]
+    #[error("the message is not allowed at this point of a session")]
     Place,
-    #[error("the session was named by somebody else")]
+    #[error("the session's ID belongs to another member")]
     Opener,
 }
 

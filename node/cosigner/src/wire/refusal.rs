@@ -16,15 +16,15 @@ fn names(members: &[MemberId]) -> String {
 /// The sender chooses every string in it, so `Display` escapes their control characters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    #[error("it is on another network")]
+    #[error("it is on another network; check its -chain option")]
     OtherNetwork,
     #[error("it speaks protocol version {0}")]
     OtherVersion(u32),
-    #[error("the coordinator is not one of its co-signers")]
+    #[error("the coordinator is not on its list of co-signers; run addcosigner there")]
     UnknownCoordinator,
-    #[error("it is not among the members named")]
+    #[error("it is not in the request's list of members")]
     OtherMembers,
-    #[error("the name \"{}\" is not safe as a directory", escape_controls(.0))]
+    #[error("the name \"{}\" cannot be used as a directory name; choose another", escape_controls(.0))]
     UnsafeName(String),
     #[error("it already has a wallet \"{}\"", escape_controls(.0))]
     NameTaken(String),
@@ -36,45 +36,54 @@ pub enum Refusal {
     OtherEpoch(u32),
     #[error("its share is locked")]
     Locked,
-    #[error("it has too many sessions open")]
+    #[error("it has too many sessions open; try again later")]
     Busy,
     #[error("it is not among the chosen signers")]
     NotASigner,
-    #[error("it excludes member {0} after a failed check")]
+    #[error("it has banned member {0} after a failed check; run refreshshares, then approve lifting the ban there")]
     Excluded(u16),
     #[error("the request cannot be read: {}", escape_controls(.0))]
     Malformed(String),
-    #[error("input {0} is not there")]
+    #[error("the transaction has no input {0}")]
     NoSuchInput(u32),
     #[error("it does not know the output that input {0} spends")]
     UnknownPrevout(u32),
-    #[error("the output that input {0} spends differs from its own chain")]
+    #[error("the request and its chain disagree about the output that input {0} spends")]
     OtherPrevout(u32),
-    #[error("input {0} does not belong to the key named for it")]
+    #[error("the script of input {0} does not match the key that the request names")]
     OtherScript(u32),
-    #[error("input {0} has a sighash type that does not exist")]
+    #[error("input {0} has an invalid sighash type")]
     SighashType(u32),
-    #[error("the request asks to sign nothing")]
+    #[error("the request contains nothing to sign")]
     Nothing,
-    #[error("the request was used before with another transaction")]
+    #[error("the request's ID was already used for another transaction")]
     OtherTransaction,
     #[error("the coin of input {0} is being spent by another co-signer")]
     CoinTaken(u32),
     #[error("its operator has suspended {}", escape_controls(.0))]
     Suspended(String),
-    #[error("epoch {}, which it signed for, may be in force at {}: they must take part", .0, escape_controls(.1))]
+    #[error(
+        "it has certified epoch {}, which may be in force at {}; bring those members online and try again",
+        .0, escape_controls(.1)
+    )]
     Unsettled(u32, String),
-    #[error("output {0} is said to be change, and is not")]
+    #[error("the request marks output {0} as change, but it is not this wallet's change")]
     NotChange(u32),
     #[error("its mempool would not take the transaction: {}; set test_acceptance to false to skip this test", escape_controls(.0))]
     Mempool(String),
     #[error("{}", escape_controls(&.0.to_string()))]
     Policy(Denial),
-    #[error("it was rolled back to an old state and has forgotten what it promised: repairshare deals it a new share")]
+    #[error(
+        "it was rolled back to an old state and has lost the record of what it signed; run repairshare there to get a \
+         new share"
+    )]
     RolledBack,
+    // Keep this text: members of every release look for it in reasons that another member relays.
     #[error("its operator has not approved this yet")]
     NeedsApproval,
-    #[error("its share was restored from a backup, and waits for others to confirm that it is of the present epoch")]
+    #[error(
+        "its share was restored from a backup, and cannot sign until other members confirm that its epoch is current"
+    )]
     Restored,
     #[error("it has used a nonce of this request before")]
     NonceUsed,
@@ -88,32 +97,46 @@ pub enum Refusal {
     Aborted(String),
     #[error("another ceremony of this wallet is under way there")]
     UnderWay,
-    #[error("too many requests of this coordinator wait for its operator")]
+    #[error(
+        "too many requests from this coordinator are waiting for its operator; answer them there \
+         (listpendingapprovals)"
+    )]
     TooManyApprovals,
-    #[error("{} has no share to deal, and would get one without a repair", escape_controls(.0))]
+    #[error(
+        "{} holds no current share, and only a repair may give it one; run repairshare there first",
+        escape_controls(.0)
+    )]
     NotRepaired(String),
-    #[error("more than {0} addresses would be leased that nobody has paid to")]
+    #[error("more than {0} leased addresses would be unused; use addresses that were already given out")]
     UnusedAddresses(u32),
     #[error("the coordinator asks for more than {0} addresses a second")]
     AddressRate(u32),
-    #[error("it has started anew, and too few others have told it yet how much it had signed")]
+    #[error("it has restarted, and its rollback check needs answers from more members; try again when they are online")]
     NotCompared,
+    // Keep this text: members of every release look for it in reasons that another member relays.
     #[error("another co-signer is paying under this name")]
     KeyHeld,
-    #[error("it sees {} there and ready, and leaves out only whom its operator has suspended", names(.0))]
+    #[error(
+        "it sees {} online and ready, and leaves out an online member only if its operator has suspended that member",
+        names(.0)
+    )]
     NotAbsent(Vec<MemberId>),
     #[error(
-        "{0} changes of these shares that the coordinator began never came to an end (suspendcosigner leaves out whom it was for)"
+        "the coordinator has left {0} changes of shares unfinished; if another member made them fail, leave that \
+         member out with suspendcosigner"
     )]
     TooManyAborted(usize),
-    #[error("{0} wallets that the coordinator began were never finished there (deleteshare with force gives one up)")]
+    #[error("it holds {0} unfinished wallets from this coordinator; remove one there with deleteshare and force")]
     Unfinished(usize),
     #[error(
-        "its share is of an earlier epoch than the quorum has been in, and waits for its operator's word: \
-         listpendingapprovals, then approvesigning"
+        "the quorum has been in a later epoch than its share, so its operator must approve using the share: run \
+         listpendingapprovals there, then approvesigning"
     )]
     NeedsOperator,
-    #[error("the others know its share from a later epoch alone, and cannot say what it has signed: run refreshshares")]
+    #[error(
+        "its rollback check cannot finish, because the other members have its signing count only for a later epoch; \
+         run refreshshares"
+    )]
     NotComparable,
     #[error("its node has pruned blocks that this wallet would have to read")]
     Pruned,

@@ -68,9 +68,9 @@ pub enum ArchiveError {
     Damaged,
     #[error("Data is not in recognized format: the copy was changed or cut off since it was made.")]
     Changed,
-    #[error("It is a copy of one member's share: use restorewallet.")]
+    #[error("It is a backup of one member's share: use restorewallet.")]
     NotSelfContained,
-    #[error("Another wallet lies in {0}, where a part of this one has its place. Move it away.")]
+    #[error("Another wallet is in {0}, which this wallet needs for its own files. Move the other wallet away.")]
     Occupied(PathBuf),
 }
 
@@ -319,7 +319,7 @@ pub(crate) async fn remove(path: &Path) -> std::io::Result<()> {
 pub(crate) async fn remove_failed(dir: &Path) {
     for path in parts_in(dir).unwrap_or_default() {
         if let Err(error) = remove(&path).await {
-            tracing::warn!(path = %path.display(), %error, "a wallet that was not made could not be removed");
+            tracing::warn!(path = %path.display(), %error, "an incomplete wallet could not be removed");
         }
     }
 }

@@ -43,8 +43,8 @@ pub enum ContainerError {
     )]
     InUse,
     #[error(
-        "{0} lies beside a wallet that was not closed. The directories beside it are the newer one; move one of the \
-         two away."
+        "{0} is next to the directories of a wallet that was not closed. The directories hold the newer state. Move \
+         either the file or the directories away."
     )]
     Both(PathBuf),
     #[error("{0} and the wallet.dat beside it are both Keyless wallets. Move one of the two away.")]

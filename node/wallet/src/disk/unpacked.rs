@@ -17,15 +17,15 @@ const IDENTITY: &str = "identity";
 /// Why the share in a backup is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackedError {
-    #[error("the copy holds no key share")]
+    #[error("the backup holds no key share")]
     NoShare,
-    #[error("it is sealed with a passphrase, which is needed")]
+    #[error("it is encrypted; give its passphrase")]
     Locked,
     #[error("it does not open with this passphrase")]
     WrongPassphrase,
-    #[error("a passphrase was given, but it is sealed with none: whoever has the file is this member")]
+    #[error("a passphrase was given, but the backup is not encrypted: anyone who has the file can act as this member")]
     NotSealed,
-    #[error("it is the share of another member than the one it names")]
+    #[error("its share does not belong to the member that it names")]
     OtherMember,
     #[error(transparent)]
     Store(#[from] StoreError),

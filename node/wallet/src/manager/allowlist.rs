@@ -40,7 +40,10 @@ pub enum AllowlistError {
     AnnouncedName { name: String, peer: PeerId },
     #[error("{0} is not on the list of co-signers")]
     NotListed(String),
-    #[error("The threshold of the configuration (-threshold={threshold}) would be above the number of members")]
+    #[error(
+        "The configured threshold (-threshold={threshold}) would be above the number of members. Lower it and restart, \
+         or add another co-signer first"
+    )]
     BelowThreshold { threshold: u8 },
     #[error("Error: {}", MemberChangeError::Stopped)]
     NetworkStopped,

@@ -37,7 +37,10 @@ pub enum VerificationError {
     UnsafeName(String),
     #[error("Failed to create database path '{0}'. Database already exists.")]
     AlreadyExists(PathBuf),
-    #[error("Failed to create database path '{dir}'. '{part}' is there, and would be taken for a part of the wallet.")]
+    #[error(
+        "Failed to create database path '{dir}'. '{part}' already exists and would be mistaken for a part of the \
+         wallet. Move it away, or choose another name."
+    )]
     Occupied { dir: PathBuf, part: PathBuf },
     #[error("{file}: {newer}")]
     NewerFormat { file: PathBuf, newer: NewerFormat },
@@ -78,7 +81,7 @@ pub enum UnusableCause {
     Core(#[from] CoreWalletError),
     #[error("It is a wallet of another chain.")]
     OtherChain,
-    #[error("It is the copy of a share of wallet \"{0}\": restore it under that name.")]
+    #[error("It is the backup of a share of wallet \"{0}\": restore it under that name.")]
     OtherName(String),
     #[error("This node holds the share of this wallet already.")]
     AlreadyHeld,

@@ -70,7 +70,7 @@ pub enum CreateError {
     #[error("Error: {0}")]
     KeyGeneration(QuorumError),
     /// Key generation is unfinished. If the wallet appears later, it will not have the requested passphrase.
-    #[error("Error: {0}. It has no passphrase then: encryptwallet sets one")]
+    #[error("Error: {0}. If it is completed, it has no passphrase: set one with encryptwallet")]
     UnfinishedWithoutPassphrase(QuorumError),
     #[error("Error: {0}. The passphrase is not stored: if this node restarts first, set it with encryptwallet")]
     ContinuesWithPassphrase(QuorumError),

@@ -23,9 +23,8 @@ use crate::policy::save_audit_log;
 use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
 
 /// Advice from `deleteshare` when the other members cannot reshare without this one.
-const TRY_AGAIN: &str = "\
-    Try again when all are there. Only force erases the share without them, which is safe only if they still have \
-    theirs";
+const TRY_AGAIN: &str = "Try again when all members are online. With force, the share is erased without them, which is safe only if they \
+     still have theirs";
 
 const NO_FORCE: &str =
     "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good";
@@ -41,7 +40,7 @@ fn as_sentences(warnings: &[String]) -> String {
 /// Why a share was not erased.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteError {
-    #[error("All shares of a development quorum lie here. Only force erases them")]
+    #[error("This node holds all shares of this development quorum. To erase them and lose its coins, use force")]
     Embedded,
     #[error("The others cannot go on without this member: {error}. {}", advice(*.others_can_sign))]
     TooFewRemain { error: RosterError, others_can_sign: bool },
@@ -51,14 +50,14 @@ pub enum DeleteError {
     NeedsApproval { error: QuorumError, roster: Roster },
     /// The others have reshared without this member, but too few are online to prove that they can sign.
     #[error(
-        "The others go on without this member in epoch {epoch}, but too few of them are there to show that they can \
-         sign. Try again when they are back"
+        "The others go on without this member in epoch {epoch}, but too few of them are online to confirm that they \
+         can sign. Try again when they are back"
     )]
     SuccessorsOffline { epoch: u32 },
     /// The share is erased later, when there is no caller to receive the warnings, so they are reported now.
     #[error(
-        "Error: The others have not all said that they go on without this member. Its share is kept until they have, \
-         and erased then{}",
+        "Error: Not all other members have confirmed that they go on without this member. Its share is kept until they \
+         have, and is then erased{}",
         as_sentences(.warnings)
     )]
     Deferred { warnings: Vec<String> },
@@ -146,7 +145,7 @@ impl ShareDeletion<'_> {
         if force && !keys.share_state.later().is_out() && !reshare::others_can_sign(&cosigner, &keys.share_state).await
         {
             warnings
-                .push("The others have too few shares to sign without this one: only a backup brings it back".into());
+                .push("The others have too few shares to sign without this one: only a backup can restore it".into());
         }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };

@@ -34,7 +34,11 @@ impl Host for WalletManager {
                 tracing::info!(wallet = name, "this node has left the quorum of the wallet; it is unloaded");
             }
             Err(error) => {
-                tracing::warn!(wallet = name, error = error.to_string(), "a wallet that was left stays loaded")
+                tracing::warn!(
+                    wallet = name,
+                    error = error.to_string(),
+                    "this node has left the quorum of the wallet, but could not unload it"
+                )
             }
         }
     }

@@ -55,9 +55,9 @@ pub enum LoadError {
     #[error("Error: this node holds no share of this wallet: it has left the quorum, or has lost its share")]
     NoShare,
     #[error(
-        "Error: the share of this wallet is that of another identity than this node has now. If cosigner_identity \
-         and cosigner_seal_key were removed from the data directory or left behind, put them back. Otherwise restore \
-         a backup of the share on a new node"
+        "Error: this wallet's share belongs to another identity than this node's current one. If cosigner_identity and \
+         cosigner_seal_key were removed from the data directory or left behind, put them back. Otherwise restore a \
+         backup of the share on a new node"
     )]
     OtherIdentity,
     #[error(

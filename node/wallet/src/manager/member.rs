@@ -40,7 +40,7 @@ impl Incarnation {
 
 /// A ceremony has reserved the wallet's directory.
 #[derive(Debug, thiserror::Error)]
-#[error("Error: this node is being dealt a share of a wallet \"{0}\"")]
+#[error("Error: this node is receiving a share of a wallet named \"{0}\". Choose another name")]
 pub struct DirectoryReserved(String);
 
 /// This node's co-signer and identity.

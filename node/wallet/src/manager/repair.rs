@@ -26,7 +26,7 @@ pub enum RepairError {
     InvalidPeerId(String),
     #[error("Invalid fingerprint: it must be 16 hexadecimal digits, as getquoruminfo shows them on another member")]
     InvalidFingerprint,
-    #[error("Error: this node has no co-signers (-cosigner)")]
+    #[error("Error: this node has no co-signers. Add the other members with addcosigner or -cosigner")]
     NoCosigners,
     #[error("Error: {0}")]
     Quorum(#[from] QuorumError),
@@ -64,8 +64,8 @@ impl ShareRepair<'_> {
         let done = change::request(cosigner, name, cosigner.state_by_name(name), goal).await?;
         let mut repaired = ceremony_report(&done);
         if done.joined && !self.is_loaded_soon(cosigner, name).await {
-            let text =
-                "The share is here, but its wallet is not loaded yet: it reads the chain, or the log says why not";
+            let text = "The share is stored, but its wallet is not loaded yet. It is either scanning the chain or failed to \
+                 load: see debug.log";
             repaired.warnings.push(text.to_owned());
         }
         Ok(repaired)

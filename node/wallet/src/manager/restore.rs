@@ -53,14 +53,12 @@ use crate::options::WalletOptions;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-const OUTDATED_SETTINGS_WARNING: &str = "\
-    The signing policy and the suspensions of this member are those of the backup: set again what was changed since \
-    (getsigningpolicy, getquoruminfo). It knows no idempotency_key of since then: while a member is away, look into \
-    listtransactions before you ask for such a payment again";
+const OUTDATED_SETTINGS_WARNING: &str = "This member's signing policy and suspensions are those of the backup: redo any later changes (getsigningpolicy, \
+     getquoruminfo). It does not know idempotency keys used since the backup: while a member is offline, check \
+     listtransactions before you repeat such a payment";
 
-const UNCONFIRMED_WARNING: &str = "\
-    Until enough others have confirmed this share it signs nothing. If they are lost too, restore the same backup \
-    once more with force";
+const UNCONFIRMED_WARNING: &str = "This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \
+     backup once more with force";
 
 /// Why a wallet was not restored.
 #[derive(Debug, thiserror::Error)]
@@ -80,14 +78,14 @@ pub enum RestoreError {
     #[error("Failed to restore wallet. Database file exists in '{0}'.")]
     AlreadyExists(PathBuf),
     #[error(
-        "Failed to restore wallet. Another share is here, which was restored before and waits for others. If it is \
-         not needed, deleteshare \"{name}\" \"{name}\" true makes room"
+        "Failed to restore wallet. A share that was restored earlier is still waiting for other members to confirm it. \
+         If it is not needed, erase it with deleteshare \"{name}\" \"{name}\" true"
     )]
     OtherShareUnconfirmed { name: String },
     #[error(transparent)]
     Unusable(#[from] UnusableWallet),
     #[error(
-        "Error: this is the copy of member {}, whose identity is sealed with the wallet's passphrase. Give that as \
+        "Error: this is the backup of member {}, whose identity is sealed with the wallet's passphrase. Give that as \
          the argument passphrase",
         peer_name(.0)
     )]
@@ -95,12 +93,12 @@ pub enum RestoreError {
     #[error("Error: The wallet passphrase entered was incorrect.")]
     WrongPassphrase,
     #[error(
-        "Error: this is the copy of member {theirs}, which is another node by this one's configuration. If this node \
-         is to take its place, remove that -cosigner first; both must never run"
+        "Error: this is the backup of member {theirs}, which this node lists as a co-signer. To replace that member \
+         with this node, remove that -cosigner first. Never run both nodes"
     )]
     MemberIsOtherNode { theirs: String },
     #[error(
-        "Error: this is the copy of member {theirs}, and this node is member {mine} with shares of its own. Restore \
+        "Error: this is the backup of member {theirs}, and this node is member {mine} with shares of its own. Restore \
          it on a node that takes part in no quorum wallet yet, such as one with a new -datadir"
     )]
     NodeHasShares { theirs: String, mine: PeerId },
@@ -160,7 +158,7 @@ impl Restorer<'_> {
             archive::remove_failed(dir).await;
             // Removed only if it is empty, and only if it was not there before.
             if !existed && let Err(error) = std::fs::remove_dir(dir) {
-                tracing::warn!(wallet = name, %error, "the directory of a wallet that was not restored is left");
+                tracing::warn!(wallet = name, %error, "the directory of a failed restore could not be removed");
             }
         }
         restored

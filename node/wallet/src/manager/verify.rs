@@ -27,7 +27,7 @@ pub enum VerifyError {
     #[error("Backup file does not exist")]
     NoFile,
     /// This node cannot read the file, or cannot unpack it in its data directory.
-    #[error("Error: The backup was not checked, because of this node's disk: {0}")]
+    #[error("Error: The backup was not checked, because this node's disk failed: {0}")]
     Disk(ArchiveError),
 }
 

@@ -34,7 +34,7 @@ const ABORTED: &str = "Error: the payment was aborted. Look for it in listtransa
 /// Why a background payment could not be started, or its status not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackgroundError {
-    #[error("Error: too many payments are under way")]
+    #[error("Error: too many payments are under way. Try again when some have ended (listsigningsessions)")]
     TooMany,
     #[error(transparent)]
     Payment(#[from] PaymentError),

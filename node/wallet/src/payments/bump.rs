@@ -44,7 +44,7 @@ pub enum BumpError {
     InputSpent { outpoint: OutPoint },
     #[error("Transaction contains inputs that don't belong to this wallet")]
     ForeignInputs,
-    #[error("the amounts do not fit")]
+    #[error("the transaction's amounts are out of range")]
     AmountOverflow,
     #[error("Unable to create transaction. Transaction must have at least one recipient")]
     NoRecipient,

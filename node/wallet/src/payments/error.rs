@@ -61,7 +61,7 @@ pub enum WaitError {
         "Error: the payment expired before it could be signed{}", missing_text(.0)
     )]
     Expired(MissingList),
-    #[error("Error: the payment had ended before: {0}")]
+    #[error("Error: the payment has already ended: {0}")]
     Ended(Ending),
     #[error("{0}. Others may still complete the transaction: look in listtransactions before paying again")]
     HalfSigned(Box<PaymentError>),
@@ -75,12 +75,12 @@ pub enum WaitError {
 pub enum PaymentError {
     #[error("Error: the wallet was unloaded before the payment was signed")]
     Unloaded,
-    #[error("Error: the payment was ended before it was signed")]
+    #[error("Error: the payment was aborted before it was signed")]
     Aborted,
     #[error("{}{error}", .purpose.message_prefix())]
     Funding { purpose: Purpose, error: FundingError },
     /// The payments in progress did not release enough coins in time.
-    #[error("{0}; coins of payments under way are set aside (listsigningsessions)")]
+    #[error("{0}; some coins are reserved for payments under way (listsigningsessions)")]
     CoinsStillReserved(Box<PaymentError>),
     #[error("Error: coin {0} was spent by another request")]
     CoinSpent(OutPoint),
@@ -97,7 +97,7 @@ pub enum PaymentError {
     #[error(transparent)]
     Waiting(#[from] WaitError),
     /// The transaction is signed, but writing it to the ledger failed.
-    #[error("{0}. It was not sent, and may still be: look in listtransactions before paying again")]
+    #[error("{0}. This node has not sent it, but it may still be sent: look in listtransactions before paying again")]
     NotRecorded(DatabaseError),
     #[error(transparent)]
     Database(#[from] DatabaseError),

@@ -42,13 +42,13 @@ pub enum SendError {
     #[error("Error: idempotency_key \"{key}\" belongs to another payment, {txid}")]
     KeyReused { key: String, txid: Txid },
     #[error(
-        "Error: {witnesses} of the co-signers take {txid} for the payment of idempotency_key \"{key}\", and the \
-         others know nothing of it. Nothing was paid now: if that is not the payment, use another key"
+        "Error: {witnesses} of the co-signers recorded {txid} as the payment of idempotency_key \"{key}\", but the \
+         others have no record of it. Nothing was paid now: if that is not the payment, use another key"
     )]
     TooFewWitnesses { key: String, txid: Txid, witnesses: usize },
     #[error(
-        "Error: a co-signer took {txid} for the payment of idempotency_key \"{key}\", and none that is there \
-         remembers signing it. Nothing was paid now: if that is not the payment, use another key"
+        "Error: a co-signer reported {txid} as the payment of idempotency_key \"{key}\", but no online member has a \
+         record of signing it. Nothing was paid now: if that is not the payment, use another key"
     )]
     OnlyGossiped { key: String, txid: Txid },
     /// A block has spent the payment's coins. `substitute` is the spender, if it pays the same.
@@ -58,8 +58,8 @@ pub enum SendError {
     )]
     Conflicted { key: String, substitute: Option<Txid> },
     #[error(
-        "Error: the payment of idempotency_key \"{key}\" was tried before, and {by} spends its coin now. Once that \
-         is confirmed, it can no longer be made: use another key then"
+        "Error: the payment of idempotency_key \"{key}\" was tried before, and the unconfirmed transaction {by} now \
+         spends its coin. Once that transaction is confirmed, pay with another key"
     )]
     CoinSpentInMempool { key: String, by: Txid },
     #[error(

@@ -263,7 +263,7 @@ impl Payer {
             && !failure.may_still_complete()
             && let Err(error) = self.ledger.lock().return_change_address(change)
         {
-            tracing::warn!(wallet = self.ledger.name(), %error, "a change address was not put back");
+            tracing::warn!(wallet = self.ledger.name(), %error, "an unused change address could not be returned to the pool");
         }
         Ok(Paid { tx: result?, fee: draft.fee })
     }

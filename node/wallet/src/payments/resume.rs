@@ -52,7 +52,7 @@ pub(crate) fn load(payer: &Payer) -> Result<(), BackgroundError> {
 /// Pursues one stored payment to its end, or until the wallet is closed again.
 pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &WaitingPayment) {
     let (wallet, session) = (payer.ledger.name(), payment.session);
-    tracing::info!(wallet, %session, "a payment that waited for approval goes on");
+    tracing::info!(wallet, %session, "resuming a payment that was waiting for approval");
     let coins = if payment.replaces.is_some() { CoinChoice::Caller } else { CoinChoice::Wallet };
     let delegation = if payment.origin.is_delegated { Delegation::ToOthers } else { Delegation::None };
     let terms = Terms {

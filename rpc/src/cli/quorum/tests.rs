@@ -43,7 +43,7 @@ fn a_lost_member_a_session_and_a_rescan_are_seen_at_a_glance() {
     let mut view = View { sessions: &sessions, scanning: &scanning, ..view(&quorum, &members) };
     let text = shown(&view);
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines[0], "Wallet w: 2 of 3 members sign, 1 ready: too few are there to sign");
+    assert_eq!(lines[0], "Wallet w: 2 of 3 members sign, 1 ready: too few members are ready to sign");
     assert!(lines[4].contains("online") && lines[4].ends_with("this node"), "{text}");
     assert!(lines[5].contains("offline") && lines[5].contains(" 3 ") && lines[5].ends_with("5 min ago"), "{text}");
     assert!(lines[6].contains("suspended"), "{text}");

@@ -37,7 +37,7 @@ impl View<'_> {
             false if is_set(self.quorum, "behind") => "this node cannot sign with the others",
             true if self.refuses().is_some() || self.locked => "the others can sign, this node cannot",
             true => "it can sign",
-            false => "too few are there to sign",
+            false => "too few members are ready to sign",
         };
         let width =
             members.iter().map(|member| self.label(member).chars().count()).max().unwrap_or(0).max("member".len());

@@ -415,8 +415,10 @@ impl Ceremony<'_> {
                     let names: Vec<String> = waiting.iter().map(peer_name).collect();
                     tracing::warn!(waiting = ?names, "these have not said that they have the new epoch");
                     // A member that reconnects then queries the outcome instead of waiting for this member.
-                    self.channel
-                        .record_abort_for(waiting, Refusal::Failed("it has the new epoch, and is done".to_owned()));
+                    self.channel.record_abort_for(
+                        waiting,
+                        Refusal::Failed("it has already switched to the new epoch".to_owned()),
+                    );
                     return;
                 }
             }

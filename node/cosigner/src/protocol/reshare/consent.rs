@@ -198,7 +198,7 @@ fn fits(
         return Err(Refusal::OtherEpoch(known));
     }
     if !is_as_described(share_state, &proposal.facts) {
-        return Err(Refusal::Malformed("the wallet is described otherwise here".to_owned()));
+        return Err(Refusal::Malformed("the wallet's description differs from this member's".to_owned()));
     }
     if share_state.share().is_none() {
         return Err(Refusal::Locked);

@@ -184,7 +184,9 @@ pub async fn on_ask_repair(
             _ if named.is_empty() => Refusal::UnknownWallet,
             Some(lost) if is_member(&lost) && is_member(&from) => {
                 let who = peer_name(&from);
-                Refusal::Failed(format!("{who} is a member already: run it on the node that is to take the place"))
+                Refusal::Failed(format!(
+                    "{who} is a member already; run repairshare on the node that replaces the lost member"
+                ))
             }
             lost => Refusal::NoMember(peer_name(&lost.unwrap_or(from))),
         };

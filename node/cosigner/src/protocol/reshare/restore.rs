@@ -51,13 +51,11 @@ pub async fn admit(cx: &Context, keys: &PublicKeys, name: &str, force: bool) -> 
         return Ok(false);
     }
     let (mine, theirs) = (keys.epoch, newest.epoch);
-    let alive = if force { format!(", and {alive} of its members are there") } else { String::new() };
+    let alive = if force { format!(", and {alive} of its members are online") } else { String::new() };
     let help = if newest.roster.index_of(&cx.me()).is_some() {
         format!("repairshare \"{name}\" gives this node a share of it")
     } else {
-        format!(
-            "this node is not in it, and repairshare \"{name}\" \"peerid\" gives it the place of a member that is lost"
-        )
+        format!("this node is not in it, and repairshare \"{name}\" \"peerid\" lets it replace a lost member")
     };
     Err(format!("it is of epoch {mine}, and the quorum is in epoch {theirs}{alive}: {help}"))
 }

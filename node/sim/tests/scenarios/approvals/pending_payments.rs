@@ -225,7 +225,7 @@ async fn signing_clears_other_approval_requests_and_late_rejection_warns() {
     until("it is asked no more", || wallets[2].pending_approvals().unwrap().is_empty()).await;
     assert!(started.elapsed() < SOON, "{:?}", started.elapsed());
     let warnings = wallets[1].answer_approval(&id, Some("too late")).await.unwrap();
-    assert!(warnings[0].contains("has given its part of the signature"), "{warnings:?}");
+    assert!(warnings[0].contains("has already given its part of the signature"), "{warnings:?}");
     cluster.shutdown().await;
 }
 

@@ -421,9 +421,7 @@ async fn encrypted_backup_opens_only_with_its_passphrase() {
     let kept = tempfile::tempdir().unwrap();
     let file = kept.path().join("sealed");
     cluster.nodes[0].wallet("w").backup(&file).await.unwrap();
-    for (passphrase, reason) in
-        [(None, Some("sealed with a passphrase")), (Some("wrong"), Some("")), (Some("right"), None)]
-    {
+    for (passphrase, reason) in [(None, Some("it is encrypted")), (Some("wrong"), Some("")), (Some("right"), None)] {
         let check = cluster.nodes[0].manager.verify_backup(&file, passphrase).await.unwrap();
         assert_eq!(check.reason.is_some(), reason.is_some(), "{passphrase:?}: {:?}", check.reason);
         assert!(check.reason.unwrap_or_default().contains(reason.unwrap_or_default()));

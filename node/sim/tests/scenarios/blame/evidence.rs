@@ -163,7 +163,7 @@ async fn ceremony_requires_every_members_session_id_contribution() {
     let parts: Contributions = one.keys().roster.members().iter().map(|member| (*member, [7; 32])).collect();
     one.asker.raw.send(victim, &header, &Message::Begin(parts));
     let why = one.asker.raw.wait_for_refusal(&header).await;
-    assert!(why.contains("has not taken over what this member added"), "{why}");
+    assert!(why.contains("left this member's contribution out of"), "{why}");
     one.asker.cluster.shutdown().await;
 }
 
@@ -200,7 +200,7 @@ async fn members_given_different_proposals_accuse_nobody() {
     let told = [(one.asker.victim, &refresh), (one.third, &other)];
     let header = begin_dealing(&mut one, told).await;
     let why = one.asker.raw.wait_for_refusal(&header).await;
-    assert!(why.contains("with other parameters"), "{why}");
+    assert!(why.contains("uses other parameters"), "{why}");
     one.asker.raw.wait_for_refusal(&header).await;
     assert!(accusations(&one.asker.share_state()).unwrap().is_empty());
     assert!(third_member_accusations(&one).is_empty());
@@ -333,7 +333,7 @@ async fn false_complaint_is_blamed_with_the_complaint_as_evidence() {
     others.iter().for_each(|other| one.asker.raw.send(*other, &header, &complaint));
     for _ in others {
         let why = one.asker.raw.wait_for_refusal(&header).await;
-        assert!(why.contains("complained of what is nobody's fault"), "{why}");
+        assert!(why.contains("made a false complaint"), "{why}");
     }
     for node in &one.asker.cluster.nodes {
         let core = node.manager.core().unwrap();

@@ -70,7 +70,7 @@ async fn invalid_invitation_is_refused_with_a_specific_reason() {
     let parts = base.members.iter().map(|member| (*member, [7; 32])).collect();
     asker.raw.send(asker.victim, &other, &Message::Begin(parts));
     let refusal = asker.raw.wait_for_refusal(&other).await;
-    assert!(refusal.contains("has not taken over what this member added"), "{refusal}");
+    assert!(refusal.contains("left this member's contribution out of"), "{refusal}");
     let made = header(&asker, &base);
     let answer = asker.raw.ask_in(&made, asker.victim, &Message::Invite(base.clone())).await;
     let Message::Join(part) = answer else { panic!("{answer:?}") };

@@ -69,7 +69,7 @@ async fn member_suspended_by_all_others_is_not_ready_and_its_attempts_are_audite
         wallets[by].suspend(&name(&cluster.nodes[0]), Some("stolen")).await.unwrap();
         wait_for("told", async || wallets[0].unready().await.unwrap().len() == by).await;
     }
-    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are there and have not suspended this one");
+    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are online and have not suspended this one");
     // The other members refuse the nonce request, so they never see the payment.
     let error = sign(&wallets[0], spend(coins[0])).await.unwrap_err();
     for (wallet, outcome) in wallets.iter().zip(["failed", "refuse", "refuse"]) {
@@ -125,7 +125,7 @@ async fn member_left_out_of_refresh_shows_no_share_and_does_not_count_as_ready()
     let not_ready = || cluster.nodes[0].manager.not_ready();
     assert_eq!(not_ready(), None);
     wallet.suspend(&second.to_string(), Some("stolen")).await.unwrap();
-    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are there and not suspended");
+    assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are online and not suspended");
     wallet.suspend(&second.to_string(), None).await.unwrap();
     cluster.hub.detach(&second);
     assert_eq!(not_ready().unwrap(), "wallet \"w\": 1 of 2 needed members are online and have a share");

@@ -186,7 +186,7 @@ async fn failed_disks_are_shown_everywhere_and_recover_by_themselves() {
     send(&wallets[0], Amount::ONE_BTC).await.unwrap();
 
     let second = FailedDisk::of(&cluster.nodes[2]);
-    let too_few = "wallet \"w\": 1 of 2 needed members are there and can write to their disks";
+    let too_few = "wallet \"w\": 1 of 2 needed members are online and can write to their disks";
     wait_for("too few", async || cluster.nodes[0].manager.not_ready().as_deref() == Some(too_few)).await;
     // The failed members see several blocks that pay them.
     let script = wallets[0].new_address("", AddressType::Bech32).await.unwrap().script_pubkey();

@@ -41,7 +41,7 @@ async fn quorum_continues_after_a_member_deletes_its_share() {
     assert_eq!(error.code, -8);
     assert_cause!(error, DeleteError::TooFewRemain { error: RosterError::TooFewMembers(1), others_can_sign: false });
     let (_, warnings) = cluster.nodes[1].manager.delete_share("w", true).await.unwrap();
-    assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
+    assert!(warnings[0].ends_with("only a backup can restore it"), "{warnings:?}");
     assert!(send(&cluster.nodes[0].wallet("w"), Amount::ONE_BTC).await.is_err());
     cluster.shutdown().await;
 }
@@ -100,7 +100,7 @@ async fn deleting_a_share_warns_if_another_member_has_lost_its_share() {
     assert_cause!(error, DeleteError::MembersMissing { others_can_sign: false, .. });
     assert!(error.message.ends_with("the coins would be lost for good"), "{error}");
     let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
-    assert!(warnings[0].ends_with("only a backup brings it back"), "{warnings:?}");
+    assert!(warnings[0].ends_with("only a backup can restore it"), "{warnings:?}");
     cluster.shutdown().await;
 }
 
@@ -116,7 +116,7 @@ async fn share_awaiting_its_certificate_does_not_count_as_lost() {
     let next = [0, 1, 3].map(|index| name(&cluster, index));
     assert_eq!(cluster.nodes[0].wallet("w").reshare(2, &next).await.unwrap().epoch, 1);
     let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
-    assert!(!warnings.concat().contains("only a backup brings it back"), "{warnings:?}");
+    assert!(!warnings.concat().contains("only a backup can restore it"), "{warnings:?}");
     assert!(cluster.nodes[3].manager.core().unwrap().is_joining("w"));
     cluster.shutdown().await;
 }

@@ -228,7 +228,7 @@ async fn invalid_proposal_gets_specific_refusal() {
         facts.members.push(MemberId([61; 32]));
         facts.split = true;
     });
-    let apart = "threshold 2 of 4 members lets two disjoint quorums sign apart; at least 3 is needed";
+    let apart = "threshold 2 of 4 members lets two disjoint groups sign independently; at least 3 is needed";
     let cases = [
         (Proposal { version: PROTOCOL_VERSION + 1, ..base.clone() }, Refusal::OtherVersion(PROTOCOL_VERSION)),
         (facts(&|facts| facts.network = [0; 4]), Refusal::OtherNetwork),
@@ -239,7 +239,7 @@ async fn invalid_proposal_gets_specific_refusal() {
         (Proposal { kind: ReshareKind::Reshare, ..splits }, malformed(apart)),
         (epoch(0), malformed("epoch 0 does not follow epoch 0")),
         (epoch(2_001), Refusal::NeedsApproval),
-        (facts(&|facts| facts.birth_height += 1), malformed("the wallet is described otherwise here")),
+        (facts(&|facts| facts.birth_height += 1), malformed("the wallet's description differs from this member's")),
         // The proposer must be a dealer, and the recipient must be a participant.
         (Proposal { dealers: vec![victim, third], ..base.clone() }, Refusal::UnknownCoordinator),
         (Proposal { dealers: vec![me, third], absent: vec![victim], ..base.clone() }, Refusal::NotAbsent(vec![victim])),
