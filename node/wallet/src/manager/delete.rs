@@ -23,8 +23,9 @@ use crate::policy::save_audit_log;
 use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
 
 /// Advice from `deleteshare` when the other members cannot reshare without this one.
-const TRY_AGAIN: &str = "Try again when all members are online. With force, the share is erased without them, which is safe only if they \
-     still have theirs";
+const TRY_AGAIN: &str = "\
+    Try again when all members are online. With force, the share is erased without them, which is safe only if they \
+    still have theirs";
 
 const NO_FORCE: &str =
     "Do not use force: the others have too few shares to sign without this one, and the coins would be lost for good";
@@ -149,7 +150,7 @@ impl ShareDeletion<'_> {
         }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };
-            reshare::note(&cosigner, &keys.share_state, "erased", format!("by this operator's word, {why}"));
+            reshare::note(&cosigner, &keys.share_state, "erased", format!("at this operator's request, {why}"));
         }
         // Keep the audit log: the record of what this member signed may be needed long after it has left.
         let log = self.options.files.audit_log(name, cosigner.chain().now());

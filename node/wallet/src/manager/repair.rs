@@ -64,8 +64,8 @@ impl ShareRepair<'_> {
         let done = change::request(cosigner, name, cosigner.state_by_name(name), goal).await?;
         let mut repaired = ceremony_report(&done);
         if done.joined && !self.is_loaded_soon(cosigner, name).await {
-            let text = "The share is stored, but its wallet is not loaded yet. It is either scanning the chain or failed to \
-                 load: see debug.log";
+            let text = "The share is stored, but its wallet is not loaded yet. It is either scanning the chain or \
+                        failed to load: see debug.log";
             repaired.warnings.push(text.to_owned());
         }
         Ok(repaired)

@@ -53,12 +53,14 @@ use crate::options::WalletOptions;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-const OUTDATED_SETTINGS_WARNING: &str = "This member's signing policy and suspensions are those of the backup: redo any later changes (getsigningpolicy, \
-     getquoruminfo). It does not know idempotency keys used since the backup: while a member is offline, check \
-     listtransactions before you repeat such a payment";
+const OUTDATED_SETTINGS_WARNING: &str = "\
+    This member's signing policy and suspensions are those of the backup: redo any later changes (getsigningpolicy, \
+    getquoruminfo). It does not know idempotency keys used since the backup: while a member is offline, check \
+    listtransactions before you repeat such a payment";
 
-const UNCONFIRMED_WARNING: &str = "This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \
-     backup once more with force";
+const UNCONFIRMED_WARNING: &str = "\
+    This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \
+    backup once more with force";
 
 /// Why a wallet was not restored.
 #[derive(Debug, thiserror::Error)]

@@ -139,12 +139,13 @@ async fn rejected_reshare_reports_the_member_and_its_reason() {
     wallets[2].answer_approval(&question(2), Some("who is that?")).await.unwrap();
     wallets[1].answer_approval(&question(1), None).await.unwrap();
     let error = wallets[0].reshare(2, &members).await.unwrap_err();
-    assert_missing!(error, members[2], Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "who is that?");
+    let rejection = Refusal::Policy(Denial::Rejected("who is that?".to_owned()));
+    assert_missing!(error, members[2], Absence::Refused(refusal) if *refusal == rejection);
     // The second operator approves continuing without the member that rejected the change.
     wallets[1].answer_approval(&question(1), None).await.unwrap();
     let done = wallets[0].reshare(2, &members).await.unwrap();
     assert_eq!(done.absent, members[2..]);
-    assert!(done.warnings.contains(&format!("Took no part: {why}")), "{:?}", done.warnings);
+    assert!(done.warnings.contains(&format!("Took no part: {} ({rejection})", members[2])), "{:?}", done.warnings);
     drop(wallets);
     cluster.shutdown().await;
 }
