@@ -17,6 +17,14 @@ pub struct RpcFailure {
     pub message: String,
 }
 
+impl RpcFailure {
+    /// Asserts the code and a part of the message. An error carries no other data, and many failures share a code.
+    #[track_caller]
+    pub fn assert_is(&self, code: i64, reason: &str) {
+        assert!(self.code == code && self.message.contains(reason), "expected {code} with {reason:?}, got {self}");
+    }
+}
+
 impl std::fmt::Display for RpcFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.code, self.message)

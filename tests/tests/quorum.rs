@@ -298,7 +298,7 @@ fn strangers_and_nonsense_are_refused_and_lose_nothing() {
             && quorum.members[0].log().contains("not on the list of co-signers")
     });
     let failure = stranger.fail("createwallet", json!(["x"]));
-    assert!(failure.message.contains(me.as_str()), "{failure}");
+    failure.assert_is(-4, me.as_str());
     assert_eq!(quorum.online(0), 2);
     other_network_is_refused(&mut quorum);
     quorum.create_wallet("good");

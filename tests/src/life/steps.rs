@@ -225,7 +225,7 @@ impl Life {
             restored.expect("a backup of the present epoch is restored");
         } else {
             let error = restored.expect_err("a backup of an older epoch is refused while a newer quorum lives");
-            assert!(error.message.contains(&format!("it is of epoch {epoch}")), "{error}");
+            error.assert_is(-18, &format!("it is of epoch {epoch}"));
             self.ceremony(of, "repairshare", json!([WALLET]));
         }
         true

@@ -59,7 +59,8 @@ fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
     member.call("backupwallet", json!([backup]));
     scratch.fill_but(0);
     let failure = member.fail("verifysharebackup", json!([backup]));
-    assert!(failure.message.contains("not checked") && failure.message.contains("Free space on"), "{failure}");
+    failure.assert_is(-4, "not checked");
+    failure.assert_is(-4, "Free space on");
     scratch.make_room();
     assert_eq!(member.call("verifysharebackup", json!([backup]))["valid"], true);
 

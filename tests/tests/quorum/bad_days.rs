@@ -139,12 +139,12 @@ fn a_replacement_needs_the_heard_fingerprints_and_every_members_standing_approva
     let replace = json!([lost, own["setupcode"], own["fingerprint"].as_str().unwrap().to_uppercase()]);
 
     let bobs = bob.call("getcosignerinfo", json!([]));
-    for (params, said) in [
-        (json!([lost, own["setupcode"], bobs["fingerprint"]]), "not that of this setup code"),
-        (json!([lost, bobs["setupcode"], bobs["fingerprint"]]), "is a member already"),
-        (json!([quorum.peer_ids[ALICE], own["setupcode"], own["fingerprint"]]), "is not another member"),
+    for (params, code, said) in [
+        (json!([lost, own["setupcode"], bobs["fingerprint"]]), -8, "not that of this setup code"),
+        (json!([lost, bobs["setupcode"], bobs["fingerprint"]]), -4, "is a member already"),
+        (json!([quorum.peer_ids[ALICE], own["setupcode"], own["fingerprint"]]), -4, "is not another member"),
     ] {
-        assert!(alice.fail("replacemember", params).message.contains(said), "{said}");
+        alice.fail("replacemember", params).assert_is(code, said);
     }
     assert_eq!(alice.call("enumeratecosigners", json!([])).as_array().unwrap().len(), 2);
     assert!(
@@ -164,7 +164,7 @@ fn a_replacement_needs_the_heard_fingerprints_and_every_members_standing_approva
         (json!([[first["line"], other_place], fingerprint]), "line 2: it names another"),
         (json!([[bobs["setupcode"]], fingerprint]), "line 1: it ends early"),
     ] {
-        assert!(newcomer.fail("recovershare", params).message.contains(said), "{said}");
+        newcomer.fail("recovershare", params).assert_is(-8, said);
     }
     assert_eq!(newcomer.call("enumeratecosigners", json!([])), json!([]));
 

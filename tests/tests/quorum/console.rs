@@ -177,7 +177,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
 #[test]
 fn the_console_is_off_by_default_and_leaves_loopback_only_with_rpcallowip() {
     let mut node = Daemon::start_new(Options::keyless());
-    assert!(node.fail("createconsolelink", json!([])).message.contains("Restart the node with -ui"));
+    node.fail("createconsolelink", json!([])).assert_is(-1, "Restart the node with -ui");
     node.stop();
     // Without the RPC server the console is never bound, so these starts open no port beyond loopback.
     for (options, said) in [

@@ -52,8 +52,7 @@ fn wait_for_links(node: &Daemon, count: usize) {
 
 #[track_caller]
 fn assert_refused(node: &Daemon, method: &str, params: Value, code: i64, reason: &str) {
-    let failure = node.fail(method, params);
-    assert!(failure.code == code && failure.message.contains(reason), "{failure}");
+    node.fail(method, params).assert_is(code, reason);
 }
 
 #[track_caller]

@@ -28,7 +28,7 @@ fn control_characters_from_another_member_are_escaped() {
     let quorum = Quorum::start(2, 2, Discovery::Static);
     let [coordinator, signer] = &quorum.members[..] else { panic!("two members") };
     let refused = coordinator.fail("createwallet", json!(["w\u{202e}x"]));
-    assert!(refused.message.contains(r"name 'w\u{202e}x' cannot be used"), "{refused}");
+    refused.assert_is(-4, r"name 'w\u{202e}x' cannot be used");
 
     quorum.create_wallet("w");
     let (own, operator) = (address(&quorum.wallet(0, "w"), "legacy"), quorum.wallet(1, "w"));

@@ -129,7 +129,7 @@ fn operators_set_rules_by_form_and_a_large_payment_needs_all_three() {
     company.rpc(0, "dora").call("approvesigning", json!([id]));
     company.approve(1);
     company.step(2, &[], "Approvals", "user ben approved");
-    assert!(company.rpc(2, "ann").fail("approvesigning", json!([id])).message.contains("another user"));
+    company.rpc(2, "ann").fail("approvesigning", json!([id])).assert_is(-4, "another user");
     assert_eq!(company.request(0, "waiting")["id"], id);
     company.approve(2);
     assert_eq!(company.request(1, "paid")["user"], "ann");

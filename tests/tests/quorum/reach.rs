@@ -127,6 +127,7 @@ fn addresses_are_taken_as_printed_and_as_in_bitcoin_conf() {
     b.call("addcosigner", json!([format!("{id_a}@{ONION}.onion")]));
     assert_eq!(cosigner(&b, &id_a)["addresses"][0], json!(format!("/onion3/{ONION}:{COSIGNER_PORT}")));
     let failure = b.fail("addcosigner", json!([format!("{id_a}@127.0.0.1:99999")]));
+    assert_eq!(failure.code, -8);
     assert!(failure.message.ends_with("'99999' is not a port from 1 to 65535"), "{failure}");
 
     // The saved entry and the configured one name the same member in different notations.

@@ -81,14 +81,14 @@ fn members_come_and_go_and_a_lost_one_is_replaced_while_the_others_run() {
     heir.call("addcosigner", json!([cosigner]));
     introduce(&[&quorum.members[0], &fourth], &heirs);
     let waits = heir.fail("repairshare", json!(["w", ids[2]]));
-    assert!(waits.message.contains("its operator has not approved this yet"), "{waits:?}");
+    waits.assert_is(-4, "its operator has not approved this yet");
     // Each of those who deal to it has to know who it is.
     let operator = quorum.wallet(0, "w");
     for wallet in [&operator, &fourth.rpc().wallet("w")] {
         let asked = wallet.call("listpendingapprovals", json!([]));
         let question = asked.as_array().unwrap().iter().find(|row| row["kind"] == "replace");
         let waits = heir.fail("repairshare", json!(["w", ids[2]]));
-        assert!(waits.message.contains("its operator has not approved this yet"), "{waits:?}");
+        waits.assert_is(-4, "its operator has not approved this yet");
         wallet.call("approvesigning", json!([question.unwrap()["id"]]));
     }
     let repaired = heir.call("repairshare", json!(["w", ids[2]]));

@@ -44,7 +44,7 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     seen_by_all(&quorum, &paid);
     let bumped = b.call("bumpfee", json!([paid, {"fee_rate": 30}]))["txid"].clone();
     seen_by_all(&quorum, &bumped);
-    assert!(c.fail("cancelpayment", json!([bumped, {"fee_rate": 31}])).message.contains("Insufficient total fee"));
+    c.fail("cancelpayment", json!([bumped, {"fee_rate": 31}])).assert_is(-8, "Insufficient total fee");
     let cancelled = c.call("cancelpayment", json!([bumped]));
     let cancellation = &cancelled["txid"];
     seen_by_all(&quorum, cancellation);
@@ -55,12 +55,12 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
         assert_eq!((&shown["category"], sat(&shown["amount"])), (&json!("cancellation"), -sat(&cancelled["fee"])));
         for original in [&paid, &bumped] {
             assert_eq!(row(wallet, original)["status"], "cancelled");
-            assert!(wallet.fail("bumpfee", json!([original, {"fee_rate": 900}])).message.contains("already bumped"));
+            wallet.fail("bumpfee", json!([original, {"fee_rate": 900}])).assert_is(-4, "already bumped");
         }
     }
-    assert!(a.fail("cancelpayment", json!([cancellation])).message.contains("already pays everything back"));
+    a.fail("cancelpayment", json!([cancellation])).assert_is(-8, "already pays everything back");
     mine(&quorum, 0, 1, AWAY);
-    assert!(a.fail("cancelpayment", json!([bumped])).message.contains("conflicted with a mined"));
+    a.fail("cancelpayment", json!([bumped])).assert_is(-4, "conflicted with a mined");
 
     // Two drafts of one coin: the first is signed as reviewed, and the second does not replace it by accident.
     let coin = a.call("listunspent", json!([]))[0].clone();
@@ -70,14 +70,14 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     };
     let (first, second, cheap, free) =
         (draft(&a, 1.0, 5.0), draft(&b, 2.0, 9.0), draft(&b, 2.0, 4.0), draft(&a, 1.0, 0.0));
-    assert!(a.fail("sendpsbt", json!([free])).message.contains("lower than the minimum"));
+    a.fail("sendpsbt", json!([free])).assert_is(-4, "lower than the minimum");
     let reviewed = a.call("reviewpsbt", json!([first]));
     let sent = a.call("sendpsbt", json!([first, {"comment": "=Rent"}]))["txid"].clone();
     assert_eq!(sent, reviewed["txid"]);
     seen_by_all(&quorum, &sent);
     assert_eq!(c.call("sendpsbt", json!([first]))["txid"], sent);
-    assert!(b.fail("sendpsbt", json!([second])).message.contains("already spends a coin"));
-    assert!(b.fail("sendpsbt", json!([cheap, {"replaces": sent}])).message.contains("Insufficient total fee"));
+    b.fail("sendpsbt", json!([second])).assert_is(-4, "already spends a coin");
+    b.fail("sendpsbt", json!([cheap, {"replaces": sent}])).assert_is(-8, "Insufficient total fee");
     assert_eq!(b.call("reviewpsbt", json!([second]))["replaces"]["effect"], "different");
 
     // Approvers learn from their own wallets what a request replaces.
@@ -103,8 +103,8 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     let own = a.call("getnewaddress", json!(["@Invoice 7"]));
     let deposit = customer.call("sendtoaddress", json!({"address": own, "amount": 3, "fee_rate": 2}));
     seen_by_all(&quorum, &deposit);
-    assert!(a.fail("cancelpayment", json!([deposit])).message.contains("only its sender"));
-    assert!(a.fail("bumpdeposit", json!([deposit, {"fee_rate": 1.5}])).message.contains("already pays"));
+    a.fail("cancelpayment", json!([deposit])).assert_is(-8, "only its sender");
+    a.fail("bumpdeposit", json!([deposit, {"fee_rate": 1.5}])).assert_is(-8, "already pays");
     let child = a.call("bumpdeposit", json!([deposit, {"fee_rate": 25}]))["txid"].clone();
     let entry = a.call("getmempoolentry", json!([child]));
     assert_eq!(sat(&entry["fees"]["ancestor"]) / entry["ancestorsize"].as_i64().unwrap(), 25);

@@ -131,7 +131,7 @@ fn change_to_an_imported_key_counts_against_a_limit() {
 
     let payment = |change: &str| json!({"outputs": {ELSEWHERE: 1}, "fee_rate": 2, "change_type": change});
     let refusal = wallet.fail("send", payment("bech32"));
-    assert!(refusal.message.contains("limit"), "{refusal:?}");
+    refusal.assert_is(-4, "limit");
     // The taproot change chain is still the quorum's own.
     assert_eq!(wallet.call("send", payment("bech32m"))["complete"], true);
 }

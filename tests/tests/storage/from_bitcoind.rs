@@ -186,7 +186,7 @@ fn wallets_that_cannot_be_loaded_are_refused_with_the_way_out() {
         assert_eq!(entries(&node.net_dir().join("wallets").join(name)), ["wallet.dat"]);
     }
     assert!(!node.net_dir().join("wallets/restored").exists());
-    assert!(node.fail("loadwallet", json!(["old.dat"])).message.contains("Legacy wallet"));
+    node.fail("loadwallet", json!(["old.dat"])).assert_is(-18, "Legacy wallet");
     let listed = node.call("listwalletdir", json!([]));
     let with_warning = listed["wallets"].as_array().unwrap().iter().filter(|row| row["warnings"] != json!([]));
     let names: Vec<_> = with_warning.map(|row| row["name"].as_str().unwrap()).collect();
@@ -207,7 +207,7 @@ fn a_wallet_with_keys_migrates_with_its_history_and_can_be_swept() {
     );
     assert!(["alone", "sendall"].iter().all(|word| migrated["warnings"].to_string().contains(word)));
     assert_same(&node.rpc().wallet("keys"), recorded);
-    assert!(node.fail("migratewallet", json!(["keys"])).message.contains("already a descriptor wallet"));
+    node.fail("migratewallet", json!(["keys"])).assert_is(-4, "already a descriptor wallet");
     node.kill9();
     node.start();
     assert_same(&node.rpc().wallet("keys"), recorded);
@@ -238,7 +238,7 @@ fn an_encrypted_wallet_migrates_into_a_quorum_of_nodes_and_keeps_its_passphrase(
     let quorum = Quorum::of(members.collect(), 2, Discovery::Static).started();
     let node = &quorum.members[0];
     for params in [json!(["encrypted"]), json!(["encrypted", "wrong"])] {
-        assert!(node.fail("migratewallet", params).message.contains("passphrase was not provided or was incorrect"));
+        node.fail("migratewallet", params).assert_is(-4, "passphrase was not provided or was incorrect");
         assert_eq!(entries(&node.net_dir().join("wallets/encrypted")), ["wallet.dat"]);
     }
     node.call("migratewallet", json!(["encrypted", PASSPHRASE]));

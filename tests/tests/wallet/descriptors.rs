@@ -112,7 +112,7 @@ fn imported_keys_sign_every_script_after_a_reload_and_are_never_exported() {
         wallet.call("sendtoaddress", json!({"address": ELSEWHERE, "amount": 250, "subtractfeefromamount": true}));
     node.call("getmempoolentry", json!([txid]));
     for (method, params) in [("listdescriptors", json!([true])), ("gethdkeys", json!([{"private": true}]))] {
-        assert!(wallet.fail(method, params).message.contains("holds them as shares"));
+        wallet.fail(method, params).assert_is(-4, "holds them as shares");
     }
 }
 
@@ -168,7 +168,7 @@ fn psbts_are_refused_and_finalized_as_by_core_and_musig2_is_refused() {
     invalid.splice(5..5, [1, 2, 4, 2, 0, 0, 0]);
     assert_eq!(wallet.fail("walletprocesspsbt", json!([BASE64_STANDARD.encode(invalid)])).code, -22);
 
-    assert!(wallet.fail("sendall", json!([[ELSEWHERE]])).message.contains("MuSig2"));
+    wallet.fail("sendall", json!([[ELSEWHERE]])).assert_is(-4, "MuSig2");
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn options_are_honoured_or_reported() {
     let wallet = create(&node, "w", true);
     wallet.call("importdescriptors", json!([[{"desc": descriptor, "timestamp": "now", "active": true}]]));
     assert_eq!(wallet.call("getwalletinfo", json!([]))["keypoolsize"], 10_001);
-    assert!(wallet.fail("keypoolrefill", json!([1_000_001])).message.contains("at most 1000000"));
+    wallet.fail("keypoolrefill", json!([1_000_001])).assert_is(-8, "at most 1000000");
     node.stop_saying("Warning: ");
 }
 

@@ -79,7 +79,7 @@ fn dev_starts_funded_confirms_payments_at_once_and_reuses_its_wallet() {
 #[test]
 fn a_transaction_that_cannot_be_mined_costs_one_block() {
     let node = started(&["-dev", "-noui", "-blockmintxfee=0.00005"]);
-    assert!(node.fail("createconsolelink", json!([])).message.contains("off"));
+    node.fail("createconsolelink", json!([])).assert_is(-1, "off");
     let (wallet, height) = (node.rpc(), node.height());
     let hex = signed_payment(&wallet, 2);
     let cheap = wallet.call("sendrawtransaction", json!([hex]));
@@ -130,7 +130,7 @@ fn the_faucet_needs_no_wallet_and_charges_none() {
         (json!([]), -1, "faucet \"address\" ( amount )"),
     ] {
         let failure = node.fail("faucet", params);
-        assert!(failure.code == code && failure.message.contains(text), "{failure}");
+        failure.assert_is(code, text);
     }
     assert_eq!(node.height(), height);
     assert!(node.call("help", json!([])).as_str().unwrap().contains("== Mining ==\nfaucet "));

@@ -142,7 +142,7 @@ fn a_coin_named_twice_is_spent_once() {
     let raw =
         format!("0200000002{0}{0}0100e1f5050000000016{1}00000000", input(&coin), "0014".to_owned() + &"01".repeat(20));
     let refused = wallet.fail("signrawtransactionwithwallet", json!([raw]));
-    assert!(refused.message.contains("is spent twice"), "{refused:?}");
+    refused.assert_is(-4, "is spent twice");
 }
 
 /// An input of a transaction in hex, spending a coin.

@@ -131,7 +131,11 @@ async fn a_required_member_ends_the_request_by_rejecting_even_after_it_has_appro
             has_cause!(error, QuorumError::ApprovalDenied(_)) || has_cause!(error, Absence::ApprovalDenied(_)),
             "{error}"
         );
-        assert_missing!(error, name(&cluster, 2), Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "not ours");
+        assert_missing!(
+            error,
+            name(&cluster, 2),
+            Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "not ours"
+        );
         agreed(&cluster, RequestState::Rejected).await;
         assert_eq!(cluster.chain.mempool_len(), 0);
         cluster.shutdown().await;
@@ -149,7 +153,10 @@ async fn an_approval_that_cannot_be_had_is_a_refusal_that_says_why() {
     require(&cluster, &[0], &[2]).await;
     wallets[0].suspend(&name(&cluster, 2), Some("stolen")).await.unwrap();
     let error = refusal(0).await;
-    assert_cause!(error, Refusal::Policy(Denial::Missing { what }) if what.ends_with("suspended there or no longer a member"));
+    assert_cause!(
+        error,
+        Refusal::Policy(Denial::Missing { what }) if what.ends_with("suspended there or no longer a member")
+    );
     wallets[0].suspend(&name(&cluster, 2), None).await.unwrap();
     wallets[2].set_signing_policy(strict(Vec::new())).await.unwrap();
     let error = refusal(0).await;
@@ -162,7 +169,10 @@ async fn an_approval_that_cannot_be_had_is_a_refusal_that_says_why() {
     links::set_featureless(cluster.nodes[2].options.identity.peer_id(), true);
     assert_missing!(refusal(0).await, name(&cluster, 2), Absence::NoSignedApprovals);
     let error = refusal(2).await;
-    assert_cause!(error, Refusal::Policy(Denial::Missing { what }) if what.contains("upgrade Keyless on the member that asks"));
+    assert_cause!(
+        error,
+        Refusal::Policy(Denial::Missing { what }) if what.contains("upgrade Keyless on the member that asks")
+    );
     send(&wallets[2], SMALL).await.unwrap();
     assert!(wallets.iter().all(|wallet| wallet.pending_approvals().unwrap().is_empty()));
     cluster.shutdown().await;

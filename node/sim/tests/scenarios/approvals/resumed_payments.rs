@@ -155,7 +155,10 @@ async fn background_payment_outlasts_a_crash_of_each_member_unchanged() {
         .read(&mut |ledger| comment = ledger.transaction(&tx.compute_txid(), false).unwrap().comment);
     assert_eq!(comment.as_deref(), Some("rent"));
     let late = answer(&cluster.nodes[2], &course.id, None).await.unwrap_err();
-    assert_cause!(late, ApprovalError::Ended { ending: Ending::Paid(txid), is_withdrawn: false } if *txid == tx.compute_txid());
+    assert_cause!(
+        late,
+        ApprovalError::Ended { ending: Ending::Paid(txid), is_withdrawn: false } if *txid == tx.compute_txid()
+    );
     cluster.shutdown().await;
 }
 

@@ -210,7 +210,10 @@ async fn node_with_a_share_cannot_restore_another_members_identity() {
     for loaded in [true, false] {
         let error = restore(node, &file, false).await.unwrap_err();
         let [in_backup, own] = [&cluster.nodes[0], node].map(|node| node.options.identity.peer_id());
-        assert_cause!(error, RestoreError::NodeHasShares { theirs, mine } if *theirs == in_backup.to_string() && *mine == own);
+        assert_cause!(
+            error,
+            RestoreError::NodeHasShares { theirs, mine } if *theirs == in_backup.to_string() && *mine == own
+        );
         assert!(!node.options.wallets_dir.join("w").exists() && !node.options.files.identity().exists());
         if loaded {
             node.manager.unload("v", None).await.unwrap();

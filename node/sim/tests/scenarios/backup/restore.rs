@@ -161,7 +161,10 @@ async fn restored_share_needs_confirmation_and_active_quorum_refuses_stale_backu
     cluster.nodes.insert(0, node);
     for force in [false, true] {
         let error = restore_error(&cluster.nodes[0], &old[0], force).await;
-        assert_cause!(error, UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 1"));
+        assert_cause!(
+            error,
+            UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 1")
+        );
         assert!(error.message.contains("repairshare \"w\""), "{error}");
     }
     let error = restore_error(&cluster.nodes[0], &new[1], false).await;
@@ -362,7 +365,10 @@ async fn active_quorum_refuses_backup_from_before_threshold_cut_and_member_remov
     let node = lose(cluster.nodes.remove(3), &cluster.chain, &cluster.hub).await;
     for force in [false, true] {
         let error = restore_error(&node, &old[3], force).await;
-        assert_cause!(error, UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 2"));
+        assert_cause!(
+            error,
+            UnusableCause::NotAdmitted(why) if why.contains("it is of epoch 0, and the quorum is in epoch 2")
+        );
     }
     cluster.nodes.push(node);
     cluster.shutdown().await;

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 
 use bitcoin::hashes::Hash;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::Event;
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
 use tss_wallet::sign::EcdsaMode;
@@ -174,8 +176,8 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
         asker.raw.send(asker.victim, header, message);
     }
     for signature in signatures {
-        let error = signature.await.unwrap().unwrap_err().to_string();
-        assert!(error.contains("after a failed check"), "{error}");
+        let error = signature.await.unwrap().unwrap_err();
+        assert_cause!(error, Absence::Banned);
     }
     wait_for_pair_ban(&mut asker).await;
     assert_eq!((failed_checks(&asker), asker.share_state().bans().len()), (1, 1));

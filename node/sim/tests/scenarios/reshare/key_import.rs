@@ -224,8 +224,10 @@ async fn outside_regtest_an_import_needs_the_option_everywhere_and_every_other_o
     let error = import(&cluster, 0, &[1]).await.unwrap_err();
     assert!(matches!(error, QuorumError::KeyImportDisabled) && error.to_string().contains("-allowkeyimport"));
     [0, 1].into_iter().for_each(allow);
-    let error = import(&cluster, 0, &[1]).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("{} ({})", name(&cluster, 2), Refusal::KeyImportDisabled)), "{error}");
+    let error = import(&cluster, 0, &[1]).await.unwrap_err();
+    let QuorumError::CannotImport { missing, .. } = &error else { panic!("{error:?}") };
+    let member = MemberId(cluster.nodes[2].options.identity.public_key());
+    assert!(missing.0.contains(&Missing::refused(member, &Refusal::KeyImportDisabled)), "{error:?}");
     allow(2);
 
     let wallets = [0, 1, 2].map(|index| cluster.nodes[index].wallet("w"));

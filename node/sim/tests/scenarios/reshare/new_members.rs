@@ -64,7 +64,11 @@ async fn joining_off_regtest_requires_operator_approval_of_fingerprint() {
 
     assert!(newcomer.answer_join(&asked[0].id, Some("never heard of it")).unwrap());
     let error = wallet.reshare(2, &next).await.unwrap_err();
-    assert_missing!(error, next[2], Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "never heard of it");
+    assert_missing!(
+        error,
+        next[2],
+        Absence::Refused(Refusal::Policy(Denial::Rejected(reason))) if reason == "never heard of it"
+    );
     assert!(newcomer.list().is_empty());
 
     // A refresh changes the shares and hence the fingerprint, so the join needs a new approval.

@@ -3,6 +3,7 @@
 use bitcoin::absolute::LockTime;
 use bitcoin::{OutPoint, Psbt, PublicKey};
 use keyless_cosigner::QuorumError;
+use keyless_cosigner::error::{Absence, Missing};
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::validate::{facts, request::check};
 use keyless_cosigner::wire::Subject;
@@ -72,12 +73,11 @@ async fn only_members_that_know_scripts_are_asked_and_the_others_are_named() {
     let schnorr = spend(&cluster, AddressType::Bech32, |key| vec![Case::all(key).pop().unwrap()], |_| {});
     for subject in [ecdsa, schnorr] {
         peers.into_iter().for_each(|peer| links::set_outdated(peer, true));
-        let error = sign(&cluster, &subject).await.unwrap_err().to_string();
-        for peer in peers {
-            assert!(
-                error.contains(&format!("{peer} (it speaks protocol version 13: upgrade Keyless there)")),
-                "{error}"
-            );
+        let error = sign(&cluster, &subject).await.unwrap_err();
+        let QuorumError::NotEnough { missing, .. } = &error else { panic!("{error:?}") };
+        for node in &cluster.nodes[1..] {
+            let member = node.manager.core().unwrap().me();
+            assert!(missing.0.contains(&Missing { member, why: Absence::MustUpgrade(13) }), "{error:?}");
         }
         links::set_outdated(peers[1], false);
         sign(&cluster, &subject).await.unwrap();

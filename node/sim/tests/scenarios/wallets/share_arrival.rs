@@ -19,6 +19,7 @@ use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use keyless_sim::errors::relays;
 use keyless_wallet::errors::{DirectoryReserved, VerificationError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -94,7 +95,7 @@ async fn keygen_leaves_a_concurrently_created_database_untouched() {
         Fate::Deliver
     });
     let error = cluster.nodes[0].create("w").await.unwrap_err();
-    assert_cause!(error, Refusal::NameTaken(name) if name == "w");
+    assert!(relays(&error, &Refusal::NameTaken("w".to_owned())), "{error}");
     assert!(path.join("CURRENT").is_file());
     cluster.shutdown().await;
 }
