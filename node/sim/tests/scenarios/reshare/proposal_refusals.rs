@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network};
-use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{
     Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader,
 };
+use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
+use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send};
 use tokio::time::Instant;
@@ -227,7 +228,7 @@ async fn invalid_proposal_gets_specific_refusal() {
         facts.members.push(MemberId([61; 32]));
         facts.split = true;
     });
-    let apart = "threshold 2 of 4 members lets two disjoint quorums sign apart; at least 3 is needed";
+    let apart = "threshold 2 of 4 members lets two disjoint groups sign independently; at least 3 is needed";
     let cases = [
         (Proposal { version: PROTOCOL_VERSION + 1, ..base.clone() }, Refusal::OtherVersion(PROTOCOL_VERSION)),
         (facts(&|facts| facts.network = [0; 4]), Refusal::OtherNetwork),
@@ -238,7 +239,7 @@ async fn invalid_proposal_gets_specific_refusal() {
         (Proposal { kind: ReshareKind::Reshare, ..splits }, malformed(apart)),
         (epoch(0), malformed("epoch 0 does not follow epoch 0")),
         (epoch(2_001), Refusal::NeedsApproval),
-        (facts(&|facts| facts.birth_height += 1), malformed("the wallet is described otherwise here")),
+        (facts(&|facts| facts.birth_height += 1), malformed("the wallet's description differs from this member's")),
         // The proposer must be a dealer, and the recipient must be a participant.
         (Proposal { dealers: vec![victim, third], ..base.clone() }, Refusal::UnknownCoordinator),
         (Proposal { dealers: vec![me, third], absent: vec![victim], ..base.clone() }, Refusal::NotAbsent(vec![victim])),
@@ -495,7 +496,7 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     assert!(new.iter().all(|member| names.contains(&peer_name(&member.member_id()))), "{names}");
     // The node also refuses to coordinate such a refresh.
     let error = one.asker.wallet().refresh_shares().await.unwrap_err();
-    assert!(error.message.contains("epoch 1, which it signed for, may be in force at"), "{error}");
+    assert_cause!(error, QuorumError::OwnRefusal(Refusal::Unsettled(1, _)));
     // With one of the two new members in this reshare, the other cannot sign in the pending epoch.
     let mut with_one = Proposal { kind: ReshareKind::Reshare, ..next.clone() };
     with_one.facts.members = vec![victim, me, new[0].member_id()];
