@@ -3,7 +3,7 @@
 //! The two sides take turns, so that other load on the machine meets both alike. Each has a chain of its own, default
 //! options, and fresh processes for each group of rows.
 
-mod side;
+pub mod side;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -54,8 +54,8 @@ impl Selection {
 
 /// A bitcoind that has a wallet.
 pub struct Bitcoind {
-    options: Options,
-    version: String,
+    pub options: Options,
+    pub version: String,
 }
 
 /// Finds the bitcoind that `KEYLESS_WALLET_BITCOIND` names, and checks that it has a wallet.

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 const FAN_OUT: u64 = 2_000;
 const PER_BLOCK: usize = 2_000;
 const FEE: Amount = Amount::from_sat(1_000);
+/// Each payment of a batch.
+const DEPOSIT: Amount = Amount::from_sat(1_000_000);
 const MATURITY: u64 = 100;
 /// Block rewards at the start; regtest halves them every 150 blocks.
 const REWARDS: u64 = 60;
@@ -24,6 +26,25 @@ pub struct Crowd {
     coins: Vec<(OutPoint, Amount)>,
     /// Addresses of the wallet that were paid.
     paid: usize,
+}
+
+/// A coin that the crowd paid to a wallet.
+pub struct Receipt {
+    pub address: Value,
+    pub coin: OutPoint,
+    pub amount: Amount,
+}
+
+impl Receipt {
+    /// The coin as RPC takes an input.
+    pub fn input(&self) -> Value {
+        json!({"txid": self.coin.txid, "vout": self.coin.vout})
+    }
+}
+
+fn script_of(address: &Value) -> ScriptBuf {
+    let address: Address<_> = address.as_str().expect("an address").parse().expect("an address");
+    address.assume_checked().script_pubkey()
 }
 
 /// OP_TRUE.
@@ -69,8 +90,28 @@ impl Crowd {
         self.coins.extend((0..u32::try_from(FAN_OUT).expect("it fits")).map(|n| (OutPoint::new(txid, n), each.value)));
     }
 
-    /// So many payments to a wallet, each to the next of its addresses; gives its new coins.
-    pub fn pay(&mut self, wallet: &RpcClient, kind: &str, count: usize) -> Vec<Value> {
+    /// Pays all of the addresses in one transaction.
+    pub fn pay_at_once(&mut self, addresses: &[Value]) -> Vec<Receipt> {
+        let cost = (DEPOSIT + FEE) * u64::try_from(addresses.len()).expect("it fits");
+        self.rewards.retain(|(_, amount)| *amount > cost);
+        let (reward, amount) = self.rewards.pop().expect("a block reward is left");
+        let mut outputs: Vec<TxOut> =
+            addresses.iter().map(|address| TxOut { value: DEPOSIT, script_pubkey: script_of(address) }).collect();
+        outputs.push(TxOut { value: amount - cost, script_pubkey: anyone().to_p2wsh() });
+        let batch = spend(reward, outputs);
+        let txid = batch.compute_txid();
+        self.mine(&[batch]);
+        self.rewards.push((OutPoint::new(txid, u32::try_from(addresses.len()).expect("it fits")), amount - cost));
+        let receipt = |(vout, address): (u32, &Value)| Receipt {
+            address: address.clone(),
+            coin: OutPoint::new(txid, vout),
+            amount: DEPOSIT,
+        };
+        (0..).zip(addresses).map(receipt).collect()
+    }
+
+    /// Makes so many transactions, each of which pays the next address of a wallet.
+    pub fn pay_each(&mut self, wallet: &RpcClient, kind: &str, count: usize) -> Vec<Receipt> {
         let descriptors = wallet.call("listdescriptors", json!([]));
         let prefix = if kind == "bech32m" { "tr(" } else { "wpkh(" };
         let rows = descriptors["descriptors"].as_array().expect("descriptors");
@@ -78,7 +119,7 @@ impl Crowd {
             row["internal"] == json!(false) && row["desc"].as_str().is_some_and(|desc| desc.starts_with(prefix))
         });
         let desc = external.expect("the descriptor of the type")["desc"].clone();
-        let mut coins = Vec::with_capacity(count);
+        let mut receipts = Vec::with_capacity(count);
         let mut left = count;
         while left > 0 {
             let some = left.min(PER_BLOCK);
@@ -90,15 +131,16 @@ impl Crowd {
                     self.split();
                 }
                 let (coin, amount) = self.coins.pop().expect("a coin is left");
-                let address: Address<_> = address.as_str().expect("an address").parse().expect("an address");
-                let output = TxOut { value: amount - FEE, script_pubkey: address.assume_checked().script_pubkey() };
-                block.push(spend(coin, vec![output]));
+                let amount = amount - FEE;
+                let payment = spend(coin, vec![TxOut { value: amount, script_pubkey: script_of(address) }]);
+                let coin = OutPoint::new(payment.compute_txid(), 0);
+                receipts.push(Receipt { address: address.clone(), coin, amount });
+                block.push(payment);
             }
             self.mine(&block);
-            coins.extend(block.iter().map(|tx| json!({"txid": tx.compute_txid(), "vout": 0})));
             self.paid += some;
             left -= some;
         }
-        coins
+        receipts
     }
 }

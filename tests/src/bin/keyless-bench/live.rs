@@ -51,7 +51,11 @@ pub struct Live {
 impl Live {
     /// Starts n members with Core's default of addresses watched ahead.
     pub fn start(threshold: usize, n: usize) -> Self {
-        let mut quorum = Quorum::configured(threshold, n, Discovery::Static);
+        Self::start_configured(Quorum::configured(threshold, n, Discovery::Static))
+    }
+
+    /// Starts configured members, which may have data already, with the same default.
+    pub fn start_configured(mut quorum: Quorum) -> Self {
         for member in &mut quorum.members {
             member.options.conf.retain(|line| !line.starts_with("keypool="));
             member.configure();
@@ -60,7 +64,7 @@ impl Live {
         for member in &mut quorum.members {
             member.wait_ready();
         }
-        for m in 0..n {
+        for m in 0..quorum.members.len() {
             quorum.wait_connected(m);
         }
         Self { quorum, names: Vec::new(), current: String::new() }

@@ -5,7 +5,8 @@
 //! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
-//! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`
+//! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`,
+//! `keyless-bench scale [--embedded] [--keep DIR] [transactions] [addresses] [SIZE...]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
@@ -21,6 +22,7 @@ mod many_wallets;
 mod node;
 mod payments;
 mod replication;
+mod scale;
 mod stats;
 mod wallet;
 
@@ -40,6 +42,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
                      keyless-bench payments [COUNT] [bech32|bech32m]\n       \
+                     keyless-bench scale [--embedded] [--keep DIR] [transactions] [addresses] [SIZE...]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
                      [sign-1400] [send] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;
@@ -65,6 +68,7 @@ fn main() -> ExitCode {
         Some((&"signing", rest)) => signing_command(rest),
         Some((&"ceremonies", rest)) => ceremonies_command(rest),
         Some((&"compare", rest)) => compare_command(rest),
+        Some((&"scale", rest)) => scale_command(rest),
         Some((&"payments", rest)) => payments_command(rest),
         Some((&"console", ["--unspent", rest @ ..])) => console_command(rest, true),
         Some((&"console", rest)) => console_command(rest, false),
@@ -143,6 +147,20 @@ fn ceremonies_command(args: &[&str]) -> ExitCode {
 
 fn compare_command(args: &[&str]) -> ExitCode {
     let Some(selection) = compare::Selection::parse(args) else { return usage() };
+    beside_bitcoind(|bitcoind| compare::run(&selection, bitcoind))
+}
+
+fn scale_command(args: &[&str]) -> ExitCode {
+    match scale::Plan::parse(args) {
+        Ok(plan) => beside_bitcoind(|bitcoind| scale::run(&plan, bitcoind)),
+        Err(why) => {
+            eprintln!("error: {why}");
+            usage()
+        }
+    }
+}
+
+fn beside_bitcoind(run: impl FnOnce(&compare::Bitcoind) -> bool) -> ExitCode {
     let bitcoind = match compare::wallet_bitcoind() {
         Ok(bitcoind) => bitcoind,
         Err(why) => {
@@ -151,7 +169,7 @@ fn compare_command(args: &[&str]) -> ExitCode {
         }
     };
     println!("{}", machine());
-    if compare::run(&selection, &bitcoind) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if run(&bitcoind) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn losses_command(rounds: usize) -> ExitCode {

@@ -7,7 +7,7 @@ use keyless_tests::wait::until_true;
 use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
-use crate::crowd::Crowd;
+use crate::crowd::{Crowd, Receipt};
 use crate::live::{COINS, Live, foreign, type_name};
 use crate::stats::{Sample, ms};
 
@@ -127,7 +127,8 @@ pub fn grow_to(live: &Live, wallet: &RpcClient, crowd: &mut Crowd, size: usize, 
     let start = Instant::now();
     let missing = size - count();
     let sends = if keeps_coins { 0 } else { missing / PER_SEND };
-    let coins = crowd.pay(wallet, type_name(GROWN), missing - sends);
+    let coins: Vec<Value> =
+        crowd.pay_each(wallet, type_name(GROWN), missing - sends).iter().map(Receipt::input).collect();
     live.quorum.sync_blocks();
     send_all(live, wallet, &coins, sends);
     until_true("the wallet has them all", FOLLOW_DEADLINE, || count() == size);

@@ -23,10 +23,10 @@ const IDLE_WINDOW: Duration = Duration::from_millis(30);
 
 /// The processes of a side. The first one takes the calls.
 pub struct Side {
-    nodes: Vec<Daemon>,
+    pub nodes: Vec<Daemon>,
 }
 
-fn btc(amount: Amount) -> Value {
+pub fn btc(amount: Amount) -> Value {
     json!(amount.to_string_in(Denomination::Bitcoin))
 }
 
@@ -50,6 +50,18 @@ impl Side {
         let wall = start.elapsed();
         assert_eq!(status, 200, "{method}: {body}");
         (serde_json::from_str::<Value>(&body).expect("a JSON answer")["result"].take(), wall)
+    }
+
+    /// Calls a method once for each list of parameters, in one request. Returns the results in order.
+    pub fn batch(&self, method: &str, params: impl Iterator<Item = Value>) -> Vec<Value> {
+        let request: Value = params.map(|params| json!({"id": 1, "method": method, "params": params})).collect();
+        let (_, body) = Http::open(&self.nodes[0]).post(&request.to_string()).expect("the node answers");
+        let answers: Vec<Value> = serde_json::from_str(&body).unwrap_or_else(|_| panic!("{method}: {body}"));
+        let result = |mut answer: Value| {
+            assert!(answer["error"].is_null(), "{method}: {answer}");
+            answer["result"].take()
+        };
+        answers.into_iter().map(result).collect()
     }
 
     /// Waits for the work that follows an answer, which would otherwise slow down the other side.
@@ -77,19 +89,19 @@ impl Side {
 
     pub fn mine(&self, blocks: usize, to: &str) {
         self.call("generatetoaddress", json!([blocks, to]));
+        self.wait_for_tip();
+    }
+
+    /// Waits until every node has the first one's tip.
+    pub fn wait_for_tip(&self) {
         let tip = self.nodes[0].best();
         until_true("every node has the tip", DEADLINE, || self.nodes.iter().all(|node| node.best() == tip));
     }
 
     /// Gives the wallet confirmed coins of one type, each on an address of its own, and one coin of change.
     pub fn fund(&self, kind: AddressType, coins: usize) {
-        let mut http = Http::open(&self.nodes[0]);
-        let request = json!({"id": 1, "method": "getnewaddress", "params": ["", type_name(kind)]}).to_string();
-        let mut address = || {
-            let (_, body) = http.post(&request).expect("the node answers");
-            let answer: Value = serde_json::from_str(&body).expect("a JSON answer");
-            answer["result"].as_str().unwrap_or_else(|| panic!("getnewaddress: {body}")).to_owned()
-        };
+        let mut addresses = self.batch("getnewaddress", (0..=coins).map(|_| json!(["", type_name(kind)]))).into_iter();
+        let mut address = || addresses.next().unwrap().as_str().expect("an address").to_owned();
         let outputs: Map<String, Value> = (0..coins).map(|_| (address(), btc(COIN))).collect();
         self.mine(1, &address());
         self.mine(100, &foreign(kind));
