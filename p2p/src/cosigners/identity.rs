@@ -146,15 +146,9 @@ fn write_new(path: &Path, seed: &[u8; 32]) -> io::Result<()> {
 /// The PeerId of an ed25519 public key. Bytes that are no point on the curve get a PeerId too:
 /// nobody can ever answer under it.
 pub fn peer_id_of(public_key: [u8; 32]) -> PeerId {
-    match ed25519::PublicKey::try_from_bytes(&public_key) {
-        Ok(key) => PeerId::from_public_key(&PublicKey::from(key)),
-        Err(_) => {
-            let mut encoded = Vec::with_capacity(38);
-            encoded.extend_from_slice(&[0x00, 0x24, 0x08, 0x01, 0x12, 0x20]);
-            encoded.extend_from_slice(&public_key);
-            PeerId::from_bytes(&encoded).expect("an identity multihash of 36 bytes is a PeerId")
-        }
-    }
+    // The identity multihash of the key's protobuf encoding. Going through libp2p's key type would decompress the point.
+    let encoded = [[0x00, 0x24, 0x08, 0x01, 0x12, 0x20].as_slice(), &public_key].concat();
+    PeerId::from_bytes(&encoded).expect("an identity multihash of 36 bytes is a PeerId")
 }
 
 /// The ed25519 public key inside a PeerId; none for hashed or other kinds of keys.

@@ -514,6 +514,10 @@ pub trait WalletHandle: Guarded {
 
     /// `None` for a wallet without keys.
     async fn quorum(&self) -> Result<Option<QuorumInfo>>;
+    /// The epoch, the threshold and the number of members of [`Self::quorum`], without the cost of the rest.
+    async fn quorum_size(&self) -> Result<Option<(u64, u16, usize)>> {
+        Ok(self.quorum().await?.map(|quorum| (quorum.epoch, quorum.threshold, quorum.members.len())))
+    }
     /// The state of this member's backup. `None` if the wallet does not track it.
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         Ok(None)

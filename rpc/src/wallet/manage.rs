@@ -7,7 +7,7 @@ use crate::json::Value;
 use crate::table::RpcResult;
 
 use super::backend::{
-    CreateWallet, Encryption, Ledger, Loaded, QuorumInfo, QuorumSpec, Result, Scanning, SigningSession, WalletSettings,
+    CreateWallet, Encryption, Ledger, Loaded, QuorumSpec, Result, Scanning, SigningSession, WalletSettings,
 };
 use super::params::check_options;
 use super::select;
@@ -137,7 +137,7 @@ pub(super) async fn getwalletinfo(ctx: Ctx, _args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let settings = wallet.settings();
     let (info, tip) = select::query(wallet.as_ref(), |ledger| (ledger.info(), last_processed_block(ledger)))?;
-    let quorum = wallet.quorum().await?;
+    let quorum = wallet.quorum_size().await?;
     let mut out = Value::obj()
         .with("walletname", wallet.name())
         .with("walletversion", WALLET_VERSION)
@@ -162,7 +162,7 @@ pub(super) async fn getwalletinfo(ctx: Ctx, _args: Args) -> RpcResult {
     out.push("flags", flags(&settings));
     out.push("lastprocessedblock", tip);
     if let Some(quorum) = quorum {
-        let mut shown = quorum_summary(&quorum, settings.devquorum);
+        let mut shown = quorum_summary(quorum, settings.devquorum);
         shown.push("ceremonies", ceremonies(&wallet.signing_sessions()));
         out.push("quorum", shown);
     }
@@ -189,11 +189,8 @@ fn flags(settings: &WalletSettings) -> Value {
     Value::arr(known.into_iter().filter(|(_, set)| *set).map(|(name, _)| name))
 }
 
-fn quorum_summary(quorum: &QuorumInfo, devquorum: Option<(u16, u16)>) -> Value {
-    let shown = Value::obj()
-        .with("epoch", quorum.epoch)
-        .with("threshold", quorum.threshold)
-        .with("members", quorum.members.len());
+fn quorum_summary((epoch, threshold, members): (u64, u16, usize), devquorum: Option<(u16, u16)>) -> Value {
+    let shown = Value::obj().with("epoch", epoch).with("threshold", threshold).with("members", members);
     shown.with_opt("devquorum", devquorum.map(|(threshold, members)| format!("{threshold}/{members}")))
 }
 

@@ -323,6 +323,12 @@ impl WalletHandle for Handle {
         Ok(self.wallet.keys().map(|keys| views::quorum(self.node.chain.as_ref(), &keys)))
     }
 
+    async fn quorum_size(&self) -> Result<Option<(u64, u16, usize)>> {
+        Ok(self.wallet.keys().map(|Keys { share_state, .. }| {
+            (u64::from(share_state.epoch().0), u16::from(share_state.threshold()), share_state.members().len())
+        }))
+    }
+
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         self.query(async |loaded| loaded.backup.status()).await
     }
