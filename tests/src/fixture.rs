@@ -5,20 +5,25 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use bitcoin::hashes::{Hash, sha256};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::quorum::Discovery;
 use crate::{Daemon, Options, Quorum, RpcClient};
 
+/// The releases that have a fixture.
+pub const RELEASES: [&str; 3] = ["c0e13f9", "f185abe", "0.2.0"];
 /// For writing and opening a fixture. The clock stands still, because a member signs nothing while its tip looks old.
 /// Block files compress well when they are not obfuscated.
 pub const CONF: [&str; 2] = ["mocktime=1735689600", "blocksxor=0"];
 /// The passphrase of [`ENCRYPTED_MEMBER`].
 pub const PASSPHRASE: &str = "fixture passphrase";
 pub const ENCRYPTED_MEMBER: usize = 2;
-/// The directory of the node that has an embedded wallet and a watch-only wallet.
+/// The directory of the node that has the embedded and watch-only wallets.
 pub const SOLO: &str = "solo";
+/// The number of transactions in the wallet `history`: more than the newest 1,000, which are never archived.
+pub const HISTORY: usize = 1_200;
 
 /// The directory of a member of the 2-of-3 wallet `w`.
 pub fn member_dir(member: usize) -> String {
@@ -28,9 +33,13 @@ pub fn member_dir(member: usize) -> String {
 /// What a wallet answers about its stored state. Lists whose order is unspecified are sorted.
 pub fn answers(wallet: &RpcClient) -> Value {
     let mut all = json!({ "listtransactions": wallet.call("listtransactions", json!(["*", 1000])) });
-    for method in ["getbalances", "listlabels", "listlockunspent", "listdescriptors"] {
+    for method in ["getbalances", "listlabels", "listlockunspent", "listdescriptors", "listreceiverequests"] {
         all[method] = wallet.call(method, json!([]));
     }
+    all["listaddressbook"] = wallet.call("listaddressbook", json!([{"count": 1000}]));
+    all["listhistory"] = wallet.call("listhistory", json!([{"count": 1000}]));
+    let notes = |row: &Value| wallet.call("getnotes", json!([row["txid"]]));
+    all["getnotes"] = all["listhistory"]["transactions"].as_array().expect("a list").iter().map(notes).collect();
     for method in ["listunspent", "listreceivedbyaddress"] {
         let mut rows = wallet.call(method, json!([]));
         rows.as_array_mut().expect("a list").sort_by_key(Value::to_string);
@@ -42,8 +51,40 @@ pub fn answers(wallet: &RpcClient) -> Value {
         }
         all["getsigningpolicy"] = wallet.call("getsigningpolicy", json!([]));
         all["getauditlog"] = wallet.call("getauditlog", json!([1000]));
+        for method in ["listpaymentrequests", "listchangerequests"] {
+            all[method] = wallet.call(method, json!([]));
+        }
     }
     all
+}
+
+/// What a member knows of its own backups and paper share.
+pub fn backup_answers(wallet: &RpcClient) -> Value {
+    let quorum = wallet.call("getquoruminfo", json!([]));
+    let fields = ["last_backup_epoch", "backup_outdated", "backup_verified", "paper_epoch", "paper_outdated"];
+    fields.into_iter().map(|field| (field, quorum[field].clone())).collect()
+}
+
+/// What the wallet `history` answers. A hash stands for the full list of its transactions.
+pub fn history_answers(wallet: &RpcClient) -> Value {
+    let rows = wallet.call("listtransactions", json!(["*", 2 * HISTORY]));
+    let fields = ["txid", "vout", "address", "category", "label", "amount", "fee", "blockhash", "time", "comment"];
+    let columns = |row: &Value| fields.into_iter().map(|field| row[field].clone()).collect::<Value>();
+    let table: Value = rows.as_array().expect("a list").iter().map(columns).collect();
+    let mut coins = wallet.call("listunspent", json!([]));
+    coins.as_array_mut().expect("a list").sort_by_key(Value::to_string);
+    let oldest = json!([rows[0]["txid"]]);
+    json!({
+        "txcount": wallet.call("getwalletinfo", json!([]))["txcount"],
+        "getbalances": wallet.call("getbalances", json!([])),
+        "listunspent": coins,
+        "hash of listtransactions": sha256::Hash::hash(table.to_string().as_bytes()).to_string(),
+        "oldest of listtransactions": wallet.call("listtransactions", json!(["*", 4, HISTORY - 4])),
+        "gettransaction": wallet.call("gettransaction", oldest.clone()),
+        "getnotes": wallet.call("getnotes", oldest),
+        "getreceivedbyaddress": wallet.call("getreceivedbyaddress", json!([rows[0]["address"]])),
+        "listreceivedbylabel": wallet.call("listreceivedbylabel", json!([])),
+    })
 }
 
 /// Runs `tar` in a directory.

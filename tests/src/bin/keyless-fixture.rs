@@ -5,13 +5,23 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use keyless_tests::fixture::{CONF, ENCRYPTED_MEMBER, PASSPHRASE, SOLO, answers, member_dir, tar};
+use bitcoin::bip32::Xpriv;
+use bitcoin::consensus::encode::serialize_hex;
+use bitcoin::{
+    Address, Amount, Network, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Witness, absolute, transaction,
+};
+use keyless_tests::fixture::{
+    CONF, ENCRYPTED_MEMBER, HISTORY, PASSPHRASE, SOLO, answers, backup_answers, history_answers, member_dir, tar,
+};
 use keyless_tests::quorum::Discovery;
-use keyless_tests::wait::until_true;
+use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Daemon, Options, Quorum, RpcClient};
 use serde_json::{Value, json};
 
 const AWAY: &str = "bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080";
+/// A recipient that member 1 pays only with member 0's approval.
+const SUPPLIER: &str = "bcrt1qrp33g0q5c5txsp9arysrx4k6zdkfs4nce4xj0gdcccefvpysxf3qzf4jry";
+const DEADLINE: Duration = Duration::from_secs(30);
 
 fn main() {
     let out = std::path::absolute(std::env::args().nth(1).expect("usage: keyless-fixture <path without extension>"));
@@ -47,8 +57,66 @@ fn use_wallet(wallet: &RpcClient, mine: impl Fn(u32, &Value)) {
     wallet.call("lockunspent", json!([false, [{"txid": coin["txid"], "vout": coin["vout"]}], true]));
 }
 
+/// Requests a payment that waits for this node's operator. Returns the ID of the approval.
+fn request_payment(wallet: &RpcClient, amount: u32) -> Value {
+    wallet.call("sendtoaddress", json!({"address": SUPPLIER, "amount": amount, "wait": false}));
+    until("the payment waits", DEADLINE, || Some(wallet.call("listpendingapprovals", json!([])).get(0)?["id"].clone()))
+}
+
+/// Gives wallet `w` a rejected and an approved payment, and facts by every member. Waits until all have them.
+fn share_facts(quorum: &Quorum) {
+    let wallets = [0, 1, 2].map(|member| quorum.wallet(member, "w"));
+    let policy = json!({"cross_scheme": false, "distinct_approver": true, "rules": [
+        {"name": "supplier", "action": "sign", "recipients": [SUPPLIER], "approvals": [quorum.peer_ids[0]]},
+        {"name": "all", "action": "sign"}]});
+    wallets[1].call("setsigningpolicy", json!([policy]));
+    let ended = |state: &str| {
+        until("the request ends", DEADLINE, || {
+            let requests = wallets[0].call("listpaymentrequests", json!([]));
+            requests.as_array().unwrap().iter().find(|request| request["state"] == state).cloned()
+        })
+    };
+    wallets[0].call("rejectsigning", json!([request_payment(&wallets[0], 7), "no invoice"]));
+    ended("rejected");
+    wallets[0].call("approvesigning", json!([request_payment(&wallets[0], 6)]));
+    let txid = ended("paid")["txid"].clone();
+    quorum.members[0].call("generatetoaddress", json!([1, AWAY]));
+    quorum.sync_blocks();
+
+    wallets[1].call("setlabel", json!([SUPPLIER, "supplier"]));
+    wallets[1].call("setnote", json!([txid, "invoice 7"]));
+    wallets[2].call("setnote", json!([txid, "first output", 0]));
+    let address = wallets[2].call("getnewaddress", json!(["customer"]));
+    wallets[2].call("setreceiverequest", json!([address, 0.5, "invoice 8"]));
+    let shared = |wallet: &RpcClient| {
+        let all = answers(wallet);
+        ["listlabels", "listlockunspent", "getnotes", "listreceiverequests", "listpaymentrequests"]
+            .map(|m| all[m].clone())
+    };
+    until_true("all members have the facts", DEADLINE, || {
+        wallets.iter().all(|wallet| shared(wallet) == shared(&wallets[0]))
+    });
+}
+
+/// Has the encrypted member write its automatic backup, and member 0 verify one and record a paper share.
+fn back_up(quorum: &Quorum, dir: &Path) {
+    let encrypted = quorum.wallet(ENCRYPTED_MEMBER, "w");
+    encrypted.call("encryptwallet", json!([PASSPHRASE]));
+    encrypted.call("walletpassphrase", json!([PASSPHRASE, 600]));
+    until_true("the automatic backup is written", DEADLINE, || backup_answers(&encrypted)["backup_verified"] == true);
+    encrypted.call("walletlock", json!([]));
+    let file = |member| json!([dir.join(format!("{}.bak", member_dir(member)))]);
+    quorum.wallet(0, "w").call("recordpapershare", json!([1]));
+    for member in 0..3 {
+        quorum.wallet(member, "w").call("backupwallet", file(member));
+    }
+    assert_eq!(quorum.members[0].call("verifysharebackup", file(0))["valid"], true);
+}
+
 fn record_quorum(dir: &Path) -> Value {
-    let mut quorum = CONF.into_iter().fold(Quorum::configured(2, 3, Discovery::Static), Quorum::conf).started();
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static);
+    quorum.members[ENCRYPTED_MEMBER].options.conf.push(format!("backupdir={}", dir.join("automatic").display()));
+    let mut quorum = CONF.into_iter().fold(quorum, Quorum::conf).started();
     quorum.create_wallet("deleted");
     for member in &quorum.members {
         member.call("deleteshare", json!(["deleted", "deleted", true]));
@@ -61,14 +129,13 @@ fn record_quorum(dir: &Path) -> Value {
     });
     quorum.wallet(0, "w").call("refreshshares", json!([]));
     let is_refreshed = |member| quorum.wallet(member, "w").call("getquoruminfo", json!([]))["epoch"] == 1;
-    until_true("all members have the new share", Duration::from_secs(30), || (0..3).all(is_refreshed));
-    quorum.wallet(1, "w").call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "sign"}]}]));
-    quorum.wallet(ENCRYPTED_MEMBER, "w").call("encryptwallet", json!([PASSPHRASE]));
+    until_true("all members have the new share", DEADLINE, || (0..3).all(is_refreshed));
+    share_facts(&quorum);
+    back_up(&quorum, dir);
     let mut recorded = json!({ "peer_ids": quorum.peer_ids });
     for member in 0..3 {
         let (wallet, name) = (quorum.wallet(member, "w"), member_dir(member));
-        wallet.call("backupwallet", json!([dir.join(format!("{name}.bak"))]));
-        recorded[&name]["w"] = answers(&wallet);
+        recorded[&name] = json!({"w": answers(&wallet), "backups": backup_answers(&wallet)});
     }
     for (number, member) in quorum.members.iter_mut().enumerate() {
         keep(member, &dir.join(member_dir(number)));
@@ -76,15 +143,81 @@ fn record_quorum(dir: &Path) -> Value {
     recorded
 }
 
+/// A descriptor with its checksum, as `importdescriptors` takes it.
+fn import_request(node: &Daemon, desc: &str) -> Value {
+    let checksum = node.call("getdescriptorinfo", json!([desc]))["checksum"].clone();
+    json!({"desc": format!("{desc}#{}", checksum.as_str().unwrap()), "timestamp": 0})
+}
+
+fn import(wallet: &RpcClient, request: &Value) {
+    let results = wallet.call("importdescriptors", json!([[request]]));
+    assert_eq!(results[0]["success"], true, "{results}");
+}
+
+/// Spends a coin of a P2WSH script that needs no signature.
+fn spend(coin: OutPoint, script: &ScriptBuf, outputs: &[(Amount, &ScriptBuf)]) -> Transaction {
+    let input = TxIn { previous_output: coin, witness: Witness::from_slice(&[script.as_bytes()]), ..TxIn::default() };
+    let output = outputs.iter().map(|(value, to)| TxOut { value: *value, script_pubkey: to.to_p2wsh() }).collect();
+    Transaction { version: transaction::Version::TWO, lock_time: absolute::LockTime::ZERO, input: vec![input], output }
+}
+
+/// The watch-only wallet `history`: blocks of 51 receipts, of which 49 are spent at once.
+fn create_history(node: &Daemon) -> RpcClient {
+    const RECEIPT: Amount = Amount::from_sat(100_000);
+    const FEE: Amount = Amount::from_sat(500);
+    // OP_1 and OP_2, which anyone can spend.
+    let [payer, watched] = [0x51, 0x52].map(|opcode| ScriptBuf::from_bytes(vec![opcode]));
+    let address = |script: &ScriptBuf| Address::p2wsh(script, Network::Regtest).to_string();
+    node.call("createwallet", json!({"wallet_name": "history", "disable_private_keys": true, "load_on_startup": true}));
+    let wallet = node.rpc().wallet("history");
+    import(&wallet, &import_request(node, &format!("addr({})", address(&watched))));
+    wallet.call("setlabel", json!([address(&watched), "till"]));
+    let blocks = node.call("generatetoaddress", json!([101, address(&payer)]));
+    let reward = node.call("getblock", json!([blocks[0]]))["tx"][0].as_str().unwrap().parse().unwrap();
+    let (mut purse, mut left) = (OutPoint::new(reward, 0), Amount::from_int_btc(50));
+    for height in 0..HISTORY / 100 {
+        let mut block = Vec::new();
+        for number in 0..51 {
+            left -= RECEIPT + FEE;
+            let receipt = spend(purse, &payer, &[(RECEIPT, &watched), (left, &payer)]);
+            let coin = OutPoint::new(receipt.compute_txid(), 0);
+            purse = OutPoint::new(coin.txid, 1);
+            block.push(receipt);
+            if number < 49 {
+                block.push(spend(coin, &watched, &[(RECEIPT - FEE, &payer)]));
+            }
+        }
+        node.call("generateblock", json!([AWAY, block.iter().map(serialize_hex).collect::<Vec<_>>()]));
+        if height == 0 {
+            wallet.call("setnote", json!([block[0].compute_txid().to_string(), "first sale"]));
+        }
+    }
+    wallet
+}
+
+/// The embedded wallet `imported`, whose only key is an imported one. It gets a block reward.
+fn create_imported(node: &Daemon) -> RpcClient {
+    node.call("createwallet", json!({"wallet_name": "imported", "blank": true, "load_on_startup": true}));
+    let (wallet, key) = (node.rpc().wallet("imported"), Xpriv::new_master(Network::Regtest, &[7; 32]).unwrap());
+    for branch in [0, 1] {
+        let mut request = import_request(node, &format!("wpkh({key}/{branch}/*)"));
+        (request["active"], request["internal"]) = (json!(true), json!(branch == 1));
+        import(&wallet, &request);
+    }
+    node.call("generatetoaddress", json!([1, wallet.call("getnewaddress", json!(["mined", "bech32"]))]));
+    wallet
+}
+
 fn record_solo(dir: &Path) -> Value {
     let mut node = Daemon::start_new(CONF.into_iter().fold(Options::keyless(), Options::conf));
+    let (history, imported) = (create_history(&node), create_imported(&node));
     node.call("createwallet", json!({"wallet_name": "embedded", "load_on_startup": true}));
     node.call("createwallet", json!({"wallet_name": "watch", "disable_private_keys": true, "load_on_startup": true}));
     let (embedded, watch) = (node.rpc().wallet("embedded"), node.rpc().wallet("watch"));
     let listed = embedded.call("listdescriptors", json!([]));
-    let import =
+    let request =
         |row: &Value| json!({"desc": row["desc"], "internal": row["internal"], "active": true, "timestamp": 0});
-    let imports: Vec<Value> = listed["descriptors"].as_array().unwrap().iter().map(import).collect();
+    let imports: Vec<Value> = listed["descriptors"].as_array().unwrap().iter().map(request).collect();
     watch.call("importdescriptors", json!([imports]));
     use_wallet(&embedded, |blocks, to| drop(node.call("generatetoaddress", json!([blocks, to]))));
     watch.call("getnewaddress", json!(["watched"]));
@@ -93,6 +226,15 @@ fn record_solo(dir: &Path) -> Value {
         wallet.call("backupwallet", json!([dir.join(format!("{name}.bak"))]));
         recorded[name] = answers(&wallet);
     }
+    imported.call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "ask"}]}]));
+    request_payment(&imported, 2);
+    recorded["imported"] = answers(&imported);
+    // A wallet may archive its old transactions only when it is loaded.
+    node.call("unloadwallet", json!(["history"]));
+    node.call("loadwallet", json!(["history"]));
+    history.call("backupwallet", json!([dir.join("history.bak")]));
+    recorded["history"] = history_answers(&history);
+    assert_eq!(recorded["history"]["txcount"], HISTORY);
     keep(&mut node, &dir.join(SOLO));
     recorded
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_tests::daemon::built;
-use keyless_tests::fixture::{Fixture, PASSPHRASE};
+use keyless_tests::fixture::{Fixture, PASSPHRASE, RELEASES};
 use keyless_tests::quorum::Discovery;
 use keyless_tests::recovery::{OfflineMachine, RecoveredWallet};
 use keyless_tests::wait::until_true;
@@ -190,7 +190,7 @@ fn the_backups_of_every_release_give_the_recorded_descriptors() {
     let rows = |list: &Value| list.as_array().unwrap().clone();
     let address = |row: &Value| node.call("deriveaddresses", json!([row["desc"], [5, 5]]))[0].to_string();
     let addresses = |list: &Value| std::collections::BTreeSet::from_iter(rows(list).iter().map(address));
-    for release in ["c0e13f9", "f185abe"] {
+    for release in RELEASES {
         let (offline, fixture) = machine_with_backups_of(release);
         let (quorum, solo) = (&fixture.recorded["member0"]["w"], &fixture.recorded["solo"]["embedded"]);
         for (files, recorded) in [("member0 member1", quorum), ("member2 member0", quorum), ("embedded", solo)] {

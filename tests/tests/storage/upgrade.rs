@@ -5,7 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 
-use keyless_tests::fixture::{ENCRYPTED_MEMBER, Fixture, PASSPHRASE, SOLO, answers, member_dir};
+use keyless_tests::fixture::{
+    ENCRYPTED_MEMBER, Fixture, PASSPHRASE, RELEASES, SOLO, answers, backup_answers, history_answers, member_dir,
+};
 use keyless_tests::wait::until;
 use keyless_tests::{Kind, RpcClient};
 use serde_json::{Value, json};
@@ -13,7 +15,10 @@ use serde_json::{Value, json};
 use super::{AWAY, DEADLINE, assert_signs};
 
 const FIRST_RELEASE: &str = "c0e13f9";
-const RELEASES: [&str; 2] = [FIRST_RELEASE, "f185abe"];
+/// The releases whose shares allow the old ECDSA protocol.
+const WITH_OLD_ECDSA: [&str; 2] = [FIRST_RELEASE, "f185abe"];
+/// The first release with replicated facts, imported keys, waiting payments and archived transactions.
+const WITH_ARCHIVE: &str = "0.2.0";
 
 /// Later releases may add fields to an object. Everything else must be equal.
 fn assert_contains(now: &Value, recorded: &Value, path: &str) {
@@ -69,7 +74,8 @@ fn a_released_quorum_opens_whole_and_every_pair_signs() {
         let mut quorum = quorum.started();
         assert_eq!(json!(quorum.peer_ids), fixture.recorded["peer_ids"]);
         let again = json!({"address": AWAY, "amount": 3, "comment": "rent", "idempotency_key": "rent-1"});
-        let rent = fixture.recorded["member0"]["w"]["listtransactions"].as_array().unwrap().last().unwrap();
+        let rows = fixture.recorded["member0"]["w"]["listtransactions"].as_array().unwrap();
+        let rent = rows.iter().find(|row| row["comment"] == "rent").unwrap();
         assert_eq!(quorum.wallet(0, "w").call("sendtoaddress", again), rent["txid"]);
         for absent in 0..3 {
             quorum.members[0].call("generatetoaddress", json!([1, AWAY]));
@@ -88,7 +94,7 @@ fn a_released_quorum_opens_whole_and_every_pair_signs() {
 
 #[test]
 fn one_refresh_ends_the_old_ecdsa_modes_of_a_released_quorum_for_good() {
-    for fixture in RELEASES.map(Fixture::unpack) {
+    for fixture in WITH_OLD_ECDSA.map(Fixture::unpack) {
         let mut quorum = fixture.quorum().started();
         let allows_old = |wallet: RpcClient| wallet.call("getquoruminfo", json!([]))["allows_old_ecdsa"].as_bool();
         assert_eq!(allows_old(quorum.wallet(ENCRYPTED_MEMBER, "w")), None, "its share is locked");
@@ -166,6 +172,52 @@ fn released_backups_of_members_restore_on_nodes_without_keys() {
         assert_signs_payment(&quorum.wallet(0, "w"));
         assert_signs_payment(&quorum.wallet(ENCRYPTED_MEMBER, "w"));
     }
+}
+
+#[test]
+fn released_members_remember_their_backups_and_the_automatic_one_is_valid() {
+    let fixture = Fixture::unpack(WITH_ARCHIVE);
+    let quorum = fixture.quorum().started();
+    for member in 0..3 {
+        assert_eq!(backup_answers(&quorum.wallet(member, "w")), fixture.recorded[member_dir(member)]["backups"]);
+    }
+    let file = fs::read_dir(fixture.path("automatic")).unwrap().next().unwrap().unwrap().path();
+    let verified = quorum.members[0].call("verifysharebackup", json!([file, PASSPHRASE]));
+    assert_contains(&verified, &json!({"valid": true, "peerid": quorum.peer_ids[ENCRYPTED_MEMBER]}), "automatic");
+}
+
+#[test]
+fn a_released_long_history_and_its_backup_open_whole_and_a_rescan_changes_nothing() {
+    let fixture = Fixture::unpack(WITH_ARCHIVE);
+    let mut node = fixture.node(SOLO);
+    node.start();
+    node.call("restorewallet", json!(["restored", fixture.path("history.bak")]));
+    for name in ["history", "restored"] {
+        let (wallet, recorded) = (node.rpc().wallet(name), &fixture.recorded[SOLO]["history"]);
+        assert_contains(&history_answers(&wallet), recorded, name);
+        wallet.call("rescanblockchain", json!([]));
+        assert_contains(&history_answers(&wallet), recorded, name);
+    }
+}
+
+#[test]
+fn a_payment_that_waited_in_a_release_is_approved_and_signed_with_an_imported_key() {
+    let fixture = Fixture::unpack(WITH_ARCHIVE);
+    let mut node = fixture.node(SOLO);
+    node.start();
+    let (wallet, recorded) = (node.rpc().wallet("imported"), &fixture.recorded[SOLO]["imported"]);
+    let now = answers(&wallet);
+    for method in ["getbalances", "listtransactions", "listdescriptors", "getquoruminfo"] {
+        assert_contains(&now[method], &recorded[method], method);
+    }
+    let txid = &recorded["listpaymentrequests"][0]["txid"];
+    until("the payment is broadcast", DEADLINE, || {
+        // Each embedded member asks, and the payment may end before the last one is answered.
+        for request in wallet.call("listpendingapprovals", json!([])).as_array().unwrap() {
+            let _ = wallet.try_call("approvesigning", json!([request["id"]]));
+        }
+        node.rpc().try_call("getmempoolentry", json!([txid])).ok()
+    });
 }
 
 /// strace kills the node at the nth call of each system call that changes the disk, until the migration is over by then.
