@@ -211,13 +211,10 @@ fn a_payment_that_waited_in_a_release_is_approved_and_signed_with_an_imported_ke
         assert_contains(&now[method], &recorded[method], method);
     }
     let txid = &recorded["listpaymentrequests"][0]["txid"];
-    until("the payment is broadcast", DEADLINE, || {
-        // Each embedded member asks, and the payment may end before the last one is answered.
-        for request in wallet.call("listpendingapprovals", json!([])).as_array().unwrap() {
-            let _ = wallet.try_call("approvesigning", json!([request["id"]]));
-        }
-        node.rpc().try_call("getmempoolentry", json!([txid])).ok()
-    });
+    let request =
+        until("the operator is asked", DEADLINE, || wallet.call("listpendingapprovals", json!([])).get(0).cloned());
+    wallet.call("approvesigning", json!([request["id"]]));
+    until("the payment is broadcast", DEADLINE, || node.rpc().try_call("getmempoolentry", json!([txid])).ok());
 }
 
 /// strace kills the node at the nth call of each system call that changes the disk, until the migration is over by then.
