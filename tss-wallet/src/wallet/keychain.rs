@@ -11,7 +11,9 @@ pub mod imported;
 mod index;
 mod lookahead;
 mod recent;
+mod solving;
 pub mod stored;
+mod types;
 
 use std::sync::Arc;
 

@@ -6,61 +6,18 @@
 use std::str::FromStr;
 
 use bitcoin::bip32::{ChildNumber, DerivationPath, Fingerprint};
-use bitcoin::{PublicKey, Script, ScriptBuf};
+use bitcoin::{Script, ScriptBuf};
 use miniscript::descriptor::checksum::desc_checksum;
 use miniscript::descriptor::{DefiniteDescriptorKey, Descriptor, DescriptorPublicKey, DescriptorType};
 use miniscript::{ForEachKey, ToPublicKey};
-use serde::{Deserialize, Serialize};
 
 use super::described::{Described, DescriptorKeys};
-use super::{AddressType, KeyId, Keychains};
+use super::types::kind_of_script;
+pub use super::types::{ImportError, ImportedScript, ScriptId, Scripts, Spending, StoredDescriptor};
+use super::{AddressType, Keychains};
 
 /// Outpoint, sequence, script length and the count of witness items of an input, as weight.
 pub(crate) const BARE_INPUT_WEIGHT: u64 = (32 + 4 + 4 + 1) * 4 + 1;
-
-/// What a script of ours belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ScriptId {
-    /// A key of the quorum.
-    Key(KeyId),
-    /// An imported descriptor, by its number, and the index in it.
-    Imported { descriptor: u32, index: u32 },
-}
-
-/// Where the scripts of an imported descriptor come from.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Scripts {
-    /// Descriptors as miniscript reads them; several for `combo()`, which stands for all of them.
-    Forms(Vec<String>),
-    /// The scripts themselves, from the first index of the range on.
-    Fixed(Vec<ScriptBuf>),
-}
-
-/// An imported descriptor as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredDescriptor {
-    /// As Core writes it, with its checksum.
-    pub desc: String,
-    pub scripts: Scripts,
-    /// Seconds since 1970.
-    pub timestamp: u64,
-    pub ranged: bool,
-    /// First index, and the one after the last.
-    pub start: u32,
-    pub end: u32,
-    pub next_index: u32,
-    /// Addresses of this type are handed out from it; true for change.
-    pub active: Option<(AddressType, bool)>,
-}
-
-/// Why a descriptor cannot be taken.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ImportError {
-    #[error("{0}")]
-    Unsupported(String),
-    #[error("new range must include current range = [{start},{last}]")]
-    Range { start: u32, last: u32 },
-}
 
 /// An imported descriptor.
 #[derive(Debug, Clone)]
@@ -71,31 +28,6 @@ pub struct Imported {
     pub(super) described: Option<Described>,
     /// Scripts below this index are watched.
     derived: u32,
-}
-
-/// What is known of one script of an imported descriptor.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportedScript {
-    /// Of this one script, with its checksum; none where it cannot be solved.
-    pub desc: Option<String>,
-    pub parent_desc: String,
-    pub timestamp: u64,
-    pub ranged: bool,
-    pub internal: bool,
-    /// Of a script with one key.
-    pub key: Option<PublicKey>,
-    pub origin: Option<(Fingerprint, DerivationPath)>,
-    pub redeem_script: Option<ScriptBuf>,
-    pub witness_script: Option<ScriptBuf>,
-}
-
-/// What spending a script takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Spending {
-    /// Of the signed input.
-    pub weight: u64,
-    pub segwit: bool,
-    pub address_type: AddressType,
 }
 
 impl Imported {
@@ -201,8 +133,21 @@ impl Imported {
     }
 }
 
-pub(super) fn kind_of_script(script: &Script) -> Option<AddressType> {
-    if script.is_p2wsh() { Some(AddressType::Bech32) } else { AddressType::of_script(script) }
+impl Imported {
+    /// `None` in a wallet without an engine.
+    pub fn keys(&self) -> Option<&DescriptorKeys> {
+        self.described.as_ref().map(|described| &described.keys)
+    }
+
+    /// Its range cannot grow beyond the keys that were dealt.
+    pub fn has_hardened_wildcard(&self) -> bool {
+        self.keys().is_some_and(|keys| keys.cache_end.is_some())
+    }
+
+    /// False for `unused()`.
+    pub fn has_scripts(&self) -> bool {
+        self.described.as_ref().is_none_or(|described| described.has_scripts)
+    }
 }
 
 fn path_text(path: &DerivationPath) -> String {

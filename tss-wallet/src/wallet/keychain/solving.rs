@@ -1,0 +1,84 @@
+//! Which descriptors and keys of a wallet solve a script, as its [`ScriptEngine`] needs them.
+
+use std::sync::Arc;
+
+use bitcoin::Script;
+use bitcoin::bip32::KeySource;
+use bitcoin::secp256k1::{Parity, PublicKey, XOnlyPublicKey};
+
+use super::imported::{Imported, ImportedScript, ScriptId, Spending};
+use super::{AddressType, Keychains, script_of};
+use crate::keys::KeyRef;
+use crate::wallet::descriptors::key_descriptor;
+use crate::wallet::engine::{PublicDescriptor, ScriptEngine, Solution, Solver};
+
+impl Keychains {
+    pub fn engine(&self) -> Option<&Arc<dyn ScriptEngine>> {
+        self.index.engine.as_ref()
+    }
+
+    pub(crate) fn use_engine(&mut self, engine: Option<Arc<dyn ScriptEngine>>, low_r: bool) {
+        (self.index.engine, self.index.low_r) = (engine, low_r);
+    }
+
+    /// Every key and descriptor that a script belongs to.
+    pub fn script_ids(&self, script: &Script) -> Vec<ScriptId> {
+        let further = self.index.shared.get(script).into_iter().flatten().copied();
+        self.script_id(script).into_iter().chain(further).collect()
+    }
+
+    /// The imported descriptors that a script belongs to, each with the script's index.
+    pub fn importers(&self, script: &Script) -> Vec<(&Imported, u32)> {
+        let importer = |id| match id {
+            ScriptId::Imported { descriptor, index } => {
+                Some((self.imported.get(usize::try_from(descriptor).ok()?)?, index))
+            }
+            ScriptId::Key(_) => None,
+        };
+        self.script_ids(script).into_iter().filter_map(importer).collect()
+    }
+
+    /// All that the wallet knows about spending a script. Empty for a script of others.
+    pub fn solver(&self, script: &Script) -> Solver {
+        let generated =
+            self.info_of(script).map(|key| PublicDescriptor { text: key_descriptor(&key), cache: Vec::new() });
+        let imported = self.importers(script).into_iter();
+        let imported =
+            imported.filter_map(|(owner, index)| Some((owner.described.as_ref()?.descriptor.clone(), index)));
+        let descriptors = generated.map(|descriptor| (Arc::new(descriptor), 0)).into_iter().chain(imported).collect();
+        Solver { descriptors, ..Solver::default() }
+    }
+
+    pub(super) fn described_spending(&self, script: &Script) -> Option<Spending> {
+        let spending =
+            |(owner, index): (&Imported, u32)| owner.described.as_ref()?.spending(index, script, self.index.low_r);
+        self.importers(script).into_iter().find_map(spending)
+    }
+
+    /// Adds what the engine infers about a script.
+    pub(super) fn describe(&self, script: &Script, known: ImportedScript) -> ImportedScript {
+        let solution = self.engine().and_then(|engine| engine.solve(&self.solver(script), script, false).ok());
+        let Solution { descriptor: desc, origin, redeem_script, witness_script, key, .. } =
+            solution.unwrap_or_default();
+        ImportedScript { desc, key, origin, redeem_script, witness_script, ..known }
+    }
+
+    /// The wallet's key for a public key of 32, 33 or 65 bytes. An origin finds generated keys beyond those watched.
+    pub fn signing_key(&self, encoded: &[u8], origin: Option<&KeySource>) -> Option<KeyRef> {
+        let candidates = match XOnlyPublicKey::from_slice(encoded) {
+            Ok(key) => vec![key.public_key(Parity::Even), key.public_key(Parity::Odd)],
+            Err(_) => vec![PublicKey::from_slice(encoded).ok()?],
+        };
+        if let Some(key) = candidates.iter().find_map(|key| self.index.signers.get(key)) {
+            return Some(KeyRef::Imported(*key));
+        }
+        let by_origin = |key| origin.and_then(|(fingerprint, path)| self.key_by_origin(*fingerprint, path, key));
+        let by_script = |key: &PublicKey| {
+            let taproot =
+                || self.info_of(&script_of(AddressType::Bech32m, *key)).filter(|info| info.public_key == *key);
+            self.key_by_public(key).or_else(taproot)
+        };
+        let found = candidates.iter().find_map(by_origin).or_else(|| candidates.iter().find_map(by_script));
+        found.map(|info| KeyRef::Generated(info.id))
+    }
+}
