@@ -189,3 +189,6 @@ fn answer_entry(request: &[u8; 32], row: &Approval, time: u64, (outcome, detail)
         detail,
     }
 }
+
+#[cfg(test)]
+mod tests;
