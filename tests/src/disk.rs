@@ -1,7 +1,7 @@
 //! A small disk of a test's own, which can be filled and made read-only while a node runs on it.
 //!
 //! Owns a mount namespace of the calling thread: what is mounted there is seen by this thread and the processes it
-//! starts, and is gone with them. Needs `CAP_SYS_ADMIN`; where that is missing, says so and makes nothing.
+//! starts, and is gone with them. Needs `CAP_SYS_ADMIN`; where that is missing, the test fails.
 
 use std::ffi::CString;
 use std::fs;
@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use crate::daemon::PROGRAM;
+use crate::machine::lacks;
 
 /// One mebibyte.
 pub const MIB: u64 = 1 << 20;
@@ -24,27 +25,24 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts an empty disk of `size` bytes on a folder, which is made. `None` where nobody may mount; says why.
-    pub fn mount(at: &Path, size: u64) -> Option<Self> {
+    /// Mounts an empty disk of `size` bytes on a folder, which is made.
+    pub fn mount(at: &Path, size: u64) -> Self {
         // From another namespace its path is told as outside of a chroot.
         LazyLock::force(&PROGRAM);
         // SAFETY: plain unshare(2); of threads it changes this one alone.
         if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
-            println!("SKIPPED: no mount namespace of one's own here: {}", io::Error::last_os_error());
-            return None;
+            lacks("a mount namespace", io::Error::last_os_error());
         }
         // Else what is mounted would be seen by all. In a chroot "/" is a folder, which cannot be.
         if let Err(error) = mount(None, Path::new("/"), libc::MS_REC | libc::MS_PRIVATE, None) {
-            println!("SKIPPED: mounts of one's own are not possible here: {error}");
-            return None;
+            lacks("private mounts", error);
         }
         fs::create_dir_all(at).expect("a folder can be made");
         let disk = Self { at: at.to_owned(), size };
         if let Err(error) = mount(Some("tmpfs"), at, 0, Some(&disk.options("rw"))) {
-            println!("SKIPPED: tmpfs cannot be mounted here: {error}");
-            return None;
+            lacks("a tmpfs", error);
         }
-        Some(disk)
+        disk
     }
 
     fn options(&self, access: &str) -> String {

@@ -11,6 +11,7 @@
 //! | [`fixture`] | data directories that a release wrote |
 //! | [`http`] | one connection to an RPC server, byte by byte |
 //! | [`life`] | random lives of a wallet's shares |
+//! | [`machine`] | the failure of a test that this machine cannot run |
 //! | [`namespace`] | network namespaces that stand for hosts |
 //! | [`needles`] | secrets that are looked for in bytes |
 //! | [`rogue`] | a member that keeps to nothing, with a real identity and share |
@@ -28,6 +29,7 @@ pub mod disk;
 pub mod fixture;
 pub mod http;
 pub mod life;
+pub mod machine;
 pub mod namespace;
 pub mod needles;
 pub mod quorum;

@@ -1,24 +1,24 @@
 //! Network namespaces that stand for hosts.
 //!
 //! A thread that has entered one uses its network, and so do the processes that the thread starts. Needs `CAP_NET_ADMIN`;
-//! where that is missing, says so and makes nothing.
+//! where that is missing, the test fails.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::process::Command;
 
+use crate::machine::lacks;
+
 /// Lives as long as this value or a process in it.
 pub struct Namespace(File);
 
 impl Namespace {
     /// Makes a network with only a loopback interface, and enters it.
-    pub fn create() -> Option<Self> {
-        if !own_network() {
-            return None;
-        }
+    pub fn create() -> Self {
+        own_network();
         ip("link set lo up");
-        Some(Self(File::open("/proc/thread-self/ns/net").expect("a thread has a network")))
+        Self(File::open("/proc/thread-self/ns/net").expect("a thread has a network"))
     }
 
     /// Moves the calling thread here.
@@ -61,8 +61,8 @@ fn unshare_network() -> io::Result<()> {
     if unsafe { libc::unshare(libc::CLONE_NEWNET) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-pub(crate) fn own_network() -> bool {
-    unshare_network().inspect_err(|error| println!("SKIPPED: no network of one's own here: {error}")).is_ok()
+pub(crate) fn own_network() {
+    unshare_network().unwrap_or_else(|error| lacks("a network namespace", error));
 }
 
 pub(crate) fn ip(words: &str) {

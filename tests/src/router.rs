@@ -1,7 +1,7 @@
 //! A router that gives ports away by PCP (RFC 6887) or NAT-PMP (RFC 6886), in networks of a test's own.
 //!
 //! Owns two network namespaces: that of the calling thread, whose only way out leads to the router, and the router's. What
-//! the thread starts from then on lives in the first. Needs `CAP_NET_ADMIN`; where that is missing, says so and makes nothing.
+//! the thread starts from then on lives in the first. Needs `CAP_NET_ADMIN`; where that is missing, the test fails.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::mpsc;
@@ -39,11 +39,9 @@ pub struct Router {
 }
 
 impl Router {
-    /// Moves the calling thread behind a router. `None` where nobody may make networks; says why.
-    pub fn start(speaks: Speaks) -> Option<Self> {
-        if !own_network() {
-            return None;
-        }
+    /// Moves the calling thread behind a router.
+    pub fn start(speaks: Speaks) -> Self {
+        own_network();
         ip("link set lo up");
         ip("link add inside type veth peer name outside");
         let (place, places) = mpsc::sync_channel(1);
@@ -51,7 +49,7 @@ impl Router {
         let (bound, is_bound) = mpsc::sync_channel::<()>(1);
         let (tell, asked) = mpsc::sync_channel(64);
         std::thread::spawn(move || {
-            assert!(own_network(), "a second network");
+            own_network();
             // SAFETY: takes no argument and cannot fail.
             let thread = unsafe { libc::syscall(libc::SYS_gettid) };
             place.send(format!("/proc/{}/task/{thread}/ns/net", std::process::id())).expect("the test waits");
@@ -68,7 +66,7 @@ impl Router {
         ip(&format!("address add {INSIDE}/24 dev inside"));
         ip("link set inside up");
         ip("route add default via 5.6.7.1");
-        Some(Self { asked })
+        Self { asked }
     }
 
     /// What it was asked since it was looked at last.

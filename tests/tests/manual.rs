@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use keyless_tests::daemon::built;
+use keyless_tests::machine::lacks;
 
 /// The exit code of `contrib/run-session` on a machine without namespaces.
 const NO_NAMESPACES: i32 = 77;
@@ -18,7 +19,7 @@ fn assert_session_runs(page: &str) {
     let mut command = Command::new(root().join("contrib/run-session"));
     let status = command.arg(root().join(page)).arg(built("keylessd").parent().unwrap()).status().unwrap();
     if status.code() == Some(NO_NAMESPACES) {
-        return println!("SKIPPED: this machine allows no namespaces");
+        lacks("user namespaces", "contrib/run-session could not make them");
     }
     assert!(status.success(), "{page}: {status}");
 }

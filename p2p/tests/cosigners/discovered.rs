@@ -8,6 +8,9 @@ use tokio::time::{Duration, timeout};
 
 use crate::friends::{config, eventually, identities, launch, member};
 
+const SKIP_ADVICE: &str =
+    "Run contrib/test, which skips the tests that contrib/unsupported-tests lists for this machine.";
+
 /// Whether a multicast packet comes back on this host's default interface.
 async fn multicast_works() -> bool {
     let group = std::net::Ipv4Addr::new(224, 0, 0, 251);
@@ -24,10 +27,7 @@ async fn multicast_works() -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_find_each_other_by_mdns_and_strangers_do_not_join() {
-    if !multicast_works().await {
-        println!("skipped: this host passes no multicast, so mDNS cannot work here");
-        return;
-    }
+    assert!(multicast_works().await, "This test needs multicast, which this machine does not pass. {SKIP_ADVICE}");
     let all = identities(3);
     let only_mdns: Discovery = "mdns".parse().unwrap();
     let anywhere: Multiaddr = "/ip4/0.0.0.0/tcp/0".parse().unwrap();
@@ -82,10 +82,8 @@ async fn find_each_other(discovery: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_in_a_static_address_is_resolved() {
-    if let Err(error) = ("localhost", 0).to_socket_addrs() {
-        println!("SKIPPED: localhost is not a name here (no /etc/hosts?): {error}");
-        return;
-    }
+    let resolved = ("localhost", 0).to_socket_addrs();
+    assert!(resolved.is_ok(), "This test needs an address for localhost (/etc/hosts): {resolved:?}. {SKIP_ADVICE}");
     let all = identities(2);
     let (low, high) = (all[0].peer_id(), all[1].peer_id());
     let node = launch(config(&all[0], vec![member(high, None)])).await;

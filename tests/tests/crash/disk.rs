@@ -20,15 +20,15 @@ const KINDS: [Kind; 2] = [Kind::Core, Kind::Keyless];
 /// How the nodes end when a block cannot be stored.
 const FATAL: &str = "Error: A fatal internal error occurred, see debug.log for details: ";
 
-/// A node whose network's folder is a disk of its own. `None` where nothing may be mounted.
-fn on_disk(kind: Kind, args: &[&str]) -> Option<(Daemon, Disk)> {
+/// A node whose network's folder is a disk of its own.
+fn on_disk(kind: Kind, args: &[&str]) -> (Daemon, Disk) {
     let options = match kind {
         Kind::Core => Options::core(),
         Kind::Keyless => Options::keyless().arg("-disablewallet"),
     };
     let node = Daemon::new(args.iter().fold(options.arg("-checkblockindex=0"), |options, arg| options.arg(*arg)));
-    let disk = Disk::mount(&node.net_dir(), SIZE)?;
-    Some((node, disk))
+    let disk = Disk::mount(&node.net_dir(), SIZE);
+    (node, disk)
 }
 
 /// What it wrote to stderr, with its folder named alike for every node.
@@ -55,10 +55,10 @@ fn coins(node: &Daemon) -> Value {
 
 /// Follows `steady`, whose chain grows while there are but `left` bytes; then with space again. What it said when the
 /// space was gone, and when it was started without.
-fn fills_up(kind: Kind, left: u64, steady: &Daemon) -> Option<(String, String)> {
+fn fills_up(kind: Kind, left: u64, steady: &Daemon) -> (String, String) {
     let connect = format!("-connect=127.0.0.1:{}", steady.p2p_port);
     // Small block files, so that a new one is soon needed.
-    let (mut node, disk) = on_disk(kind, &["-fastprune", "-txindex", &connect])?;
+    let (mut node, disk) = on_disk(kind, &["-fastprune", "-txindex", &connect]);
     node.start();
     until_true("the first blocks", DEADLINE, || node.best() == steady.best());
     disk.fill_but(left);
@@ -74,20 +74,20 @@ fn fills_up(kind: Kind, left: u64, steady: &Daemon) -> Option<(String, String)> 
     assert_eq!(node.call("verifychain", json!([4, 0])), json!(true));
     node.stop();
     println!("{kind:?} with {left} bytes left: {full:?}, then {again:?}");
-    Some((full, again))
+    (full, again)
 }
 
 #[test]
 fn a_disk_that_fills_up_while_it_syncs_ends_the_node_and_with_space_it_goes_on() {
     let steady = Daemon::start_new(Options::core().arg("-checkblockindex=0"));
     mine(&steady, 0, 150);
-    let Some((core, core_again)) = fills_up(Kind::Core, LOW, &steady) else { return };
-    let (ours, ours_again) = fills_up(Kind::Keyless, LOW, &steady).unwrap();
+    let (core, core_again) = fills_up(Kind::Core, LOW, &steady);
+    let (ours, ours_again) = fills_up(Kind::Keyless, LOW, &steady);
     assert_eq!(ours.lines().next(), Some(format!("{FATAL}Disk space is too low!").as_str()));
     assert_eq!(ours.lines().next(), core.lines().next());
     assert_eq!(ours_again, core_again);
     // Without a single byte an index cannot be written either: bitcoind aborts there.
-    let (none, none_again) = fills_up(Kind::Keyless, 0, &steady).unwrap();
+    let (none, none_again) = fills_up(Kind::Keyless, 0, &steady);
     assert!(none.lines().all(|line| line.starts_with(FATAL)), "{none}");
     assert!(none_again.starts_with("Error: "), "{none_again}");
 }
@@ -100,7 +100,7 @@ fn is_mine(node: &Daemon, address: &Value) -> bool {
 #[test]
 fn a_full_disk_takes_nothing_from_a_wallet() {
     let mut node = Daemon::new(Options::keyless().arg("-checkblockindex=0"));
-    let Some(disk) = Disk::mount(&node.net_dir(), SIZE) else { return };
+    let disk = Disk::mount(&node.net_dir(), SIZE);
     node.start();
     node.call("createwallet", json!(["w"]));
     let mut given = vec![node.call("getnewaddress", json!([]))];
@@ -148,7 +148,7 @@ fn a_full_disk_takes_nothing_from_a_wallet() {
 fn a_disk_that_cannot_be_written_is_named_at_the_start() {
     let mut words = Vec::new();
     for kind in KINDS {
-        let Some((mut node, disk)) = on_disk(kind, &["-txindex"]) else { return };
+        let (mut node, disk) = on_disk(kind, &["-txindex"]);
         node.start();
         mine(&node, 0, 20);
         node.stop();
@@ -183,7 +183,7 @@ fn a_disk_that_cannot_be_written_is_named_at_the_start() {
 fn a_disk_that_turns_read_only_ends_the_node() {
     let mut words = Vec::new();
     for kind in KINDS {
-        let Some((mut node, _disk)) = on_disk(kind, &["-fastprune"]) else { return };
+        let (mut node, _disk) = on_disk(kind, &["-fastprune"]);
         node.start();
         mine(&node, 0, 20);
         let closed = ReadOnly::folder(&node.net_dir().join("blocks"));
@@ -204,7 +204,7 @@ fn a_disk_that_turns_read_only_ends_the_node() {
 #[test]
 fn a_wallet_on_a_disk_that_cannot_be_written_is_named() {
     let mut node = Daemon::new(Options::keyless());
-    let Some(_disk) = Disk::mount(&node.net_dir(), SIZE) else { return };
+    let _disk = Disk::mount(&node.net_dir(), SIZE);
     // Where this folder is missing, Core keeps wallets beside the blocks.
     std::fs::create_dir(wallets(&node)).unwrap();
     node.start();

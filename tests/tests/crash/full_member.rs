@@ -46,8 +46,8 @@ fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);
     // Core stops the node if the chain's disk is full, so only the wallet and the scratch files get small ones.
     let folder = quorum.members[0].net_dir();
-    let Some(disk) = Disk::mount(&folder.join("wallets"), 16 * MIB) else { return };
-    let scratch = Disk::mount(&folder.join("indexes"), 16 * MIB).unwrap();
+    let disk = Disk::mount(&folder.join("wallets"), 16 * MIB);
+    let scratch = Disk::mount(&folder.join("indexes"), 16 * MIB);
     quorum = quorum.started();
     quorum.create_wallet("w");
     let member = &quorum.members[0];

@@ -53,7 +53,7 @@ fn a_router_maps_the_port_as_for_bitcoind() {
     for speaks in [Speaks::Pcp, Speaks::NatPmp] {
         // Each pair of networks is a thread's own.
         std::thread::spawn(move || {
-            let Some(router) = Router::start(speaks) else { return };
+            let router = Router::start(speaks);
             let core = mapped(behind(Options::core()), &router);
             let ours = mapped(behind(Options::keyless().arg("-disablewallet")), &router);
             println!("{speaks:?}: {} requests, {}, {}", ours.0.len(), ours.1, ours.2);
@@ -69,7 +69,7 @@ fn a_router_maps_the_port_as_for_bitcoind() {
 #[test]
 fn without_natpmp_the_router_is_not_asked() {
     std::thread::spawn(|| {
-        let Some(router) = Router::start(Speaks::Pcp) else { return };
+        let router = Router::start(Speaks::Pcp);
         for off in ["-natpmp=0", "-listen=0", "-proxy=127.0.0.1:1"] {
             // The configuration turns it off; what is softly set needs that away.
             let mut node = Daemon::new(Options::keyless().arg("-disablewallet").arg(off));

@@ -34,10 +34,10 @@ struct Host {
 }
 
 impl Host {
-    fn create() -> Option<Self> {
-        let network = Namespace::create()?;
+    fn create() -> Self {
+        let network = Namespace::create();
         let node = Daemon::new(Options::keyless().conf("threshold=3").conf("keypool=10"));
-        Some(Self { id: print_id(&node), network, node })
+        Self { id: print_id(&node), network, node }
     }
 
     fn node(&self) -> &Daemon {
@@ -53,7 +53,7 @@ impl Host {
 /// The threshold is three, so every payment needs the link between the two.
 #[test]
 fn two_members_that_only_dial_out_make_a_wallet_pay_and_refresh() {
-    let Some(mut hosts) = (0..3).map(|_| Host::create()).collect::<Option<Vec<Host>>>() else { return };
+    let mut hosts: Vec<Host> = (0..3).map(|_| Host::create()).collect();
     let ids: Vec<String> = hosts.iter().map(|host| host.id.clone()).collect();
     configure(
         &mut hosts[0].node,
@@ -217,9 +217,7 @@ fn addresses_in_code(info: &Value, reader: &Daemon) -> Value {
 /// Both listen on the default port, so the loopback address in each code leads to the node that reads it.
 #[test]
 fn codes_of_the_default_port_connect_two_hosts_and_hide_addresses_behind_a_proxy() {
-    let (Some(here), Some(there)) = (Namespace::create(), Namespace::create()) else {
-        return println!("SKIPPED: this machine allows no network namespaces");
-    };
+    let (here, there) = (Namespace::create(), Namespace::create());
     here.attach(&there, 1);
     let start = |network: &Namespace, name: &str| {
         network.enter();

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use keyless_tests::machine::lacks;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::until_polling;
 use keyless_tests::{Quorum, RpcFailure};
@@ -93,8 +94,8 @@ fn eventually<T, E: std::fmt::Display>(what: &str, mut attempt: impl FnMut() -> 
     until_polling(what, ASK_AGAIN, SETTLED, || attempt().map_err(|error| println!("{what}: not yet, {error}")).ok())
 }
 
-/// Has a process killed as a thread of it makes a system call for the `nth` time. None where it may not be traced.
-fn kill_at(pid: u32, call: &str, nth: u32) -> Option<Child> {
+/// Has a process killed as a thread of it makes a system call for the `nth` time.
+fn kill_at(pid: u32, call: &str, nth: u32) -> Child {
     let mut strace = Command::new("strace")
         .args(["-f", "-o", "/dev/null", "-p", &pid.to_string()])
         .args([format!("--trace={call}"), format!("--inject={call}:signal=KILL:when={nth}")])
@@ -105,11 +106,10 @@ fn kill_at(pid: u32, call: &str, nth: u32) -> Option<Child> {
     BufReader::new(strace.stderr.as_mut().unwrap()).read_line(&mut said).unwrap();
     if !said.contains("attached") {
         assert!(said.contains("not permitted") || said.contains("ptrace_scope"), "{said}");
-        println!("SKIPPED: a process may not be traced here: {said}");
         strace.wait().unwrap();
-        return None;
+        lacks("ptrace", said);
     }
-    Some(strace)
+    strace
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_member_killed_at_any_wait_for_its_disk_comes_back() {
             let mut kills = 0;
             while kills < most {
                 ceremony.prepare(&quorum);
-                let Some(mut strace) = kill_at(quorum.members[VICTIM].pid(), call, kills + 1) else { return };
+                let mut strace = kill_at(quorum.members[VICTIM].pid(), call, kills + 1);
                 let is_alive = || quorum.members[VICTIM].rpc().try_call("uptime", json!([])).is_ok();
                 eventually("it ends", || ceremony.ask(&quorum).err().filter(|_| is_alive()).map_or(Ok(()), Err));
                 strace.kill().and_then(|()| strace.wait()).unwrap();

@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 
 use keyless_tests::fixture::{ENCRYPTED_MEMBER, Fixture, PASSPHRASE, SOLO, answers, member_dir};
+use keyless_tests::machine::lacks;
 use keyless_tests::wait::until;
 use keyless_tests::{Kind, RpcClient};
 use serde_json::{Value, json};
@@ -205,7 +206,7 @@ fn a_node_killed_at_any_disk_write_of_the_migration_keeps_its_identity_and_signs
                 .expect("strace is installed: contrib/install-deps --tests");
             let stderr = String::from_utf8_lossy(&traced.stderr);
             if stderr.contains("ptrace") || stderr.contains("PTRACE") {
-                return println!("SKIPPED: a process may not be traced here: {stderr}");
+                lacks("ptrace", stderr);
             }
             let was_over = net_dir.join("cosigner_format").exists();
             assert!(was_over || traced.status.signal() == Some(libc::SIGKILL), "{}: {stderr}", traced.status);
