@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::{Environment, caller, entropy};
+use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, Reviewed, SendNote, Sent, SpendRequest};
 use tss_wallet::SessionId;
 
@@ -32,7 +33,7 @@ use crate::chain_sync::ChainSync;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
-use crate::payments::background::{BackgroundError, BackgroundPayments};
+use crate::payments::background::{BackgroundError, BackgroundPayments, Begun};
 use crate::payments::bump::{BumpError, FeeBumper};
 use crate::payments::error::PaymentError;
 use crate::payments::funding::Funder;
@@ -41,7 +42,7 @@ use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::payer::Payer;
 use crate::payments::reservation::release_stale;
 use crate::payments::waiting::WaitingPayments;
-use crate::payments::waiting::row::WaitingPayment;
+use crate::payments::waiting::row::{KeyedCall, WaitingPayment};
 use crate::quorum::{QuorumAccess, WithStaleNote};
 use crate::signer::Signer;
 
@@ -151,14 +152,16 @@ impl Payments {
         sent.map_err(|error| payer.quorum.note_if_stale(error))
     }
 
-    /// Starts a background payment and returns its session id.
+    /// Starts a background payment and returns its session id, or that of the running payment which the call repeats.
     pub(crate) fn send_in_background(
         self: &Arc<Self>,
         request: SpendRequest,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
-        self.in_background(note, async move |this: &Self, note: &SendNote| {
-            this.send_request(&request, note).await.map(|sent| sent.txid).map_err(|error| error.to_string())
+        let recipients = request.recipients.iter().map(|recipient| (&recipient.script, recipient.amount));
+        let call = note.idempotency_key.as_deref().map(|key| KeyedCall::new(key, recipients));
+        self.in_background(note, call, async move |this: &Self, note: &SendNote| {
+            this.send_request(&request, note).await.map(|sent| sent.txid).map_err(RpcError::from)
         })
     }
 
@@ -177,21 +180,24 @@ impl Payments {
         reviewed: Reviewed,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
-        self.in_background(note, async move |this: &Self, note: &SendNote| {
-            this.send_reviewed(&reviewed, note).await.map_err(|error| error.to_string())
+        self.in_background(note, None, async move |this: &Self, note: &SendNote| {
+            this.send_reviewed(&reviewed, note).await.map_err(RpcError::from)
         })
     }
 
     fn in_background(
         self: &Arc<Self>,
         note: SendNote,
-        pay: impl AsyncFnOnce(&Self, &SendNote) -> Result<Txid, String> + Send + 'static,
+        call: Option<KeyedCall>,
+        pay: impl AsyncFnOnce(&Self, &SendNote) -> Result<Txid, RpcError> + Send + 'static,
     ) -> Result<String, BackgroundError> {
         let in_progress = self.payer.begin_payment()?;
         let id = SessionId(entropy::bytes());
         let note = SendNote { session: Some(id), ..note };
         let id = id.to_string();
-        self.background().begin(&id)?;
+        if let Begun::Repeated(running) = self.background().begin(&id, call)? {
+            return Ok(running);
+        }
         let (this, session, user) = (Arc::clone(self), id.clone(), caller::user());
         self.env.spawn(async move || {
             let outcome = caller::scope(user, pay(&this, &note)).await;
@@ -202,7 +208,7 @@ impl Payments {
             }
             match &outcome {
                 Ok(txid) => tracing::info!(wallet, session, %txid, "payment made"),
-                Err(error) => tracing::warn!(wallet, session, error, "payment failed"),
+                Err(error) => tracing::warn!(wallet, session, error = error.message, "payment failed"),
             }
             this.background().finish(&session, outcome);
             drop(in_progress);

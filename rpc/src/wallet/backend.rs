@@ -545,6 +545,10 @@ pub trait WalletHandle: Guarded {
         Ok(None)
     }
     fn signing_sessions(&self) -> Vec<SigningSession>;
+    /// The RPC error code of one of them that is a failed payment.
+    fn payment_error_code(&self, _session: &str) -> Option<i32> {
+        None
+    }
     /// Ends one of them here. False if there is none of that id under way.
     async fn abort_session(&self, id: &str) -> Result<bool>;
 

@@ -219,10 +219,16 @@ fn sessions(ctx: &Ctx) -> Result<(Vec<SigningSession>, Vec<ShareChange>)> {
 
 pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
     let (sessions, changes) = sessions(&ctx)?;
+    let wallet = select::wallet(&ctx).ok();
+    let value_with_code = |session: SigningSession| {
+        let failed_in = wallet.as_ref().filter(|_| session.error.is_some());
+        let code = failed_in.and_then(|wallet| wallet.payment_error_code(&session.id));
+        session_value(session).with_opt("error_code", code)
+    };
     let change_value = |change: ShareChange| {
         with_warnings(session_value(change.session).with("wallet", change.wallet), &change.warnings)
     };
-    Ok(Value::arr(sessions.into_iter().map(session_value).chain(changes.into_iter().map(change_value))))
+    Ok(Value::arr(sessions.into_iter().map(value_with_code).chain(changes.into_iter().map(change_value))))
 }
 
 pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {

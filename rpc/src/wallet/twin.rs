@@ -378,7 +378,12 @@ impl WalletHandle for TwinWallet {
     }
 
     fn signing_sessions(&self) -> Vec<SigningSession> {
-        Vec::new()
+        let error = Some("Insufficient funds".to_owned());
+        Vec::from_iter(self.poor.then(|| SigningSession { id: "ee".to_owned(), error, ..SigningSession::default() }))
+    }
+
+    fn payment_error_code(&self, session: &str) -> Option<i32> {
+        (session == "ee").then_some(-6)
     }
 
     async fn refresh_shares(&self) -> Result<Redealt> {

@@ -39,6 +39,7 @@ mod blame {
 }
 
 mod idempotency {
+    pub mod background_repeats;
     pub mod gossiped_records;
     pub mod idempotent_payments;
 }

@@ -3,6 +3,8 @@
 //! Each has a row in the wallet's database. After a restart, one that waited for approval goes on, and so does a blocking
 //! payment that waited, which is listed from then on. Any other unfinished payment is shown as failed: if it was not signed it
 //! was never made, and if it was signed it is in the wallet.
+//!
+//! A call that repeats a running payment's idempotency key and recipients gets that payment's session.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,8 +12,9 @@ use std::sync::Arc;
 use bitcoin::Txid;
 use keyless_cosigner::schema::rows;
 use keyless_cosigner::session::table::{CONCURRENT_SIGNATURES, SessionInfo};
+use keyless_rpc::error::RpcError;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, SessionId};
 
@@ -19,6 +22,7 @@ use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
 use crate::payments::error::PaymentError;
+use crate::payments::waiting::row::{KeyedCall, WaitingPayment};
 use crate::quorum::{NoKeysError, QuorumAccess};
 
 /// Limits on concurrent background payments and on finished ones that stay listed.
@@ -30,6 +34,8 @@ const PREFIX: &[u8] = b"later/";
 
 /// The stored outcome from an abort until the payment has ended, so that a crash in between does not revive it.
 const ABORTED: &str = "Error: the payment was aborted. Look for it in listtransactions before paying again";
+
+const STOPPED: &str = "the node stopped before this had ended. Look for it in listtransactions before paying again";
 
 /// Why a background payment could not be started, or its status not stored.
 #[derive(Debug, thiserror::Error)]
@@ -51,12 +57,41 @@ pub(crate) struct BackgroundPayment {
     pub started: u64,
     /// The txid or error message, once the payment has finished.
     pub outcome: Option<Result<Txid, String>>,
+    /// The RPC error code of a failure. Earlier releases store none and ignore it, so it must stay the last stored field.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "none_if_absent")]
+    error_code: Option<i32>,
     /// The operator has aborted the payment.
     #[serde(skip)]
     aborted: bool,
     /// When a payment that has outlasted its call stops waiting for approval.
     #[serde(skip)]
     pub expires: Option<u64>,
+    /// After a restart it is taken from the stored payment that waits for approval.
+    #[serde(skip)]
+    call: Option<KeyedCall>,
+}
+
+/// postcard reports a field beyond the end of a row as an error.
+fn none_if_absent<'de, D: Deserializer<'de>>(row: D) -> Result<Option<i32>, D::Error> {
+    Ok(Option::deserialize(row).unwrap_or(None))
+}
+
+impl BackgroundPayment {
+    fn running(id: String, started: u64, call: Option<KeyedCall>) -> Self {
+        Self { id, started, outcome: None, error_code: None, aborted: false, expires: None, call }
+    }
+
+    fn end(&mut self, outcome: Result<Txid, RpcError>) {
+        self.error_code = outcome.as_ref().err().map(|error| error.code);
+        self.outcome = Some(outcome.map_err(|error| error.message));
+    }
+}
+
+/// The result of [`BackgroundPayments::begin`].
+pub(crate) enum Begun {
+    New,
+    /// The call repeats the running payment with this session id.
+    Repeated(String),
 }
 
 /// The table of one wallet's background payments.
@@ -86,34 +121,32 @@ impl BackgroundPayments {
     }
 
     /// Loads the stored background payments and marks unfinished ones as failed, except those that go on.
-    pub(crate) fn load(&self, waiting: &[(SessionId, u64)]) -> Result<(), BackgroundError> {
+    pub(crate) fn load(&self, waiting: &[WaitingPayment]) -> Result<(), BackgroundError> {
         let Some(keys) = self.quorum.keys() else { return Ok(()) };
         let mut rows: Vec<BackgroundPayment> =
             rows::readable(keys.share_state.db(), "the status of a background payment", PREFIX)
                 .map_err(DatabaseError::from)?;
         rows.sort_by_key(|row| row.started);
-        let stopped = || {
-            Err("the node stopped before this had ended. Look for it in listtransactions before paying again"
-                .to_owned())
-        };
         for row in &mut rows {
-            if waiting.iter().any(|(session, _)| session.to_string() == row.id) {
+            if let Some(payment) = waiting.iter().find(|payment| payment.session.to_string() == row.id) {
+                (row.error_code, row.call) = (None, payment.keyed_call());
                 row.aborted = row.outcome.take().is_some_and(|outcome| outcome.is_err());
             } else if row.outcome.is_none() {
-                row.outcome = Some(stopped());
+                row.end(Err(RpcError::wallet(STOPPED)));
                 self.store(&row.id, Some(row))?;
             }
         }
         self.rows.lock().extend(rows);
-        waiting.iter().for_each(|(session, expires)| self.show(*session, Some(*expires)));
+        waiting.iter().for_each(|payment| self.show(payment));
         Ok(())
     }
 
     /// Lists a payment that began as a blocking call, unless it is listed. Its row is stored when it ends.
-    pub(crate) fn show(&self, session: SessionId, expires: Option<u64>) {
-        let (mut rows, id) = (self.rows.lock(), session.to_string());
+    pub(crate) fn show(&self, payment: &WaitingPayment) {
+        let (mut rows, id) = (self.rows.lock(), payment.session.to_string());
         if rows.iter().all(|row| row.id != id) {
-            rows.push_back(BackgroundPayment { id, started: self.chain.now(), outcome: None, aborted: false, expires });
+            let row = BackgroundPayment::running(id, self.chain.now(), payment.keyed_call());
+            rows.push_back(BackgroundPayment { expires: Some(payment.expires), ..row });
         }
     }
 
@@ -122,14 +155,23 @@ impl BackgroundPayments {
         self.rows.lock().iter().find(|row| row.id == id)?.outcome.clone()
     }
 
+    /// The RPC error code of a failed payment, unless an earlier release has stored the failure.
+    pub(crate) fn error_code(&self, id: &str) -> Option<i32> {
+        self.rows.lock().iter().find(|row| row.id == id)?.error_code
+    }
+
     pub(crate) fn is_aborted(&self, session: SessionId) -> bool {
         let id = session.to_string();
         self.rows.lock().iter().any(|row| row.id == id && row.aborted)
     }
 
-    /// Adds a running payment, durably. Evicts the oldest finished one if too many are listed.
-    pub(crate) fn begin(&self, id: &str) -> Result<(), BackgroundError> {
+    /// Adds a running payment, durably, unless `call` repeats one. Evicts the oldest finished one if too many are listed.
+    pub(crate) fn begin(&self, id: &str, call: Option<KeyedCall>) -> Result<Begun, BackgroundError> {
         let mut rows = self.rows.lock();
+        let mut running = rows.iter().filter(|row| row.outcome.is_none() && !row.aborted);
+        if let Some(row) = running.find(|row| call.is_some() && row.call == call) {
+            return Ok(Begun::Repeated(row.id.clone()));
+        }
         if rows.iter().filter(|row| row.outcome.is_none()).count() >= MAX_RUNNING {
             return Err(BackgroundError::TooMany);
         }
@@ -139,22 +181,16 @@ impl BackgroundPayments {
         {
             self.store(&oldest.id, None)?;
         }
-        let row = BackgroundPayment {
-            id: id.to_owned(),
-            started: self.chain.now(),
-            outcome: None,
-            aborted: false,
-            expires: None,
-        };
+        let row = BackgroundPayment::running(id.to_owned(), self.chain.now(), call);
         self.store(id, Some(&row))?;
         rows.push_back(row);
-        Ok(())
+        Ok(Begun::New)
     }
 
-    /// Records the txid or the error message of a finished payment.
-    pub(crate) fn finish(&self, session: &str, outcome: Result<Txid, String>) {
+    /// Records the txid or the error of a finished payment.
+    pub(crate) fn finish(&self, session: &str, outcome: Result<Txid, RpcError>) {
         if let Some(row) = self.rows.lock().iter_mut().find(|row| row.id == session) {
-            row.outcome = Some(outcome);
+            row.end(outcome);
             if let Err(error) = self.store(session, Some(row)) {
                 tracing::warn!(
                     wallet = self.ledger.name(),
@@ -189,7 +225,8 @@ impl BackgroundPayments {
         let matching: Vec<SessionInfo> = cosigner.sessions().into_iter().filter(is_match).collect();
         // A background payment checks this flag between signing sessions.
         let was_aborted = self.rows.lock().iter_mut().find(|row| row.id == id && row.outcome.is_none()).map(|row| {
-            let stored = BackgroundPayment { outcome: Some(Err(ABORTED.to_owned())), ..row.clone() };
+            let mut stored = row.clone();
+            stored.end(Err(RpcError::wallet(ABORTED)));
             if let Err(error) = self.store(id, Some(&stored)) {
                 tracing::warn!(wallet = self.ledger.name(), session = id, %error, "the abort of a payment is not stored");
             }
@@ -215,24 +252,35 @@ mod tests {
 
     use super::*;
 
+    fn running() -> BackgroundPayment {
+        BackgroundPayment::running(SessionId([1; 32]).to_string(), 1_700_000_000, None)
+    }
+
+    fn failed() -> BackgroundPayment {
+        let mut row = running();
+        row.end(Err(RpcError::new(-6, "reason")));
+        row
+    }
+
     #[test]
     fn the_row_matches_the_golden_bytes() {
         keyless_golden::check("background-payment-row", |golden| {
-            let id = SessionId([1; 32]).to_string();
-            golden.bytes("key", &row_key(&id));
+            golden.bytes("key", &row_key(&running().id));
             let paid = Some(Ok(Txid::from_byte_array([2; 32])));
             for (name, outcome) in [("running", None), ("paid", paid), ("failed", Some(Err("reason".to_owned())))] {
-                golden.value(
-                    name,
-                    &BackgroundPayment {
-                        id: id.clone(),
-                        started: 1_700_000_000,
-                        outcome,
-                        aborted: false,
-                        expires: None,
-                    },
-                );
+                golden.value(name, &BackgroundPayment { outcome, ..running() });
             }
+            golden.value("failed-with-code", &failed());
         });
+    }
+
+    #[test]
+    fn the_error_code_is_stored_after_the_fields_of_earlier_releases() {
+        let stored = postcard::to_allocvec(&failed()).unwrap();
+        assert_eq!(postcard::from_bytes::<BackgroundPayment>(&stored).unwrap().error_code, Some(-6));
+
+        let earlier: (String, u64, Option<Result<Txid, String>>) = postcard::from_bytes(&stored).unwrap();
+        let read: BackgroundPayment = postcard::from_bytes(&postcard::to_allocvec(&earlier).unwrap()).unwrap();
+        assert_eq!((read.outcome, read.error_code), (failed().outcome, None));
     }
 }

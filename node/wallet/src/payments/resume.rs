@@ -43,7 +43,7 @@ pub(crate) fn load(payer: &Payer) -> Result<(), BackgroundError> {
             Err(ClaimError::Storage(error)) => return Err(DatabaseError::from(error).into()),
         }
     }
-    payer.background.load(&Vec::from_iter(payments.iter().map(|payment| (payment.session, payment.expires))))?;
+    payer.background.load(&payments)?;
     let stored = Vec::from_iter(payments.iter().map(|payment| payment.request));
     requests::end_orphans(keys.quorum.core(), &keys.share_state, &stored);
     Ok(())

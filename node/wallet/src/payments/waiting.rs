@@ -18,6 +18,7 @@ use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::protocol::signing::course::{Keeper, final_ending};
 use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::idempotency::unsigned_txid;
+use keyless_rpc::error::RpcError;
 use tss_wallet::SessionId;
 use tss_wallet::wallet::feed::SendNote;
 use tss_wallet::wallet::record::TxRecord;
@@ -201,7 +202,7 @@ impl WaitingPayments {
                     tracing::info!(wallet = self.ledger.name(), session = %payment.session, %error, "a payment still waits");
                     pursuit.missing = missing_of(&error).unwrap_or(pursuit.missing);
                     // Between attempts it has no session by which it could be seen or aborted.
-                    self.background.show(payment.session, Some(payment.expires));
+                    self.background.show(payment);
                     (not_before, pause) = (Instant::now() + pause, LONGEST_PAUSE.min(2 * pause));
                 }
                 (None, _) if Instant::now() >= not_before && can_sign(&keys) => {
@@ -267,7 +268,7 @@ impl WaitingPayments {
         let paid = result.as_ref().ok().map(Transaction::compute_txid);
         // A background payment that has failed here may still select other coins, and reports its own end.
         if paid.is_some() || pursuit.is_resumed || payment.is_blocking {
-            let outcome = result.as_ref().map(Transaction::compute_txid).map_err(ToString::to_string);
+            let outcome = result.as_ref().map(Transaction::compute_txid).map_err(RpcError::from);
             self.background.finish(&payment.session.to_string(), outcome);
         }
         self.calls.settle(payment, paid);

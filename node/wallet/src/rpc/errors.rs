@@ -83,6 +83,13 @@ into_rpc_error!(
     WithStaleNote<SendError>
 );
 
+/// For the list of background payments, when a caller gets the error too.
+impl From<&PaymentError> for RpcError {
+    fn from(error: &PaymentError) -> Self {
+        Self::new(error.code(), with_next_step(error.to_string()))
+    }
+}
+
 impl From<PaperError> for RpcError {
     fn from(error: PaperError) -> Self {
         match error {

@@ -384,6 +384,10 @@ impl WalletHandle for Handle {
         Ok(self.wallet.payments.background().abort_session(id))
     }
 
+    fn payment_error_code(&self, session: &str) -> Option<i32> {
+        self.wallet.payments.background().error_code(session)
+    }
+
     fn signing_sessions(&self) -> Vec<SigningSession> {
         let mut rows = self.wallet.keys().map(|keys| views::sessions(&keys)).unwrap_or_default();
         rows.extend(views::background_payments(self.wallet.keys(), self.wallet.payments.background()));

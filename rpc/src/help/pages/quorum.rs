@@ -168,6 +168,7 @@ const SESSION: &[Field] = &[
          approve it, unlock a share or bring a node online and up to the chain tip.",
     ),
     string("error", "Why a \"payment\" or a \"change\" failed.").optional(),
+    number("error_code", "For a failed \"payment\": the RPC error code of its error.").optional(),
     string("wallet", "For a \"change\": the wallet's name.").optional(),
     strings("warnings", "For a \"change\" that is done: the warnings of its result, if any.").optional(),
 ];

@@ -17,7 +17,8 @@ const VERBOSE: Param = param("verbose", "Return an object that also says how the
 const IDEMPOTENCY_KEY: Param = param(
     "idempotency_key",
     "Your own identifier for this payment, at most 255 bytes. Repeating the call with the same key returns the same \
-     txid or an error, and does not pay again. An empty string means no key.",
+     txid or an error, and does not pay again. With wait=false, a repeat returns the same session while it runs. \
+     An empty string means no key.",
 );
 pub(super) const WAIT: Param = param(
     "wait",

@@ -577,3 +577,12 @@ fn approvals_log_and_blame_are_shown() {
     assert_eq!(keys(&ask("verifyauditlog", "[]")), ["valid", "entries", "head", "signature"]);
     assert_eq!(ask("listblame", "[5,7]").item(0).member("time").compact(), "7");
 }
+
+#[test]
+fn a_failed_payment_is_listed_with_its_error_code() {
+    let loaded = vec![Arc::new(TwinWallet { poor: true, ..TwinWallet::new("w", Records::default()) })];
+    let node = Arc::new(TwinWallets { loaded, ceremonies: vec!["cc".to_owned()], ..TwinWallets::default() });
+    let rows = call_at(&node, None, "listsigningsessions", "[]").unwrap();
+    assert!(rows.item(0).compact().ends_with(r#""waiting_for":[]}"#), "{}", rows.compact());
+    assert_eq!(rows.item(1).member("error_code").compact(), "-6");
+}

@@ -25,6 +25,19 @@ pub(crate) struct Origin {
 /// A script, the requested amount, and whether the fee is subtracted from it.
 pub(crate) type Recipient = (ScriptBuf, Amount, bool);
 
+/// What a repeat of a call with an idempotency key has in common with that call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyedCall {
+    key: String,
+    recipients: [u8; 32],
+}
+
+impl KeyedCall {
+    pub fn new<'a>(key: &str, recipients: impl Iterator<Item = (&'a ScriptBuf, Amount)>) -> Self {
+        Self { key: key.to_owned(), recipients: call_id(recipients) }
+    }
+}
+
 /// Everything needed to ask for the same transaction again and to record it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct WaitingPayment {
@@ -67,6 +80,11 @@ impl WaitingPayment {
         let is_plain = self.idempotency_key.is_none() && self.replaces.is_none() && !self.recipients.is_empty();
         (self.is_blocking && is_plain)
             .then(|| call_id(self.recipients.iter().map(|(script, amount, _)| (script, *amount))))
+    }
+
+    pub fn keyed_call(&self) -> Option<KeyedCall> {
+        let recipients = self.recipients.iter().map(|(script, amount, _)| (script, *amount));
+        Some(KeyedCall::new(self.idempotency_key.as_deref()?, recipients))
     }
 
     pub fn all(db: &WalletDb) -> Result<Vec<Self>, DatabaseError> {
