@@ -3,12 +3,12 @@
 //! | Module | Owns |
 //! | --- | --- |
 //! | `plan` | what a seed chooses |
-//! | `workload` | running the plan through the wallet API, and the final payment |
+//! | `workload` | running the plan through the wallet API, and the final reshare and payment |
 //! | `world` | the members, their crashes and their restarts |
 //! | `network` | each member's carrier: the checks of every frame, loss, duplication, crashes at a frame |
 //! | `byzantine` | the lies of a Byzantine member |
 //! | `frames` | opening and sealing frames |
-//! | `invariants` | the rules, on what members sent, stored and returned |
+//! | `invariants` | the rules, on what members sent, stored and returned; `invariants::epochs` has those on shares |
 //! | `stored` | reading a member's disk for the invariants |
 //! | `trace` | the record of a run |
 

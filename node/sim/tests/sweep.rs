@@ -21,8 +21,8 @@ use keyless_sim::sweep::{self, Event, Trace};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 
-/// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes.
-const DEFAULT_SEEDS: [u64; 17] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 33];
+/// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes. 16 and 17 reshare.
+const DEFAULT_SEEDS: [u64; 19] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 33];
 const TAIL_LINES: usize = 40;
 /// What each half of the default seeds must exercise.
 const EXPECTED: [Event; 21] = [

@@ -3,17 +3,21 @@
 //! Each method takes one observation and fails if it breaks a rule. Byzantine members' frames are facts too, but only honest
 //! members are held to the rules.
 
+mod epochs;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::{Address, Amount, OutPoint, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::wire::{LeaseRange, Message, SignRequest, Subject};
-use tss_wallet::SessionId;
 use tss_wallet::sign::nonces::COMMITMENT_BYTES;
 use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{Epoch, SessionId};
 
+use self::epochs::Epochs;
 use crate::sweep::frames::{Packet, SigningBody, transaction_of};
 use crate::sweep::plan::{Allowance, Plan};
 use crate::sweep::stored::{Promises, Shares};
+use crate::sweep::trace::Event;
 
 /// An ECDSA partial signature is two scalars for each input. The other messages have kilobytes for each input.
 const ECDSA_PARTIAL_BYTES: usize = 256;
@@ -102,16 +106,16 @@ struct Member {
     used: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The commitments that it named as a coordinator, with the session.
     named: BTreeMap<Vec<u8>, SessionId>,
-    shares: Option<Shares>,
 }
 
 pub struct Invariants {
-    threshold: usize,
+    pub epochs: Epochs,
     members: Vec<Member>,
     /// The recipients that are paid under an idempotency key. Each has a key of its own.
     keyed_recipients: BTreeSet<ScriptBuf>,
-    signers: BTreeMap<Txid, BTreeSet<usize>>,
-    /// The transactions that t members have signed.
+    /// Partial signatures of different epochs do not combine.
+    signers: BTreeMap<(Txid, Epoch), BTreeSet<usize>>,
+    /// The transactions that t members of one epoch have signed.
     complete: Vec<Spend>,
     addresses: BTreeMap<ScriptBuf, usize>,
 }
@@ -124,7 +128,7 @@ impl Invariants {
             ..Member::default()
         };
         Self {
-            threshold: plan.threshold,
+            epochs: Epochs::new(plan),
             members: plan.allowances.iter().enumerate().map(member).collect(),
             keyed_recipients: BTreeSet::new(),
             signers: BTreeMap::new(),
@@ -199,7 +203,7 @@ impl Invariants {
             _ => false,
         };
         if let Some(request) = request.filter(|_| releases) {
-            self.release(from, request.spend)?;
+            self.release(from, packet.header.epoch, request.spend)?;
         }
         Ok(releases)
     }
@@ -266,7 +270,8 @@ impl Invariants {
         })
     }
 
-    fn release(&mut self, from: usize, spend: Spend) -> Checked {
+    fn release(&mut self, from: usize, epoch: Epoch, spend: Spend) -> Checked {
+        let threshold = self.epochs.threshold_for_signer(from, epoch)?;
         self.check_policy(from, &spend)?;
         let Member { signed, is_honest, .. } = &mut self.members[from];
         for earlier in signed.iter().filter(|earlier| *is_honest && spend.key.is_some() && earlier.key == spend.key) {
@@ -277,8 +282,8 @@ impl Invariants {
         if !signed.iter().any(|earlier| (earlier.txid, &earlier.key) == (spend.txid, &spend.key)) {
             signed.push(spend.clone());
         }
-        let signers = self.signers.entry(spend.txid).or_default();
-        if signers.insert(from) && signers.len() == self.threshold { self.completed(spend) } else { Ok(()) }
+        let signers = self.signers.entry((spend.txid, epoch)).or_default();
+        if signers.insert(from) && signers.len() == threshold { self.completed(spend) } else { Ok(()) }
     }
 
     /// Two sets of t members may have only a Byzantine member in common. The rule still holds here, because that member's
@@ -296,8 +301,9 @@ impl Invariants {
 
     /// A transaction is in the mempool, or a call returned it. This also shows that no partial signature escapes the checks.
     pub fn payment_seen(&self, txid: Txid) -> Checked {
-        let signers = self.signers.get(&txid).cloned().unwrap_or_default();
-        require(signers.len() >= self.threshold, "every payment has t signers", || {
+        require(self.complete.iter().any(|spend| spend.txid == txid), "every payment has t signers", || {
+            let of_txid = self.signers.iter().filter(|((signed, _), _)| *signed == txid);
+            let signers: Vec<_> = of_txid.map(|((_, epoch), signers)| (epoch, signers)).collect();
             format!("only {signers:?} were seen to sign {txid}")
         })
     }
@@ -307,6 +313,16 @@ impl Invariants {
         self.payment_seen(txid)?;
         let pays = self.complete.iter().any(|spend| spend.txid == txid && spend.recipients.contains(recipient));
         require(pays, "a call returns its own payment", || format!("{txid} pays somebody else"))
+    }
+
+    /// Whether t members have signed a payment to this recipient.
+    pub fn is_signed(&self, recipient: &ScriptBuf) -> bool {
+        self.complete.iter().any(|spend| spend.recipients.contains(recipient))
+    }
+
+    /// The scripts of all addresses that calls have returned.
+    pub fn handed_out(&self) -> Vec<ScriptBuf> {
+        self.addresses.keys().cloned().collect()
     }
 
     pub fn address_returned(&mut self, member: usize, address: &Address) -> Checked {
@@ -323,21 +339,10 @@ impl Invariants {
         })
     }
 
-    /// Takes the shares that are now on a member's disk. Returns whether its epoch has changed.
-    pub fn shares_stored(&mut self, member: usize, shares: Shares) -> Checked<bool> {
+    /// Takes the shares that are now on a member's disk. Returns what has changed for it.
+    pub fn shares_stored(&mut self, member: usize, shares: Shares) -> Checked<Vec<Event>> {
         shares.banned.iter().try_for_each(|banned| self.blamed(member, *banned, "pair ban"))?;
-        let before = self.members[member].shares.replace(shares);
-        // Judge only once every disk has been read.
-        let Some(all) = self.members.iter().map(|member| member.shares.as_ref()).collect::<Option<Vec<_>>>() else {
-            return Ok(false);
-        };
-        // A pending share counts once any member holds its epoch's certificate.
-        let holders = |epoch| all.iter().filter(|shares| shares.held().any(|held| held == epoch)).count();
-        let most = all.iter().flat_map(|shares| shares.certified()).map(holders).max().unwrap_or(0);
-        require(most >= self.threshold, "no share is lost", || {
-            format!("after a write of member {member}, at most {most} members hold a share of one epoch")
-        })?;
-        Ok(before.is_some_and(|before| before.active != all[member].active))
+        self.epochs.stored(member, shares)
     }
 
     /// After a restart, a member's disk must have everything that its messages promised.

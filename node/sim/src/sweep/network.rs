@@ -1,13 +1,13 @@
 //! The path of a frame: the sender's engine, the checks and any lie ([`Tap`]), its link, and the hub, which may lose or repeat it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Multiaddr, PeerId, PeerStatus, SendError, public_key_of};
 use keyless_p2p::cosigners::{FrameGroup, LinkStatus};
@@ -53,7 +53,7 @@ impl Monitor {
             roster,
             loss: 0.0,
             duplication: 0.0,
-            share_rows: vec![None; plan.members],
+            share_rows: vec![None; plan.nodes],
         }
     }
 
@@ -84,6 +84,20 @@ impl Monitor {
             self.trace.lock().fail(failure);
             T::default()
         })
+    }
+
+    /// Checks the shares that a member holds now.
+    pub fn check_shares(&mut self, member: usize, shares: Shares) {
+        let active = shares.active.as_ref().map(|keys| (keys.epoch, keys.quorum.clone()));
+        for event in self.check(|invariants| invariants.shares_stored(member, shares)) {
+            self.count(event);
+            self.note(format_args!("{member} has {active:?}: {event:?}"));
+        }
+    }
+
+    /// The names by which the wallet API knows these members.
+    pub fn names(&self, members: &BTreeSet<usize>) -> Vec<String> {
+        members.iter().map(|member| peer_name(&self.roster[*member])).collect()
     }
 
     fn index_of(&self, member: &MemberId) -> usize {
@@ -150,10 +164,7 @@ impl Tap {
         }
         monitor.share_rows[self.member] = rows;
         let shares = Shares::read(db, &self.seal_key, self.member, &monitor.roster);
-        if monitor.check(|invariants| invariants.shares_stored(self.member, shares)) {
-            monitor.count(Event::NewEpoch);
-            monitor.note(format_args!("{} is in a new epoch", self.member));
-        }
+        monitor.check_shares(self.member, shares);
     }
 
     /// Returns the frames to send in the place of this one, and whether the process crashes after them.

@@ -9,39 +9,68 @@ use keyless_cosigner::EpochState;
 use tss_wallet::policy::Reservation;
 use tss_wallet::seal::SealKey;
 use tss_wallet::wallet::keychain::ChainId;
-use tss_wallet::{Family, MemberId, PublicKeys, ShareStore, WalletDb};
+use tss_wallet::{Epoch, Family, GroupKey, MemberId, PublicKeys, ShareStore, WalletDb};
 
-/// What an epoch's certificate signs. Two attempts at one epoch number differ in it.
-type Statement = [u8; 32];
+use crate::sweep::plan::Quorum;
+
+/// The public half of one epoch's shares.
+#[derive(Clone, PartialEq, Eq)]
+pub struct EpochKeys {
+    pub epoch: Epoch,
+    /// What the epoch's certificate signs. Two attempts at one epoch number differ in it.
+    pub statement: [u8; 32],
+    pub quorum: Quorum,
+    /// The members that were dealt a share.
+    pub holders: BTreeSet<usize>,
+    /// With their chain codes, so they decide every address.
+    pub group_keys: [GroupKey; 2],
+}
+
+impl EpochKeys {
+    fn of(keys: &PublicKeys, nodes: &[MemberId]) -> Self {
+        let node = |member: &MemberId| nodes.iter().position(|node| node == member).unwrap();
+        let members = keys.roster.members().iter().map(node).collect();
+        Self {
+            epoch: keys.epoch,
+            statement: keys.statement(),
+            quorum: Quorum { threshold: keys.roster.threshold().into(), members },
+            holders: keys.holders().map(|party| node(keys.roster.member(party).unwrap())).collect(),
+            group_keys: [keys.ecdsa, keys.schnorr],
+        }
+    }
+}
 
 /// A member's shares and pair bans. Every write of them is flushed, so the open database shows what is on the disk.
+#[derive(Default)]
 pub struct Shares {
     /// Only if the share can be decrypted and fits its public keys.
-    pub active: Option<Statement>,
-    previous: Option<Statement>,
+    pub active: Option<EpochKeys>,
+    pub previous: Option<EpochKeys>,
     /// Shares whose certificate this member has signed, but does not hold complete.
-    pending: Vec<Statement>,
+    pending: Vec<EpochKeys>,
     pub banned: Vec<usize>,
 }
 
 impl Shares {
-    pub fn read(db: Arc<WalletDb>, seal_key: &Path, member: usize, roster: &[MemberId]) -> Self {
-        let store = ShareStore::new(db, roster[member]);
-        let bans = store.bans().unwrap();
+    pub fn read(db: Arc<WalletDb>, seal_key: &Path, member: usize, nodes: &[MemberId]) -> Self {
+        let store = ShareStore::new(db, nodes[member]);
+        let (bans, keys) = (store.bans().unwrap(), |keys: &PublicKeys| EpochKeys::of(keys, nodes));
+        // A node that joins may have no seal key yet.
+        let share = SealKey::load(seal_key).ok().and_then(|key| store.unlock(&key).ok());
         Self {
-            active: store.unlock(&SealKey::load(seal_key).unwrap()).ok().map(|share| share.public().statement()),
-            previous: store.previous().unwrap().as_ref().map(PublicKeys::statement),
-            pending: store.promised().unwrap().iter().map(PublicKeys::statement).collect(),
-            banned: (0..roster.len()).filter(|other| bans.contains_key(&roster[*other])).collect(),
+            active: share.map(|share| keys(share.public())),
+            previous: store.previous().unwrap().as_ref().map(keys),
+            pending: store.promised().unwrap().iter().map(keys).collect(),
+            banned: (0..nodes.len()).filter(|other| bans.contains_key(&nodes[*other])).collect(),
         }
     }
 
-    pub fn certified(&self) -> impl Iterator<Item = Statement> {
-        self.active.into_iter().chain(self.previous)
+    pub fn certified(&self) -> impl Iterator<Item = &EpochKeys> {
+        self.active.iter().chain(&self.previous)
     }
 
-    pub fn held(&self) -> impl Iterator<Item = Statement> {
-        self.certified().chain(self.pending.iter().copied())
+    pub fn held(&self) -> impl Iterator<Item = &EpochKeys> {
+        self.certified().chain(&self.pending)
     }
 }
 

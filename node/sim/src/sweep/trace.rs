@@ -38,8 +38,15 @@ pub enum Event {
     /// A call with a used idempotency key returned the earlier payment.
     RepeatedPayment,
     Address,
-    /// A member switched to a new epoch after a refresh or a repair.
+    /// A member switched to a new epoch after a refresh, a reshare or a repair.
     NewEpoch,
+    /// A reshare succeeded before the faults ended.
+    ReshareUnderFaults,
+    NewThreshold,
+    /// A node that had no share has one.
+    MemberJoined,
+    /// A removed member erased its share.
+    MemberLeft,
 }
 
 #[derive(Default)]

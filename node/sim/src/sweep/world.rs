@@ -26,7 +26,7 @@ use crate::process::Process;
 use crate::runtime::Tasks;
 use crate::sweep::network::{Monitor, Tap};
 use crate::sweep::plan::Plan;
-use crate::sweep::stored::Promises;
+use crate::sweep::stored::{Promises, Shares};
 use crate::sweep::trace::{Event, Trace};
 
 pub const WALLET: &str = "w";
@@ -46,9 +46,11 @@ pub struct World {
 }
 
 impl World {
-    /// Starts the members of the stored quorum.
+    /// Starts the members of the stored quorum, and any node that may join it.
     pub async fn start(plan: &Plan, trace: Arc<Mutex<Trace>>) -> Rc<Self> {
-        let Cluster { nodes, hub, .. } = Cluster::with_wallet(plan.members).await;
+        let members = plan.first_quorum().members.len();
+        let Cluster { nodes, hub, .. } =
+            Cluster::with_wallet_and_spares(FakeChain::new(), members, plan.nodes - members, |_| {}).await;
         let (mut identities, mut dirs) = (Vec::new(), Vec::new());
         for node in nodes {
             let (dir, options) = node.stop(Some(&hub)).await;
@@ -65,7 +67,7 @@ impl World {
             monitor,
             hub,
             identities,
-            running: RefCell::new((0..plan.members).map(|_| None).collect()),
+            running: RefCell::new((0..plan.nodes).map(|_| None).collect()),
             supervisors: RefCell::default(),
         });
         for (member, dir) in dirs.into_iter().enumerate() {
@@ -81,14 +83,15 @@ impl World {
 
     fn options(&self, member: usize, dir: &TempDir) -> WalletOptions {
         let others = self.identities.iter().enumerate().filter(|(other, _)| *other != member);
+        let options = cluster::options(dir.path(), self.identities[member].clone());
         WalletOptions {
             networked: true,
-            load: vec![WALLET.to_owned()],
+            load: Vec::from_iter(options.wallets_dir.join(WALLET).exists().then(|| WALLET.to_owned())),
             cosigners: others.map(|(_, identity)| MemberId(identity.public_key())).collect(),
             change_type: Some(AddressType::Bech32m),
             // The chain in memory does not evict the children of a replaced transaction.
             spend_zero_conf_change: false,
-            ..cluster::options(dir.path(), self.identities[member].clone())
+            ..options
         }
     }
 
@@ -108,9 +111,10 @@ impl World {
         let env = process.environment(tap.clone());
         let node = Node::start_in(env, &self.chain, dir, options, Some((tap.clone(), events))).await;
         self.monitor.lock().note(format_args!("{member} has started"));
-        tap.check_disk();
-        let share_state = node.manager.core().unwrap().state_by_name(WALLET).expect("the member has its share");
-        self.monitor.lock().check(|invariants| invariants.restarted(member, &Promises(&share_state)));
+        self.check_disk(&node.manager, &tap);
+        if let Some(share_state) = node.manager.core().unwrap().state_by_name(WALLET) {
+            self.monitor.lock().check(|invariants| invariants.restarted(member, &Promises(&share_state)));
+        }
         *tap.has_started.lock() = true;
         self.running.borrow_mut()[member] = Some(Running { node, tap });
         process
@@ -182,7 +186,18 @@ impl World {
     }
 
     pub fn check_disks(&self) {
-        (0..self.identities.len()).filter_map(|member| self.live(member)).for_each(|(_, tap)| tap.check_disk());
+        (0..self.identities.len())
+            .filter_map(|member| self.live(member))
+            .for_each(|(manager, tap)| self.check_disk(&manager, &tap));
+    }
+
+    fn check_disk(&self, manager: &WalletManager, tap: &Tap) {
+        let core = manager.core().unwrap();
+        // A node without a share has no open database to read.
+        if tap.process.database().is_none() && core.state_by_name(WALLET).is_none() && !core.is_joining(WALLET) {
+            self.monitor.lock().check_shares(tap.member, Shares::default());
+        }
+        tap.check_disk();
     }
 
     pub async fn stop(&self) {
