@@ -2,16 +2,20 @@
 
 pub mod address_lease;
 pub mod epoch_retry;
+mod epochs;
 pub mod gossip;
 pub mod idempotency;
 pub mod key_import;
 pub mod keygen;
 pub mod link_wait;
+mod operator;
 pub mod replication;
 pub mod requests;
 pub mod reshare;
 pub mod rollback;
+mod share_log;
 pub mod signing;
 pub mod status;
+mod survey;
 pub mod suspension;
 pub mod warnings;

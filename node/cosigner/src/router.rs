@@ -15,13 +15,14 @@ use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
-use crate::protocol::signing::{approver, delegate};
+use crate::protocol::signing::{approver, delegate, finished};
 use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension, warnings};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
 use crate::timeouts::MAINTENANCE_INTERVAL;
+use crate::wire;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, Frame, Message, SessionHeader};
+use crate::wire::{Frame, Message, SessionHeader};
 
 /// Members also compare epochs, facts and address high-water marks once in this many maintenance ticks.
 const COMPARE_EVERY: u32 = 10;
@@ -215,7 +216,7 @@ impl Router {
             Message::Finished(transaction) => {
                 // Handling may wait for the transaction's parents, so allow one per member at a time.
                 if let Some(_one_at_a_time) = self.cx.locks.try_lock(LockKey::FinishedBy(from)) {
-                    gossip::on_finished(&self.cx, from, &header, &transaction).await;
+                    finished::on_finished(&self.cx, from, &header, &transaction).await;
                 }
             }
             // No other message can open a session; those were rejected when the frame was opened.

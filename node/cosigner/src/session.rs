@@ -3,6 +3,7 @@
 pub mod aborted;
 pub mod admission;
 pub mod attempts;
+mod capacity;
 pub mod channel;
 pub mod clock;
 pub mod early_messages;

@@ -7,6 +7,7 @@ pub mod consent;
 pub mod contributions;
 pub mod counter;
 pub mod course;
+mod error;
 pub mod extension;
 pub mod facts;
 mod frame;
@@ -14,6 +15,7 @@ pub mod idempotency;
 pub mod imports;
 pub mod older_ceremonies;
 pub mod protocol13;
+pub(crate) mod public_keys;
 pub mod refusal;
 pub mod replication;
 pub mod script_input;
@@ -42,8 +44,9 @@ use crate::wire::version::Feature;
 
 pub use crate::wire::blob::Blob;
 pub(crate) use crate::wire::blob::at_most;
+pub use crate::wire::error::WireError;
 pub use crate::wire::frame::{
-    Frame, NO_WALLET, SessionHeader, WireError, decode, encode, head_of, open, open_first, open_with_head, seal,
+    Frame, NO_WALLET, SessionHeader, decode, encode, head_of, open, open_first, open_with_head, seal,
 };
 
 /// The newest version of the frames and messages. Only members that speak it take part in ceremonies.

@@ -27,9 +27,9 @@ use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::link_wait::{self, LinkWait, Need};
-use crate::protocol::{reshare, rollback};
+use crate::protocol::{epochs, rollback};
 use crate::session::channel::{Received, Session};
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
 use crate::share::leases::{Grant, PER_SECOND};
@@ -252,7 +252,7 @@ async fn ask(
     let suspended = share_state.suspended();
     let asked = share_state.members().iter().copied().filter(|member| !suspended.contains(member));
     let channel = Session::new(&cx.peers, header, inbox, asked);
-    let mut replies = channel.gather(&Message::Lease(ranges.to_vec())).showing("waiting for grants");
+    let mut replies = Gather::send(&channel, &Message::Lease(ranges.to_vec())).showing("waiting for grants");
     let expected = scripts_hash(share_state.keys(), ranges);
     let mut missing = Vec::new();
     let needed = usize::from(share_state.threshold());
@@ -375,7 +375,7 @@ fn ask_about_unlisted(cx: &Arc<Context>, unlisted_by: MemberId, wallets: Vec<Wal
         for share_state in wallets.iter().filter_map(|wallet| cx.shares.get(wallet)) {
             if !cx.is_stopping()
                 && share_state.later().later_epoch().is_none()
-                && reshare::is_left_behind(cx, &share_state).await
+                && epochs::is_left_behind(cx, &share_state).await
             {
                 share_state.later().note_claimed(Epoch(share_state.epoch().0.saturating_add(1)));
             }

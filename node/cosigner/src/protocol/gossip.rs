@@ -14,8 +14,6 @@ use parking_lot::MutexGuard;
 use tss_wallet::MemberId;
 
 use crate::context::Context;
-use crate::context::config::Layout;
-use crate::protocol::signing::authorize;
 use crate::protocol::{address_lease, replication, rollback, suspension};
 use crate::schema::rows;
 use crate::share::deferred::DeferredTransactions;
@@ -30,27 +28,6 @@ pub fn announce(cx: &Context, share_state: &EpochState, transaction: &Transactio
     let message = Message::Sent(vec![Blob(serialize(transaction))]);
     for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
         cx.peers.send(&header, 0, member, &message);
-    }
-}
-
-/// Sends a fully signed transaction to the other members, which test it against their mempools. Skipped for embedded
-/// co-signers, which share one mempool.
-pub fn finished(cx: &Context, share_state: &EpochState, transaction: &Transaction) {
-    if matches!(cx.layout, Layout::Embedded { .. }) {
-        return;
-    }
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-    let message = Message::Finished(Blob(serialize(transaction)));
-    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
-        cx.peers.send(&header, 0, member, &message);
-    }
-}
-
-/// Handles a fully signed transaction from the member that coordinated it.
-pub async fn on_finished(cx: &Context, from: MemberId, header: &SessionHeader, transaction: &Blob) {
-    let share_state = cx.shares.of_member(&header.wallet, &from);
-    if let Some((share_state, transaction)) = share_state.zip(deserialize(&transaction.0).ok()) {
-        authorize::try_finished(cx, &share_state, from, &transaction).await;
     }
 }
 

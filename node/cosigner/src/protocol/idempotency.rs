@@ -27,7 +27,7 @@ use crate::protocol::gossip::{self, payments};
 use crate::protocol::link_wait;
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::keys::KeyReservations;
@@ -239,7 +239,8 @@ impl KeyLease<'_> {
         let suspended = share_state.suspended();
         let channel =
             Session::new(&cx.peers, header, inbox, share_state.others().filter(|member| !suspended.contains(member)));
-        let mut replies = channel.gather(&Message::LeaseKey(request)).showing("waiting for the name of a payment");
+        let mut replies =
+            Gather::send(&channel, &Message::LeaseKey(request)).showing("waiting for the name of a payment");
         self.asked.extend(replies.waiting());
         let needed = usize::from(share_state.threshold());
         let deadline = channel.deadline(KEY_LEASE_REPLY.within(cx.signing_timeout));

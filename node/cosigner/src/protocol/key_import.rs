@@ -12,7 +12,7 @@ use tss_wallet::stack;
 use crate::context::Context;
 use crate::error::QuorumError;
 use crate::protocol::reshare::imports::{self, Import};
-use crate::protocol::reshare::{self, Request};
+use crate::protocol::reshare::{Request, coordinator};
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
 
@@ -49,7 +49,7 @@ async fn deal(cx: &Arc<Context>, share_state: &Arc<EpochState>, import: Import) 
     }
     imports::describe(cx, &import.public).map_err(QuorumError::InvalidImport)?;
     let request = Request { kind: ReshareKind::Import, roster: share_state.public().roster.clone(), unasked: false };
-    match reshare::run_importing(cx, &share_state, &request, Some(&import)).await {
+    match coordinator::run_importing(cx, &share_state, &request, Some(&import)).await {
         Ok(_) => Ok(()),
         Err(QuorumError::CannotReshare { why, missing }) => Err(QuorumError::CannotImport { why, missing }),
         Err(error) => Err(error),

@@ -30,13 +30,10 @@ use crate::env::entropy;
 use crate::error::state::StateError;
 use crate::error::{Absence, CeremonyFailure, Missing, MissingList, QuorumError};
 use crate::protocol::keygen::invitation::{roster_of, validate};
-pub use crate::protocol::keygen::pending::{
-    give_up, on_ask_outcome, open_all, open_one, outcomes, remove_unfinished, resolve_pending,
-};
-use crate::protocol::link_wait;
-use crate::protocol::reshare::survey;
+use crate::protocol::{link_wait, survey};
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
+use crate::session::gather::ask_all;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
@@ -51,14 +48,8 @@ use crate::wire::contributions::{self, Contributions};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Invitation, Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
 
-/// Longest name of a wallet, in bytes.
-const MAX_NAME: usize = 255;
-
-/// Whether a wallet name is a single, safe directory name under `wallets/`.
-pub fn is_safe_name(name: &str) -> bool {
-    let plain = !name.is_empty() && name.len() <= MAX_NAME && !matches!(name, "." | "..");
-    plain && !name.contains('/') && !name.chars().any(char::is_control)
-}
+pub use crate::protocol::keygen::pending::{give_up, on_ask_outcome, open_all, open_one, resolve_pending};
+pub use crate::share::directory::is_safe_name;
 
 fn params_of(
     cx: &Context,
@@ -153,7 +144,7 @@ async fn preflight(
     let surveyed = survey::ask(cx, header, channel.others(), &BTreeSet::new(), KEYGEN_PREFLIGHT).await?.for_ceremony();
     let mut missing: Vec<Missing> = surveyed.missing.into_values().collect();
     if missing.is_empty() {
-        let answers = channel.ask_all(&Message::Invite(invitation.clone()), "inviting", deadline).await?;
+        let answers = ask_all(channel, &Message::Invite(invitation.clone()), "inviting", deadline).await?;
         parts.extend(answers.parts);
         missing = answers.missing;
     }
@@ -221,7 +212,7 @@ struct Unfinished {
 impl Drop for Unfinished {
     fn drop(&mut self) {
         if !self.keep {
-            remove_unfinished(&self.dir);
+            directory::remove_unfinished(&self.dir);
         }
     }
 }

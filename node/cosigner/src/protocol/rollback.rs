@@ -32,7 +32,7 @@ use crate::error::state::StateError;
 use crate::schema::keys::{PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows;
 use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::enforcer::counter::PEER_COUNTER;
 use crate::share::epoch::EpochState;
@@ -107,7 +107,7 @@ async fn ask(cx: &Context, share_state: &EpochState, needed: usize) {
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
     let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return };
     let channel = Session::new(&cx.peers, header, inbox, share_state.others());
-    let mut replies = channel.gather(&Message::Probe);
+    let mut replies = Gather::send(&channel, &Message::Probe);
     let deadline = channel.deadline(COUNTER_REPLY.within(cx.signing_timeout));
     while share_state.enforcer().comparisons() < needed
         && let Ok(Some(reply)) = replies.next(deadline, |_| true).await

@@ -1,10 +1,12 @@
 //! Threshold signing: the coordinator, the signers, and what both check before a partial signature is released.
 
 pub(crate) mod approver;
+mod attempt;
 pub mod authorize;
 mod collision;
 pub mod coordinator;
 pub mod course;
 pub(crate) mod delegate;
+pub mod finished;
 pub mod pairs;
 pub mod signer;

@@ -7,12 +7,13 @@ use tss_wallet::{Epoch, MemberId};
 
 use crate::context::Context;
 use crate::error::state::StateError;
-use crate::protocol::reshare::{self, join, survey};
-use crate::protocol::rollback;
+use crate::protocol::reshare::join;
+use crate::protocol::{epochs, rollback, survey};
 use crate::share::epoch::EpochState;
 use crate::timeouts::SURVEY_REPLY;
+use crate::wire;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, NO_WALLET, Status, WalletStatus};
+use crate::wire::{NO_WALLET, Status, WalletStatus};
 
 /// What the connected members say about their shares of one wallet.
 #[derive(Debug, Default)]
@@ -90,7 +91,7 @@ pub(crate) fn wallet_status(
         unconfirmed: share_state.is_unconfirmed(),
         rolled_back: share_state.is_rolled_back(),
         has_policy: share_state.enforcer().policy().policy.is_some(),
-        promised: reshare::taken(share_state)?,
+        promised: epochs::taken(share_state)?,
         marks: share_state.leases().high_water_marks(),
         yours: rollback::peer_counter(share_state, asker)?,
     })

@@ -9,7 +9,8 @@ use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::Context;
 use crate::error::state::StateError;
-use crate::protocol::{replication, reshare, rollback, warnings};
+use crate::protocol::reshare::running;
+use crate::protocol::{replication, rollback, warnings};
 use crate::share::epoch::EpochState;
 use crate::wire::{Message, SessionHeader};
 
@@ -23,7 +24,7 @@ pub fn suspend(
 ) -> Result<(), StateError> {
     share_state.suspend(member, reason)?;
     if reason.is_some() {
-        reshare::abort_ceremonies_with(cx, share_state.wallet(), &member);
+        running::abort_ceremonies_with(cx, share_state.wallet(), &member);
     }
     cx.limits.reset_aborted_reshares(share_state.wallet());
     share_state.enforcer().log(&Entry {

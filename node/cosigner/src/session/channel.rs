@@ -17,7 +17,6 @@ use crate::session::channel::away::Disconnected;
 use crate::session::clock::{Deadline, LinkClock, slowest_transfer};
 use crate::session::early_messages::EarlyMessages;
 use crate::session::evidence::Evidence;
-use crate::session::gather::{Gather, Reply};
 use crate::session::messenger::Messenger;
 use crate::session::table::{Inbound, Inbox};
 use crate::timeouts::{
@@ -47,17 +46,6 @@ pub enum Received {
     Down(MemberId),
     Stop,
     Deadline,
-}
-
-/// The participants' answers to a proposed session.
-#[derive(Default)]
-pub struct Answers {
-    /// The session-id contributions of the members that accepted.
-    pub parts: Contributions,
-    /// The members that do not take part, with the reasons.
-    pub missing: Vec<Missing>,
-    /// The refusals of those that refused explicitly.
-    pub refusals: BTreeMap<MemberId, Refusal>,
 }
 
 /// This member's end of a session channel.
@@ -402,38 +390,13 @@ impl<'a> Session<'a> {
         unreachable
     }
 
-    /// Sends a proposal to all other participants and collects their answers until the deadline.
-    pub async fn ask_all(
-        &self,
-        message: &Message,
-        state: &'static str,
-        deadline: Deadline,
-    ) -> Result<Answers, QuorumError> {
+    /// Records each participant's process instance, so that a restart can be told from a lost link.
+    pub(super) fn note_runs(&self) {
         self.away.borrow_mut().note_runs(self.peers, &self.others);
-        let mut answers = Answers::default();
-        let mut replies = self.gather(message).showing(state);
-        while let Some(reply) =
-            replies.next(deadline, |message| matches!(message, Message::Join(_) | Message::Refuse(_))).await?
-        {
-            match reply {
-                Reply::Answer(from, message) => match *message {
-                    Message::Join(part) => drop(answers.parts.insert(from, part)),
-                    Message::Refuse(refusal) => {
-                        answers.missing.push(Missing::refused(from, &refusal));
-                        answers.refusals.insert(from, refusal);
-                    }
-                    _ => {}
-                },
-                Reply::Unreachable(member) => answers.missing.push(self.peers.unreachable(member)),
-                Reply::Silent(members) => answers.missing.extend(members.into_iter().map(Missing::silent)),
-            }
-        }
-        Ok(answers)
     }
 
-    /// Sends a question to all other participants.
-    pub fn gather(&self, question: &Message) -> Gather<'_> {
-        Gather::send(self, question)
+    pub(super) fn peers(&self) -> &Messenger {
+        self.peers
     }
 
     /// Waits until the coordinator starts the ceremony, and keeps the protocol messages of members that heard it first. The

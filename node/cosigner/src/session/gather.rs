@@ -1,13 +1,15 @@
 //! Asks the other members of a session one question, and yields their replies as they come.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tss_wallet::MemberId;
 
-use crate::error::QuorumError;
+use crate::error::{Missing, QuorumError};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
 use crate::wire::Message;
+use crate::wire::contributions::Contributions;
+use crate::wire::refusal::Refusal;
 
 /// What became of the question at a member. Each member yields exactly one.
 pub enum Reply {
@@ -28,7 +30,8 @@ pub struct Gather<'a> {
 }
 
 impl<'a> Gather<'a> {
-    pub(crate) fn send(session: &'a Session<'a>, question: &Message) -> Self {
+    /// Sends a question to all other participants.
+    pub fn send(session: &'a Session<'a>, question: &Message) -> Self {
         let unsent = session.send_all(0, question);
         let waiting = session.others().difference(&unsent).copied().collect();
         Self { session, unsent, waiting, state: None }
@@ -70,4 +73,44 @@ impl<'a> Gather<'a> {
         }
         Ok(None)
     }
+}
+
+/// The participants' answers to a proposed session.
+#[derive(Default)]
+pub struct Answers {
+    /// The session-id contributions of the members that accepted.
+    pub parts: Contributions,
+    /// The members that do not take part, with the reasons.
+    pub missing: Vec<Missing>,
+    /// The refusals of those that refused explicitly.
+    pub refusals: BTreeMap<MemberId, Refusal>,
+}
+
+/// Sends a proposal to all other participants and collects their answers until the deadline.
+pub async fn ask_all(
+    session: &Session<'_>,
+    message: &Message,
+    state: &'static str,
+    deadline: Deadline,
+) -> Result<Answers, QuorumError> {
+    session.note_runs();
+    let mut answers = Answers::default();
+    let mut replies = Gather::send(session, message).showing(state);
+    while let Some(reply) =
+        replies.next(deadline, |message| matches!(message, Message::Join(_) | Message::Refuse(_))).await?
+    {
+        match reply {
+            Reply::Answer(from, message) => match *message {
+                Message::Join(part) => drop(answers.parts.insert(from, part)),
+                Message::Refuse(refusal) => {
+                    answers.missing.push(Missing::refused(from, &refusal));
+                    answers.refusals.insert(from, refusal);
+                }
+                _ => {}
+            },
+            Reply::Unreachable(member) => answers.missing.push(session.peers().unreachable(member)),
+            Reply::Silent(members) => answers.missing.extend(members.into_iter().map(Missing::silent)),
+        }
+    }
+    Ok(answers)
 }

@@ -28,16 +28,8 @@ use crate::session::turns::SigningTurns;
 use crate::timeouts::{OWN_SESSION_ACTIVE, PEER_SESSION_ACTIVE};
 use crate::wire::refusal::Refusal;
 
+pub use crate::session::capacity::{CONCURRENT_SIGNATURES, MAX_SESSIONS, MAX_SESSIONS_PER_PEER};
 pub use crate::session::table::mailbox::{FRAMES_PER_MEMBER, Inbound};
-
-/// The maximum number of signing requests that a member may coordinate at a time.
-pub const CONCURRENT_SIGNATURES: usize = 256;
-/// The maximum number of sessions started by one member: its signing requests, plus the leases and queries that
-/// accompany them.
-pub const MAX_SESSIONS_PER_PEER: usize = CONCURRENT_SIGNATURES + CONCURRENT_SIGNATURES / 2;
-/// The maximum number of sessions that a co-signer takes part in at a time. A quarter of the slots is reserved for its
-/// own sessions; the other members share the rest.
-pub const MAX_SESSIONS: usize = 4 * MAX_SESSIONS_PER_PEER;
 
 /// The maximum number of another coordinator's sessions that count as active. This limits the extra time that it can
 /// gain for a stalling Byzantine member to half a second.

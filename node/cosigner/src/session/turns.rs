@@ -3,7 +3,7 @@
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::session::table::CONCURRENT_SIGNATURES;
+use crate::session::capacity::CONCURRENT_SIGNATURES;
 
 /// A request with ECDSA signatures counts as this many, so that all that run together finish within the signing timeout.
 const ECDSA_WEIGHT: u32 = 4;

@@ -130,3 +130,25 @@ pub fn wallet_of(db: &Arc<WalletDb>, me: MemberId) -> Result<WalletId, StateErro
     let public = ShareStore::new(Arc::clone(db), me).public()?;
     public.map(|keys| keys.wallet).ok_or_else(|| StateError::Damaged(db.path().to_owned(), "it holds no share"))
 }
+
+/// Longest name of a wallet, in bytes.
+const MAX_NAME: usize = 255;
+
+/// Whether a wallet name is a single, safe directory name under `wallets/`.
+pub fn is_safe_name(name: &str) -> bool {
+    let plain = !name.is_empty() && name.len() <= MAX_NAME && !matches!(name, "." | "..");
+    plain && !name.contains('/') && !name.chars().any(char::is_control)
+}
+
+/// Removes the database of a wallet that was never activated, and its directory if that is then empty.
+pub fn remove_unfinished(dir: &Path) {
+    if is_complete(dir) {
+        return;
+    }
+    match std::fs::remove_dir_all(dir.join("db")) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            tracing::warn!(dir = %dir.display(), %error, "an unfinished wallet could not be removed");
+        }
+        _ => drop(std::fs::remove_dir(dir)),
+    }
+}

@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::wire::WireError;
 use crate::wire::blob::Blob;
+use crate::wire::error::WireError;
 
 /// On `Message::Sign`, without a value: the signers re-randomize R.
 pub(super) const RERANDOMIZED_R: u16 = 2;

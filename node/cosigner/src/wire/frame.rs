@@ -5,34 +5,16 @@
 //! ids differ is dropped. A body is one message, followed by optional fields (`extension`).
 
 use tss_wallet::sign::{EcdsaMode, LowR};
-use tss_wallet::{Envelope, EnvelopeError, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
+use tss_wallet::{Envelope, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
 use crate::wire::approval::Provenance;
+use crate::wire::error::WireError;
 use crate::wire::imports::ProposedImports;
 use crate::wire::{Blob, Message, SignRequest, extension};
 
 const OPENS: u8 = 1;
 const BELONGS: u8 = 0;
 const PREFIX_BYTES: usize = 33;
-
-/// Why a peer's frame was dropped.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum WireError {
-    #[error("the frame is too short")]
-    Short,
-    #[error("the frame's kind {0} is unknown")]
-    Kind(u8),
-    #[error(transparent)]
-    Envelope(#[from] EnvelopeError),
-    #[error("the body is not a message")]
-    Body,
-    #[error("the message has a required field, {0}, that this version does not know")]
-    UnknownField(u16),
-    #[error("the message is in the wrong place")]
-    Place,
-    #[error("the session was named by somebody else")]
-    Opener,
-}
 
 /// A frame that has been parsed for routing but not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]

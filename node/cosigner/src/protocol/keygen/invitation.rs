@@ -6,10 +6,11 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 
 use crate::context::Context;
-use crate::protocol::keygen::{is_safe_name, pending};
-use crate::protocol::reshare;
+use crate::protocol::keygen::pending;
+use crate::protocol::operator;
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::share::approvals::latest::LatestRequest;
+use crate::share::directory::is_safe_name;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, older_ceremonies};
 
@@ -60,7 +61,7 @@ pub(crate) fn validate(
 
 /// Returns the reason why operator approval is needed, if it is.
 fn approval_reason(cx: &Context, from: &MemberId, roster: &Roster) -> Option<&'static str> {
-    if reshare::asks_nobody(cx) {
+    if operator::asks_nobody(cx) {
         None
     } else if !is_configured(cx, roster) {
         Some("The members or the threshold differ from this node's configuration")

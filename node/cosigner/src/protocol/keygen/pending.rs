@@ -16,34 +16,20 @@ use tss_wallet::{Epoch, MemberId, SessionId, ShareStore};
 use crate::context::Context;
 use crate::env::open_when_free;
 use crate::error::state::StateError;
-use crate::protocol::reshare::{join, note_once};
-use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::protocol::reshare::join;
+use crate::protocol::share_log::note_once;
+use crate::protocol::survey;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
-use crate::timeouts::OUTCOME_REPLY;
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::refusal::Refusal;
-use crate::wire::{KeygenProgress, Message, Outcome, SessionHeader};
+use crate::wire::{KeygenProgress, Message, SessionHeader};
 
 /// Maximum number of unfinished wallets per coordinator. Each keeps a database open.
 const MAX_PENDING: usize = 8;
-
-/// Removes the database of a wallet that was never activated, and its directory if that is then empty.
-pub fn remove_unfinished(dir: &Path) {
-    if directory::is_complete(dir) {
-        return;
-    }
-    match std::fs::remove_dir_all(dir.join("db")) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            tracing::warn!(dir = %dir.display(), %error, "an unfinished wallet could not be removed");
-        }
-        _ => drop(std::fs::remove_dir(dir)),
-    }
-}
 
 /// Activates a wallet for which all members have sent commit acknowledgements.
 pub(crate) fn activate(cx: &Context, pending: &Pending) -> Result<Arc<EpochState>, StateError> {
@@ -76,7 +62,7 @@ pub(crate) fn check_pending_limit(cx: &Context, coordinator: &MemberId) -> Resul
 pub fn give_up(cx: &Context, name: &str) -> bool {
     let pending = cx.shares.pending().into_iter().find(|pending| pending.name == name);
     let Some(pending) = pending.filter(|pending| pending.decide(Fate::Dropped)) else { return false };
-    remove_unfinished(&pending.dir);
+    directory::remove_unfinished(&pending.dir);
     cx.shares.end_pending(&pending);
     true
 }
@@ -124,7 +110,7 @@ pub async fn resolve_pending(cx: &Arc<Context>) {
         let Some(fate) = fate else { continue };
         if fate == Fate::Dropped {
             tracing::info!(wallet = pending.name, "a wallet whose making never ended is dropped");
-            remove_unfinished(&pending.dir);
+            directory::remove_unfinished(&pending.dir);
             cx.shares.end_pending(&pending);
             continue;
         }
@@ -150,7 +136,8 @@ pub(crate) async fn ask(cx: &Context, pending: &Pending) -> Vec<KeygenProgress> 
         Message::KeygenProgress(making) => Some(making.clone()),
         _ => None,
     };
-    let replies = answers(cx, header, &pending.members, &Message::AskOutcome(pending.ceremony), read, |_| false).await;
+    let replies =
+        survey::answers(cx, header, &pending.members, &Message::AskOutcome(pending.ceremony), read, |_| false).await;
     for making in &replies {
         if let KeygenProgress::Acknowledged(shown) = making {
             pending.learn(shown);
@@ -174,46 +161,6 @@ pub(crate) async fn decide(cx: &Context, pending: &Pending) -> Option<Fate> {
             .then_some(Fate::Dropped),
     };
     fate.filter(|fate| pending.decide(*fate))
-}
-
-/// Collects the members' reports on the outcome of an epoch, until there are enough or every reachable member has
-/// answered.
-pub async fn outcomes(
-    cx: &Context,
-    header: SessionHeader,
-    members: &[MemberId],
-    question: &Message,
-    is_enough: impl Fn(&[Outcome]) -> bool,
-) -> Vec<Outcome> {
-    let read = |message: &Message| match message {
-        Message::Outcome(outcome) => Some(*outcome),
-        _ => None,
-    };
-    answers(cx, header, members, question, read, is_enough).await
-}
-
-async fn answers<T>(
-    cx: &Context,
-    header: SessionHeader,
-    members: &[MemberId],
-    question: &Message,
-    read: impl Fn(&Message) -> Option<T>,
-    is_enough: impl Fn(&[T]) -> bool,
-) -> Vec<T> {
-    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
-    let Ok(inbox) = cx.sessions.open(info) else { return Vec::new() };
-    let channel = Session::new(&cx.peers, header, inbox, members.iter().copied());
-    let mut replies = channel.gather(question);
-    let mut results = Vec::new();
-    let deadline = channel.deadline(OUTCOME_REPLY);
-    while !is_enough(&results)
-        && let Ok(Some(reply)) = replies.next(deadline, |message| read(message).is_some()).await
-    {
-        if let Reply::Answer(_, message) = reply {
-            results.extend(read(&message));
-        }
-    }
-    results
 }
 
 /// Opens the wallets on disk. Complete wallets are loaded, shares from unfinished key generations become pending, and
@@ -279,7 +226,7 @@ pub async fn open_one(cx: &Context, name: &str, dir: &Path) -> Result<(), StateE
         tracing::info!(wallet = name, "this node has left the quorum of this wallet, or has lost its share");
     } else {
         drop((store, db));
-        remove_unfinished(dir);
+        directory::remove_unfinished(dir);
     }
     cx.shares.note_opened(name);
     Ok(())

@@ -15,13 +15,14 @@ use tss_wallet::{MemberId, PublicKeys, RedealParams};
 use crate::context::Context;
 use crate::error::Absence;
 use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::survey::{self, Survey};
+use crate::protocol::survey::{self, Survey};
 use crate::schema::rows;
 use crate::session::channel::Session;
+use crate::session::gather::ask_all;
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{ABSENTEE_PROPOSAL_REPLY, ABSENTEE_STATUS_REPLY};
-use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::refusal::Refusal;
 use crate::wire::{Message, Proposal};
 
 /// Refuses a proposal that leaves out available members.
@@ -66,13 +67,13 @@ async fn would_take_part(
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let inbox = cx.sessions.open(info).map_err(Refusal::from)?;
     let channel = Session::new(&cx.peers, header, inbox, fit);
-    let replies = channel
-        .ask_all(
-            &Message::Reshare(Box::new(proposal.clone())),
-            "asking who is left out",
-            channel.deadline(ABSENTEE_PROPOSAL_REPLY),
-        )
-        .await;
+    let replies = ask_all(
+        &channel,
+        &Message::Reshare(Box::new(proposal.clone())),
+        "asking who is left out",
+        channel.deadline(ABSENTEE_PROPOSAL_REPLY),
+    )
+    .await;
     let replies = replies.map_err(|_| Refusal::Busy)?.refusals;
     let is_there = |(member, refusal): &(MemberId, Refusal)| match refusal {
         Refusal::NotAbsent(_) | Refusal::Busy | Refusal::UnderWay => true,
@@ -108,17 +109,4 @@ pub(crate) fn left_out(cx: &Context, from: &MemberId, proposal: &Proposal, param
         Ok(()) => Refusal::NotAbsent(vec![me]),
         Err(refusal) => refusal,
     }
-}
-
-/// Builds the warning for a coordinator that has left members out; `None` if it has not.
-pub fn warning(keys: &PublicKeys) -> Option<String> {
-    let names: Vec<String> = keys.absent.iter().filter_map(|party| keys.roster.member(*party)).map(peer_name).collect();
-    let (epoch, needed) = (keys.epoch, keys.roster.threshold());
-    (!names.is_empty()).then(|| {
-        format!(
-            "Left out of epoch {epoch}: {}. They cannot sign until {needed} others have dealt them a new share \
-             (repairshare): until then each counts as lost",
-            names.join(", ")
-        )
-    })
 }

@@ -13,7 +13,7 @@ use tss_wallet::{Epoch, MemberId};
 
 use crate::context::Context;
 use crate::error::state::StateError;
-use crate::protocol::reshare::note;
+use crate::protocol::share_log::note;
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;

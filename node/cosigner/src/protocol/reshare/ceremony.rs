@@ -14,8 +14,9 @@ use crate::env::{Instant, entropy};
 use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
 use crate::protocol::gossip::payments;
-use crate::protocol::reshare::{bans, failed, imports, join, note, reconcile};
+use crate::protocol::reshare::{bans, imports, join, reconcile};
 use crate::protocol::rollback;
+use crate::protocol::share_log::note;
 use crate::schema::accusation::Accusation;
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
@@ -435,4 +436,8 @@ impl Ceremony<'_> {
         }
         Ok(())
     }
+}
+
+pub(super) fn failed(error: impl Into<CeremonyFailure>) -> QuorumError {
+    QuorumError::Reshare(error.into())
 }

@@ -9,9 +9,10 @@ use tss_wallet::{MemberId, PublicKeys, RedealRefusal, WalletId};
 
 use crate::context::Context;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
+use crate::protocol::epochs;
 use crate::protocol::link_wait::{LinkWait, Need};
-use crate::protocol::reshare::survey::{self, Survey};
-use crate::protocol::reshare::{plan, reconcile};
+use crate::protocol::reshare::rules;
+use crate::protocol::survey::{self, Survey};
 use crate::share::epoch::EpochState;
 
 pub(super) struct Helpers {
@@ -29,7 +30,7 @@ impl Helpers {
         // Include the configured co-signers: every member of the roster known here may have been replaced since.
         let mut asked = cx.membership().cosigners;
         asked.extend(own.iter().flat_map(|own| own.others()));
-        let surveyed = plan::probe(cx, &asked).await?.for_ceremony();
+        let surveyed = survey::probe(cx, &asked).await?.for_ceremony();
         let shown = keys_shown(cx, name, own, &surveyed).await;
         let mut helpers =
             Self { ready: surveyed.ready.into_keys().collect(), missing: surveyed.missing, keys: Vec::new() };
@@ -90,7 +91,7 @@ impl Helpers {
             let is_here = |member: &MemberId| self.ready.contains(member) || (has_own && *member == cx.me());
             let holders = keys.holders().filter_map(|party| keys.roster.member(party).copied());
             let (here, away): (Vec<MemberId>, Vec<MemberId>) = holders.partition(is_here);
-            let (got, needed) = (here.len(), plan::enough(&keys.roster));
+            let (got, needed) = (here.len(), rules::enough(&keys.roster));
             let away = || away.into_iter().filter(|member| *member != cx.me()).collect();
             (got < needed).then(|| (Obstacle::Rules(RedealRefusal::TooFewDealers { got, needed }), away()))
         };
@@ -113,12 +114,12 @@ async fn keys_shown(
     let Some(earliest) = rows().filter(|row| row.wallet == *wallet).map(|row| row.epoch).min() else {
         return Vec::new();
     };
-    reconcile::ask(cx, *wallet, earliest, &surveyed.ready.keys().copied().collect()).await
+    survey::ask_keys(cx, *wallet, earliest, &surveyed.ready.keys().copied().collect()).await
 }
 
 /// Whether a later epoch is proven, and enough of its members are here to go on. A claim alone excludes no helper.
 fn is_superseded(cx: &Context, keys: &PublicKeys, shown: &[(MemberId, PublicKeys)]) -> bool {
-    let later = reconcile::later(shown, keys, Some(keys.epoch));
-    survey::later_epoch(cx, keys, &later, shown)
-        .is_some_and(|later| survey::witnesses(shown, later, &later.roster) >= usize::from(later.roster.threshold()))
+    let later = epochs::later(shown, keys, Some(keys.epoch));
+    epochs::later_epoch(cx, keys, &later, shown)
+        .is_some_and(|later| epochs::witnesses(shown, later, &later.roster) >= usize::from(later.roster.threshold()))
 }

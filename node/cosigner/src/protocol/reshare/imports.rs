@@ -12,7 +12,7 @@ use tss_wallet::{MemberId, RedealParams};
 
 use crate::context::Context;
 use crate::context::host::list_keys;
-use crate::protocol::reshare::consent;
+use crate::protocol::operator;
 use crate::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
 use crate::session::channel::Session;
 use crate::session::clock::slowest_transfer;
@@ -106,7 +106,7 @@ pub(crate) fn consents(
         return Err(Refusal::InvalidImport("it leaves out a member that holds a share".to_owned()));
     }
     let description = describe(cx, &import).map_err(Refusal::InvalidImport)?;
-    if consent::asks_nobody(cx) {
+    if operator::asks_nobody(cx) {
         return Ok(());
     }
     let share_state = cx.shares.get(&params.old.wallet).ok_or(Refusal::UnknownWallet)?;
@@ -118,7 +118,7 @@ pub(crate) fn consents(
     );
     let question =
         Approval { text, ..Approval::new(*from, KEY_IMPORT_RULE, cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
-    consent::asked(cx, &share_state, import.id(), question)
+    operator::asked(cx, &share_state, import.id(), question)
 }
 
 fn times(each: Duration, count: usize) -> Duration {

@@ -11,12 +11,12 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
 use crate::context::Context;
-use crate::protocol::keygen::is_safe_name;
-use crate::protocol::replication;
 use crate::protocol::reshare::{consent, join};
+use crate::protocol::{operator, replication};
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
 use crate::share::approvals::latest::LatestRequest;
 use crate::share::changes::Expected;
+use crate::share::directory::is_safe_name;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Proposal, ReshareKind};
 
@@ -50,7 +50,7 @@ pub(crate) fn validate(
     if let Some(expected) = cx.changes.expected(name, &old.fingerprint()) {
         return check_expected(cx, &expected, proposal.kind, old);
     }
-    if consent::asks_nobody(cx) {
+    if operator::asks_nobody(cx) {
         return Ok(());
     }
     let (request, question) = question(cx, from, name, old, &params.roster);
@@ -94,15 +94,15 @@ fn question(cx: &Context, from: &MemberId, name: &str, old: &PublicKeys, next: &
         "Take a share of the wallet \"{name}\" with fingerprint {}. Its quorum is {} and will be {}. The wallet's creators \
          could have kept its key, so compare the fingerprint with getquoruminfo on a member that you trust.",
         old.fingerprint(),
-        consent::describe(&old.roster),
-        consent::describe(next)
+        operator::describe(&old.roster),
+        operator::describe(next)
     );
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/join/v1");
     engine.input(&old.statement());
     engine.input(text.as_bytes());
     let request =
-        consent::bind_members(sha256::Hash::from_engine(engine).as_byte_array(), next.members().iter().copied());
+        operator::bind_members(sha256::Hash::from_engine(engine).as_byte_array(), next.members().iter().copied());
     let membership = Some(Membership::new(Purpose::TakeShare, name, Some(&old.roster), next));
     (request, Approval { text, membership, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) })
 }

@@ -2,31 +2,31 @@
 //! possible, reports why and which members are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use bitcoin::Network;
-use bitcoin::hashes::{Hash, sha256};
-use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
+use tss_wallet::{Epoch, MemberId};
 
 use crate::context::Context;
 use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
+use crate::protocol::epochs::{self, MAX_EPOCH_JUMP};
 use crate::protocol::link_wait::{self, LinkWait, Need};
-use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
-use crate::protocol::reshare::survey::{self, Survey};
-use crate::protocol::reshare::{Request, decode_keys, encode_keys, reconcile};
+use crate::protocol::reshare::request::Request;
+use crate::protocol::reshare::rules;
+use crate::protocol::survey::{self, Survey};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
 use crate::wire::imports::ProposedImports;
+use crate::wire::public_keys::encode_keys;
 use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{NO_WALLET, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, Status};
+use crate::wire::{PROTOCOL_VERSION, Proposal, ReshareKind, Status};
 
 /// Waits for the links that a change needs. A short outage of a member that stays is waited out too, because being left out
 /// would cost that member its share. One that leaves is waited for only if the others are too few.
 pub(crate) async fn await_links(cx: &Context, share_state: &EpochState, request: &Request) {
     let (links, old, holders) = (LinkWait::new(cx), &share_state.public().roster, link_wait::partners(share_state));
-    let dealers = if request.kind == ReshareKind::Import { holders.len() } else { enough(old).saturating_sub(1) };
+    let dealers =
+        if request.kind == ReshareKind::Import { holders.len() } else { rules::enough(old).saturating_sub(1) };
     let next = request.roster.members().iter().copied();
     let joining: Vec<MemberId> = next.clone().filter(|member| old.index_of(member).is_none()).collect();
     if links.until_online(&holders, dealers, Need::Required).await
@@ -37,17 +37,12 @@ pub(crate) async fn await_links(cx: &Context, share_state: &EpochState, request:
     link_wait::pace(cx, &holders).await;
 }
 
-/// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
-pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {
-    survey::ask(cx, cx.peers.fresh_header(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
-}
-
 /// Asks the members of both rosters for their status, and every member that may know of another epoch for its public
 /// keys.
 pub(crate) async fn survey(cx: &Context, share_state: &EpochState, request: &Request) -> Result<Survey, QuorumError> {
     let (next, is_import) = (&request.roster, request.kind == ReshareKind::Import);
     let concerned: BTreeSet<MemberId> = share_state.members().iter().chain(next.members()).copied().collect();
-    let mut all = reconcile::known_members(cx, share_state);
+    let mut all = epochs::known_members(cx, share_state);
     all.extend(&concerned);
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     // An import cannot go on without a slow member.
@@ -81,7 +76,7 @@ fn part_of(
     let epoch = row.map(|row| row.epoch).max(shown.map(|keys| keys.epoch));
     if let Some(epoch) = epoch.filter(|epoch| *epoch > old.epoch) {
         // If enough members had reported that epoch, this member would already know that its own share is stale.
-        let count = shown.map_or(0, |keys| survey::witnesses(&surveyed.shown, keys, &old.roster));
+        let count = shown.map_or(0, |keys| epochs::witnesses(&surveyed.shown, keys, &old.roster));
         let needed = old.roster.threshold();
         return Part::None(Absence::UnprovenEpoch { epoch, count, needed });
     }
@@ -91,7 +86,9 @@ fn part_of(
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed && row.rolled_back => Part::RolledBack,
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed => Part::Deals,
         // The member has lost its share or missed an epoch. Dealing it a share is a repair, which needs consent.
-        _ if old.roster.index_of(member).is_some() && !repairs(cx, kind, member) => Part::None(Absence::NeedsRepair),
+        _ if old.roster.index_of(member).is_some() && !rules::repairs(cx, kind, member) => {
+            Part::None(Absence::NeedsRepair)
+        }
         _ => Part::Receives,
     }
 }
@@ -133,11 +130,11 @@ pub(crate) fn plan(
     }
     for member in rolled_back {
         // Rolled-back members deal only in a repair or replacement, and only if there are too few other dealers.
-        if request.kind.for_whom().is_some() && dealers.len() < enough(&old.roster) {
+        if request.kind.for_whom().is_some() && dealers.len() < rules::enough(&old.roster) {
             dealers.insert(member);
         } else if member == cx.me() {
             return Err(QuorumError::OwnRefusal(Refusal::RolledBack));
-        } else if !repairs(cx, request.kind, &member) {
+        } else if !rules::repairs(cx, request.kind, &member) {
             missing.insert(member, Missing::refused(member, &Refusal::RolledBack));
         }
     }
@@ -151,7 +148,7 @@ pub(crate) fn plan(
 /// An epoch higher than any that a member has signed for.
 fn next_epoch(share_state: &EpochState, surveyed: &Survey) -> Result<Epoch, QuorumError> {
     let present = share_state.epoch().0;
-    let taken = reconcile::taken(share_state).map_err(QuorumError::from)?;
+    let taken = epochs::taken(share_state).map_err(QuorumError::from)?;
     let mut highest = present.max(taken.map_or(0, |epoch| epoch.0));
     let suspended = share_state.suspended();
     for (member, status) in surveyed.ready.iter().filter(|(member, _)| !suspended.contains(member)) {
@@ -216,7 +213,7 @@ fn objection(
     }) {
         return Some(Obstacle::OlderVersion);
     }
-    let params = match params_of(&cx.peers.fresh_header(old.wallet, old.epoch), proposal) {
+    let params = match rules::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), proposal) {
         Ok(params) => params,
         Err(refusal) => return Some(Obstacle::Invalid(refusal)),
     };
@@ -236,32 +233,4 @@ fn objection(
     }
     let target = request.kind.for_whom().filter(|target| missing.contains_key(target));
     target.map(|_| Obstacle::TargetAbsent)
-}
-
-/// The minimum number of dealers: the threshold or a majority, whichever is larger.
-pub(crate) fn enough(roster: &Roster) -> usize {
-    usize::from(roster.threshold()).max(usize::from(roster.count()) / 2 + 1)
-}
-
-/// Whether this ceremony may deal a share to a member that has none in the current epoch.
-pub(crate) fn repairs(cx: &Context, kind: ReshareKind, member: &MemberId) -> bool {
-    kind.for_whom() == Some(*member) || cx.network() == Network::Regtest
-}
-
-/// Converts a proposal into the parameters of the reshare state machine.
-pub(crate) fn params_of(header: &SessionHeader, proposal: &Proposal) -> Result<RedealParams, Refusal> {
-    let malformed = |why: &str| Refusal::Malformed(why.to_owned());
-    let old = decode_keys(&proposal.keys).ok_or_else(|| malformed("the public keys"))?;
-    let split = if proposal.facts.split { Split::Accepted } else { Split::Refused };
-    let roster = Roster::new(proposal.facts.threshold, proposal.facts.members.clone(), split);
-    let encoded = postcard::to_allocvec(proposal).map_err(|error| Refusal::Malformed(error.to_string()))?;
-    Ok(RedealParams {
-        old: Arc::new(old),
-        epoch: proposal.epoch,
-        roster: roster.map_err(|error| Refusal::Malformed(error.to_string()))?,
-        dealers: proposal.dealers.iter().copied().collect(),
-        absent: proposal.absent.iter().copied().collect(),
-        session: header.session,
-        context: sha256::Hash::hash(&encoded).to_byte_array(),
-    })
 }

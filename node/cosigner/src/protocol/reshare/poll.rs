@@ -7,10 +7,9 @@ use bitcoin::hex::{DisplayHex, FromHex};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::Context;
-use crate::protocol::reshare::plan;
-use crate::protocol::reshare::survey::MAX_BEHIND;
+use crate::protocol::survey::{self, MAX_BEHIND};
 use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::changes::{Change, Goal};
 use crate::timeouts::SURVEY_REPLY;
@@ -49,7 +48,7 @@ pub(crate) async fn poll(cx: &Context, change: &Change) -> BTreeMap<MemberId, Co
     let mut replies = ask(cx, change).await;
     let is_asked = |(_, reply): &(&MemberId, &Consent)| matches!(reply, Consent::Pending | Consent::Approved);
     let asked = replies.iter().filter(is_asked).map(|(member, _)| *member).collect();
-    let Ok(surveyed) = plan::probe(cx, &asked).await else { return replies };
+    let Ok(surveyed) = survey::probe(cx, &asked).await else { return replies };
     replies.retain(|member, _| !surveyed.missing.contains_key(member));
     // One member that lies about its height must not stall the change.
     let lowest = surveyed.ready.values().map(|status| status.tip_height).min().unwrap_or(0);
@@ -80,7 +79,7 @@ async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
     let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return replies };
     let channel = Session::new(&cx.peers, header, inbox, members);
     let deadline = channel.deadline(SURVEY_REPLY);
-    let mut gather = channel.gather(&Message::AskConsent { name, lost });
+    let mut gather = Gather::send(&channel, &Message::AskConsent { name, lost });
     while let Ok(Some(reply)) = gather.next(deadline, |message| matches!(message, Message::Consent(_))).await {
         if let Reply::Answer(from, message) = reply
             && let Message::Consent(consent) = *message

@@ -9,49 +9,23 @@
 //! and has its share repaired, automatically if the operator allows it. All of this is retried periodically until
 //! nothing is left to reconcile.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
+use tss_wallet::{Epoch, MemberId, PublicKeys};
 
 use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::error::state::StateError;
-use crate::protocol::keygen::outcomes;
-use crate::protocol::reshare::consent::MAX_EPOCH_JUMP;
-use crate::protocol::reshare::survey::{self, proven};
-use crate::protocol::reshare::{bans, encode_keys, join, note, note_once, plan, repair, restore, schedule};
-use crate::protocol::rollback;
+use crate::protocol::epochs::{self, proven};
+use crate::protocol::reshare::{bans, join, restore};
+use crate::protocol::share_log::{note, note_once};
+use crate::protocol::survey::{self, outcomes};
 use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::sealed::nonce;
-use crate::timeouts::SURVEY_REPLY;
-use crate::wire::{Message, Outcome, SessionHeader, Status};
-
-/// The number of epochs that other members may have advanced between a backup and its forced restore. A jump twice as
-/// large is still accepted.
-const FORCED_JUMP: u32 = MAX_EPOCH_JUMP / 4;
-
-/// The highest epoch whose certificate this member has signed but does not hold complete.
-pub fn promised(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
-    let pending = share_state.pending_epochs()?;
-    let epochs = pending.share_state.iter().chain(&pending.leaving).map(|keys| keys.epoch);
-    Ok(epochs.max().filter(|epoch| *epoch > share_state.epoch()))
-}
-
-/// The highest epoch that other members may have reached since `epoch`, which was restored by force.
-pub(crate) fn reached_since(epoch: Epoch) -> Epoch {
-    Epoch(epoch.0.saturating_add(FORCED_JUMP))
-}
-
-/// The highest epoch number that may be in use, as far as this member knows. After a forced restore, other members may
-/// have advanced since the backup, and the next epoch must be later than that of any member that returns.
-pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
-    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
-    let forced = guard.is_forced(epoch).then(|| reached_since(epoch));
-    Ok(promised(share_state)?.max(forced).max(guard.outlives(epoch)))
-}
+use crate::wire::public_keys::encode_keys;
+use crate::wire::{Message, Outcome, SessionHeader};
 
 /// Answers a request for the public keys that this member holds. Former members are answered too, so that they can
 /// learn that they have left.
@@ -115,85 +89,7 @@ pub(crate) enum Left {
     Asked,
 }
 
-/// Reconciles every wallet that has unfinished work. Runs periodically and whenever a member connects.
-pub async fn reconcile_all(cx: &Arc<Context>) {
-    for join in cx.shares.joins() {
-        if !cx.is_stopping() {
-            reconcile_join(cx, join).await;
-        }
-    }
-    for share_state in cx.shares.take_unloaded(|member| cx.peers.is_online(member)) {
-        cx.spawn(async move |cx| join::open(cx, share_state.public()).await);
-    }
-    for share_state in cx.shares.all() {
-        if cx.is_stopping() {
-            return;
-        }
-        restore::lift(cx, &share_state).await;
-        // The member that reported the later epoch may be offline again by the time the operator answers.
-        let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
-        if let Some(later) = guard.signed_later(epoch).filter(|_| guard.is_forced(epoch)) {
-            restore::operator_allows_resume(cx, &share_state, later);
-        }
-        bans::review(cx, &share_state);
-        rollback::clear_after_repair(cx, &share_state);
-        rollback::remind(cx, &share_state);
-        share_state.secret().scrub();
-        match reconcile(cx, &share_state).await {
-            Left::Stale(epoch) => {
-                repair::catch_up(cx, &share_state, &format!("its share is stale: the quorum is in epoch {epoch}"));
-            }
-            Left::Out(epoch) => {
-                tracing::debug!(wallet = share_state.name(), %epoch, "the quorum goes on without this member")
-            }
-            Left::Asked => {}
-            Left::Nothing if share_state.is_rolled_back() => repair::catch_up(cx, &share_state, "it was rolled back"),
-            Left::Nothing if rollback::is_unknown(cx, &share_state).await => {
-                repair::catch_up(cx, &share_state, "the others know its share from a later epoch alone");
-            }
-            Left::Nothing => schedule::refresh_when_due(cx, &share_state).await,
-        }
-    }
-}
-
-/// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
-/// needed.
-pub async fn is_left_behind(cx: &Context, share_state: &EpochState) -> bool {
-    let mine = share_state.public();
-    let shown = ask(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
-    let later = later(&shown, mine, Some(mine.epoch));
-    survey::later_epoch(cx, mine, &later, &shown).is_some_and(|keys| {
-        let alive = survey::witnesses(&shown, keys, &keys.roster);
-        keys.roster.index_of(&cx.me()).is_none() && alive >= usize::from(keys.roster.threshold())
-    })
-}
-
-/// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a
-/// second.
-pub async fn others_can_sign(cx: &Context, share_state: &EpochState) -> bool {
-    let (keys, wallet) = (share_state.public(), share_state.wallet());
-    let dealt = keys.holders().filter(|party| *party != share_state.me());
-    let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
-    let has_none = |status: &&Status| {
-        status.wallets.iter().all(|row| row.wallet != wallet) && status.joining.iter().all(|(of, _)| *of != wallet)
-    };
-    let lost = plan::probe(cx, &dealt).await.map_or(0, |surveyed| surveyed.ready.values().filter(has_none).count());
-    dealt.len() - lost >= usize::from(share_state.threshold())
-}
-
-/// The reported keys of the same wallet as `known` with an epoch after `than`, in ascending epoch order.
-pub(crate) fn later<'a>(
-    shown: &'a [(MemberId, PublicKeys)],
-    known: &PublicKeys,
-    than: Option<Epoch>,
-) -> Vec<&'a PublicKeys> {
-    let same = shown.iter().map(|(_, keys)| keys).filter(|keys| keys.same_wallet(known));
-    let mut later: Vec<&PublicKeys> = same.filter(|keys| than.is_none_or(|than| keys.epoch > than)).collect();
-    later.sort_by_key(|keys| keys.epoch);
-    later
-}
-
-async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
+pub(super) async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
     let promised = || match join.store(cx.me()).promised() {
         Ok(promised) => Some(promised),
         Err(error) => {
@@ -209,11 +105,11 @@ async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
     let Some(asked) = promised() else { return };
     let members = asked.iter().flat_map(|keys| keys.roster.members().iter().copied()).collect();
     let shown = match asked.first() {
-        Some(known) => ask(cx, known.wallet, known.epoch, &members).await,
+        Some(known) => survey::ask_keys(cx, known.wallet, known.epoch, &members).await,
         None => Vec::new(),
     };
     let is_asked = |keys: &&PublicKeys| asked.iter().any(|mine| mine.statement() == keys.statement());
-    let later = asked.first().map_or_else(Vec::new, |known| later(&shown, known, None));
+    let later = asked.first().map_or_else(Vec::new, |known| epochs::later(&shown, known, None));
     let certified = later.iter().copied().find(is_asked);
     let mut is_over = certified.is_none();
     for keys in &asked {
@@ -254,25 +150,10 @@ async fn is_void(cx: &Context, join: &Join, keys: &PublicKeys) -> bool {
     is_enough(&outcomes(cx, header, &dealers.members, &Message::AskEpoch(keys.statement()), is_enough).await)
 }
 
-/// All members that may know the outcome of an epoch that this member is in, was in or has signed for, or of a later
-/// one.
-pub(crate) fn known_members(cx: &Context, share_state: &EpochState) -> BTreeSet<MemberId> {
-    let pending = rows::or_warn(share_state.db(), share_state.pending_epochs()).into_iter();
-    let signed = pending.flat_map(|pending| pending.share_state.into_iter().chain(pending.leaving));
-    let known = signed.chain(previous(share_state));
-    let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(share_state.members().iter().copied());
-    known.chain(cx.membership().cosigners).collect()
-}
-
-/// The keys of the previous epoch, while its share is kept. If they are unreadable, the next reshare replaces that share.
-fn previous(share_state: &EpochState) -> Option<PublicKeys> {
-    rows::or_warn(share_state.db(), share_state.store().previous())?
-}
-
 /// Queries the other members about shares that lack a certificate, old shares that can be erased, and later epochs.
-async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) -> Left {
-    let Some(promised) = rows::or_warn(share_state.db(), promised(share_state)) else { return Left::Nothing };
-    if previous(share_state).is_none() && promised.is_none() && share_state.later().later_epoch().is_none() {
+pub(super) async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) -> Left {
+    let Some(promised) = rows::or_warn(share_state.db(), epochs::promised(share_state)) else { return Left::Nothing };
+    if epochs::previous(share_state).is_none() && promised.is_none() && share_state.later().later_epoch().is_none() {
         return Left::Nothing;
     }
     // A running ceremony reconciles its own result. The lock is not held during the query, so that no ceremony waits
@@ -280,7 +161,8 @@ async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) -> Left {
     if cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).is_none() {
         return Left::Nothing;
     }
-    let shown = ask(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
+    let shown =
+        survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &epochs::known_members(cx, share_state)).await;
     let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())) else { return Left::Nothing };
     let Some(share_state) = cx.shares.get(&share_state.wallet()) else { return Left::Nothing };
     reconcile_with(cx, &share_state, &shown).await
@@ -297,7 +179,7 @@ pub(crate) async fn reconcile_with(
     // No share is switched or erased while it is unknown which epochs this member has signed for.
     let Some(pending) = rows::or_warn(share_state.db(), share_state.pending_epochs()) else { return Left::Nothing };
     let promised = pending.share_state;
-    let later = later(shown, mine, Some(mine.epoch));
+    let later = epochs::later(shown, mine, Some(mine.epoch));
     // This member has signed for these keys itself, so their certificate is enough.
     if let Some(keys) = later.iter().find(|keys| promised.iter().any(|mine| mine.statement() == keys.statement())) {
         if let Err(error) = take_up(cx, share_state, keys) {
@@ -311,13 +193,13 @@ pub(crate) async fn reconcile_with(
         leave(cx, share_state, epoch).await;
         return Left::Out(epoch);
     }
-    if previous(share_state).is_some()
+    if epochs::previous(share_state).is_some()
         && can_sign(mine, &cx.me(), |member| shows(shown, mine, member))
         && let Err(error) = store.erase_previous()
     {
         tracing::error!(wallet = share_state.name(), %error, "an old share could not be erased");
     }
-    let keys = survey::later_epoch(cx, mine, &later, shown);
+    let keys = epochs::later_epoch(cx, mine, &later, shown);
     share_state.later().set_proven_later(keys.map(|keys| keys.epoch));
     let Some(keys) = keys else { return Left::Nothing };
     if share_state.enforcer().is_forced(mine.epoch) && !restore::lives(cx, share_state, keys, shown) {
@@ -351,9 +233,9 @@ fn goes_on_without(
         // The signers may still be waiting for the certificate, and a sole holder could withhold it. So the old shares
         // are needed until other members report it too.
         let can_go_on = |keys: &&PublicKeys| {
-            survey::witnesses(shown_by, keys, &keys.roster) >= usize::from(keys.roster.threshold())
+            epochs::witnesses(shown_by, keys, &keys.roster) >= usize::from(keys.roster.threshold())
         };
-        shown.or_else(|| survey::signed_for(&without, mine).filter(can_go_on))
+        shown.or_else(|| epochs::signed_for(&without, mine).filter(can_go_on))
     };
     complete.copied().or_else(seen).map(|keys| keys.epoch)
 }
@@ -405,15 +287,4 @@ fn take_up(cx: &Context, share_state: &EpochState, keys: &PublicKeys) -> Result<
     bans::review(cx, &renewed);
     tracing::info!(wallet = share_state.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
     Ok(())
-}
-
-/// Asks members for their public keys of a wallet, and returns those whose certificates verify.
-pub(crate) async fn ask(
-    cx: &Context,
-    wallet: WalletId,
-    epoch: Epoch,
-    members: &BTreeSet<MemberId>,
-) -> Vec<(MemberId, PublicKeys)> {
-    let asked = survey::ask(cx, cx.peers.fresh_header(wallet, epoch), &BTreeSet::new(), members, SURVEY_REPLY).await;
-    asked.map(|surveyed| surveyed.shown).unwrap_or_default()
 }

@@ -9,11 +9,11 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
 use crate::context::Context;
 use crate::error::QuorumError;
-use crate::protocol::keygen::is_safe_name;
-use crate::protocol::reshare::{plan, reconcile};
+use crate::protocol::survey;
 use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
+use crate::share::directory::is_safe_name;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, NO_WALLET};
@@ -63,7 +63,7 @@ pub(crate) async fn check_fingerprint(cx: &Context, name: &str, given: &str) -> 
 /// The current public keys of the wanted wallets among those that the co-signers list to this node.
 async fn claims(cx: &Context, is_wanted: impl Fn(&WalletId, &str) -> bool) -> Result<Vec<RemoteWallet>, QuorumError> {
     let mut listed: BTreeMap<(String, WalletId, Epoch), BTreeSet<MemberId>> = BTreeMap::new();
-    for (member, status) in plan::probe(cx, &cx.membership().cosigners).await?.ready {
+    for (member, status) in survey::probe(cx, &cx.membership().cosigners).await?.ready {
         for row in status.wallets.into_iter().filter(|row| is_wanted(&row.wallet, &row.name)).take(MAX_WALLETS) {
             listed.entry((row.name, row.wallet, row.epoch)).or_default().insert(member);
         }
@@ -73,7 +73,7 @@ async fn claims(cx: &Context, is_wanted: impl Fn(&WalletId, &str) -> bool) -> Re
     let mut silent = BTreeSet::new();
     for ((name, wallet, epoch), members) in listed {
         let asked = &members - &silent;
-        let shown = reconcile::ask(cx, wallet, epoch, &asked).await;
+        let shown = survey::ask_keys(cx, wallet, epoch, &asked).await;
         for member in asked {
             let Some((_, keys)) = shown.iter().find(|(from, keys)| *from == member && keys.wallet == wallet) else {
                 silent.insert(member);
@@ -95,7 +95,7 @@ async fn holders(cx: &Context, name: &str, members: BTreeSet<MemberId>) -> Resul
         let inbox =
             cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())).map_err(|_| QuorumError::Busy)?;
         let channel = Session::new(&cx.peers, header, inbox, [member]);
-        let mut gather = channel.gather(&Message::AskRepair { name: name.to_owned(), lost: Some(member) });
+        let mut gather = Gather::send(&channel, &Message::AskRepair { name: name.to_owned(), lost: Some(member) });
         let reply =
             gather.next(channel.deadline(SURVEY_REPLY), |message| matches!(message, Message::Refuse(_))).await?;
         if matches!(reply, Some(Reply::Answer(_, message)) if matches!(*message, Message::Refuse(Refusal::NoMember(_))))

@@ -6,67 +6,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tss_wallet::roster::MAX_MEMBERS;
-use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, RosterError, Split};
+use tss_wallet::{Epoch, MemberId, PublicKeys};
 
 use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::consent::{self, Change};
+use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::helpers::Helpers;
-use crate::protocol::reshare::{Done, Request, change, decode_keys, encode_keys, plan, run};
-use crate::session::admission::limits::Automatic;
+use crate::protocol::reshare::request::{Done, Request};
+use crate::protocol::reshare::{checks, plan, rules};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::changes::wait::Blockers;
-use crate::share::changes::{self, Goal};
 use crate::share::epoch::EpochState;
-use crate::timeouts::CEREMONY_BYTES_PER_MEMBER;
-use crate::timeouts::{REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT};
+use crate::timeouts::{
+    CEREMONY_BYTES_PER_MEMBER, REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT,
+};
+use crate::wire::public_keys::{decode_keys, encode_keys};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader};
-
-/// Starts an automatic repair in the background when this member's share is stale, or unusable after a rollback. Does
-/// nothing if repairs are left to the operator, one is waiting for approval, or an attempt has just failed.
-pub(crate) fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
-    let is_suspended = share_state.suspended().contains(&cx.me());
-    let waits_for_word = share_state.enforcer().awaits_operator(share_state.epoch());
-    if !cx.membership().repairs_itself || share_state.share().is_none() || is_suspended || waits_for_word {
-        return;
-    }
-    let is_current = cx.shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() == share_state.epoch());
-    let is_requested = |change: changes::Change| change.is_waiting() && matches!(change.goal, Goal::Repair { .. });
-    if !is_current || cx.changes.latest(share_state.name()).is_some_and(is_requested) {
-        return;
-    }
-    // The previous attempt may still be running.
-    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::OwnRepair(share_state.wallet())) else { return };
-    if !cx.limits.may_try(share_state.wallet(), Automatic::Repair) {
-        return;
-    }
-    let (wallet, mine) = (share_state.name().to_owned(), share_state.epoch());
-    tracing::warn!(wallet, %mine, why, "asking the others to deal this member a new share");
-    cx.spawn(async move |cx| {
-        let _one_at_a_time = one_at_a_time;
-        let (own, started) = (cx.shares.by_name(&wallet), cx.chain().now());
-        // Other members may still be connecting, so do not count them here: the helper checks for itself who is
-        // reachable.
-        let repair = async {
-            let helpers = Helpers::find(cx, &wallet, own.as_deref()).await?;
-            ask_in_turn(cx, (&wallet, None), own.as_deref(), helpers).await
-        };
-        let goal = Goal::Repair { lost: None, fingerprint: None };
-        let wait = |error| change::wait_if_unapproved(cx, &wallet, own.as_deref(), goal, started, error);
-        match repair.await.map_err(wait) {
-            Ok(done) => {
-                tracing::info!(wallet, epoch = %done.keys.epoch, "this member's share is of the present epoch again")
-            }
-            Err(error @ QuorumError::Continues { .. }) => tracing::warn!(wallet, "{error}"),
-            Err(error) => tracing::warn!(wallet, %error, "this member has got no new share; trying again later"),
-        }
-    });
-}
 
 /// The reason why this member cannot help with a repair, regardless of operator approval.
 async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> Option<Refusal> {
@@ -85,7 +46,7 @@ async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, re
     {
         return Some(refusal);
     }
-    consent::cannot_deal(cx, share_state, request.kind)
+    checks::cannot_deal(cx, share_state, request.kind)
 }
 
 /// Refuses on behalf of this rolled-back member if enough members that were not rolled back are reachable, so that they
@@ -109,7 +70,7 @@ async fn requested_change(
     let old = share_state.public();
     let (kind, roster) = match lost {
         None => (ReshareKind::Repair(*from), Ok(old.roster.clone())),
-        Some(lost) => (ReshareKind::Replace { lost, by: *from }, with_another(&old.roster, &lost, from)),
+        Some(lost) => (ReshareKind::Replace { lost, by: *from }, rules::with_another(&old.roster, &lost, from)),
     };
     let roster = roster.map_err(|error| Refusal::Malformed(error.to_string()))?;
     let request = Request { kind, roster, unasked: false };
@@ -129,7 +90,7 @@ async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, reque
     let holders = old.holders().filter_map(|party| old.roster.member(party));
     let helpers: Vec<&MemberId> =
         holders.filter(|member| *member != from && request.roster.index_of(member).is_some()).collect();
-    if helpers.len() <= plan::enough(&old.roster) {
+    if helpers.len() <= rules::enough(&old.roster) {
         return BTreeSet::new();
     }
     if cx.limits.may_survey_for(*from).is_err() {
@@ -142,16 +103,10 @@ async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, reque
         // A new node may still be downloading the chain. The repair then waits for it.
         surveyed.missing.remove(from);
         let proposal = plan::plan(cx, share_state, request, &surveyed, &BTreeMap::new()).ok()?;
-        let params = plan::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), &proposal).ok()?;
+        let params = rules::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), &proposal).ok()?;
         Some(Change::of(request.kind, &params, share_state).left_out)
     };
     planned.await.unwrap_or_default()
-}
-
-/// The roster with `lost` replaced by `by`.
-pub(crate) fn with_another(old: &Roster, lost: &MemberId, by: &MemberId) -> Result<Roster, RosterError> {
-    let members = old.members().iter().map(|member| if member == lost { *by } else { *member }).collect();
-    Roster::new(old.threshold(), members, Split::Accepted)
 }
 
 /// Handles a repair request from a member that has lost its share or missed an epoch, by running a reshare that
@@ -220,7 +175,7 @@ pub(crate) async fn repair_here(cx: &Arc<Context>, name: &str, lost: Option<Memb
     ask_in_turn(cx, (name, lost), own.as_deref(), helpers).await
 }
 
-async fn ask_in_turn(
+pub(super) async fn ask_in_turn(
     cx: &Context,
     (name, lost): (&str, Option<MemberId>),
     own: Option<&EpochState>,

@@ -10,7 +10,7 @@ use tss_wallet::MemberId;
 use crate::context::Context;
 use crate::error::state::StateError;
 use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::{plan, repair};
+use crate::protocol::reshare::rules;
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
@@ -49,10 +49,10 @@ pub fn open(cx: &Context, share_state: &EpochState, lost: MemberId, by: MemberId
     if lost == cx.me() || old.roster.index_of(&lost).is_none() {
         return Err(ReplacementError::NotAnotherMember(lost));
     }
-    let roster = repair::with_another(&old.roster, &lost, &by).ok().filter(|_| by != lost);
+    let roster = rules::with_another(&old.roster, &lost, &by).ok().filter(|_| by != lost);
     let roster = roster.ok_or(ReplacementError::AlreadyMember(by))?;
     let left = old.holders().filter(|party| old.roster.member(*party) != Some(&lost)).count();
-    let needed = plan::enough(&old.roster);
+    let needed = rules::enough(&old.roster);
     if left < needed {
         return Err(ReplacementError::TooFewLeft { needed, left });
     }

@@ -20,8 +20,8 @@ use std::sync::Arc;
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
 use crate::context::Context;
-use crate::protocol::address_lease;
-use crate::protocol::reshare::{consent, plan, reconcile, survey};
+use crate::protocol::reshare::consent;
+use crate::protocol::{address_lease, epochs, operator, survey};
 use crate::share::epoch::EpochState;
 
 /// Decides whether a share from a backup may be restored. Returns `true` if it must wait for confirmation. Takes at
@@ -38,9 +38,9 @@ pub async fn admit(cx: &Context, keys: &PublicKeys, name: &str, force: bool) -> 
         .copied()
         .filter(|member| *member != cx.me())
         .collect();
-    let answers = reconcile::ask(cx, keys.wallet, keys.epoch, &others).await;
-    let later = reconcile::later(&answers, keys, Some(keys.epoch));
-    let Some(newest) = survey::later_epoch(cx, keys, &later, &answers) else { return Ok(!force) };
+    let answers = survey::ask_keys(cx, keys.wallet, keys.epoch, &others).await;
+    let later = epochs::later(&answers, keys, Some(keys.epoch));
+    let Some(newest) = epochs::later_epoch(cx, keys, &later, &answers) else { return Ok(!force) };
     let holds = |member: &MemberId| {
         newest.roster.index_of(member).is_some_and(|party| newest.holders().any(|holder| holder == party))
     };
@@ -70,7 +70,7 @@ pub(crate) fn lives(
     later: &PublicKeys,
     shown: &[(MemberId, PublicKeys)],
 ) -> bool {
-    if survey::witnesses(shown, later, &later.roster) < usize::from(later.roster.threshold()) {
+    if epochs::witnesses(shown, later, &later.roster) < usize::from(later.roster.threshold()) {
         return false;
     }
     if let Err(error) = share_state.enforcer().forget_force() {
@@ -95,16 +95,16 @@ pub(crate) fn operator_allows_resume(cx: &Context, share_state: &EpochState, lat
     if let Err(error) = guard.see_later(epoch, later) {
         tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
     }
-    let outlives = reconcile::reached_since(epoch).max(later);
+    let outlives = epochs::reached_since(epoch).max(later);
     let forgets = if share_state.is_rolled_back() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
     let text = format!(
         "Continue with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}). Approve \
          only if all members that are not online now are gone for good, with their shares and backups. Otherwise two \
          quorums could spend the same coins.{forgets}"
     );
-    let (request, question) = consent::bound(cx, &cx.me(), share_state.public(), text);
+    let (request, question) = operator::bound(cx, &cx.me(), share_state.public(), text);
     let failed = |error| tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
-    consent::asked(cx, share_state, request, question).is_ok() && guard.resume(epoch, outlives).map_err(failed).is_ok()
+    operator::asked(cx, share_state, request, question).is_ok() && guard.resume(epoch, outlives).map_err(failed).is_ok()
 }
 
 /// Confirms a restored share once enough other members are in the same epoch, and adopts their address high-water
@@ -114,7 +114,7 @@ pub async fn lift(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
         return;
     }
     let others: BTreeSet<MemberId> = share_state.others().collect();
-    let Ok(surveyed) = plan::probe(cx, &others).await else { return };
+    let Ok(surveyed) = survey::probe(cx, &others).await else { return };
     let forced = share_state.is_forced();
     let rows: Vec<_> = surveyed
         .ready

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use crate::context::Context;
 use crate::error::QuorumError;
-use crate::protocol::reshare::{Request, run};
+use crate::protocol::reshare::coordinator::run;
+use crate::protocol::reshare::request::Request;
 use crate::session::admission::limits::Automatic;
 use crate::share::epoch::EpochState;
 use crate::timeouts::REFRESH_HEAD_START;

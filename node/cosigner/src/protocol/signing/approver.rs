@@ -4,8 +4,8 @@
 use tss_wallet::MemberId;
 
 use crate::context::Context;
+use crate::protocol::signing::attempt::LEAST_OPEN_SECONDS;
 use crate::protocol::signing::authorize;
-use crate::protocol::signing::signer::LEAST_OPEN_SECONDS;
 use crate::schema::approval::Approval;
 use crate::share::epoch::EpochState;
 use crate::validate::facts;

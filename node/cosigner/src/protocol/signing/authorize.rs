@@ -10,7 +10,6 @@ use std::sync::Arc;
 use bitcoin::{Transaction, Txid};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::policy::{Facts, Verdict};
-use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::{MemberId, SessionId, Signature};
 
@@ -19,17 +18,17 @@ use crate::env::Task;
 use crate::env::chain::PoolMark;
 use crate::error::QuorumError;
 use crate::error::state::StateError;
-use crate::protocol::signing::signer;
-use crate::protocol::{address_lease, gossip, idempotency, requests, rollback};
+use crate::protocol::signing::{attempt, finished};
+use crate::protocol::{address_lease, idempotency, requests, rollback};
 use crate::share::enforcer::participants::Participants;
 use crate::share::enforcer::{Decision, PolicyEnforcer};
 use crate::share::epoch::EpochState;
 use crate::share::leases::MAX_REPORTED;
 use crate::share::report::audit;
 use crate::validate::facts::facts;
-use crate::validate::mempool::{acceptable, objection, test_with_parents};
+use crate::validate::mempool::{acceptable, objection};
 use crate::validate::request::Checked;
-use crate::validate::summary::{Requester, approval_request, entry, unsigned};
+use crate::validate::summary::{Requester, approval_request, entry};
 use crate::wire::approval::SignedApproval;
 use crate::wire::refusal::Refusal;
 use crate::wire::version::Feature;
@@ -300,8 +299,8 @@ pub async fn dry_run(
     let party = share_state
         .index_of(&coordinator)
         .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
-    signer::ready_share(share_state, &[cx.me(), coordinator])?;
-    signer::bans_beside(share_state, &[party], &checked.items)?;
+    attempt::ready_share(share_state, &[cx.me(), coordinator])?;
+    attempt::bans_beside(share_state, &[party], &checked.items)?;
     ready(cx, share_state, checked).await?;
     let who = Participants { eligible: eligible(share_state), ..Participants::new(cx.me(), coordinator) };
     let (enforcer, facts) = (share_state.enforcer(), facts(cx, coordinator, checked));
@@ -347,7 +346,7 @@ pub fn signed(
     checked: &Checked,
     signatures: &[Signature],
 ) {
-    let tx = finished(checked, signatures);
+    let tx = assemble(checked, signatures);
     let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
     let mut detail = format!("{} signatures by {}", signatures.len(), signers(cx, asking.session));
     // A participant knows of the other signers only through the coordinator.
@@ -363,7 +362,7 @@ pub fn signed(
             }
         }
         if asking.coordinator == cx.me() {
-            gossip::finished(cx, share_state, tx);
+            finished::send(cx, share_state, tx);
         }
     }
     if allowed.is_news {
@@ -375,44 +374,14 @@ pub fn signed(
 /// Tests a transaction that was signed in several sessions, and sends it to the other members to test. Each session is
 /// already in the audit log.
 pub async fn finished_in_parts(cx: &Context, share_state: &EpochState, checked: &Checked, signatures: &[Signature]) {
-    if let Some(tx) = finished(checked, signatures) {
-        try_finished(cx, share_state, cx.me(), &tx).await;
-        gossip::finished(cx, share_state, &tx);
-    }
-}
-
-/// Tests a finished transaction against the local mempool, unless its coordinator is suspended. A rejection goes to
-/// both the node's log and the audit log.
-pub async fn try_finished(cx: &Context, share_state: &EpochState, coordinator: MemberId, transaction: &Transaction) {
-    if share_state.suspended().contains(&coordinator) {
-        return;
-    }
-    let Some(objection) = objection(test_with_parents(cx, transaction).await) else {
-        // An open approval request for this transaction is now obsolete.
-        if let Err(error) = share_state.enforcer().close_approval(&unsigned(transaction, &[])) {
-            tracing::error!(wallet = share_state.name(), %error, "a question that is over could not be removed");
-        }
-        return;
-    };
-    let txid = transaction.compute_txid();
-    tracing::warn!(wallet = share_state.name(), %coordinator, %txid, objection, "a finished transaction is not acceptable");
-    let entry = Entry {
-        time: cx.chain().now(),
-        kind: Kind::Signed,
-        request: None,
-        session: None,
-        member: Some(coordinator),
-        txid: Some(txid),
-        outcome: "refuse".to_owned(),
-        detail: format!("finished; its mempool would not take the transaction: {}", escape_controls(&objection)),
-    };
-    if let Err(error) = share_state.enforcer().log_rate_limited(entry) {
-        tracing::error!(wallet = share_state.name(), %error, "the audit log could not be written");
+    if let Some(tx) = assemble(checked, signatures) {
+        finished::try_finished(cx, share_state, cx.me(), &tx).await;
+        finished::send(cx, share_state, &tx);
     }
 }
 
 /// Assembles the final transaction, if this session produced all the signatures it needs.
-fn finished(checked: &Checked, signatures: &[Signature]) -> Option<Transaction> {
+fn assemble(checked: &Checked, signatures: &[Signature]) -> Option<Transaction> {
     let slots = checked.slots.as_ref().filter(|slots| slots.len() == signatures.len())?;
     let mut tx = checked.dummy.clone()?;
     slots.iter().zip(signatures).for_each(|(slot, signature)| slot.fill(&mut tx, signature));

@@ -14,7 +14,7 @@ use tss_wallet::sign::any_key::AnyKeyParams;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SigningSession};
 
 use crate::context::Context;
-use crate::protocol::signing::signer::needs_ecdsa;
+use crate::protocol::signing::attempt::needs_ecdsa;
 use crate::session::channel::Session;
 use crate::share::bans::PairLock;
 use crate::share::epoch::EpochState;

@@ -5,30 +5,28 @@
 
 pub mod one_round;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::sign::Verdict;
-use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, count_ecdsa, largest_message};
-use tss_wallet::{
-    EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignError, SigningSession,
-};
+use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, largest_message};
+use tss_wallet::{EcdsaMode, EcdsaModes, MemberId, PartyIndex, SignError, SigningSession};
 
 use crate::context::Context;
 use crate::env::entropy;
+use crate::protocol::signing::attempt::{
+    LEAST_OPEN_SECONDS, bans_beside, in_epoch, members_of, needs_ecdsa, note_failure, post, ready_share, session_kind,
+};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::collision;
 use crate::protocol::signing::pairs::Pairs;
-use crate::protocol::{gossip, idempotency, rollback};
-use crate::schema::accusation::Accusation;
+use crate::protocol::{gossip, idempotency};
 use crate::session::admission::RequestSlot;
 use crate::session::admission::rate::{CountedBytes, SPARE_BYTES};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
-use crate::session::table::{OpenError, SessionKind};
-use crate::share::blame;
+use crate::session::table::OpenError;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{
     MAX_SIGNING_SESSION, MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNER_STUCK, SIGNER_STUCK_PER_ITEM, SMALL_TRANSFER,
@@ -36,33 +34,8 @@ use crate::timeouts::{
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
-use crate::wire::refusal::{Refusal, peer_name};
-use crate::wire::{Blob, CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
-
-/// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
-/// retry.
-pub(super) const LEAST_OPEN_SECONDS: u64 = 60;
-
-pub(crate) fn needs_ecdsa(items: &[AnyKeyItem]) -> bool {
-    count_ecdsa(items) > 0
-}
-
-/// The kind of session in which a request is signed.
-pub(crate) fn session_kind(checked: &Checked) -> SessionKind {
-    if checked.txid.is_some() { SessionKind::Transaction } else { SessionKind::Message }
-}
-
-/// Sends a state machine's output. Returns the unreachable peers.
-pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, mut outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
-    let post_to = |member: &MemberId, outgoing: &mut Vec<Outgoing>| {
-        // A session addresses each message to one peer. It can take megabytes, so it is moved and not copied.
-        let to = share_state.index_of(member).map(Recipient::One);
-        let own: Vec<Outgoing> = outgoing.extract_if(.., |message| Some(message.to) == to).collect();
-        let Some(round) = own.last().map(Outgoing::round) else { return true };
-        channel.send(*member, round, &Message::Protocol(own.into_iter().map(|message| Blob(message.body)).collect()))
-    };
-    channel.others().iter().filter(|member| !post_to(member, &mut outgoing)).copied().collect()
-}
+use crate::wire::refusal::Refusal;
+use crate::wire::{CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
 
 /// A signing request as received.
 pub(crate) struct Incoming {
@@ -109,40 +82,6 @@ fn signers_of(share_state: &EpochState, from: &MemberId, raw: &[u8]) -> Result<V
         return Err(Refusal::NotASigner);
     }
     Ok(signers)
-}
-
-/// Requires the session's epoch to be this member's. Different epochs have different shares, and possibly different
-/// members.
-fn in_epoch(share_state: &EpochState, header: &SessionHeader) -> Result<(), Refusal> {
-    let epoch = share_state.epoch();
-    if epoch == header.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
-}
-
-/// Returns the key share, if it is usable and none of these members is suspended.
-pub(crate) fn ready_share(share_state: &EpochState, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
-    let share = share_state.share().ok_or(Refusal::Locked)?;
-    if share_state.is_unconfirmed() {
-        return Err(Refusal::Restored);
-    }
-    share_state.check_not_rolled_back()?;
-    let suspended = share_state.suspended();
-    match members.iter().find(|member| suspended.contains(member)) {
-        Some(member) => Err(Refusal::Suspended(peer_name(member))),
-        None => Ok(share),
-    }
-}
-
-/// Returns all parties that this member has banned. Refuses if one of them is a signer and the items need ECDSA.
-pub(crate) fn bans_beside(
-    share_state: &EpochState,
-    signers: &[PartyIndex],
-    items: &[AnyKeyItem],
-) -> Result<BTreeSet<PartyIndex>, Refusal> {
-    let banned = share_state.bans();
-    match signers.iter().find(|party| banned.contains(party)) {
-        Some(party) if needs_ecdsa(items) => Err(Refusal::Excluded(u16::from(party.get()))),
-        _ => Ok(banned),
-    }
 }
 
 /// Validates, authorizes and signs a request. Sets `judged` once the authorization step has taken over logging the
@@ -351,10 +290,6 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
     Ok(true)
 }
 
-pub(crate) fn members_of(share_state: &EpochState, parties: &[PartyIndex]) -> Vec<MemberId> {
-    parties.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect()
-}
-
 /// Logs a signing failure and converts it to a refusal for the coordinator.
 fn failed(cx: &Context, share_state: &EpochState, channel: &Session<'_>, error: &SignError) -> Refusal {
     note_failure(cx, share_state, channel.header().session, error, || channel.evidence());
@@ -362,27 +297,5 @@ fn failed(cx: &Context, share_state: &EpochState, channel: &Session<'_>, error: 
         // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
         SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),
         _ => Refusal::Failed(error.to_string()),
-    }
-}
-
-/// Logs a failure with its culprit. Any ban was already stored when the message was processed.
-pub(crate) fn note_failure(
-    cx: &Context,
-    share_state: &EpochState,
-    session: SessionId,
-    error: &SignError,
-    evidence: impl FnOnce() -> Vec<Vec<u8>>,
-) {
-    tracing::warn!(%session, wallet = share_state.name(), culprit = ?error.culprit(), %error, "signing failed");
-    if error.verdict() == Verdict::Ban {
-        rollback::announce(cx, share_state);
-    }
-    let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
-    let Some((kind, member)) = blame::kind_of(error).zip(member) else { return };
-    let evidence = if error.verdict() == Verdict::Ban { Vec::new() } else { evidence() };
-    let (reason, time) = (error.to_string(), cx.chain.now());
-    let accusation = Accusation { member, kind: kind.to_owned(), session, time, reason, evidence };
-    if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
-        tracing::error!(%session, %error, "an accusation could not be stored");
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
-use crate::session::table::CONCURRENT_SIGNATURES;
+use crate::session::capacity::CONCURRENT_SIGNATURES;
 
 /// Request rate limit: burst size and refill per second.
 pub const BURST: u32 = 8 * CONCURRENT_SIGNATURES as u32;

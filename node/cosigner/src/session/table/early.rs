@@ -9,7 +9,7 @@ use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
 use crate::session::admission::rate::CountedBytes;
-use crate::session::table::MAX_SESSIONS_PER_PEER;
+use crate::session::capacity::MAX_SESSIONS_PER_PEER;
 use crate::timeouts::{EARLY_FRAME_TTL, MAX_EARLY_FRAME_TTL};
 
 /// The maximum number of buffered frames per member: the first two rounds of as many sessions as it may start.

@@ -13,6 +13,7 @@ use bitcoin::{
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
+use keyless_cosigner::protocol::signing::finished;
 use keyless_cosigner::schema::approval::{Approval, Payment};
 use keyless_cosigner::share::leases::MAX_REPORTED;
 use keyless_cosigner::validate::facts;
@@ -218,13 +219,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
     assert_eq!(member.decide(&two).await.unwrap_err(), refused);
     assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
-    authorize::try_finished(core, share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    finished::try_finished(core, share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
     let (_, detail) = member.logged();
     assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
 
     // Nothing is logged for a transaction that has already been mined.
     let (mined, head) = (cluster.chain.mine(&script).remove(0), share_state.enforcer().head());
-    authorize::try_finished(core, share_state, core.me(), &mined).await;
+    finished::try_finished(core, share_state, core.me(), &mined).await;
     assert_eq!(share_state.enforcer().head(), head);
 
     // The approval request shows the operator all the details.

@@ -12,7 +12,7 @@ use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
 use crate::protocol::signing::course::is_out;
 use crate::protocol::signing::{approver, authorize};
 use crate::session::channel::Session;
-use crate::session::gather::Reply;
+use crate::session::gather::{Gather, Reply};
 use crate::timeouts::SIGNING_SILENCE;
 use crate::wire::Message;
 use crate::wire::approval::{Referral, SignedApproval};
@@ -96,7 +96,7 @@ impl Request<'_> {
         }
         let channel = self.open_channel(asked).await?;
         let deadline = channel.deadline(SIGNING_SILENCE.within(cx.signing_timeout));
-        let mut gather = channel.gather(&Message::AskApproval(Box::new(self.referral()))).showing(FOR_APPROVAL);
+        let mut gather = Gather::send(&channel, &Message::AskApproval(Box::new(self.referral()))).showing(FOR_APPROVAL);
         let is_answer = |message: &Message| matches!(message, Message::Approval(_) | Message::Refuse(_));
         while let Some(reply) = gather.next(deadline, is_answer).await? {
             let Reply::Answer(from, message) = reply else { continue };

@@ -15,10 +15,10 @@ use tss_wallet::{Epoch, MemberId, PartyIndex, SessionId, SignError, Signature};
 
 use crate::env::{Instant, entropy};
 use crate::error::{Absence, Missing, QuorumError};
+use crate::protocol::signing::attempt::{members_of, note_failure};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
-use crate::protocol::signing::signer::{members_of, note_failure};
 use crate::session::attempts::{Attempts, Received};
 use crate::session::clock::LinkClock;
 use crate::session::table::SessionInfo;

@@ -14,11 +14,11 @@ use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature, SigningSessi
 use crate::context::Context;
 use crate::env::{Instant, entropy, sleep};
 use crate::error::{Missing, QuorumError};
+use crate::protocol::signing::attempt::{members_of, needs_ecdsa, note_failure, post};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
 use crate::protocol::signing::pairs::Pairs;
-use crate::protocol::signing::signer::{members_of, needs_ecdsa, note_failure, post};
 use crate::session::channel::{Received, Session};
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::refusal::Refusal;

@@ -14,8 +14,9 @@ use tss_wallet::{KeyShare, MemberId, PartyIndex, Signature};
 
 use crate::context::Context;
 use crate::env::entropy;
+use crate::protocol::signing::attempt::{in_epoch, ready_share};
 use crate::protocol::signing::authorize;
-use crate::protocol::signing::signer::{Part, in_epoch, ready_share};
+use crate::protocol::signing::signer::Part;
 use crate::schema::accusation::Accusation;
 use crate::session::admission::rate::CountedBytes;
 use crate::session::channel::Received;
@@ -24,8 +25,9 @@ use crate::session::evidence::Evidence;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
 use crate::timeouts::NONCE_LIFETIME;
+use crate::wire;
 use crate::wire::refusal::Refusal;
-use crate::wire::{self, Blob, Message, SessionHeader, SignerNonces};
+use crate::wire::{Blob, Message, SessionHeader, SignerNonces};
 
 /// The round number in the envelope of a partial signature; see `tss_wallet::sign::answer`.
 const SHARE_ROUND: u16 = 2;

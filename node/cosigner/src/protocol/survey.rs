@@ -1,24 +1,22 @@
-//! Surveys the other members before a ceremony for their status and public keys, and decides how much of the answers to
-//! believe.
+//! Asks several members at once for their status, for a wallet's public keys, or for the outcome of a ceremony.
 //!
 //! All queries go out in parallel, so that members that are offline, silent, on an old version or on another chain are
-//! identified within a second. Anyone can forge the keys of a later epoch with invented members. Such keys are
-//! therefore believed only if t members of this member's own epoch have signed for them, or t members of a roster that
-//! this member has agreed to report them. At least one of those t is honest.
+//! identified within a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
-use tss_wallet::{MemberId, PublicKeys, Roster, Split};
+use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
 use crate::context::Context;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::protocol::reshare::decode_keys;
 use crate::session::channel::{Received, Session};
+use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
-use crate::timeouts::Timeout;
+use crate::timeouts::{OUTCOME_REPLY, SURVEY_REPLY, Timeout};
+use crate::wire::public_keys::decode_keys;
 use crate::wire::version::Feature;
-use crate::wire::{MAX_FORK, Message, PROTOCOL_VERSION, SessionHeader, Status};
+use crate::wire::{MAX_FORK, Message, NO_WALLET, Outcome, PROTOCOL_VERSION, SessionHeader, Status};
 
 /// The maximum number of earlier epochs' public keys accepted from one member.
 const MAX_EARLIER: usize = 64;
@@ -138,44 +136,58 @@ fn unfit(cx: &Context, status: &Status) -> Option<Absence> {
     (known != status.buried).then_some(Absence::OtherChain { height: buried, hash: status.buried })
 }
 
-/// The latest believable epoch in `later`. It must be reported by t members of the roster of `known` or, because
-/// membership may have changed, of this node's configured co-signers; or be linked to `known` by threshold signatures.
-pub(crate) fn later_epoch<'a>(
+/// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
+pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {
+    ask(cx, cx.peers.fresh_header(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
+}
+
+/// Asks members for their public keys of a wallet, and returns those whose certificates verify.
+pub(crate) async fn ask_keys(
     cx: &Context,
-    known: &PublicKeys,
-    later: &[&'a PublicKeys],
-    shown: &[(MemberId, PublicKeys)],
-) -> Option<&'a PublicKeys> {
-    let configured = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
-    let configured = Roster::new(known.roster.threshold(), configured, Split::Accepted).ok();
-    let rosters = [Some(&known.roster), configured.as_ref()].into_iter().flatten();
-    let shown = rosters.filter_map(|roster| proven(later, shown, roster));
-    shown.chain(signed_for(later, known)).max_by_key(|keys| keys.epoch)
+    wallet: WalletId,
+    epoch: Epoch,
+    members: &BTreeSet<MemberId>,
+) -> Vec<(MemberId, PublicKeys)> {
+    let asked = ask(cx, cx.peers.fresh_header(wallet, epoch), &BTreeSet::new(), members, SURVEY_REPLY).await;
+    asked.map(|surveyed| surveyed.shown).unwrap_or_default()
 }
 
-/// The latest keys in `later` that are linked to `known` by a chain of epochs, each signed for by a threshold of the
-/// members of the one before. It does not matter who reports them or how many signers have left since.
-pub(crate) fn signed_for<'a>(later: &[&'a PublicKeys], known: &PublicKeys) -> Option<&'a PublicKeys> {
-    let after = |known: &PublicKeys| later.iter().rev().find(|keys| keys.follows(known)).copied();
-    // Follow the chain from one roster to the next.
-    std::iter::successors(after(known), |found| after(found)).last()
-}
-
-/// How many members of a roster report these keys.
-pub(crate) fn witnesses(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, roster: &Roster) -> usize {
-    let statement = keys.statement();
-    let shows = |(member, theirs): &&(MemberId, PublicKeys)| {
-        roster.index_of(member).is_some() && theirs.statement() == statement
+/// Collects the members' reports on the outcome of an epoch, until there are enough or every reachable member has
+/// answered.
+pub(crate) async fn outcomes(
+    cx: &Context,
+    header: SessionHeader,
+    members: &[MemberId],
+    question: &Message,
+    is_enough: impl Fn(&[Outcome]) -> bool,
+) -> Vec<Outcome> {
+    let read = |message: &Message| match message {
+        Message::Outcome(outcome) => Some(*outcome),
+        _ => None,
     };
-    // A member may report the same keys more than once.
-    shown.iter().filter(shows).map(|(member, _)| *member).collect::<BTreeSet<MemberId>>().len()
+    answers(cx, header, members, question, read, is_enough).await
 }
 
-/// The last of `keys` that a threshold of the roster's members report.
-pub(crate) fn proven<'a>(
-    keys: &[&'a PublicKeys],
-    shown: &[(MemberId, PublicKeys)],
-    roster: &Roster,
-) -> Option<&'a PublicKeys> {
-    keys.iter().rev().find(|keys| witnesses(shown, keys, roster) >= usize::from(roster.threshold())).copied()
+pub(crate) async fn answers<T>(
+    cx: &Context,
+    header: SessionHeader,
+    members: &[MemberId],
+    question: &Message,
+    read: impl Fn(&Message) -> Option<T>,
+    is_enough: impl Fn(&[T]) -> bool,
+) -> Vec<T> {
+    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let Ok(inbox) = cx.sessions.open(info) else { return Vec::new() };
+    let channel = Session::new(&cx.peers, header, inbox, members.iter().copied());
+    let mut replies = Gather::send(&channel, question);
+    let mut results = Vec::new();
+    let deadline = channel.deadline(OUTCOME_REPLY);
+    while !is_enough(&results)
+        && let Ok(Some(reply)) = replies.next(deadline, |message| read(message).is_some()).await
+    {
+        if let Reply::Answer(_, message) = reply {
+            results.extend(read(&message));
+        }
+    }
+    results
 }

@@ -1,0 +1,139 @@
+//! Which epochs of a wallet exist: those that this member has signed for, and those that other members report.
+//!
+//! Anyone can forge the keys of a later epoch with invented members. Such keys are therefore believed only if t members of
+//! this member's own epoch have signed for them, or t members of a roster that this member has agreed to report them. At
+//! least one of those t is honest.
+
+use std::collections::BTreeSet;
+
+use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, Split};
+
+use crate::context::Context;
+use crate::error::state::StateError;
+use crate::protocol::survey;
+use crate::schema::rows;
+use crate::share::epoch::EpochState;
+use crate::wire::Status;
+
+/// How far a proposed epoch may exceed the highest that this member has held or signed for. Gaps arise from attempts
+/// that failed late. A larger jump needs operator approval, so that a malicious member cannot exhaust the epoch
+/// numbers.
+pub(crate) const MAX_EPOCH_JUMP: u32 = 2_000;
+
+/// The number of epochs that other members may have advanced between a backup and its forced restore. A jump twice as
+/// large is still accepted.
+const FORCED_JUMP: u32 = MAX_EPOCH_JUMP / 4;
+
+/// The highest epoch whose certificate this member has signed but does not hold complete.
+pub fn promised(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
+    let pending = share_state.pending_epochs()?;
+    let epochs = pending.share_state.iter().chain(&pending.leaving).map(|keys| keys.epoch);
+    Ok(epochs.max().filter(|epoch| *epoch > share_state.epoch()))
+}
+
+/// The highest epoch that other members may have reached since `epoch`, which was restored by force.
+pub(crate) fn reached_since(epoch: Epoch) -> Epoch {
+    Epoch(epoch.0.saturating_add(FORCED_JUMP))
+}
+
+/// The highest epoch number that may be in use, as far as this member knows. After a forced restore, other members may
+/// have advanced since the backup, and the next epoch must be later than that of any member that returns.
+pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
+    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
+    let forced = guard.is_forced(epoch).then(|| reached_since(epoch));
+    Ok(promised(share_state)?.max(forced).max(guard.outlives(epoch)))
+}
+
+/// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
+/// needed.
+pub async fn is_left_behind(cx: &Context, share_state: &EpochState) -> bool {
+    let mine = share_state.public();
+    let shown = survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
+    let later = later(&shown, mine, Some(mine.epoch));
+    later_epoch(cx, mine, &later, &shown).is_some_and(|keys| {
+        let alive = witnesses(&shown, keys, &keys.roster);
+        keys.roster.index_of(&cx.me()).is_none() && alive >= usize::from(keys.roster.threshold())
+    })
+}
+
+/// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a
+/// second.
+pub async fn others_can_sign(cx: &Context, share_state: &EpochState) -> bool {
+    let (keys, wallet) = (share_state.public(), share_state.wallet());
+    let dealt = keys.holders().filter(|party| *party != share_state.me());
+    let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
+    let has_none = |status: &&Status| {
+        status.wallets.iter().all(|row| row.wallet != wallet) && status.joining.iter().all(|(of, _)| *of != wallet)
+    };
+    let lost = survey::probe(cx, &dealt).await.map_or(0, |surveyed| surveyed.ready.values().filter(has_none).count());
+    dealt.len() - lost >= usize::from(share_state.threshold())
+}
+
+/// The reported keys of the same wallet as `known` with an epoch after `than`, in ascending epoch order.
+pub(crate) fn later<'a>(
+    shown: &'a [(MemberId, PublicKeys)],
+    known: &PublicKeys,
+    than: Option<Epoch>,
+) -> Vec<&'a PublicKeys> {
+    let same = shown.iter().map(|(_, keys)| keys).filter(|keys| keys.same_wallet(known));
+    let mut later: Vec<&PublicKeys> = same.filter(|keys| than.is_none_or(|than| keys.epoch > than)).collect();
+    later.sort_by_key(|keys| keys.epoch);
+    later
+}
+
+/// All members that may know the outcome of an epoch that this member is in, was in or has signed for, or of a later
+/// one.
+pub(crate) fn known_members(cx: &Context, share_state: &EpochState) -> BTreeSet<MemberId> {
+    let pending = rows::or_warn(share_state.db(), share_state.pending_epochs()).into_iter();
+    let signed = pending.flat_map(|pending| pending.share_state.into_iter().chain(pending.leaving));
+    let known = signed.chain(previous(share_state));
+    let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(share_state.members().iter().copied());
+    known.chain(cx.membership().cosigners).collect()
+}
+
+/// The keys of the previous epoch, while its share is kept. If they are unreadable, the next reshare replaces that share.
+pub(crate) fn previous(share_state: &EpochState) -> Option<PublicKeys> {
+    rows::or_warn(share_state.db(), share_state.store().previous())?
+}
+
+/// The latest believable epoch in `later`. It must be reported by t members of the roster of `known` or, because
+/// membership may have changed, of this node's configured co-signers; or be linked to `known` by threshold signatures.
+pub(crate) fn later_epoch<'a>(
+    cx: &Context,
+    known: &PublicKeys,
+    later: &[&'a PublicKeys],
+    shown: &[(MemberId, PublicKeys)],
+) -> Option<&'a PublicKeys> {
+    let configured = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
+    let configured = Roster::new(known.roster.threshold(), configured, Split::Accepted).ok();
+    let rosters = [Some(&known.roster), configured.as_ref()].into_iter().flatten();
+    let shown = rosters.filter_map(|roster| proven(later, shown, roster));
+    shown.chain(signed_for(later, known)).max_by_key(|keys| keys.epoch)
+}
+
+/// The latest keys in `later` that are linked to `known` by a chain of epochs, each signed for by a threshold of the
+/// members of the one before. It does not matter who reports them or how many signers have left since.
+pub(crate) fn signed_for<'a>(later: &[&'a PublicKeys], known: &PublicKeys) -> Option<&'a PublicKeys> {
+    let after = |known: &PublicKeys| later.iter().rev().find(|keys| keys.follows(known)).copied();
+    // Follow the chain from one roster to the next.
+    std::iter::successors(after(known), |found| after(found)).last()
+}
+
+/// How many members of a roster report these keys.
+pub(crate) fn witnesses(shown: &[(MemberId, PublicKeys)], keys: &PublicKeys, roster: &Roster) -> usize {
+    let statement = keys.statement();
+    let shows = |(member, theirs): &&(MemberId, PublicKeys)| {
+        roster.index_of(member).is_some() && theirs.statement() == statement
+    };
+    // A member may report the same keys more than once.
+    shown.iter().filter(shows).map(|(member, _)| *member).collect::<BTreeSet<MemberId>>().len()
+}
+
+/// The last of `keys` that a threshold of the roster's members report.
+pub(crate) fn proven<'a>(
+    keys: &[&'a PublicKeys],
+    shown: &[(MemberId, PublicKeys)],
+    roster: &Roster,
+) -> Option<&'a PublicKeys> {
+    keys.iter().rev().find(|keys| witnesses(shown, keys, roster) >= usize::from(roster.threshold())).copied()
+}

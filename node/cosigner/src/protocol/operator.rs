@@ -1,0 +1,63 @@
+//! Approval requests about a wallet's members and shares: whether the operator is asked, and what binds the answer.
+
+use bitcoin::Network;
+use bitcoin::hashes::{Hash, HashEngine, sha256};
+use tss_wallet::policy::Denial;
+use tss_wallet::{MemberId, PublicKeys, Roster};
+
+use crate::context::Context;
+use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use crate::share::approvals::OperatorReply;
+use crate::share::epoch::EpochState;
+use crate::wire::refusal::{Refusal, peer_name};
+
+/// Whether operator approval is skipped, as it is on regtest and among embedded co-signers.
+pub(crate) fn asks_nobody(cx: &Context) -> bool {
+    cx.membership().accepts_any || cx.network() == Network::Regtest
+}
+
+/// Returns the operator's answer to an approval request, opening the request if it is new.
+pub(crate) fn asked(
+    cx: &Context,
+    share_state: &EpochState,
+    request: [u8; 32],
+    question: Approval,
+) -> Result<(), Refusal> {
+    match share_state.enforcer().ask_operator(request, question) {
+        Ok(OperatorReply::Answered(Ok(()))) => Ok(()),
+        Ok(OperatorReply::Answered(Err(reason))) => Err(Refusal::Policy(Denial::Rejected(reason))),
+        Ok(OperatorReply::Waits(asked)) => {
+            if asked.opened {
+                cx.announce_approval(share_state, &request);
+            }
+            Err(Refusal::NeedsApproval)
+        }
+        Ok(OperatorReply::Crowded) => Err(Refusal::TooManyApprovals),
+        Err(error) => Err(Refusal::Storage(error.to_string())),
+    }
+}
+
+/// A roster as an approval request shows it: "2 of 3 (A, B, C)".
+pub(crate) fn describe(roster: &Roster) -> String {
+    let members = roster.members().iter().map(peer_name).collect::<Vec<_>>().join(", ");
+    format!("{} of {} ({members})", roster.threshold(), roster.count())
+}
+
+/// Binds a request's id to the identities of members, which its text may show only in short.
+pub(crate) fn bind_members(request: &[u8; 32], members: impl IntoIterator<Item = MemberId>) -> [u8; 32] {
+    let mut engine = sha256::Hash::engine();
+    engine.input(request);
+    members.into_iter().for_each(|member| engine.input(member.as_bytes()));
+    sha256::Hash::from_engine(engine).to_byte_array()
+}
+
+/// Builds an approval request whose answer is bound to its text and to this epoch.
+pub(crate) fn bound(cx: &Context, from: &MemberId, old: &PublicKeys, text: String) -> ([u8; 32], Approval) {
+    let mut engine = sha256::Hash::engine();
+    engine.input(b"keyless/roster-change/v1");
+    engine.input(&old.statement());
+    engine.input(text.as_bytes());
+    let approval =
+        Approval { text, ..Approval::new(*from, "roster change", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    (sha256::Hash::from_engine(engine).to_byte_array(), approval)
+}

@@ -1,0 +1,46 @@
+//! The rules of a reshare that its coordinator and its participants both apply.
+
+use std::sync::Arc;
+
+use bitcoin::Network;
+use bitcoin::hashes::{Hash, sha256};
+use tss_wallet::{MemberId, RedealParams, Roster, RosterError, Split};
+
+use crate::context::Context;
+use crate::wire::public_keys::decode_keys;
+use crate::wire::refusal::Refusal;
+use crate::wire::{Proposal, ReshareKind, SessionHeader};
+
+/// The minimum number of dealers: the threshold or a majority, whichever is larger.
+pub(crate) fn enough(roster: &Roster) -> usize {
+    usize::from(roster.threshold()).max(usize::from(roster.count()) / 2 + 1)
+}
+
+/// Whether this ceremony may deal a share to a member that has none in the current epoch.
+pub(crate) fn repairs(cx: &Context, kind: ReshareKind, member: &MemberId) -> bool {
+    kind.for_whom() == Some(*member) || cx.network() == Network::Regtest
+}
+
+/// Converts a proposal into the parameters of the reshare state machine.
+pub(crate) fn params_of(header: &SessionHeader, proposal: &Proposal) -> Result<RedealParams, Refusal> {
+    let malformed = |why: &str| Refusal::Malformed(why.to_owned());
+    let old = decode_keys(&proposal.keys).ok_or_else(|| malformed("the public keys"))?;
+    let split = if proposal.facts.split { Split::Accepted } else { Split::Refused };
+    let roster = Roster::new(proposal.facts.threshold, proposal.facts.members.clone(), split);
+    let encoded = postcard::to_allocvec(proposal).map_err(|error| Refusal::Malformed(error.to_string()))?;
+    Ok(RedealParams {
+        old: Arc::new(old),
+        epoch: proposal.epoch,
+        roster: roster.map_err(|error| Refusal::Malformed(error.to_string()))?,
+        dealers: proposal.dealers.iter().copied().collect(),
+        absent: proposal.absent.iter().copied().collect(),
+        session: header.session,
+        context: sha256::Hash::hash(&encoded).to_byte_array(),
+    })
+}
+
+/// The roster with `lost` replaced by `by`.
+pub(crate) fn with_another(old: &Roster, lost: &MemberId, by: &MemberId) -> Result<Roster, RosterError> {
+    let members = old.members().iter().map(|member| if member == lost { *by } else { *member }).collect();
+    Roster::new(old.threshold(), members, Split::Accepted)
+}

@@ -1,0 +1,42 @@
+//! The audit log's entries about a wallet's shares: created, dealt, copied, left or erased.
+
+use tss_wallet::audit::{self, Entry};
+
+use crate::context::Context;
+use crate::error::state::StateError;
+use crate::share::epoch::EpochState;
+use crate::share::report;
+
+fn entry(cx: &Context, outcome: &str, detail: String) -> Entry {
+    Entry {
+        time: cx.chain().now(),
+        kind: audit::Kind::Shares,
+        request: None,
+        session: None,
+        member: None,
+        txid: None,
+        outcome: outcome.to_owned(),
+        detail,
+    }
+}
+
+/// Appends an audit log entry about a wallet's shares.
+pub fn note(cx: &Context, share_state: &EpochState, outcome: &str, detail: String) {
+    report::audit(share_state, &entry(cx, outcome, detail));
+}
+
+/// Logs that a wallet is about to be activated on this node, or left. The entry is durable on return, so that neither
+/// happens without it, and is not duplicated if the step is repeated after a crash.
+pub(crate) fn note_once(
+    cx: &Context,
+    share_state: &EpochState,
+    outcome: &str,
+    detail: String,
+) -> Result<(), StateError> {
+    let (guard, entry) = (share_state.enforcer(), entry(cx, outcome, detail));
+    let is_it = |last: &Entry| last.outcome == entry.outcome && last.detail == entry.detail;
+    if !guard.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
+        guard.log(&entry)?;
+    }
+    guard.sync()
+}

@@ -1,0 +1,104 @@
+//! What the coordinator and the signers of a signing attempt have in common: the checks of the share, sending, and blame.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tss_wallet::sign::Verdict;
+use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
+use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignError};
+
+use crate::context::Context;
+use crate::protocol::rollback;
+use crate::schema::accusation::Accusation;
+use crate::session::channel::Session;
+use crate::session::table::SessionKind;
+use crate::share::blame;
+use crate::share::epoch::EpochState;
+use crate::validate::request::Checked;
+use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::{Blob, Message, SessionHeader};
+
+/// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
+/// retry.
+pub(super) const LEAST_OPEN_SECONDS: u64 = 60;
+
+pub(crate) fn needs_ecdsa(items: &[AnyKeyItem]) -> bool {
+    count_ecdsa(items) > 0
+}
+
+/// The kind of session in which a request is signed.
+pub(crate) fn session_kind(checked: &Checked) -> SessionKind {
+    if checked.txid.is_some() { SessionKind::Transaction } else { SessionKind::Message }
+}
+
+/// Sends a state machine's output. Returns the unreachable peers.
+pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, mut outgoing: Vec<Outgoing>) -> BTreeSet<MemberId> {
+    let post_to = |member: &MemberId, outgoing: &mut Vec<Outgoing>| {
+        // A session addresses each message to one peer. It can take megabytes, so it is moved and not copied.
+        let to = share_state.index_of(member).map(Recipient::One);
+        let own: Vec<Outgoing> = outgoing.extract_if(.., |message| Some(message.to) == to).collect();
+        let Some(round) = own.last().map(Outgoing::round) else { return true };
+        channel.send(*member, round, &Message::Protocol(own.into_iter().map(|message| Blob(message.body)).collect()))
+    };
+    channel.others().iter().filter(|member| !post_to(member, &mut outgoing)).copied().collect()
+}
+
+/// Requires the session's epoch to be this member's. Different epochs have different shares, and possibly different
+/// members.
+pub(super) fn in_epoch(share_state: &EpochState, header: &SessionHeader) -> Result<(), Refusal> {
+    let epoch = share_state.epoch();
+    if epoch == header.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
+}
+
+/// Returns the key share, if it is usable and none of these members is suspended.
+pub(crate) fn ready_share(share_state: &EpochState, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
+    let share = share_state.share().ok_or(Refusal::Locked)?;
+    if share_state.is_unconfirmed() {
+        return Err(Refusal::Restored);
+    }
+    share_state.check_not_rolled_back()?;
+    let suspended = share_state.suspended();
+    match members.iter().find(|member| suspended.contains(member)) {
+        Some(member) => Err(Refusal::Suspended(peer_name(member))),
+        None => Ok(share),
+    }
+}
+
+/// Returns all parties that this member has banned. Refuses if one of them is a signer and the items need ECDSA.
+pub(crate) fn bans_beside(
+    share_state: &EpochState,
+    signers: &[PartyIndex],
+    items: &[AnyKeyItem],
+) -> Result<BTreeSet<PartyIndex>, Refusal> {
+    let banned = share_state.bans();
+    match signers.iter().find(|party| banned.contains(party)) {
+        Some(party) if needs_ecdsa(items) => Err(Refusal::Excluded(u16::from(party.get()))),
+        _ => Ok(banned),
+    }
+}
+
+pub(crate) fn members_of(share_state: &EpochState, parties: &[PartyIndex]) -> Vec<MemberId> {
+    parties.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect()
+}
+
+/// Logs a failure with its culprit. Any ban was already stored when the message was processed.
+pub(crate) fn note_failure(
+    cx: &Context,
+    share_state: &EpochState,
+    session: SessionId,
+    error: &SignError,
+    evidence: impl FnOnce() -> Vec<Vec<u8>>,
+) {
+    tracing::warn!(%session, wallet = share_state.name(), culprit = ?error.culprit(), %error, "signing failed");
+    if error.verdict() == Verdict::Ban {
+        rollback::announce(cx, share_state);
+    }
+    let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
+    let Some((kind, member)) = blame::kind_of(error).zip(member) else { return };
+    let evidence = if error.verdict() == Verdict::Ban { Vec::new() } else { evidence() };
+    let (reason, time) = (error.to_string(), cx.chain.now());
+    let accusation = Accusation { member, kind: kind.to_owned(), session, time, reason, evidence };
+    if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
+        tracing::error!(%session, %error, "an accusation could not be stored");
+    }
+}
