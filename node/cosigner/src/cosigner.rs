@@ -1,54 +1,59 @@
 //! The handle by which a node starts, inspects and stops a co-signer.
 
-use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use bitcoin::{BlockHash, Network};
 use keyless_p2p::cosigners::{Carrier, Events};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
-use tss_wallet::{MemberId, SessionId, WalletId};
+use tss_wallet::{MemberId, SessionId, SigningIdentity, WalletId};
 
 use crate::context::Context;
-use crate::context::config::CosignerConfig;
-use crate::context::locks::{Lock, LockKey};
-use crate::env::Chain;
-use crate::router::{self, Router};
+use crate::context::config::{CosignerConfig, MembershipConfig};
+use crate::context::host::{Host, HostSlot};
+use crate::context::locks::{Lock, LockKey, Locks};
+use crate::context::parts::{
+    AddressLeases, Custody, Gossip, KeyGeneration, KeyLeases, Links, Publishing, Replication, Resharing, ShareChanges,
+    Signer, Signing, Tracking, Transport,
+};
+use crate::context::shutdown::Shutdown;
+use crate::env::{Chain, Environment};
+use crate::router;
+use crate::router::Router;
 use crate::schema::approval::{Answer, Approval};
+use crate::session::admission::limits::Limits;
+use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::approvals::AnswerError;
+use crate::share::approvals::latest::LatestRequests;
+use crate::share::changes::Changes;
+use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
 use crate::share::journal::JournalFile;
+use crate::share::registry::Shares;
 use crate::timeouts::STOP_TIMEOUT;
 use crate::wire::{Message, SessionHeader};
 
 /// One co-signer. A node has one over libp2p; with `-devquorum`, a wallet has n of them over the in-memory hub.
 ///
-/// It dereferences to the context that the protocols take, so it can be passed to any of them.
+/// A caller of a protocol takes that protocol's [`parts`](crate::context::parts) from it.
 pub struct Cosigner {
     cx: Arc<Context>,
     router: Arc<Router>,
     event_loop: Mutex<Option<AbortHandle>>,
 }
 
-impl Deref for Cosigner {
-    type Target = Arc<Context>;
-
-    fn deref(&self) -> &Arc<Context> {
-        &self.cx
-    }
-}
-
 impl Cosigner {
     /// A co-signer that receives nothing yet. Open its shares, then call [`Self::listen`].
     pub fn new(config: CosignerConfig, carrier: Arc<dyn Carrier>, chain: Arc<dyn Chain>) -> Arc<Self> {
-        let cx = Arc::new(Context::new(config, carrier, chain));
+        let cx = Context::new(config, carrier, chain);
         Arc::new(Self { router: Arc::new(Router::new(Arc::clone(&cx))), cx, event_loop: Mutex::default() })
     }
 
     /// Continues the changes that waited for approval and restores the answers on joining a wallet. Call before listening.
     pub fn open_journals(&self, changes: Box<dyn JournalFile>, joins: Box<dyn JournalFile>) {
-        self.changes.open(changes);
-        self.join_approvals.open(joins);
+        self.cx.changes.open(changes);
+        self.cx.join_approvals.open(joins);
     }
 
     /// Starts the event loop.
@@ -59,88 +64,233 @@ impl Cosigner {
 
     /// Ends all sessions and the event loop, and closes the shares. Takes a few seconds at most.
     pub async fn stop(&self) {
-        self.stop_sessions().await;
+        self.cx.stop_sessions().await;
         if let Some(event_loop) = self.event_loop.lock().take() {
             event_loop.abort();
         }
-        self.close().await;
+        self.cx.close().await;
     }
 
     /// Ends the sessions of one wallet and closes its share.
     pub async fn release(&self, wallet: WalletId) {
         // A ceremony at its last step may put the next epoch in its place.
-        while let Some(share_state) = self.shares.remove(&wallet) {
-            self.sessions.stop_all(Some(wallet), STOP_TIMEOUT).await;
+        while let Some(share_state) = self.cx.shares.remove(&wallet) {
+            self.cx.sessions.stop_all(Some(wallet), STOP_TIMEOUT).await;
             share_state.nonces().clear();
         }
     }
 
+    pub fn me(&self) -> MemberId {
+        self.cx.me()
+    }
+
+    pub fn identity(&self) -> &SigningIdentity {
+        self.cx.peers.identity()
+    }
+
+    /// Sets the owner of the wallets. Only the first call has an effect.
+    pub fn set_host(&self, host: Weak<dyn Host>) {
+        self.cx.set_host(host);
+    }
+
+    pub fn network(&self) -> Network {
+        self.cx.chain.network()
+    }
+
+    pub fn genesis(&self) -> BlockHash {
+        self.cx.chain.genesis()
+    }
+
+    pub fn keeps_nonce_stock(&self) -> bool {
+        self.cx.settings.keeps_nonce_stock()
+    }
+
+    pub fn membership(&self) -> MembershipConfig {
+        self.cx.settings.membership()
+    }
+
+    pub fn set_membership(&self, membership: MembershipConfig) {
+        self.change_membership(|now| *now = membership);
+    }
+
+    /// Changes the membership configuration: which members this one works with, and on what authority.
+    pub fn change_membership<T>(&self, change: impl FnOnce(&mut MembershipConfig) -> T) -> T {
+        self.cx.change_membership(change)
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.cx.shutdown.is_stopping()
+    }
+
     /// Reserves the name of a wallet that is being created or restored. Returns `None` if it is taken.
     pub fn reserve(&self, name: &str) -> Option<Lock> {
-        self.locks.try_lock(LockKey::WalletName(name.to_owned()))
+        self.cx.locks.try_lock(LockKey::WalletName(name.to_owned()))
     }
 
     /// The wallet's current epoch.
     pub fn state(&self, wallet: &WalletId) -> Option<Arc<EpochState>> {
-        self.shares.get(wallet)
+        self.cx.shares.get(wallet)
     }
 
     pub fn state_by_name(&self, name: &str) -> Option<Arc<EpochState>> {
-        self.shares.by_name(name)
+        self.cx.shares.by_name(name)
     }
 
     pub fn states(&self) -> Vec<Arc<EpochState>> {
-        self.shares.all()
+        self.cx.shares.all()
     }
 
     /// Whether a key generation has stored a share here and not ended.
     pub fn has_pending(&self) -> bool {
-        self.shares.has_pending()
+        self.cx.shares.has_pending()
     }
 
     /// Whether a share of this wallet is being dealt to this member.
     pub fn is_joining(&self, name: &str) -> bool {
-        self.shares.is_joining(name)
+        self.cx.shares.is_joining(name)
     }
 
     /// Has a wallet loaded for the first time once another of its members is online.
     pub fn note_unloaded(&self, wallet: WalletId) {
-        self.shares.note_unloaded(wallet);
+        self.cx.shares.note_unloaded(wallet);
     }
 
     /// The requests to join a wallet that wait for the operator.
     pub fn open_joins(&self) -> Vec<([u8; 32], Approval)> {
-        self.join_approvals.open_joins(self.chain.now())
+        self.cx.join_approvals.open_joins(self.cx.chain.now())
     }
 
     pub fn answer_join(&self, request: &[u8; 32], answer: Answer) -> Result<(), AnswerError> {
-        self.join_approvals.answer_join(request, answer, self.chain.now())
+        self.cx.join_approvals.answer_join(request, answer, self.cx.chain.now())
     }
 
     pub fn carrier(&self) -> &Arc<dyn Carrier> {
-        self.peers.carrier()
+        self.cx.peers.carrier()
     }
 
     pub fn is_member_online(&self, member: &MemberId) -> bool {
-        self.peers.is_online(member)
+        self.cx.peers.is_online(member)
     }
 
     /// Sends one message. Returns false if the member is unreachable.
     pub fn send(&self, header: &SessionHeader, to: MemberId, message: &Message) -> bool {
-        self.peers.notify(header, to, message)
+        self.cx.peers.notify(header, to, message)
     }
 
     pub fn sessions(&self) -> Vec<SessionInfo> {
-        self.sessions.list().into_iter().filter(|row| row.kind != SessionKind::Probe).collect()
+        self.cx.sessions.list().into_iter().filter(|row| row.kind != SessionKind::Probe).collect()
     }
 
     /// Bytes buffered here on behalf of a member: its requests, its frames and the data of its open sessions.
     pub fn bytes_of(&self, member: &MemberId) -> usize {
-        self.sessions.byte_quota().of(member)
+        self.cx.sessions.byte_quota().of(member)
     }
 
     /// Ends one session by its id.
     pub fn abort_session(&self, id: &SessionId) -> bool {
-        self.sessions.stop(id)
+        self.cx.sessions.stop(id)
+    }
+}
+
+/// The parts, and sets of parts, that the protocols' public functions take.
+impl Cosigner {
+    pub fn chain(&self) -> &Arc<dyn Chain> {
+        &self.cx.chain
+    }
+
+    pub fn env(&self) -> &Environment {
+        &self.cx.env
+    }
+
+    pub fn peers(&self) -> &Messenger {
+        &self.cx.peers
+    }
+
+    pub fn limits(&self) -> &Limits {
+        &self.cx.limits
+    }
+
+    pub fn locks(&self) -> &Locks {
+        &self.cx.locks
+    }
+
+    pub fn shares(&self) -> &Shares {
+        &self.cx.shares
+    }
+
+    pub fn host(&self) -> &HostSlot {
+        &self.cx.host
+    }
+
+    pub fn latest_requests(&self) -> &LatestRequests {
+        &self.cx.latest_requests
+    }
+
+    pub fn changes(&self) -> &Changes {
+        &self.cx.changes
+    }
+
+    pub fn deferred(&self) -> &Mutex<DeferredTransactions> {
+        &self.cx.deferred
+    }
+
+    pub fn shutdown(&self) -> &Shutdown {
+        &self.cx.shutdown
+    }
+
+    pub fn links(&self) -> Links<'_> {
+        self.cx.links()
+    }
+
+    pub fn transport(&self) -> Transport<'_> {
+        self.cx.transport()
+    }
+
+    pub fn publishing(&self) -> Publishing<'_> {
+        self.cx.publishing()
+    }
+
+    pub fn replication(&self) -> Replication<'_> {
+        self.cx.replication()
+    }
+
+    pub fn gossip(&self) -> Gossip<'_> {
+        self.cx.gossip()
+    }
+
+    pub fn address_leases(&self) -> AddressLeases<'_> {
+        self.cx.address_leases()
+    }
+
+    pub fn key_leases(&self) -> KeyLeases<'_> {
+        self.cx.key_leases()
+    }
+
+    pub fn signer(&self) -> Signer<'_> {
+        self.cx.signer()
+    }
+
+    pub fn signing(&self) -> Signing<'_> {
+        self.cx.signing()
+    }
+
+    pub fn custody(&self) -> Custody<'_> {
+        self.cx.custody()
+    }
+
+    pub fn key_generation(&self) -> KeyGeneration<'_> {
+        self.cx.key_generation()
+    }
+
+    pub fn tracking(&self) -> Tracking<'_> {
+        self.cx.tracking()
+    }
+
+    pub fn resharing(&self) -> Resharing<'_> {
+        self.cx.resharing()
+    }
+
+    pub fn share_changes(&self) -> ShareChanges<'_> {
+        self.cx.share_changes()
     }
 }

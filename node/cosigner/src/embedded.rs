@@ -138,7 +138,7 @@ impl Embedded {
             };
             let cosigner = Cosigner::new(config, Arc::new(carrier), Arc::clone(&surroundings.chain));
             if let Some(name) = name {
-                keygen::open_one(&cosigner, name, &dir).await?;
+                keygen::open_one(cosigner.custody(), name, &dir).await?;
             }
             cores.push(cosigner);
             queues.push(events);
@@ -159,7 +159,7 @@ impl Embedded {
         let embedded = Self::start(wallet_dir, None, devquorum.members, surroundings).await?;
         invitation.threshold = devquorum.threshold;
         invitation.members = embedded.cores.iter().map(|cosigner| cosigner.me()).collect();
-        match keygen::create(embedded.own(), invitation).await {
+        match keygen::create(embedded.own().key_generation(), invitation).await {
             Ok(share_state) => Ok((embedded, share_state)),
             Err(error) => {
                 embedded.stop().await;
@@ -178,7 +178,7 @@ impl Embedded {
         let members = (2..=MAX_MEMBERS).rev().find(|position| member_dir(wallet_dir, *position).is_dir()).unwrap_or(1);
         let embedded = Self::start(wallet_dir, Some(name), members, surroundings).await?;
         for cosigner in &embedded.cores {
-            keygen::resolve_pending(cosigner).await;
+            keygen::resolve_pending(cosigner.key_generation()).await;
         }
         let share_state = embedded.own().states().into_iter().next();
         match share_state {

@@ -13,7 +13,7 @@
 //! | [`env`](mod@env) | the seams: clock, spawner, chain, store, entropy, observer |
 //! | [`session`] | the session table, channels, retransmission, admission control |
 //! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations, facts |
-//! | [`context`] | what a protocol is given: the seams, the sessions and the shares |
+//! | [`context`] | the co-signer's state, and the sets of its parts that the protocols take |
 //! | [`validate`] | the checks of a transaction, and the facts for a policy decision |
 //! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, replication, gossip |
 //! | `router` | the event loop: dispatch and the maintenance tick |

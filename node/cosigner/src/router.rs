@@ -16,7 +16,9 @@ use crate::env::Instant;
 use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::signing::{approver, delegate, finished};
-use crate::protocol::{address_lease, idempotency, keygen, replication, reshare, rollback, suspension, warnings};
+use crate::protocol::{
+    address_lease, idempotency, keygen, replication, reshare, rollback, status, suspension, warnings,
+};
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
 use crate::timeouts::MAINTENANCE_INTERVAL;
@@ -44,28 +46,30 @@ impl Router {
     /// The maintenance tick: resolves unfinished ceremonies. Does nothing if a tick is already running.
     async fn maintain(&self) {
         let cx = &self.cx;
-        let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.is_stopping()) else { return };
-        warnings::maintain(cx);
-        reshare::change::resume_all(cx);
+        let Some(_alone) = cx.locks.try_lock(LockKey::Maintenance).filter(|_| !cx.shutdown.is_stopping()) else {
+            return;
+        };
+        warnings::maintain(cx.publishing());
+        reshare::change::resume_all(cx.share_changes());
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
-        replication::maintain(cx, compares);
+        replication::maintain(cx.replication(), compares);
         if compares {
             let members: BTreeSet<MemberId> =
                 cx.shares.all().iter().flat_map(|share_state| share_state.others().collect::<Vec<_>>()).collect();
             for member in members.into_iter().filter(|member| cx.peers.is_online(member)) {
-                address_lease::exchange_status(cx, member).await;
+                address_lease::exchange_status(cx.gossip(), member).await;
             }
         }
-        keygen::resolve_pending(cx).await;
-        reshare::reconcile_all(cx).await;
+        keygen::resolve_pending(cx.key_generation()).await;
+        reshare::reconcile_all(cx.share_changes()).await;
     }
 
     /// Takes from a member's rate limit. Returns false, and counts the drop, if it is used up.
     fn allows(&self, from: MemberId, take: impl FnOnce(&mut RateLimit, Instant) -> bool) -> bool {
         let allowed = self.admission.allows(from, take);
         if !allowed {
-            self.cx.env().observer.frame_dropped();
-            tracing::debug!(%from, "too many requests in a time");
+            self.cx.env.observer.frame_dropped();
+            tracing::debug!(%from, "a member exceeded its request rate limit");
         }
         allowed
     }
@@ -91,8 +95,8 @@ impl Router {
                 }
                 let router = Arc::clone(self);
                 self.cx.spawn(async move |cx| {
-                    address_lease::exchange_status(cx, member).await;
-                    gossip::catch_up(cx, member);
+                    address_lease::exchange_status(cx.gossip(), member).await;
+                    gossip::catch_up(cx.gossip(), member);
                     router.maintain().await;
                 });
             }
@@ -103,8 +107,8 @@ impl Router {
                 self.cx.sessions.peer_down(member);
                 // A member that reconnects may have lost the state that it was sent.
                 self.cx.shares.all().iter().for_each(|share_state| share_state.nonces().forget(&member));
-                idempotency::on_disconnect(&self.cx, &member);
-                replication::on_disconnect(&self.cx, member);
+                idempotency::on_disconnect(&self.cx.shares, &member);
+                replication::on_disconnect(&self.cx.shares, member);
             }
             Event::Frame { from, bytes } => {
                 let Some(member) = self.member_of(&from) else { return };
@@ -125,9 +129,9 @@ impl Router {
     /// Handles a member that exceeded its queue limit. The frame was dropped, and the member is selected last for a
     /// while.
     fn flooded(&self, from: MemberId, session: &SessionId) {
-        self.cx.env().observer.frame_dropped();
+        self.cx.env.observer.frame_dropped();
         self.cx.peers.suspect(from);
-        tracing::debug!(%session, %from, "more frames than a session may have waiting; dropped");
+        tracing::debug!(%session, %from, "a member exceeded a session's frame queue; frame dropped");
     }
 
     fn admit(self: &Arc<Self>, from: MemberId, frame: Frame) {
@@ -140,7 +144,7 @@ impl Router {
             if !self.allows(from, RateLimit::request) {
                 return;
             }
-            tracing::warn!(%from, "too many requests at a time");
+            tracing::warn!(%from, "a member has too many requests in progress; request refused");
             return match wire::open_first(&frame, self.cx.me(), from) {
                 Ok((header, _)) => self.cx.peers.refuse(&header, from, Refusal::Busy),
                 Err(error) => tracing::warn!(%from, %error, "request dropped"),
@@ -164,59 +168,69 @@ impl Router {
         envelope: CountedBytes,
         slot: RequestSlot,
     ) {
+        let cx = &self.cx;
         if !is_gossip(&message) && !self.allows(from, RateLimit::request) {
-            self.cx.peers.send(&header, 0, from, &Message::Refuse(Refusal::Busy));
+            cx.peers.send(&header, 0, from, &Message::Refuse(Refusal::Busy));
             return;
         }
         match message {
             Message::Probe => {
-                self.cx.peers.send(
-                    &header,
-                    0,
-                    from,
-                    &Message::Status(crate::protocol::status::status(&self.cx, &from)),
-                );
+                let status = status::status(cx.chain.as_ref(), &cx.peers, &cx.shares, &from);
+                cx.peers.send(&header, 0, from, &Message::Status(status));
             }
-            Message::Invite(invitation) => keygen::on_invitation(&self.cx, from, header, invitation).await,
-            Message::AskOutcome(ceremony) => keygen::on_ask_outcome(&self.cx, from, header, ceremony),
-            Message::Lease(ranges) => address_lease::on_request(&self.cx, from, header, &ranges),
+            Message::Invite(invitation) => keygen::on_invitation(cx.key_generation(), from, header, invitation).await,
+            Message::AskOutcome(ceremony) => keygen::on_ask_outcome(cx.key_generation(), from, header, ceremony),
+            Message::Lease(ranges) => address_lease::on_request(cx.address_leases(), from, header, &ranges),
             Message::Sign(request) => {
-                signer::on_request(&self.cx, from, header, Incoming { request, envelope, slot }).await
+                signer::on_request(cx.signer(), from, header, Incoming { request, envelope, slot }).await
             }
-            Message::AskApproval(referral) => approver::on_ask(&self.cx, from, &header, &referral),
-            Message::Delegate(referral) => delegate::on_request(&self.cx, from, &header, *referral).await,
-            Message::AskNonces { count, stock } => one_round::on_ask_nonces(&self.cx, from, &header, count, stock),
-            Message::Sent(transactions) => gossip::on_sent(&self.cx, from, &header, &transactions),
-            Message::Replicate(request) => replication::on_request(&self.cx, from, &header, request),
-            Message::AskGossip => gossip::on_ask(&self.cx, from, &header).await,
-            Message::Labels { fill, labels } => without_facts::on_labels(&self.cx, from, &header, fill, &labels),
-            Message::Reshare(proposal) => reshare::on_proposal(&self.cx, from, header, &proposal).await,
-            Message::AskRepair { name, lost } => reshare::on_ask_repair(&self.cx, from, header, (&name, lost)).await,
-            Message::AskConsent { name, lost } => reshare::on_ask_consent(&self.cx, from, &header, (&name, lost)),
-            Message::PairBanned(epoch) => reshare::on_pair_banned(&self.cx, from, &header, epoch),
-            Message::AskKeys => reshare::on_ask_keys(&self.cx, from, header),
-            Message::AskEpoch(statement) => reshare::on_ask_epoch(&self.cx, from, header, &statement),
+            Message::AskApproval(referral) => approver::on_ask(cx.signer(), from, &header, &referral),
+            Message::Delegate(referral) => delegate::on_request(cx.signing(), from, &header, *referral).await,
+            Message::AskNonces { count, stock } => one_round::on_ask_nonces(cx.signer(), from, &header, count, stock),
+            Message::Sent(transactions) => {
+                gossip::on_sent(cx.chain.as_ref(), &cx.shares, &cx.deferred, from, &header, &transactions)
+            }
+            Message::Replicate(request) => replication::on_request(cx.replication(), from, &header, request),
+            Message::AskGossip => gossip::on_ask(cx.gossip(), from, &header).await,
+            Message::Labels { fill, labels } => {
+                without_facts::on_labels(&cx.shares, &cx.host, from, &header, fill, &labels)
+            }
+            Message::Reshare(proposal) => reshare::on_proposal(cx.share_changes(), from, header, &proposal).await,
+            Message::AskRepair { name, lost } => {
+                reshare::on_ask_repair(cx.resharing(), from, header, (&name, lost)).await
+            }
+            Message::AskConsent { name, lost } => reshare::on_ask_consent(cx.polling(), from, &header, (&name, lost)),
+            Message::PairBanned(epoch) => {
+                reshare::on_pair_banned(cx.chain.as_ref(), &cx.sessions, &cx.shares, from, &header, epoch)
+            }
+            Message::AskKeys => reshare::on_ask_keys(&cx.peers, &cx.shares, from, header),
+            Message::AskEpoch(statement) => {
+                reshare::on_ask_epoch(&cx.peers, &cx.locks, &cx.shares, from, header, &statement)
+            }
             Message::Counter(mark) => {
-                let share_state = self.cx.shares.of_member(&header.wallet, &from);
-                share_state.iter().for_each(|share_state| rollback::on_counter(&self.cx, share_state, from, &mark));
+                let share_state = cx.shares.of_member(&header.wallet, &from);
+                share_state
+                    .iter()
+                    .for_each(|share_state| rollback::on_counter(cx.transport(), share_state, from, &mark));
             }
-            Message::LeaseKey(request) => idempotency::on_request(&self.cx, from, header, &request),
-            Message::ReleaseKey(request) => idempotency::on_release(&self.cx, from, header, &request),
-            Message::GossipedPayments(payments) => payments::on_payments(&self.cx, from, &header, payments),
+            Message::LeaseKey(request) => idempotency::on_request(cx.key_leases(), from, header, &request),
+            Message::ReleaseKey(request) => idempotency::on_release(&cx.shares, from, header, &request),
+            Message::GossipedPayments(payments) => {
+                payments::on_payments(&cx.limits, &cx.shares, from, &header, payments)
+            }
             Message::Suspensions { entries, members } => {
-                suspension::on_suspensions(&self.cx, from, &header, entries, &members);
+                suspension::on_suspensions(&cx.shares, from, &header, entries, &members);
             }
             Message::Withdrawn(request) => {
-                self.cx
-                    .shares
+                cx.shares
                     .get(&header.wallet)
                     .iter()
                     .for_each(|share_state| share_state.enforcer().withdraw_approval(&request, &from));
             }
             Message::Finished(transaction) => {
                 // Handling may wait for the transaction's parents, so allow one per member at a time.
-                if let Some(_one_at_a_time) = self.cx.locks.try_lock(LockKey::FinishedBy(from)) {
-                    finished::on_finished(&self.cx, from, &header, &transaction).await;
+                if let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::FinishedBy(from)) {
+                    finished::on_finished(cx.chain.as_ref(), &cx.shares, from, &header, &transaction).await;
                 }
             }
             // No other message can open a session; those were rejected when the frame was opened.
@@ -243,7 +257,7 @@ pub(crate) async fn run(router: Weak<Router>, mut events: Events) {
             Some(event) => router.on_event(event),
             None => {
                 // Not part of `maintain`, which is skipped while an earlier run waits for a member.
-                one_round::expire_nonces(&router.cx);
+                one_round::expire_nonces(&router.cx.peers, &router.cx.shares);
                 Arc::clone(&router.cx).spawn(async move |_| router.maintain().await);
             }
         }

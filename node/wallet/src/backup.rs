@@ -105,7 +105,12 @@ impl Backup {
         };
         // Record the backup in the audit log: anyone with the file can act as this member.
         if let Some(Keys { quorum, share_state }) = &keys {
-            reshare::note(quorum.core(), share_state, "copied", format!("to {}", destination.display()));
+            reshare::note(
+                quorum.core().chain().as_ref(),
+                share_state,
+                "copied",
+                format!("to {}", destination.display()),
+            );
             share_state.enforcer().sync()?;
         }
         // Taken first: if the share changes during the backup, the backup counts as outdated.

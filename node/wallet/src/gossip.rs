@@ -24,14 +24,14 @@ impl Gossip {
     /// Requests from the other members what this wallet missed while it was closed.
     pub(crate) fn request_missed(&self) {
         if let Some(Keys { share_state, quorum: Quorum::Network(cosigner) }) = self.quorum.keys() {
-            gossip::ask(&cosigner, &share_state);
+            gossip::ask(cosigner.gossip(), &share_state);
         }
     }
 
     /// Announces a mempool transaction to the other members.
     pub(crate) fn announce(&self, tx: &Transaction) {
         if let Some(Keys { share_state, quorum: Quorum::Network(cosigner) }) = self.quorum.keys() {
-            gossip::announce(&cosigner, &share_state, tx);
+            gossip::announce(cosigner.peers(), &share_state, tx);
         }
     }
 

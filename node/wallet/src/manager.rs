@@ -274,7 +274,7 @@ impl WalletManager {
         let _applying = self.registry.lock_events();
         if let (Queued::Event(FeedEvent::TipChanged { height }), Some(cosigner)) = (event, self.member.core()) {
             cosigner.carrier().set_height(*height);
-            gossip::retry_deferred(cosigner);
+            gossip::retry_deferred(cosigner.chain().as_ref(), cosigner.deferred());
         }
         let wallets = self.registry.all();
         for wallet in wallets {

@@ -61,8 +61,13 @@ impl Membership {
     }
 
     async fn run(&self, keys: &Keys, goal: Goal) -> Result<Redealt, MembershipError> {
-        let done =
-            change::request(keys.quorum.core(), self.ledger.name(), Some(Arc::clone(&keys.share_state)), goal).await?;
+        let done = change::request(
+            keys.quorum.core().share_changes(),
+            self.ledger.name(),
+            Some(Arc::clone(&keys.share_state)),
+            goal,
+        )
+        .await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
         if let Some(Keys { quorum: Quorum::Embedded(_), share_state }) = self.quorum.keys() {
             last_backup::warn_if_outdated(&share_state);
@@ -98,7 +103,7 @@ impl Membership {
         let keys = self.quorum.signing_keys()?;
         let member = |text: &str| parse_member(text).ok_or_else(|| MembershipError::NotAMember(text.to_owned()));
         let replacement::Request { id, is_approved, warning } =
-            replacement::open(keys.quorum.core(), &keys.share_state, member(lost)?, member(by)?)?;
+            replacement::open(keys.quorum.core().transport(), &keys.share_state, member(lost)?, member(by)?)?;
         Ok(ReplacementRequest { id: id.to_lower_hex_string(), is_approved, warning })
     }
 
@@ -110,7 +115,8 @@ impl Membership {
         let is_known = |member: &MemberId| keys.share_state.index_of(member).is_some() || is_suspended(member);
         let member = parse_member(peerid).filter(is_known);
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        suspension::suspend(keys.quorum.core(), &keys.share_state, member, reason).map_err(DatabaseError::from)?;
+        suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)
+            .map_err(DatabaseError::from)?;
         let suspended = reason.is_some();
         tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
         Ok(())
@@ -135,7 +141,7 @@ pub(crate) async fn reshare_after_leaving(
 ) -> Option<Redealt> {
     let members = members.iter().map(|text| parse_member(text)).collect::<Option<_>>()?;
     let goal = Goal::Reshare(requested_roster(threshold, members, Split::Refused).ok()?);
-    Some(ceremony_report(&change::result_after_leaving(cosigner, name, &goal).await?))
+    Some(ceremony_report(&change::result_after_leaving(cosigner.tracking(), name, &goal).await?))
 }
 
 /// The result of a refresh, reshare or repair, as reported to the caller.

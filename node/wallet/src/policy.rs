@@ -114,7 +114,7 @@ impl PolicyControl {
                 .enforcer()
                 .set_policy(policy.clone(), restrictions.clone(), &description, now)
                 .map_err(DatabaseError::from)?;
-            rollback::announce(&cosigner, &share_state);
+            rollback::announce(cosigner.peers(), &share_state);
         }
         tracing::warn!(wallet = self.ledger.name(), version, "signing policy set by the operator");
         Ok(version)
@@ -130,7 +130,7 @@ impl PolicyControl {
         let cosigner = keys.quorum.core();
         let subject = self.signer.psbt_subject(&psbt.to_string())?;
         let marks = keys.share_state.leases().high_water_marks();
-        let checked = request::check(facts::own(cosigner, &keys.share_state, &marks), &subject, None);
+        let checked = request::check(facts::own(cosigner.chain().as_ref(), &keys.share_state, &marks), &subject, None);
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
         let verdict = async {
             let checked = checked?;
@@ -141,8 +141,13 @@ impl PolicyControl {
                 answer.fee = spend.fee;
             }
             answer.change = checked.change;
-            authorize::dry_run(cosigner, &keys.share_state, coordinator.unwrap_or_else(|| cosigner.me()), &checked)
-                .await
+            authorize::dry_run(
+                cosigner.transport(),
+                &keys.share_state,
+                coordinator.unwrap_or_else(|| cosigner.me()),
+                &checked,
+            )
+            .await
         }
         .await;
         let approvers = verdict.as_ref().map(|(_, approvers)| approvers.clone()).unwrap_or_default();
@@ -165,14 +170,15 @@ impl PolicyControl {
         let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
         let keys = self.quorum.signing_keys()?;
         let now = self.chain.now();
-        let ending =
-            local_cosigners(&keys).iter().find_map(|(cosigner, state)| requests::ending(cosigner, state, &request));
+        let ending = local_cosigners(&keys)
+            .iter()
+            .find_map(|(cosigner, state)| requests::ending(cosigner.latest_requests(), state, &request));
         // A rejection is still taken: it cancels an approval that the same request could use again.
         if let Some(ending) = ending.clone().filter(|_| *answer == Answer::Approved) {
             let mut is_withdrawn = false;
             for (cosigner, share_state) in local_cosigners(&keys) {
                 if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? {
-                    requests::withdraw_answer(&cosigner, &share_state, &request);
+                    requests::withdraw_answer(cosigner.publishing(), &share_state, &request);
                     is_withdrawn = true;
                 }
             }
@@ -190,7 +196,7 @@ impl PolicyControl {
                         "a request answered by the operator"
                     );
                     if approval.txid.is_some() {
-                        requests::publish_answer(&cosigner, &share_state, &request, answer);
+                        requests::publish_answer(cosigner.publishing(), &share_state, &request, answer);
                     }
                     prompt_coordinator(&cosigner, &share_state, request, approval.coordinator);
                     applied.push((share_state, approval));

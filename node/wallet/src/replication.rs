@@ -325,7 +325,7 @@ impl Replicator {
             chain.flush_notifications();
             return sync.wait_until_synced().await;
         }
-        if replication::find_transaction(&cosigner, &share, txid).await {
+        if replication::find_transaction(cosigner.replication(), &share, txid).await {
             wait_until(ADOPTION_WAIT, is_known).await;
         }
     }
@@ -333,7 +333,7 @@ impl Replicator {
     /// Asks the other members for a block that this node lacks.
     pub(crate) async fn find_block(&self, hash: BlockHash) -> Option<Block> {
         let (cosigner, share) = self.member()?;
-        replication::find_block(&cosigner, &share, hash).await
+        replication::find_block(cosigner.transport(), cosigner.shares(), &share, hash).await
     }
 }
 

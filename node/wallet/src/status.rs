@@ -29,10 +29,10 @@ pub(crate) fn has_share(share_state: &EpochState, member: &MemberId) -> bool {
 pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
     let is_out = share_state.later().is_out();
-    let mut reports = if is_out { Reports::default() } else { status::reports(core, share_state).await };
+    let mut reports = if is_out { Reports::default() } else { status::reports(core.transport(), share_state).await };
     // Members send no wallet status to a member that has left, which would look as if they had no share.
     let unlisted_by = reports.unready.keys().filter(|member| !reports.epochs.contains_key(member)).count();
-    let removed = is_out || (unlisted_by > 1 && reshare::is_left_behind(core, share_state).await);
+    let removed = is_out || (unlisted_by > 1 && reshare::is_left_behind(core.transport(), share_state).await);
     if removed {
         reports
             .unready
@@ -137,7 +137,8 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
         members: share_state.members().len(),
         online: 1 + share_state.others().filter(|member| core.is_member_online(member)).count(),
         epoch: share_state.epoch().0,
-        approvals_pending: requests::open_approvals(keys.quorum.core(), share_state, chain.now()).len(),
+        approvals_pending: requests::open_approvals(keys.quorum.core().latest_requests(), share_state, chain.now())
+            .len(),
         addresses_ready: pool(&ledger.lock()),
         nonces_ready: share_state.others().map(|member| u64::from(share_state.nonces().stock(&member))).sum(),
         audit_entries: share_state.enforcer().head().entries,

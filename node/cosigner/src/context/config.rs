@@ -1,9 +1,10 @@
-//! What a co-signer is started with.
+//! What a co-signer is started with, and its settings while it runs.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::env::Environment;
@@ -73,4 +74,23 @@ pub struct CosignerConfig {
     /// `-stocknonces`, where it is set.
     pub nonce_stock: Option<bool>,
     pub env: Environment,
+}
+
+/// The configuration of a running co-signer. Protocols only read it.
+pub struct Settings {
+    pub(crate) layout: Layout,
+    pub(crate) signing_timeout: Duration,
+    pub(super) keeps_nonce_stock: bool,
+    pub(super) membership: Mutex<MembershipConfig>,
+}
+
+impl Settings {
+    /// Whether FROST nonces are committed ahead of requests. By default they are, except on mainnet.
+    pub fn keeps_nonce_stock(&self) -> bool {
+        self.keeps_nonce_stock
+    }
+
+    pub fn membership(&self) -> MembershipConfig {
+        self.membership.lock().clone()
+    }
 }

@@ -1,6 +1,6 @@
 //! What a co-signer needs from the wallets of its node.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use bitcoin::secp256k1::PublicKey;
@@ -57,6 +57,21 @@ pub trait Host: Send + Sync + 'static {
     /// with it. The arguments are the importer's whole request, including keys and records that the wallet already holds.
     fn describe_import(&self, keys: &[PublicKey], _records: &[ImportRecord]) -> Result<String, String> {
         Ok(list_keys(keys))
+    }
+}
+
+/// The host, from the time that it is set until it is dropped.
+#[derive(Default)]
+pub struct HostSlot(OnceLock<Weak<dyn Host>>);
+
+impl HostSlot {
+    /// Only the first call has an effect.
+    pub(super) fn set(&self, host: Weak<dyn Host>) {
+        let _ = self.0.set(host);
+    }
+
+    pub(crate) fn get(&self) -> Option<Arc<dyn Host>> {
+        self.0.get().and_then(Weak::upgrade)
     }
 }
 

@@ -29,11 +29,11 @@ pub(crate) enum LockKey {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Locks(Arc<Mutex<HashSet<LockKey>>>);
+pub struct Locks(Arc<Mutex<HashSet<LockKey>>>);
 
 impl Locks {
     /// Returns `None` if the lock is taken.
-    pub fn try_lock(&self, key: LockKey) -> Option<Lock> {
+    pub(crate) fn try_lock(&self, key: LockKey) -> Option<Lock> {
         let is_free = self.0.lock().insert(key.clone());
         is_free.then(|| Lock { locks: self.clone(), key })
     }

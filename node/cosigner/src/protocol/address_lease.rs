@@ -19,9 +19,10 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::wallet::keychain::{ChainId, KeyId, Keychains};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
-use crate::context::Context;
-use crate::context::config::Layout;
+use crate::context::config::{Layout, Settings};
+use crate::context::host::HostSlot;
 use crate::context::locks::LockKey;
+use crate::context::parts::{AddressLeases, Gossip, Links, Transport};
 use crate::env::{Instant, entropy, sleep};
 use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
@@ -82,8 +83,13 @@ fn scripts_hash(keys: &Keychains, ranges: &[LeaseRange]) -> [u8; 32] {
     sha256::Hash::from_engine(engine).to_byte_array()
 }
 
-fn grant(cx: &Context, share_state: &EpochState, to: MemberId, ranges: &[LeaseRange]) -> Result<Grant, StateError> {
-    if matches!(cx.layout, Layout::Embedded { .. }) {
+fn grant(
+    settings: &Settings,
+    share_state: &EpochState,
+    to: MemberId,
+    ranges: &[LeaseRange],
+) -> Result<Grant, StateError> {
+    if matches!(settings.layout, Layout::Embedded { .. }) {
         // Embedded co-signers need no quota: all belong to this node, and most have no ledger that shows which
         // addresses were used.
         return share_state.leases().take(ranges).map(|taken| if taken { Grant::Yes } else { Grant::Behind });
@@ -92,7 +98,7 @@ fn grant(cx: &Context, share_state: &EpochState, to: MemberId, ranges: &[LeaseRa
 }
 
 /// Handles a lease request from another coordinator.
-pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, ranges: &[LeaseRange]) {
+pub fn on_request(cx: AddressLeases<'_>, from: MemberId, header: SessionHeader, ranges: &[LeaseRange]) {
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
@@ -112,7 +118,7 @@ pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, rang
     if let Some(refusal) = malformed(ranges) {
         return cx.peers.refuse(&header, from, refusal);
     }
-    let answer = match grant(cx, &share_state, from, ranges) {
+    let answer = match grant(cx.settings, &share_state, from, ranges) {
         Ok(Grant::Yes) => Message::Granted { scripts: scripts_hash(share_state.keys(), ranges) },
         Ok(Grant::Behind) => Message::Behind(share_state.leases().high_water_marks()),
         Ok(Grant::No(refusal)) => return cx.peers.refuse(&header, from, refusal),
@@ -120,7 +126,7 @@ pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, rang
     };
     let granted = matches!(answer, Message::Granted { .. });
     cx.peers.send(&header, 0, from, &answer);
-    if granted && let Some(host) = cx.host() {
+    if granted && let Some(host) = cx.host.get() {
         host.lease_granted(header.wallet, ranges);
     }
 }
@@ -128,18 +134,18 @@ pub fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, rang
 /// Leases the requested number of indexes on each chain from t members. Returns the ranges that this coordinator now
 /// owns.
 pub async fn lease(
-    cx: &Context,
+    cx: AddressLeases<'_>,
     share_state: &Arc<EpochState>,
     counts: &[(ChainId, u32)],
 ) -> Result<Vec<LeaseRange>, QuorumError> {
-    epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
+    epoch_retry::across(cx.peers, cx.shares, share_state, async |share_state, other_epoch| {
         lease_in(cx, share_state, counts, other_epoch).await
     })
     .await
 }
 
 async fn lease_in(
-    cx: &Context,
+    cx: AddressLeases<'_>,
     share_state: &EpochState,
     counts: &[(ChainId, u32)],
     other_epoch: &OtherEpoch,
@@ -151,8 +157,8 @@ async fn lease_in(
     // After a restore from an old backup, the chain can show payments above every high-water mark that the members
     // remember.
     let used = share_state.leases().used_ends().map_err(storage)?;
-    link_wait::for_threshold(cx, share_state).await;
-    let mut retries = Retries { cx, began: Instant::now(), failures: 0, rate_waits: 0 };
+    link_wait::for_threshold(cx.links(), share_state).await;
+    let mut retries = Retries { cx: cx.links(), began: Instant::now(), failures: 0, rate_waits: 0 };
     for tries in 0.. {
         if tries >= MIN_TRIES && retries.is_late() {
             break;
@@ -173,7 +179,7 @@ async fn lease_in(
         if !share_state.leases().take(&ranges).map_err(storage)? {
             continue;
         }
-        match ask(cx, share_state, &ranges, other_epoch).await {
+        match ask(cx.transport(), cx.host, share_state, &ranges, other_epoch).await {
             Ok(true) => return Ok(ranges),
             Ok(false) => {}
             Err(error) => {
@@ -196,7 +202,7 @@ fn index_count(ranges: &[LeaseRange]) -> u32 {
 
 /// The waits of one lease for members that limit its rate or have lost their link.
 struct Retries<'a> {
-    cx: &'a Context,
+    cx: Links<'a>,
     began: Instant,
     failures: u32,
     rate_waits: u32,
@@ -204,7 +210,7 @@ struct Retries<'a> {
 
 impl Retries<'_> {
     fn is_late(&self) -> bool {
-        self.began.elapsed() >= self.cx.signing_timeout || self.cx.is_stopping()
+        self.began.elapsed() >= self.cx.settings.signing_timeout || self.cx.shutdown.is_stopping()
     }
 
     /// Waits until a lease of so many indexes that failed is worth another attempt. Returns false if it is not.
@@ -227,7 +233,7 @@ impl Retries<'_> {
         }
         self.rate_waits += 1;
         let allowed_at = Instant::now() + Duration::from_secs(indexes.into()) / PER_SECOND;
-        while self.rate_waits <= MAX_RATE_WAITS && !self.cx.is_stopping() {
+        while self.rate_waits <= MAX_RATE_WAITS && !self.cx.shutdown.is_stopping() {
             if Instant::now() >= allowed_at {
                 self.began = Instant::now();
                 return true;
@@ -241,17 +247,18 @@ impl Retries<'_> {
 /// Requests grants for the ranges. Returns false, after raising the high-water marks, if another coordinator holds part
 /// of them.
 async fn ask(
-    cx: &Context,
+    cx: Transport<'_>,
+    host: &HostSlot,
     share_state: &EpochState,
     ranges: &[LeaseRange],
     other_epoch: &OtherEpoch,
 ) -> Result<bool, QuorumError> {
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let info = cx.session_info(&header, SessionKind::Lease, cx.me());
-    let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
     let suspended = share_state.suspended();
     let asked = share_state.members().iter().copied().filter(|member| !suspended.contains(member));
-    let channel = Session::new(&cx.peers, header, inbox, asked);
+    let channel = Session::new(cx.peers, header, inbox, asked);
     let mut replies = Gather::send(&channel, &Message::Lease(ranges.to_vec())).showing("waiting for grants");
     let expected = scripts_hash(share_state.keys(), ranges);
     let mut missing = Vec::new();
@@ -259,8 +266,8 @@ async fn ask(
     let mut granted = 1;
     let mut behind = Vec::new();
     let indexes = index_count(ranges);
-    let deadline =
-        channel.deadline(ADDRESS_LEASE_REPLY.plus(ADDRESS_LEASE_PER_INDEX * indexes).within(cx.signing_timeout));
+    let deadline = channel
+        .deadline(ADDRESS_LEASE_REPLY.plus(ADDRESS_LEASE_PER_INDEX * indexes).within(cx.settings.signing_timeout));
     while granted < needed
         && let Some(reply) = replies.next(deadline, |_| true).await?
     {
@@ -268,7 +275,10 @@ async fn ask(
             Reply::Answer(from, message) => match *message {
                 Message::Granted { scripts } if scripts == expected => granted += 1,
                 Message::Granted { .. } => {
-                    tracing::warn!(member = %from, "a member derives other scripts for this wallet");
+                    tracing::warn!(
+                        member = %from,
+                        "a member derives different addresses for this wallet; its grant is not counted"
+                    );
                     missing.push(Missing { member: from, why: Absence::OtherAddresses });
                 }
                 Message::Behind(marks) => behind.push((from, marks)),
@@ -294,7 +304,7 @@ async fn ask(
         return Ok(true);
     }
     for (member, marks) in &behind {
-        adopt_marks(cx, share_state, *member, marks).map_err(QuorumError::from)?;
+        adopt_marks(host, share_state, *member, marks).map_err(QuorumError::from)?;
     }
     if !behind.is_empty() {
         return Ok(false);
@@ -309,14 +319,14 @@ async fn ask(
 
 /// Raises the address high-water marks to those reported by a member, and makes the wallet watch the new ranges.
 pub fn adopt_marks(
-    cx: &Context,
+    host: &HostSlot,
     share_state: &EpochState,
     by: MemberId,
     marks: &[(ChainId, u32)],
 ) -> Result<(), StateError> {
     let new = share_state.leases().raise_marks(by, marks)?;
     if !new.is_empty()
-        && let Some(host) = cx.host()
+        && let Some(host) = host.get()
     {
         host.leased_elsewhere(share_state.wallet(), &new);
     }
@@ -325,16 +335,16 @@ pub fn adopt_marks(
 
 /// Asks a newly connected member for its address high-water marks, so that its scripts are watched here too. Also
 /// learns its epoch: it may have joined while this node was offline, or reshared without this node.
-pub async fn exchange_status(cx: &Arc<Context>, member: MemberId) {
+pub async fn exchange_status(cx: Gossip<'_>, member: MemberId) {
     let is_of = |share_state: &Arc<EpochState>| share_state.index_of(&member).is_some();
-    let is_configured = || !cx.shares.all().is_empty() && cx.membership().cosigners.contains(&member);
-    if cx.is_stopping() || !(cx.shares.all().iter().any(is_of) || is_configured()) {
+    let is_configured = || !cx.shares.all().is_empty() && cx.settings.membership().cosigners.contains(&member);
+    if cx.shutdown.is_stopping() || !(cx.shares.all().iter().any(is_of) || is_configured()) {
         return;
     }
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
-    let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let info = cx.transport().session_info(&header, SessionKind::Probe, cx.me());
     let Ok(inbox) = cx.sessions.open(info) else { return };
-    let channel = Session::new(&cx.peers, header, inbox, [member]);
+    let channel = Session::new(cx.peers, header, inbox, [member]);
     if !channel.send(member, 0, &Message::Probe) {
         return;
     }
@@ -351,13 +361,13 @@ pub async fn exchange_status(cx: &Arc<Context>, member: MemberId) {
         if share_state.index_of(&member).is_none() {
             continue;
         }
-        rollback::compare(cx, &share_state, member, row.yours.as_ref());
+        rollback::compare(cx.transport(), &share_state, member, row.yours.as_ref());
         if share_state.suspended().contains(&member) {
             continue;
         }
-        if let Err(error) = adopt_marks(cx, &share_state, member, &row.marks) {
-            tracing::warn!(wallet = share_state.name(), %error, "address leases of other coordinators not stored");
-        } else if let Some(host) = cx.host() {
+        if let Err(error) = adopt_marks(cx.host, &share_state, member, &row.marks) {
+            tracing::warn!(wallet = share_state.name(), %error, "another member's address leases could not be stored");
+        } else if let Some(host) = cx.host.get() {
             host.leases_compared(row.wallet, member);
         }
     }
@@ -365,7 +375,7 @@ pub async fn exchange_status(cx: &Arc<Context>, member: MemberId) {
 
 /// Queries the outcome for wallets that a peer did not list. Members report a wallet only to its current members, so a
 /// removed member has to ask. Runs in the background, because an unresponsive member costs one timeout per wallet.
-fn ask_about_unlisted(cx: &Arc<Context>, unlisted_by: MemberId, wallets: Vec<WalletId>) {
+fn ask_about_unlisted(cx: Gossip<'_>, unlisted_by: MemberId, wallets: Vec<WalletId>) {
     if wallets.is_empty() {
         return;
     }
@@ -373,9 +383,9 @@ fn ask_about_unlisted(cx: &Arc<Context>, unlisted_by: MemberId, wallets: Vec<Wal
     cx.spawn(async move |cx| {
         let _one_at_a_time = one_at_a_time;
         for share_state in wallets.iter().filter_map(|wallet| cx.shares.get(wallet)) {
-            if !cx.is_stopping()
+            if !cx.shutdown.is_stopping()
                 && share_state.later().later_epoch().is_none()
-                && epochs::is_left_behind(cx, &share_state).await
+                && epochs::is_left_behind(cx.transport(), &share_state).await
             {
                 share_state.later().note_claimed(Epoch(share_state.epoch().0.saturating_add(1)));
             }

@@ -4,10 +4,11 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use crate::context::Context;
 use crate::env::{Instant, sleep};
 use crate::error::QuorumError;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::{EPOCH_MISMATCH_TIMEOUT, EPOCH_RETRY_INTERVAL, MAX_EPOCH_RETRY_INTERVAL};
 
 /// Set when a request was refused because the other member is in a different epoch.
@@ -23,20 +24,21 @@ impl OtherEpoch {
 /// Runs `work` with the current share. If it fails because other members are in a different epoch, retries for a short
 /// time with whichever share is then current.
 pub async fn across<T>(
-    cx: &Context,
+    peers: &Messenger,
+    shares: &Shares,
     share_state: &Arc<EpochState>,
     mut work: impl AsyncFnMut(&EpochState, &OtherEpoch) -> Result<T, QuorumError>,
 ) -> Result<T, QuorumError> {
     let (mut ends, mut pause) = (None, EPOCH_RETRY_INTERVAL);
     loop {
-        let present = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
+        let present = shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
         let other = OtherEpoch::default();
         match work(&present, &other).await {
             Err(_)
                 if other.0.get()
                     && Instant::now()
                         < *ends.get_or_insert_with(|| {
-                            Instant::now() + EPOCH_MISMATCH_TIMEOUT.over(cx.peers.round_trip(present.members()))
+                            Instant::now() + EPOCH_MISMATCH_TIMEOUT.over(peers.round_trip(present.members()))
                         }) =>
             {
                 sleep(pause).await;

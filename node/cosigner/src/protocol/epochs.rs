@@ -1,18 +1,24 @@
-//! Which epochs of a wallet exist: those that this member has signed for, and those that other members report.
+//! Which epochs of a wallet exist: those that this member has signed for, those that other members report, and the
+//! one that it has installed.
 //!
 //! Anyone can forge the keys of a later epoch with invented members. Such keys are therefore believed only if t members of
 //! this member's own epoch have signed for them, or t members of a roster that this member has agreed to report them. At
 //! least one of those t is honest.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, Split};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::host::HostSlot;
+use crate::context::parts::Transport;
 use crate::error::state::StateError;
 use crate::protocol::survey;
 use crate::schema::rows;
+use crate::session::admission::limits::Limits;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::wire::Status;
 
 /// How far a proposed epoch may exceed the highest that this member has held or signed for. Gaps arise from attempts
@@ -46,11 +52,12 @@ pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
 
 /// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
 /// needed.
-pub async fn is_left_behind(cx: &Context, share_state: &EpochState) -> bool {
+pub async fn is_left_behind(cx: Transport<'_>, share_state: &EpochState) -> bool {
     let mine = share_state.public();
-    let shown = survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &known_members(cx, share_state)).await;
+    let shown =
+        survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &known_members(cx.settings, share_state)).await;
     let later = later(&shown, mine, Some(mine.epoch));
-    later_epoch(cx, mine, &later, &shown).is_some_and(|keys| {
+    later_epoch(cx.settings, cx.me(), mine, &later, &shown).is_some_and(|keys| {
         let alive = witnesses(&shown, keys, &keys.roster);
         keys.roster.index_of(&cx.me()).is_none() && alive >= usize::from(keys.roster.threshold())
     })
@@ -58,7 +65,7 @@ pub async fn is_left_behind(cx: &Context, share_state: &EpochState) -> bool {
 
 /// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a
 /// second.
-pub async fn others_can_sign(cx: &Context, share_state: &EpochState) -> bool {
+pub async fn others_can_sign(cx: Transport<'_>, share_state: &EpochState) -> bool {
     let (keys, wallet) = (share_state.public(), share_state.wallet());
     let dealt = keys.holders().filter(|party| *party != share_state.me());
     let dealt: BTreeSet<MemberId> = dealt.filter_map(|party| keys.roster.member(party).copied()).collect();
@@ -83,12 +90,12 @@ pub(crate) fn later<'a>(
 
 /// All members that may know the outcome of an epoch that this member is in, was in or has signed for, or of a later
 /// one.
-pub(crate) fn known_members(cx: &Context, share_state: &EpochState) -> BTreeSet<MemberId> {
+pub(crate) fn known_members(settings: &Settings, share_state: &EpochState) -> BTreeSet<MemberId> {
     let pending = rows::or_warn(share_state.db(), share_state.pending_epochs()).into_iter();
     let signed = pending.flat_map(|pending| pending.share_state.into_iter().chain(pending.leaving));
     let known = signed.chain(previous(share_state));
     let known = known.flat_map(|keys| keys.roster.members().to_vec()).chain(share_state.members().iter().copied());
-    known.chain(cx.membership().cosigners).collect()
+    known.chain(settings.membership().cosigners).collect()
 }
 
 /// The keys of the previous epoch, while its share is kept. If they are unreadable, the next reshare replaces that share.
@@ -99,12 +106,13 @@ pub(crate) fn previous(share_state: &EpochState) -> Option<PublicKeys> {
 /// The latest believable epoch in `later`. It must be reported by t members of the roster of `known` or, because
 /// membership may have changed, of this node's configured co-signers; or be linked to `known` by threshold signatures.
 pub(crate) fn later_epoch<'a>(
-    cx: &Context,
+    settings: &Settings,
+    me: MemberId,
     known: &PublicKeys,
     later: &[&'a PublicKeys],
     shown: &[(MemberId, PublicKeys)],
 ) -> Option<&'a PublicKeys> {
-    let configured = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
+    let configured = settings.membership().cosigners.into_iter().chain([me]).collect();
     let configured = Roster::new(known.roster.threshold(), configured, Split::Accepted).ok();
     let rosters = [Some(&known.roster), configured.as_ref()].into_iter().flatten();
     let shown = rosters.filter_map(|roster| proven(later, shown, roster));
@@ -136,4 +144,22 @@ pub(crate) fn proven<'a>(
     roster: &Roster,
 ) -> Option<&'a PublicKeys> {
     keys.iter().rev().find(|keys| witnesses(shown, keys, roster) >= usize::from(roster.threshold())).copied()
+}
+
+/// Makes a share the wallet's current one, in place of that of an earlier epoch.
+pub(crate) fn install(limits: &Limits, shares: &Shares, host: &HostSlot, share_state: Arc<EpochState>) {
+    let wallet = share_state.wallet();
+    // A share of a new epoch resets the wallet's limits.
+    limits.begin_epoch(wallet);
+    let old = shares.insert(Arc::clone(&share_state));
+    let Some(old) = old else { return };
+    // Nonces are valid only in their epoch.
+    old.nonces().clear();
+    // The operator may have locked the previous share after the new one was created.
+    if old.share().is_none() {
+        share_state.secret().lock();
+    }
+    if let Some(host) = host.get() {
+        host.share_renewed(wallet);
+    }
 }

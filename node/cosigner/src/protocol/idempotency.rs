@@ -19,8 +19,10 @@ use rand::Rng;
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
-use crate::context::Context;
-use crate::env::{Instant, entropy, sleep};
+use crate::context::config::Settings;
+use crate::context::host::HostSlot;
+use crate::context::parts::KeyLeases;
+use crate::env::{Chain, Instant, entropy, sleep};
 use crate::error::QuorumError;
 use crate::error::state::StateError;
 use crate::protocol::gossip::{self, payments};
@@ -30,6 +32,7 @@ use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::share::reservations::keys::KeyReservations;
 use crate::timeouts::{KEY_LEASE_POLL, KEY_LEASE_REPLY};
 use crate::validate::request::Checked;
@@ -47,12 +50,12 @@ fn holds(share_state: &EpochState) -> MutexGuard<'_, KeyReservations> {
 }
 
 /// Frees a disconnected member's keys in all wallets.
-pub fn on_disconnect(cx: &Context, member: &MemberId) {
-    cx.shares.all().iter().for_each(|share_state| holds(share_state).free_all_of(member));
+pub fn on_disconnect(shares: &Shares, member: &MemberId) {
+    shares.all().iter().for_each(|share_state| holds(share_state).free_all_of(member));
 }
 
 /// Handles another coordinator's request to lease an idempotency key.
-pub fn on_request(cx: &Context, from: MemberId, header: SessionHeader, request: &KeyRequest) {
+pub fn on_request(cx: KeyLeases<'_>, from: MemberId, header: SessionHeader, request: &KeyRequest) {
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
@@ -62,7 +65,7 @@ pub fn on_request(cx: &Context, from: MemberId, header: SessionHeader, request: 
     if share_state.suspended().contains(&from) {
         return cx.peers.refuse(&header, from, Refusal::Suspended(peer_name(&from)));
     }
-    let mut answer = match answer(cx, &share_state, from, request) {
+    let mut answer = match answer(cx.chain, cx.settings, cx.host, &share_state, from, request) {
         Ok(answer) => answer,
         Err(error) => {
             tracing::error!(wallet = share_state.name(), %error, "an idempotency key cannot be looked up");
@@ -74,15 +77,22 @@ pub fn on_request(cx: &Context, from: MemberId, header: SessionHeader, request: 
     cx.peers.send(&header, 0, from, &Message::KeyLease(answer));
 }
 
-fn answer(cx: &Context, share_state: &EpochState, by: MemberId, request: &KeyRequest) -> Result<KeyAnswer, StateError> {
+fn answer(
+    chain: &dyn Chain,
+    settings: &Settings,
+    host: &HostSlot,
+    share_state: &EpochState,
+    by: MemberId,
+    request: &KeyRequest,
+) -> Result<KeyAnswer, StateError> {
     let payment = holds(share_state).payment(&request.name);
-    let open = || share_state.enforcer().pending_approvals(cx.chain().now());
+    let open = || share_state.enforcer().pending_approvals(chain.now());
     let asks = payment.is_some() && open().iter().any(|(_, question)| question.txid == payment);
-    let timeout = if asks { Duration::from_secs(OPEN_SECONDS) } else { cx.signing_timeout };
+    let timeout = if asks { Duration::from_secs(OPEN_SECONDS) } else { settings.signing_timeout };
     // Take the lease first, so that its holder learns of everything signed before it.
     let held = !holds(share_state).take(request, by, Instant::now(), timeout);
     let known = share_state.payments().payment_by_digest(&request.name)?;
-    let transaction = known.as_ref().and_then(|claim| cx.host()?.payment(share_state.wallet(), claim));
+    let transaction = known.as_ref().and_then(|claim| host.get()?.payment(share_state.wallet(), claim));
     let transaction = transaction.map(|transaction| Blob(serialize(&transaction)));
     let heard_of = payments::coins_of(share_state, &request.name).into_iter().collect();
     Ok(KeyAnswer { held, asks, known, transaction, heard_of })
@@ -109,8 +119,8 @@ pub fn check_consistent(share_state: &EpochState, checked: &Checked) -> Result<(
 }
 
 /// Handles a coordinator's release of an idempotency key.
-pub fn on_release(cx: &Context, from: MemberId, header: SessionHeader, request: &KeyRequest) {
-    let share_state = cx.shares.of_member(&header.wallet, &from);
+pub fn on_release(shares: &Shares, from: MemberId, header: SessionHeader, request: &KeyRequest) {
+    let share_state = shares.of_member(&header.wallet, &from);
     share_state.iter().for_each(|share_state| holds(share_state).free(request, &from));
 }
 
@@ -125,7 +135,7 @@ struct Round {
 
 /// This coordinator's lease on an idempotency key, released on drop.
 pub struct KeyLease<'a> {
-    cx: &'a Context,
+    cx: KeyLeases<'a>,
     share_state: Arc<EpochState>,
     request: KeyRequest,
     asked: BTreeSet<MemberId>,
@@ -140,25 +150,25 @@ pub struct KeyLease<'a> {
 /// signing timeout, or up to `approval` if an operator is being asked. After that, or if fewer than t members answer,
 /// proceeds without the lease. Fails if the payment is cancelled.
 pub async fn lease<'a>(
-    cx: &'a Context,
+    cx: KeyLeases<'a>,
     share_state: &Arc<EpochState>,
     name: &str,
     approval: Duration,
     is_over: &dyn Fn() -> bool,
 ) -> Result<KeyLease<'a>, QuorumError> {
-    let seconds = u32::try_from((approval + cx.signing_timeout).as_secs()).unwrap_or(u32::MAX);
+    let seconds = u32::try_from((approval + cx.settings.signing_timeout).as_secs()).unwrap_or(u32::MAX);
     let request = KeyRequest { name: digest(name), token: cx.peers.fresh_session(), seconds };
     let (asked, answered, claims, heard_of) = Default::default();
     let mut lease = KeyLease { cx, share_state: Arc::clone(share_state), request, asked, answered, claims, heard_of };
     let needed = usize::from(share_state.threshold());
-    link_wait::for_threshold(cx, share_state).await;
+    link_wait::for_threshold(cx.links(), share_state).await;
     let started = Instant::now();
     for looks in 0.. {
-        if cx.is_stopping() || is_over() {
+        if cx.shutdown.is_stopping() || is_over() {
             return Err(QuorumError::Stopped);
         }
         let round = lease.ask_once().await?;
-        let timeout = if round.asks { approval } else { cx.signing_timeout };
+        let timeout = if round.asks { approval } else { cx.settings.signing_timeout };
         // By this time the current holder has been preempted.
         let is_hopeless = round.answered + round.busy < needed;
         if round.granted >= needed || is_hopeless || started.elapsed() >= timeout + KEY_LEASE_REPLY.work {
@@ -213,7 +223,9 @@ impl KeyLease<'_> {
         let started = Instant::now();
         while !is_over() {
             let round = self.ask_once().await?;
-            if round.granted == round.answered || started.elapsed() >= self.cx.signing_timeout + KEY_LEASE_REPLY.work {
+            if round.granted == round.answered
+                || started.elapsed() >= self.cx.settings.signing_timeout + KEY_LEASE_REPLY.work
+            {
                 return Ok(());
             }
             sleep(KEY_LEASE_POLL).await;
@@ -228,22 +240,22 @@ impl KeyLease<'_> {
 
     async fn ask_once(&mut self) -> Result<Round, QuorumError> {
         let Self { cx, ref share_state, request, .. } = *self;
-        let own = answer(cx, share_state, cx.me(), &request).map_err(QuorumError::from)?;
+        let own = answer(cx.chain, cx.settings, cx.host, share_state, cx.me(), &request).map_err(QuorumError::from)?;
         let mut round = Round { granted: usize::from(!own.held), answered: 1, busy: 0, asks: own.asks };
         self.answered = BTreeSet::from([cx.me()]);
         self.claims.extend(own.known.map(|claim| (cx.me(), claim)));
         self.heard_of.insert(cx.me(), own.heard_of);
         let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-        let info = cx.session_info(&header, SessionKind::Lease, cx.me());
-        let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+        let info = cx.transport().session_info(&header, SessionKind::Lease, cx.me());
+        let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
         let suspended = share_state.suspended();
         let channel =
-            Session::new(&cx.peers, header, inbox, share_state.others().filter(|member| !suspended.contains(member)));
+            Session::new(cx.peers, header, inbox, share_state.others().filter(|member| !suspended.contains(member)));
         let mut replies =
             Gather::send(&channel, &Message::LeaseKey(request)).showing("waiting for the name of a payment");
         self.asked.extend(replies.waiting());
         let needed = usize::from(share_state.threshold());
-        let deadline = channel.deadline(KEY_LEASE_REPLY.within(cx.signing_timeout));
+        let deadline = channel.deadline(KEY_LEASE_REPLY.within(cx.settings.signing_timeout));
         // Enough grants arrive quickly, but the slowest member may be the only one that remembers a payment under the
         // key. Wait for previously unresponsive members only when in doubt.
         let are_silent =
@@ -261,7 +273,7 @@ impl KeyLease<'_> {
                     round.granted += usize::from(!answer.held);
                     round.asks |= answer.asks;
                     if let Some(transaction) = answer.transaction {
-                        gossip::on_sent(cx, from, channel.header(), &[transaction]);
+                        gossip::on_sent(cx.chain, cx.shares, cx.deferred, from, channel.header(), &[transaction]);
                     }
                     self.claims.extend(answer.known.map(|claim| (from, claim)));
                     self.heard_of.insert(from, answer.heard_of);

@@ -24,9 +24,10 @@ use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{Dkg, DkgError, DkgParams, EcdsaModes, Epoch, KeyShare, MemberId, Roster, ShareStore};
 
-use crate::context::Context;
+use crate::context::config::Settings;
 use crate::context::locks::LockKey;
-use crate::env::entropy;
+use crate::context::parts::{KeyGeneration, Transport};
+use crate::env::{Chain, Environment, entropy};
 use crate::error::state::StateError;
 use crate::error::{Absence, CeremonyFailure, Missing, MissingList, QuorumError};
 use crate::protocol::keygen::invitation::{roster_of, validate};
@@ -34,6 +35,7 @@ use crate::protocol::{link_wait, survey};
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
 use crate::session::gather::ask_all;
+use crate::session::messenger::Messenger;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
@@ -52,7 +54,7 @@ pub use crate::protocol::keygen::pending::{give_up, on_ask_outcome, open_all, op
 pub use crate::share::directory::is_safe_name;
 
 fn params_of(
-    cx: &Context,
+    chain: &dyn Chain,
     header: &SessionHeader,
     roster: &Roster,
     invitation: &Invitation,
@@ -61,7 +63,7 @@ fn params_of(
     let encoded = postcard::to_allocvec(invitation).map_err(|error| QuorumError::Internal(error.to_string()))?;
     Ok(DkgParams {
         wallet: header.wallet,
-        network: cx.network(),
+        network: chain.network(),
         roster: roster.clone(),
         session: header.session,
         context: contributions::bind(sha256::Hash::hash(&encoded).to_byte_array(), parts),
@@ -73,24 +75,24 @@ fn ceremony_failed(error: impl Into<CeremonyFailure>) -> QuorumError {
 }
 
 /// Creates a wallet as coordinator. The wallet is active on success.
-pub async fn create(cx: &Arc<Context>, mut invitation: Invitation) -> Result<Arc<EpochState>, QuorumError> {
+pub async fn create(cx: KeyGeneration<'_>, mut invitation: Invitation) -> Result<Arc<EpochState>, QuorumError> {
     invitation.version = PROTOCOL_VERSION;
     let roster = roster_of(&invitation).map_err(ceremony_failed)?;
-    link_wait::for_all(cx, roster.members()).await;
+    link_wait::for_all(cx.links(), roster.members()).await;
     resolve_pending(cx).await;
     let _name = cx
         .locks
         .try_lock(LockKey::WalletName(invitation.name.clone()))
         .ok_or_else(|| ceremony_failed(Refusal::NameTaken(invitation.name.clone())))?;
     let session = cx.peers.fresh_session();
-    let wallet = DkgParams::wallet_id(&invitation.name, cx.network(), &roster, &session);
+    let wallet = DkgParams::wallet_id(&invitation.name, cx.chain.network(), &roster, &session);
     let header = SessionHeader { wallet, epoch: Epoch(0), session };
-    let mut info = cx.session_info(&header, SessionKind::KeyGeneration, cx.me());
+    let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
     info.signers = roster.members().to_vec();
     let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-    let channel = Session::new(&cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
+    let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
     let result: Result<_, QuorumError> = async {
-        let parts = preflight(cx, &channel, &roster, &invitation).await?;
+        let parts = preflight(cx.transport(), &channel, &roster, &invitation).await?;
         let (pending, acks) = ceremony(cx, &channel, &roster, &invitation, (parts, EarlyMessages::default())).await?;
         let share_state = finish(cx, &channel, &roster, pending, acks).await?;
         await_live(&channel).await;
@@ -105,27 +107,27 @@ pub async fn create(cx: &Arc<Context>, mut invitation: Invitation) -> Result<Arc
 }
 
 /// Whether this member takes part in another member's creation of this very wallet.
-pub fn is_invited(cx: &Context, name: &str, roster: &Roster) -> bool {
+pub fn is_invited(cx: Transport<'_>, name: &str, roster: &Roster) -> bool {
     cx.sessions.list().iter().any(|row| {
-        let wallet = || DkgParams::wallet_id(name, cx.network(), roster, &row.id);
+        let wallet = || DkgParams::wallet_id(name, cx.chain.network(), roster, &row.id);
         row.kind == SessionKind::KeyGeneration && row.coordinator != cx.me() && row.wallet == Some(wallet())
     })
 }
 
 /// If a creation failed because its name was taken, as it is when another member creates the wallet at the same time: how
 /// long to stand back. The member with the lowest id goes first.
-pub fn collision_delay(cx: &Context, roster: &Roster, error: &QuorumError) -> Option<Duration> {
+pub fn collision_delay(peers: &Messenger, roster: &Roster, error: &QuorumError) -> Option<Duration> {
     let is_taken = |missing: &Missing| matches!(missing.why, Absence::Refused(Refusal::NameTaken(_)));
     let ahead = match error {
         QuorumError::Ceremony(CeremonyFailure::Invalid(Refusal::NameTaken(_))) => 0,
         QuorumError::Absent { missing, .. }
             if missing.0.iter().any(is_taken) && missing.0.iter().all(|row| is_taken(row) || row.awaits_operator()) =>
         {
-            missing.0.iter().filter(|missing| is_taken(missing) && missing.member < cx.me()).count()
+            missing.0.iter().filter(|missing| is_taken(missing) && missing.member < peers.me()).count()
         }
         _ => return None,
     };
-    let step = COLLISION_STEP + 3 * cx.peers.round_trip(roster.members());
+    let step = COLLISION_STEP + 3 * peers.round_trip(roster.members());
     // The random part separates members that count the same number ahead of them.
     Some(step.mul_f64(0.5 + ahead as f64 + (entropy::number() % 100) as f64 / 200.0))
 }
@@ -133,7 +135,7 @@ pub fn collision_delay(cx: &Context, roster: &Roster, error: &QuorumError) -> Op
 /// Probes the other members, invites them if all are ready, and waits for their answers. The error names each member
 /// that is absent or refuses.
 async fn preflight(
-    cx: &Context,
+    cx: Transport<'_>,
     channel: &Session<'_>,
     roster: &Roster,
     invitation: &Invitation,
@@ -157,7 +159,7 @@ async fn preflight(
 }
 
 /// Handles an invitation from another member.
-pub async fn on_invitation(cx: &Arc<Context>, from: MemberId, header: SessionHeader, invitation: Invitation) {
+pub async fn on_invitation(cx: KeyGeneration<'_>, from: MemberId, header: SessionHeader, invitation: Invitation) {
     let roster = match validate(cx, &from, &header, &invitation) {
         Ok(roster) => roster,
         Err(refusal) => return cx.peers.refuse(&header, from, refusal),
@@ -165,7 +167,7 @@ pub async fn on_invitation(cx: &Arc<Context>, from: MemberId, header: SessionHea
     let Some(_name) = cx.locks.try_lock(LockKey::WalletName(invitation.name.clone())) else {
         return cx.peers.refuse(&header, from, Refusal::NameTaken(invitation.name));
     };
-    let mut info = cx.session_info(&header, SessionKind::KeyGeneration, from);
+    let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, from);
     info.signers = roster.members().to_vec();
     let inbox = match cx.sessions.open(info) {
         Ok(inbox) => inbox,
@@ -173,11 +175,11 @@ pub async fn on_invitation(cx: &Arc<Context>, from: MemberId, header: SessionHea
         Err(error) => return cx.peers.refuse(&header, from, error.into()),
     };
     // Check after taking a session slot, so that concurrent invitations are counted.
-    if let Err(refusal) = pending::check_pending_limit(cx, &from) {
+    if let Err(refusal) = pending::check_pending_limit(cx.sessions, cx.shares, &from) {
         return cx.peers.refuse(&header, from, refusal);
     }
     tracing::info!(wallet = invitation.name, coordinator = %from, "invitation to a new wallet accepted");
-    let channel = Session::new(&cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
+    let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
     let part = entropy::bytes();
     channel.send(from, 0, &Message::Join(part));
     let result: Result<_, QuorumError> = async {
@@ -191,7 +193,7 @@ pub async fn on_invitation(cx: &Arc<Context>, from: MemberId, header: SessionHea
     .await;
     match result {
         Ok(share_state) => {
-            if let Some(host) = cx.host() {
+            if let Some(host) = cx.host.get() {
                 host.wallet_created(&share_state).await;
             }
             channel.send(from, 0, &Message::Live);
@@ -224,7 +226,7 @@ type EarlyAcks = BTreeMap<MemberId, [u8; SIGNATURE_BYTES]>;
 /// active. On failure the share stays pending if this member may have signed the certificate, because other members may
 /// hold the complete one.
 async fn ceremony(
-    cx: &Context,
+    cx: KeyGeneration<'_>,
     channel: &Session<'_>,
     roster: &Roster,
     invitation: &Invitation,
@@ -243,15 +245,15 @@ async fn ceremony(
 }
 
 async fn generate(
-    cx: &Context,
+    cx: KeyGeneration<'_>,
     channel: &Session<'_>,
     roster: &Roster,
     invitation: &Invitation,
     (parts, mut early): (Contributions, EarlyMessages),
     written: &mut Option<Arc<Pending>>,
 ) -> Result<EarlyAcks, QuorumError> {
-    let params = params_of(cx, channel.header(), roster, invitation, &parts)?;
-    let started = Dkg::start_for(EcdsaModes::V2Only, params, cx.identity().clone(), entropy::bytes());
+    let params = params_of(cx.chain, channel.header(), roster, invitation, &parts)?;
+    let started = Dkg::start_for(EcdsaModes::V2Only, params, cx.peers.identity().clone(), entropy::bytes());
     let (mut dkg, outgoing) = started.map_err(ceremony_failed)?;
     channel.post_to_all(&outgoing, |member| roster.index_of(member)).await;
     let pause = CEREMONY_SILENCE.plus(CEREMONY_SILENCE_PER_MEMBER * u32::from(roster.count()));
@@ -277,7 +279,8 @@ async fn generate(
                             is_new = true;
                             // Store the share before sending this member's signature on the certificate.
                             if let Some(share) = dkg.pending().or(dkg.finished()).filter(|_| written.is_none()) {
-                                *written = Some(store(cx, channel.header(), invitation, share)?);
+                                *written =
+                                    Some(store(cx.env, cx.settings, cx.peers, channel.header(), invitation, share)?);
                             }
                             channel.post_to_all(&outgoing, |member| roster.index_of(member)).await;
                         }
@@ -354,24 +357,26 @@ fn storage(error: StateError) -> QuorumError {
 
 /// Stores the sealed share without a certificate. On failure, removes the files that it created.
 fn store(
-    cx: &Context,
+    env: &Environment,
+    settings: &Settings,
+    peers: &Messenger,
     header: &SessionHeader,
     invitation: &Invitation,
     share: &Arc<KeyShare>,
 ) -> Result<Arc<Pending>, QuorumError> {
-    let dir = cx.layout.wallet_dir(&invitation.name);
+    let dir = settings.layout.wallet_dir(&invitation.name);
     // A wallet may have taken the name between the earlier check and the reservation.
     if directory::is_ours(&dir) {
         return Err(ceremony_failed(Refusal::NameTaken(invitation.name.clone())));
     }
     let mut unfinished = Unfinished { dir: dir.clone(), keep: false };
     let result = (|| {
-        let db = cx.env().store.open(&dir.join("db"))?;
+        let db = env.store.open(&dir.join("db"))?;
         directory::store_invitation(&db, header.session.as_bytes(), invitation)?;
-        let key = SealKey::load_or_create(&cx.layout.seal_key(), &entropy::bytes())?;
-        ShareStore::new(Arc::clone(&db), cx.me()).put_pending(share, &key, &nonce())?;
+        let key = SealKey::load_or_create(&settings.layout.seal_key(), &entropy::bytes())?;
+        ShareStore::new(Arc::clone(&db), peers.me()).put_pending(share, &key, &nonce())?;
         let made_by = (header.session, invitation);
-        Pending::new(cx.identity(), cx.layout.seal_key(), &invitation.name, &dir, db, header.wallet, made_by)
+        Pending::new(peers.identity(), settings.layout.seal_key(), &invitation.name, &dir, db, header.wallet, made_by)
     })();
     let pending = result.map_err(storage)?;
     unfinished.keep = true;
@@ -380,7 +385,7 @@ fn store(
 
 /// Waits for all n commit acknowledgements and activates the wallet. If any is missing, the wallet stays pending.
 async fn finish(
-    cx: &Arc<Context>,
+    cx: KeyGeneration<'_>,
     channel: &Session<'_>,
     roster: &Roster,
     pending: Arc<Pending>,
@@ -388,7 +393,11 @@ async fn finish(
 ) -> Result<Arc<EpochState>, QuorumError> {
     let hear = |from: MemberId, signature: &[u8]| {
         if !pending.acknowledgements().as_mut().is_some_and(|acks| acks.add(&from, signature)) {
-            tracing::warn!(session = %channel.header().session, %from, "what a member signed about its share does not fit");
+            tracing::warn!(
+                session = %channel.header().session,
+                %from,
+                "a member's commit acknowledgement is invalid and was ignored"
+            );
         }
     };
     let own = pending.acknowledgements().as_ref().and_then(|acks| acks.signature(&cx.me()));
@@ -409,7 +418,7 @@ async fn finish(
             Received::Down(_) | Received::Stop | Received::Deadline => {
                 // A member that has finished no longer answers in this session, and its acknowledgement may have been
                 // lost. Query the outcome instead.
-                pending::ask(cx, &pending).await;
+                pending::ask(cx.transport(), &pending).await;
                 let waiting = pending.acknowledgements().as_ref().map(Acknowledgements::waiting).unwrap_or_default();
                 if waiting.is_empty() {
                     break;
@@ -418,13 +427,17 @@ async fn finish(
                     if cx.peers.is_online(member) { Missing::silent(*member) } else { cx.peers.unreachable(*member) }
                 });
                 let missing = MissingList(missing.collect());
-                tracing::warn!(wallet = pending.name, %missing, "the wallet is pending");
+                tracing::warn!(
+                    wallet = pending.name,
+                    %missing,
+                    "the new wallet stays pending until these members confirm that they have stored their shares"
+                );
                 cx.shares.add_pending(pending);
                 return Err(QuorumError::Unfinished(missing));
             }
         }
     }
-    pending::activate(cx, &pending).map_err(storage)
+    pending::activate(cx.custody(), &pending).map_err(storage)
 }
 
 /// Waits briefly for the other members to open the wallet, so that it is immediately usable on every node.

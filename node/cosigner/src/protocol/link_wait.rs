@@ -9,8 +9,9 @@ use std::time::Duration;
 use keyless_p2p::cosigners::peer_id_of;
 use tss_wallet::MemberId;
 
-use crate::context::Context;
+use crate::context::parts::Links;
 use crate::env::{Instant, sleep};
+use crate::session::messenger::Messenger;
 use crate::session::outages::Outage;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{CONNECT_POLL, LINK_GRACE, SAME_CALL, START_GRACE, gap_within};
@@ -24,18 +25,18 @@ pub(crate) enum Need {
 
 /// The waits of one call. They run side by side from its beginning, and do not add up.
 pub(crate) struct LinkWait<'a> {
-    cx: &'a Context,
+    cx: Links<'a>,
     began: Instant,
 }
 
 impl<'a> LinkWait<'a> {
-    pub fn new(cx: &'a Context) -> Self {
+    pub fn new(cx: Links<'a>) -> Self {
         Self { cx, began: Instant::now() }
     }
 
     /// Until when an offline member is waited for. `None` if it is not expected.
     fn limit(&self, member: &MemberId, need: Need) -> Option<Instant> {
-        let peers = &self.cx.peers;
+        let peers = self.cx.peers;
         let status = peers.carrier().peer(&peer_id_of(member.0))?;
         // An earlier step of the same call has just waited.
         let has_waited =
@@ -43,7 +44,7 @@ impl<'a> LinkWait<'a> {
         if has_waited || status.reason_offline.is_some_and(|reason| reason.is_refusal()) {
             return None;
         }
-        let [link, start] = [LINK_GRACE, START_GRACE].map(|grace| gap_within(grace, self.cx.signing_timeout));
+        let [link, start] = [LINK_GRACE, START_GRACE].map(|grace| gap_within(grace, self.cx.settings.signing_timeout));
         let short_until = match peers.outages.of(member) {
             Outage::SinceStart(started) => started + start,
             Outage::Since(lost) => lost + link,
@@ -63,7 +64,7 @@ impl<'a> LinkWait<'a> {
             }
             let limits = offline.into_iter().filter_map(|member| Some((*member, self.limit(member, need)?)));
             let (expected, overdue): (Vec<_>, Vec<_>) = limits.partition(|(_, limit)| now < *limit);
-            if online + expected.len() < count || self.cx.is_stopping() {
+            if online + expected.len() < count || self.cx.shutdown.is_stopping() {
                 if need == Need::Required {
                     overdue.into_iter().for_each(|(member, _)| self.cx.peers.outages.give_up(member));
                 }
@@ -90,23 +91,23 @@ pub(crate) fn partners(share_state: &EpochState) -> Vec<MemberId> {
 
 /// Waits until enough members are online to reach the threshold, and accept further requests. If they do not come, the
 /// caller's own request finds out who is missing.
-pub async fn for_threshold(cx: &Context, share_state: &EpochState) {
+pub async fn for_threshold(cx: Links<'_>, share_state: &EpochState) {
     let (partners, needed) = (partners(share_state), usize::from(share_state.threshold()).saturating_sub(1));
     LinkWait::new(cx).until_online(&partners, needed, Need::Required).await;
-    pace(cx, &partners).await;
+    pace(cx.peers, &partners).await;
 }
 
 /// Waits until all these members are online, and accept further requests.
-pub async fn for_all(cx: &Context, members: &[MemberId]) {
+pub async fn for_all(cx: Links<'_>, members: &[MemberId]) {
     let others: Vec<MemberId> = members.iter().copied().filter(|member| *member != cx.me()).collect();
     LinkWait::new(cx).until_online(&others, others.len(), Need::Required).await;
-    pace(cx, &others).await;
+    pace(cx.peers, &others).await;
 }
 
 /// Slows a caller down to the rate at which these members accept requests.
-pub async fn pace(cx: &Context, members: &[MemberId]) {
+pub async fn pace(peers: &Messenger, members: &[MemberId]) {
     let now = Instant::now();
-    let delay = members.iter().map(|member| cx.peers.pacer.delay(member, now)).max().unwrap_or_default();
+    let delay = members.iter().map(|member| peers.pacer.delay(member, now)).max().unwrap_or_default();
     if delay > Duration::ZERO {
         sleep(delay).await;
     }

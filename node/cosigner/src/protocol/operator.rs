@@ -5,20 +5,23 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, PublicKeys, Roster};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::env::{Chain, Environment};
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
+use crate::share::report;
 use crate::wire::refusal::{Refusal, peer_name};
 
 /// Whether operator approval is skipped, as it is on regtest and among embedded co-signers.
-pub(crate) fn asks_nobody(cx: &Context) -> bool {
-    cx.membership().accepts_any || cx.network() == Network::Regtest
+pub(crate) fn asks_nobody(chain: &dyn Chain, settings: &Settings) -> bool {
+    settings.membership().accepts_any || chain.network() == Network::Regtest
 }
 
 /// Returns the operator's answer to an approval request, opening the request if it is new.
 pub(crate) fn asked(
-    cx: &Context,
+    env: &Environment,
+    me: MemberId,
     share_state: &EpochState,
     request: [u8; 32],
     question: Approval,
@@ -28,7 +31,7 @@ pub(crate) fn asked(
         Ok(OperatorReply::Answered(Err(reason))) => Err(Refusal::Policy(Denial::Rejected(reason))),
         Ok(OperatorReply::Waits(asked)) => {
             if asked.opened {
-                cx.announce_approval(share_state, &request);
+                report::announce(env.observer.as_ref(), &me, share_state, &request);
             }
             Err(Refusal::NeedsApproval)
         }
@@ -52,12 +55,11 @@ pub(crate) fn bind_members(request: &[u8; 32], members: impl IntoIterator<Item =
 }
 
 /// Builds an approval request whose answer is bound to its text and to this epoch.
-pub(crate) fn bound(cx: &Context, from: &MemberId, old: &PublicKeys, text: String) -> ([u8; 32], Approval) {
+pub(crate) fn bound(chain: &dyn Chain, from: &MemberId, old: &PublicKeys, text: String) -> ([u8; 32], Approval) {
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/roster-change/v1");
     engine.input(&old.statement());
     engine.input(text.as_bytes());
-    let approval =
-        Approval { text, ..Approval::new(*from, "roster change", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Approval { text, ..Approval::new(*from, "roster change", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

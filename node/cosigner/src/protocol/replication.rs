@@ -14,14 +14,16 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tss_wallet::MemberId;
 
-use crate::context::Context;
-use crate::context::config::Layout;
+use crate::context::config::{Layout, Settings};
+use crate::context::parts::{Publishing, Replication, Transport};
 use crate::env::{Instant, sleep};
 use crate::error::facts::FactError;
 use crate::protocol::gossip::payments;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::exchange::Outgoing;
 use crate::share::facts::{Draft, FactKey, Precedence};
+use crate::share::registry::Shares;
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY};
 use crate::wire::facts::Topic;
 use crate::wire::replication::{Reply, Request};
@@ -29,28 +31,28 @@ use crate::wire::version::Feature;
 use crate::wire::{Blob, Message, SessionHeader};
 
 /// Whether a member takes part in replication. Earlier releases get [`crate::protocol::gossip::without_facts`] instead.
-pub(crate) fn replicates(cx: &Context, member: &MemberId) -> bool {
-    cx.peers.is_online(member) && cx.peers.negotiated(member).has(Feature::Facts)
+pub(crate) fn replicates(peers: &Messenger, member: &MemberId) -> bool {
+    peers.is_online(member) && peers.negotiated(member).has(Feature::Facts)
 }
 
-fn peers<'a>(cx: &'a Context, share_state: &'a EpochState) -> impl Iterator<Item = MemberId> + 'a {
-    share_state.others().filter(|member| replicates(cx, member))
+fn replicas<'a>(peers: &'a Messenger, share_state: &'a EpochState) -> impl Iterator<Item = MemberId> + 'a {
+    share_state.others().filter(|member| replicates(peers, member))
 }
 
 /// The members whose facts this one takes.
-fn sources(cx: &Context, share_state: &EpochState) -> Vec<MemberId> {
+fn sources(peers: &Messenger, share_state: &EpochState) -> Vec<MemberId> {
     let suspended = share_state.suspended();
-    peers(cx, share_state).filter(|member| !suspended.contains(member)).collect()
+    replicas(peers, share_state).filter(|member| !suspended.contains(member)).collect()
 }
 
-fn send(cx: &Context, share_state: &EpochState, member: MemberId, request: Request) {
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-    cx.peers.notify(&header, member, &Message::Replicate(request));
+fn send(peers: &Messenger, share_state: &EpochState, member: MemberId, request: Request) {
+    let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
+    peers.notify(&header, member, &Message::Replicate(request));
 }
 
 /// Writes a fact that supersedes all that this member has seen on its subject, and sends it in the background.
 pub fn publish(
-    cx: &Arc<Context>,
+    cx: Publishing<'_>,
     share_state: &EpochState,
     topic: Topic,
     subject: &[u8],
@@ -60,13 +62,13 @@ pub fn publish(
 }
 
 /// Writes a fact, and sends it in the background.
-pub fn publish_draft(cx: &Arc<Context>, share_state: &EpochState, draft: Draft) -> Result<(), FactError> {
-    let fact = share_state.facts().append(cx.identity(), cx.chain().now(), draft)?;
+pub fn publish_draft(cx: Publishing<'_>, share_state: &EpochState, draft: Draft) -> Result<(), FactError> {
+    let fact = share_state.facts().append(cx.peers.identity(), cx.chain.now(), draft)?;
     if share_state.exchange().queue(fact) {
         let (wallet, exchange) = (share_state.wallet(), Arc::clone(share_state.exchange()));
         cx.spawn(async move |cx| {
             while let Some(outgoing) = exchange.take_outgoing() {
-                cx.shares.get(&wallet).iter().for_each(|share_state| push(cx, share_state, &outgoing));
+                cx.shares.get(&wallet).iter().for_each(|share_state| push(cx.peers, share_state, &outgoing));
                 sleep(FACT_PUSH_INTERVAL).await;
             }
         });
@@ -74,57 +76,57 @@ pub fn publish_draft(cx: &Arc<Context>, share_state: &EpochState, draft: Draft) 
     Ok(())
 }
 
-fn push(cx: &Context, share_state: &EpochState, outgoing: &Outgoing) {
-    for member in peers(cx, share_state) {
+fn push(peers: &Messenger, share_state: &EpochState, outgoing: &Outgoing) {
+    for member in replicas(peers, share_state) {
         match outgoing {
-            Outgoing::Facts(facts) => send(cx, share_state, member, Request::Push(facts.clone())),
-            Outgoing::Digest => announce(cx, share_state, member, false),
+            Outgoing::Facts(facts) => send(peers, share_state, member, Request::Push(facts.clone())),
+            Outgoing::Digest => announce(peers, share_state, member, false),
         }
     }
 }
 
 /// Sends a member the digest of this member's facts.
-fn announce(cx: &Context, share_state: &EpochState, member: MemberId, wants_answer: bool) {
+fn announce(peers: &Messenger, share_state: &EpochState, member: MemberId, wants_answer: bool) {
     let digest = share_state.facts().digest();
     share_state.exchange().note_announced(member, digest);
-    send(cx, share_state, member, Request::Announce { digest, wants_answer });
+    send(peers, share_state, member, Request::Announce { digest, wants_answer });
 }
 
 /// Starts an exchange with a member that has connected or opened the wallet.
-pub(crate) fn greet(cx: &Context, share_state: &EpochState, member: MemberId) {
-    if has_anything_to_share(cx, share_state) {
-        announce(cx, share_state, member, true);
+pub(crate) fn greet(settings: &Settings, peers: &Messenger, share_state: &EpochState, member: MemberId) {
+    if has_anything_to_share(settings, share_state) {
+        announce(peers, share_state, member, true);
     }
     if let Some(digest) = payments::digest(share_state) {
-        send(cx, share_state, member, Request::OfferPayments(digest));
+        send(peers, share_state, member, Request::OfferPayments(digest));
     }
 }
 
 /// Embedded co-signers have one ledger, and so hardly any facts.
-fn has_anything_to_share(cx: &Context, share_state: &EpochState) -> bool {
-    !matches!(cx.layout, Layout::Embedded { .. }) || !share_state.facts().authors().is_empty()
+fn has_anything_to_share(settings: &Settings, share_state: &EpochState) -> bool {
+    !matches!(settings.layout, Layout::Embedded { .. }) || !share_state.facts().authors().is_empty()
 }
 
-pub(crate) fn on_disconnect(cx: &Context, member: MemberId) {
-    cx.shares.all().iter().for_each(|share_state| share_state.exchange().forget(member));
+pub(crate) fn on_disconnect(shares: &Shares, member: MemberId) {
+    shares.all().iter().for_each(|share_state| share_state.exchange().forget(member));
 }
 
 /// The maintenance tick: announces digests that have changed, or all with `announces_all`, and repeats failed pulls.
-pub(crate) fn maintain(cx: &Arc<Context>, announces_all: bool) {
-    for share_state in cx.shares.all().iter().filter(|share_state| has_anything_to_share(cx, share_state)) {
-        authors::vouch_for_former_members(cx, share_state);
+pub(crate) fn maintain(cx: Replication<'_>, announces_all: bool) {
+    for share_state in cx.shares.all().iter().filter(|share_state| has_anything_to_share(cx.settings, share_state)) {
+        authors::vouch_for_former_members(cx.publishing(), share_state);
         let digest = share_state.facts().digest();
-        for member in peers(cx, share_state) {
+        for member in replicas(cx.peers, share_state) {
             if share_state.exchange().note_announced(member, digest) || announces_all {
-                send(cx, share_state, member, Request::Announce { digest, wants_answer: false });
+                send(cx.peers, share_state, member, Request::Announce { digest, wants_answer: false });
             }
         }
-        sources(cx, share_state).into_iter().for_each(|member| pull::start(cx, share_state, member));
+        sources(cx.peers, share_state).into_iter().for_each(|member| pull::start(cx, share_state, member));
     }
 }
 
 /// Handles a request from another member.
-pub(crate) fn on_request(cx: &Arc<Context>, from: MemberId, header: &SessionHeader, request: Request) {
+pub(crate) fn on_request(cx: Replication<'_>, from: MemberId, header: &SessionHeader, request: Request) {
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
     // One request of a member at a time bounds the work that it can cause.
     let turn = cx.limits.peer_lock(from);
@@ -137,7 +139,7 @@ pub(crate) fn on_request(cx: &Arc<Context>, from: MemberId, header: &SessionHead
 }
 
 fn handle(
-    cx: &Arc<Context>,
+    cx: Replication<'_>,
     share_state: &EpochState,
     from: MemberId,
     request: Request,
@@ -147,7 +149,7 @@ fn handle(
     match request {
         Request::Announce { digest, wants_answer } => {
             if wants_answer {
-                announce(cx, share_state, from, false);
+                announce(cx.peers, share_state, from, false);
             }
             if is_source {
                 pull::on_digest(cx, share_state, from, digest);
@@ -155,38 +157,38 @@ fn handle(
         }
         Request::Push(mut facts) if is_source => {
             facts.retain(|fact| fact.author == from);
-            pull::merge(cx, share_state, &facts)?;
+            pull::merge(cx.host, share_state, &facts)?;
         }
         Request::Heads { including } => {
-            if let Some((txid, host)) = including.zip(cx.host()) {
+            if let Some((txid, host)) = including.zip(cx.host.get()) {
                 host.publish_transaction(share_state.wallet(), txid);
             }
-            authors::vouch_for_former_members(cx, share_state);
+            authors::vouch_for_former_members(cx.publishing(), share_state);
             return Ok(Some(Reply::Heads(share_state.facts().heads())));
         }
         Request::Range(range) => return Ok(Some(Reply::Page(share_state.facts().answer(&range)?))),
         Request::Block(hash) => {
-            let host = cx.host().filter(|_| is_source && cx.limits.may_ask_gossip(from));
+            let host = cx.host.get().filter(|_| is_source && cx.limits.may_ask_gossip(from));
             let block = host.and_then(|host| host.block(&hash));
             return Ok(Some(Reply::Block(block.map(|block| Blob(serialize(&block))))));
         }
         Request::OfferPayments(digest) if is_source && payments::lacks(share_state, from, digest)? => {
             share_state.exchange().note_asked_payments(from, digest);
-            send(cx, share_state, from, Request::AskPayments);
+            send(cx.peers, share_state, from, Request::AskPayments);
         }
-        Request::AskPayments if cx.limits.may_ask_gossip(from) => payments::send(cx, share_state, [from]),
+        Request::AskPayments if cx.limits.may_ask_gossip(from) => payments::send(cx.peers, share_state, [from]),
         Request::Push(_) | Request::OfferPayments(_) | Request::AskPayments => {}
     }
     Ok(None)
 }
 
 /// Asks the other members for a transaction that a client has named. Returns true once its facts are stored here.
-pub async fn find_transaction(cx: &Arc<Context>, share_state: &EpochState, txid: Txid) -> bool {
+pub async fn find_transaction(cx: Replication<'_>, share_state: &EpochState, txid: Txid) -> bool {
     let has_facts = || share_state.facts().versions(Topic::TRANSACTION, txid.as_ref()).is_ok_and(|all| !all.is_empty());
     if has_facts() || !share_state.exchange().may_look_up(Instant::now()) {
         return has_facts();
     }
-    let members = sources(cx, share_state);
+    let members = sources(cx.peers, share_state);
     let limit = FACT_LOOKUP.over(cx.peers.round_trip(&members));
     let mut pulls: FuturesUnordered<_> =
         members.into_iter().map(|member| pull::from_member(cx, share_state.wallet(), member, Some(txid))).collect();
@@ -197,12 +199,17 @@ pub async fn find_transaction(cx: &Arc<Context>, share_state: &EpochState, txid:
 }
 
 /// Asks the other members for a block. Only its hash is checked.
-pub async fn find_block(cx: &Context, share_state: &EpochState, hash: BlockHash) -> Option<Block> {
+pub async fn find_block(
+    cx: Transport<'_>,
+    shares: &Shares,
+    share_state: &EpochState,
+    hash: BlockHash,
+) -> Option<Block> {
     if !share_state.exchange().may_look_up(Instant::now()) {
         return None;
     }
-    let ask = |member| pull::ask(cx, share_state.wallet(), member, Request::Block(hash), FACT_REPLY);
-    let mut replies: FuturesUnordered<_> = sources(cx, share_state).into_iter().map(ask).collect();
+    let ask = |member| pull::ask(cx, shares, share_state.wallet(), member, Request::Block(hash), FACT_REPLY);
+    let mut replies: FuturesUnordered<_> = sources(cx.peers, share_state).into_iter().map(ask).collect();
     while let Some(reply) = replies.next().await {
         if let Some(Reply::Block(Some(bytes))) = reply
             && let Ok(block) = deserialize::<Block>(&bytes.0)

@@ -3,8 +3,6 @@
 //! A request is identified by its id and its asker, so only the asker can say how it ended. These facts decide which requests
 //! an operator is shown and may still approve. They never stand in for an approval.
 
-use std::sync::Arc;
-
 use bitcoin::Amount;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,11 +10,12 @@ use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::escape_controls;
 
-use crate::context::Context;
+use crate::context::parts::{Publishing, Transport};
 use crate::env::caller;
 use crate::protocol::replication;
 use crate::schema::approval::{Answer, Approval, Purpose};
 use crate::schema::rows;
+use crate::share::approvals::latest::LatestRequests;
 use crate::share::epoch::EpochState;
 use crate::wire::Message;
 use crate::wire::approval::user_name;
@@ -36,10 +35,19 @@ pub struct Published<T> {
 }
 
 /// A failure is only logged: the request itself does not depend on its fact.
-fn write(cx: &Arc<Context>, share_state: &EpochState, (prefix, id): (&[u8], &[u8; 32]), value: Option<impl Serialize>) {
+fn write(
+    cx: Publishing<'_>,
+    share_state: &EpochState,
+    (prefix, id): (&[u8], &[u8; 32]),
+    value: Option<impl Serialize>,
+) {
     let value = value.and_then(|value| postcard::to_allocvec(&value).ok());
     if let Err(error) = replication::publish(cx, share_state, Topic::REQUEST, &[prefix, id].concat(), value) {
-        tracing::warn!(wallet = share_state.name(), %error, "the other members were not told the state of a request");
+        tracing::warn!(
+            wallet = share_state.name(),
+            %error,
+            "the state of a request could not be published to the other members"
+        );
     }
 }
 
@@ -120,7 +128,7 @@ pub fn answers(share_state: &EpochState, request: &[u8; 32]) -> Vec<Published<Op
 }
 
 /// Publishes the current user's name under a request, if there is a user.
-fn write_user(cx: &Arc<Context>, share_state: &EpochState, prefix: &[u8], request: &[u8; 32]) {
+fn write_user(cx: Publishing<'_>, share_state: &EpochState, prefix: &[u8], request: &[u8; 32]) {
     if let Some(user) = caller::user() {
         write(cx, share_state, (prefix, request), Some(user));
     }
@@ -142,7 +150,7 @@ pub fn answering_user(share_state: &EpochState, request: &[u8; 32], member: &Mem
 }
 
 /// Publishes this operator's answer to a request for a transaction.
-pub fn publish_answer(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32], answer: &Answer) {
+pub fn publish_answer(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], answer: &Answer) {
     let rejection = match answer {
         Answer::Approved => None,
         Answer::Rejected(reason) => Some(reason.chars().take(MAX_REASON).collect()),
@@ -153,22 +161,22 @@ pub fn publish_answer(cx: &Arc<Context>, share_state: &EpochState, request: &[u8
 }
 
 /// Removes this operator's answer, which no longer applies.
-pub fn withdraw_answer(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32]) {
+pub fn withdraw_answer(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32]) {
     write(cx, share_state, (ANSWER, request), None::<OperatorAnswer>);
 }
 
 fn sync(share_state: &EpochState) {
     if let Err(error) = share_state.db().sync() {
-        tracing::warn!(wallet = share_state.name(), %error, "the state of a request may not be on the disk");
+        tracing::warn!(wallet = share_state.name(), %error, "the state of a request could not be synced to disk");
     }
 }
 
 /// This member's own account of a request for a transaction.
-pub fn own_payment(cx: &Context, share_state: &EpochState, request: &[u8; 32]) -> Option<Ask> {
-    read(share_state, PAYMENT, Some(request)).into_iter().find(|ask| ask.author == cx.me()).map(|ask| ask.value)
+pub fn own_payment(me: MemberId, share_state: &EpochState, request: &[u8; 32]) -> Option<Ask> {
+    read(share_state, PAYMENT, Some(request)).into_iter().find(|ask| ask.author == me).map(|ask| ask.value)
 }
 
-pub(crate) fn publish_payment(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32], ask: &Ask) {
+pub(crate) fn publish_payment(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], ask: &Ask) {
     if asking_user(share_state, request, &cx.me()) != caller::user() {
         write_user(cx, share_state, ASKING_USER, request);
     }
@@ -178,25 +186,25 @@ pub(crate) fn publish_payment(cx: &Arc<Context>, share_state: &EpochState, reque
     }
 }
 
-pub(crate) fn publish_change(cx: &Arc<Context>, share_state: &EpochState, change: &[u8; 32], ask: &Ask) {
+pub(crate) fn publish_change(cx: Publishing<'_>, share_state: &EpochState, change: &[u8; 32], ask: &Ask) {
     write(cx, share_state, (CHANGE, change), Some(ask));
     sync(share_state);
 }
 
 /// Ends a request of this member that has waited for operators.
-pub fn end_payment(cx: &Arc<Context>, share_state: &EpochState, request: &[u8; 32], ending: Ending) {
-    if let Some(ask) = own_payment(cx, share_state, request).filter(|ask| ask.ending.is_none()) {
+pub fn end_payment(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], ending: Ending) {
+    if let Some(ask) = own_payment(cx.me(), share_state, request).filter(|ask| ask.ending.is_none()) {
         publish_payment(cx, share_state, request, &Ask { ending: Some(ending), ..ask });
     }
     // Members of earlier releases get no facts.
-    for member in share_state.others().filter(|member| !replication::replicates(cx, member)) {
+    for member in share_state.others().filter(|member| !replication::replicates(cx.peers, member)) {
         let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
         cx.peers.send(&header, 0, member, &Message::Withdrawn(*request));
     }
 }
 
 /// Ends the requests of this member that a restart has cut off, except for the stored ones that go on.
-pub fn end_orphans(cx: &Arc<Context>, share_state: &EpochState, stored: &[[u8; 32]]) {
+pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, stored: &[[u8; 32]]) {
     for ask in payments(share_state, None) {
         if ask.author == cx.me() && ask.value.ending.is_none() && !stored.contains(&ask.id) {
             end_payment(cx, share_state, &ask.id, stopped());
@@ -209,26 +217,30 @@ pub(crate) fn stopped() -> Ending {
 }
 
 /// Publishes or removes this member's blocking call for these recipients.
-pub fn publish_call(cx: &Arc<Context>, share_state: &EpochState, recipients: &[u8; 32], call: Option<BlockingCall>) {
+pub fn publish_call(cx: Publishing<'_>, share_state: &EpochState, recipients: &[u8; 32], call: Option<BlockingCall>) {
     write(cx, share_state, (CALL, recipients), call);
 }
 
 /// Another member's payment to these recipients whose caller has lost its call.
-pub fn broken_call(cx: &Context, share_state: &EpochState, recipients: &[u8; 32]) -> Option<Published<BlockingCall>> {
+pub fn broken_call(
+    cx: Transport<'_>,
+    share_state: &EpochState,
+    recipients: &[u8; 32],
+) -> Option<Published<BlockingCall>> {
     read(share_state, CALL, Some(recipients)).into_iter().find(|call: &Published<BlockingCall>| {
         let is_heeded =
             share_state.others().any(|member| member == call.author) && !share_state.suspended().contains(&call.author);
-        is_heeded && call.value.until > cx.chain().now() && (call.value.is_cut_off || !cx.peers.is_online(&call.author))
+        is_heeded && call.value.until > cx.chain.now() && (call.value.is_cut_off || !cx.peers.is_online(&call.author))
     })
 }
 
 /// How the request behind an approval request has ended, if it has.
-pub fn ending(cx: &Context, share_state: &EpochState, request: &[u8; 32]) -> Option<Ending> {
+pub fn ending(latest_requests: &LatestRequests, share_state: &EpochState, request: &[u8; 32]) -> Option<Ending> {
     let Some((approval, askers)) = share_state.enforcer().approval(request) else {
         return payments(share_state, Some(request)).find_map(|ask| ask.value.ending);
     };
     if approval.txid.is_none() {
-        return ending_of_change(cx, share_state, request, &approval);
+        return ending_of_change(latest_requests, share_state, request, &approval);
     }
     // Several members may ask for the same transaction, and one cannot end another's request.
     let asks: Vec<_> = payments(share_state, Some(request)).collect();
@@ -236,9 +248,14 @@ pub fn ending(cx: &Context, share_state: &EpochState, request: &[u8; 32]) -> Opt
     of(&approval.coordinator).filter(|_| askers.iter().all(|asker| of(asker).is_some()))
 }
 
-fn ending_of_change(cx: &Context, share_state: &EpochState, request: &[u8; 32], approval: &Approval) -> Option<Ending> {
+fn ending_of_change(
+    latest_requests: &LatestRequests,
+    share_state: &EpochState,
+    request: &[u8; 32],
+    approval: &Approval,
+) -> Option<Ending> {
     // A request that is known to be of this epoch has nothing to do with the changes of earlier ones.
-    let is_current = cx.latest_requests.is_of_epoch(request, share_state.epoch());
+    let is_current = latest_requests.is_of_epoch(request, share_state.epoch());
     let is_meant = |matter: &Matter| match (matter, &approval.membership) {
         (Matter::Import(id), None) => id == request,
         (Matter::Refresh(epoch) | Matter::Reshare(epoch, _), _) if is_current && *epoch != share_state.epoch() => false,
@@ -254,12 +271,16 @@ fn ending_of_change(cx: &Context, share_state: &EpochState, request: &[u8; 32], 
 }
 
 /// The approval requests that wait for this member's operator. A stored payment stays listed while its asker is down.
-pub fn open_approvals(cx: &Context, share_state: &EpochState, now: u64) -> Vec<([u8; 32], Approval)> {
+pub fn open_approvals(
+    latest_requests: &LatestRequests,
+    share_state: &EpochState,
+    now: u64,
+) -> Vec<([u8; 32], Approval)> {
     let is_stored = |request: &[u8; 32], approval: &Approval| {
         payments(share_state, Some(request)).any(|ask| ask.author == approval.coordinator && ask.value.is_stored)
     };
     let mut open = share_state.enforcer().pending_approvals(now);
     open.extend(share_state.enforcer().unpolled_approvals(now).into_iter().filter(|(id, row)| is_stored(id, row)));
-    open.retain(|(request, _)| ending(cx, share_state, request).is_none());
+    open.retain(|(request, _)| ending(latest_requests, share_state, request).is_none());
     open
 }

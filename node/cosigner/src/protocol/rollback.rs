@@ -26,13 +26,15 @@ use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family, MemberId};
 
-use crate::context::Context;
 use crate::context::config::Layout;
+use crate::context::parts::Transport;
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::schema::keys::{PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
+use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
 use crate::share::enforcer::counter::PEER_COUNTER;
 use crate::share::epoch::EpochState;
@@ -58,33 +60,33 @@ pub(crate) fn settled(share_state: &EpochState) -> CounterValue {
 
 /// Sends this member's signing counter to the online members. Called before releasing a partial signature, and after a
 /// ban or an operator decision.
-pub fn announce(cx: &Context, share_state: &EpochState) {
-    send_counter(cx, share_state, share_state.others().filter(|member| cx.peers.is_online(member)));
+pub fn announce(peers: &Messenger, share_state: &EpochState) {
+    send_counter(peers, share_state, share_state.others().filter(|member| peers.is_online(member)));
 }
 
-fn send_counter(cx: &Context, share_state: &EpochState, members: impl Iterator<Item = MemberId>) {
-    let mark = SignedCounter::make(settled(share_state), &share_state.wallet(), cx.identity());
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+fn send_counter(peers: &Messenger, share_state: &EpochState, members: impl Iterator<Item = MemberId>) {
+    let mark = SignedCounter::make(settled(share_state), &share_state.wallet(), peers.identity());
+    let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
     for member in members {
-        cx.peers.notify(&header, member, &Message::Counter(mark.clone()));
+        peers.notify(&header, member, &Message::Counter(mark.clone()));
     }
 }
 
 /// Announces the current epoch to members that have no share of it. If frames were lost silently, nothing else informs
 /// them.
-pub fn remind(cx: &Context, share_state: &EpochState) {
+pub fn remind(peers: &Messenger, share_state: &EpochState) {
     let keys = share_state.public();
     let absent = keys.absent.iter().filter_map(|party| keys.roster.member(*party).copied());
-    let mut there = absent.filter(|member| cx.peers.is_online(member)).peekable();
+    let mut there = absent.filter(|member| peers.is_online(member)).peekable();
     if there.peek().is_some() && !share_state.is_rolled_back() {
-        send_counter(cx, share_state, there);
+        send_counter(peers, share_state, there);
     }
 }
 
 /// Refuses until t−1 peers have reported this member's counter since startup. Queries the peers if too few have.
-pub async fn check_compared(cx: &Context, share_state: &EpochState) -> Result<(), Refusal> {
+pub async fn check_compared(cx: Transport<'_>, share_state: &EpochState) -> Result<(), Refusal> {
     let (guard, needed) = (share_state.enforcer(), usize::from(share_state.threshold()).saturating_sub(1));
-    if matches!(cx.layout, Layout::Embedded { .. }) || guard.comparisons() >= needed {
+    if matches!(cx.settings.layout, Layout::Embedded { .. }) || guard.comparisons() >= needed {
         return Ok(());
     }
     ask(cx, share_state, needed).await;
@@ -98,17 +100,17 @@ pub async fn check_compared(cx: &Context, share_state: &EpochState) -> Result<()
 
 /// Whether a share continues by operator approval while the reachable peers know this member only from a later epoch.
 /// No peer can then confirm what it signed in its own epoch, so it needs a new share.
-pub async fn is_unknown(cx: &Context, share_state: &EpochState) -> bool {
+pub async fn is_unknown(cx: Transport<'_>, share_state: &EpochState) -> bool {
     share_state.enforcer().outlives(share_state.epoch()).is_some()
         && check_compared(cx, share_state).await == Err(Refusal::NotComparable)
 }
 
-async fn ask(cx: &Context, share_state: &EpochState, needed: usize) {
+async fn ask(cx: Transport<'_>, share_state: &EpochState, needed: usize) {
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
     let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return };
-    let channel = Session::new(&cx.peers, header, inbox, share_state.others());
+    let channel = Session::new(cx.peers, header, inbox, share_state.others());
     let mut replies = Gather::send(&channel, &Message::Probe);
-    let deadline = channel.deadline(COUNTER_REPLY.within(cx.signing_timeout));
+    let deadline = channel.deadline(COUNTER_REPLY.within(cx.settings.signing_timeout));
     while share_state.enforcer().comparisons() < needed
         && let Ok(Some(reply)) = replies.next(deadline, |_| true).await
     {
@@ -124,12 +126,12 @@ async fn ask(cx: &Context, share_state: &EpochState, needed: usize) {
 /// Handles a signing counter from another member. The counter is stored if the sender signed it and it is the highest
 /// so far; it also reveals the sender's epoch. A counter superseded by one from another run is retained too, and
 /// returned to its signer, which may have forgotten it.
-pub fn on_counter(cx: &Context, share_state: &EpochState, from: MemberId, mark: &SignedCounter) {
+pub fn on_counter(cx: Transport<'_>, share_state: &EpochState, from: MemberId, mark: &SignedCounter) {
     if !mark.is_of(&share_state.wallet(), &from) {
         // This need not be the highest counter that the sender stores for this member, so it does not count as a
         // confirmation.
         if mark.is_of(&share_state.wallet(), &cx.me()) {
-            detect_rollback(cx, share_state, from, mark.reached);
+            detect_rollback(cx.chain, share_state, from, mark.reached);
         }
         return;
     }
@@ -143,13 +145,13 @@ pub fn on_counter(cx: &Context, share_state: &EpochState, from: MemberId, mark: 
     if replaced.is_some() {
         // The stored counter of the previous run is about to be overwritten, and its signer may not have received it
         // since connecting.
-        return_replaced(cx, share_state, from);
+        return_replaced(cx.peers, share_state, from);
     }
     if let Err(error) = store(share_state, &from, mark, replaced.as_ref()) {
-        tracing::warn!(wallet = share_state.name(), %error, "a member's mark could not be stored");
+        tracing::warn!(wallet = share_state.name(), %error, "a member's signing counter could not be stored");
     }
     if replaced.is_some() {
-        return_replaced(cx, share_state, from);
+        return_replaced(cx.peers, share_state, from);
     }
 }
 
@@ -176,12 +178,12 @@ pub(crate) fn store(
 /// since a frame can be lost. Counters from earlier epochs are skipped, because the current share makes them obsolete.
 /// Only one previous run is retained: a rollback that no other member can report is missed if this frame is lost every
 /// time until the signer has counted in a third run.
-pub fn return_replaced(cx: &Context, share_state: &EpochState, member: MemberId) {
+pub fn return_replaced(peers: &Messenger, share_state: &EpochState, member: MemberId) {
     let read = |prefix| rows::or_warn(share_state.db(), stored(share_state, prefix, &member)).flatten();
     let (Some(replaced), Some(latest)) = (read(REPLACED_COUNTER_PREFIX), read(PEER_COUNTER_PREFIX)) else { return };
     if replaced.reached.epoch == latest.reached.epoch {
-        cx.peers.notify(
-            &cx.peers.fresh_header(share_state.wallet(), share_state.epoch()),
+        peers.notify(
+            &peers.fresh_header(share_state.wallet(), share_state.epoch()),
             member,
             &Message::Counter(replaced),
         );
@@ -203,59 +205,70 @@ pub(crate) fn stored(
 
 /// Handles a peer's report of the counter that it stores for this member, if any. Sends the peer the current counter if
 /// that is higher.
-pub fn compare(cx: &Context, share_state: &EpochState, from: MemberId, mine: Option<&SignedCounter>) {
+pub fn compare(cx: Transport<'_>, share_state: &EpochState, from: MemberId, mine: Option<&SignedCounter>) {
     let known = mine.filter(|mark| mark.is_of(&share_state.wallet(), &cx.me()));
     let known = known.map_or(CounterValue { epoch: Epoch(0), count: 0, run: 0 }, |mark| mark.reached);
-    if !detect_rollback(cx, share_state, from, known) {
+    if !detect_rollback(cx.chain, share_state, from, known) {
         // A peer that stores a counter from a later epoch has retained none from this epoch.
         share_state.enforcer().state().counter_replies.insert(from, known.epoch <= share_state.epoch());
         if settled(share_state) > known {
-            send_counter(cx, share_state, std::iter::once(from));
+            send_counter(cx.peers, share_state, std::iter::once(from));
         }
     }
 }
 
 /// Checks one of this member's own counters against its local state. Returns true if that newly reveals a rollback or
 /// the result could not be stored.
-fn detect_rollback(cx: &Context, share_state: &EpochState, from: MemberId, known: CounterValue) -> bool {
+fn detect_rollback(chain: &dyn Chain, share_state: &EpochState, from: MemberId, known: CounterValue) -> bool {
     let (wallet, CounterValue { epoch, count, .. }) = (share_state.name(), known);
     match share_state.enforcer().change_counter(|counter| counter.compare(known, share_state.epoch())) {
         Ok(false) => return false,
         Ok(true) => {
-            tracing::error!(wallet, %epoch, count, "this member was rolled back: it has signed what it does not remember");
+            tracing::error!(
+                wallet,
+                %epoch,
+                count,
+                "this member was rolled back: its disk lacks requests that it has signed; it does not sign until its \
+                 share is repaired"
+            );
             let detail =
                 format!("it had signed {count} requests up to epoch {epoch}, and does not remember all of them");
-            note(cx, share_state, Some(from), "shut", detail);
+            note(chain, share_state, Some(from), "shut", detail);
         }
-        Err(error) => tracing::error!(wallet, %error, "the fence could not be stored"),
+        Err(error) => tracing::error!(wallet, %error, "the rollback protection state could not be stored"),
     }
     true
 }
 
 /// Enables a rolled-back member again once it has received a new share.
-pub fn clear_after_repair(cx: &Context, share_state: &EpochState) {
+pub fn clear_after_repair(chain: &dyn Chain, share_state: &EpochState) {
     match share_state.enforcer().change_counter(|counter| counter.open(share_state.epoch())) {
         Ok(false) => {}
         Ok(true) => {
             tracing::warn!(
                 wallet = share_state.name(),
-                "this member signs again by the policy, limits and suspensions of its old disk: set again what was changed since"
+                "this member signs again after a rollback, with the policy, limits and suspensions of its old disk; \
+                 redo any later changes to them"
             );
             note(
-                cx,
+                chain,
                 share_state,
                 None,
                 "open",
                 format!("epoch {} has a share and pairs of its own", share_state.epoch()),
             )
         }
-        Err(error) => tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored"),
+        Err(error) => tracing::error!(
+            wallet = share_state.name(),
+            %error,
+            "the rollback protection state could not be stored"
+        ),
     }
 }
 
-fn note(cx: &Context, share_state: &EpochState, member: Option<MemberId>, outcome: &str, detail: String) {
+fn note(chain: &dyn Chain, share_state: &EpochState, member: Option<MemberId>, outcome: &str, detail: String) {
     let entry = Entry {
-        time: cx.chain().now(),
+        time: chain.now(),
         kind: Kind::Fence,
         request: None,
         session: None,

@@ -2,14 +2,14 @@
 
 use tss_wallet::audit::{self, Entry};
 
-use crate::context::Context;
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::share::epoch::EpochState;
 use crate::share::report;
 
-fn entry(cx: &Context, outcome: &str, detail: String) -> Entry {
+fn entry(chain: &dyn Chain, outcome: &str, detail: String) -> Entry {
     Entry {
-        time: cx.chain().now(),
+        time: chain.now(),
         kind: audit::Kind::Shares,
         request: None,
         session: None,
@@ -21,19 +21,19 @@ fn entry(cx: &Context, outcome: &str, detail: String) -> Entry {
 }
 
 /// Appends an audit log entry about a wallet's shares.
-pub fn note(cx: &Context, share_state: &EpochState, outcome: &str, detail: String) {
-    report::audit(share_state, &entry(cx, outcome, detail));
+pub fn note(chain: &dyn Chain, share_state: &EpochState, outcome: &str, detail: String) {
+    report::audit(share_state, &entry(chain, outcome, detail));
 }
 
 /// Logs that a wallet is about to be activated on this node, or left. The entry is durable on return, so that neither
 /// happens without it, and is not duplicated if the step is repeated after a crash.
 pub(crate) fn note_once(
-    cx: &Context,
+    chain: &dyn Chain,
     share_state: &EpochState,
     outcome: &str,
     detail: String,
 ) -> Result<(), StateError> {
-    let (guard, entry) = (share_state.enforcer(), entry(cx, outcome, detail));
+    let (guard, entry) = (share_state.enforcer(), entry(chain, outcome, detail));
     let is_it = |last: &Entry| last.outcome == entry.outcome && last.detail == entry.detail;
     if !guard.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
         guard.log(&entry)?;

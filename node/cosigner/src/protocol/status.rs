@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, MemberId};
 
-use crate::context::Context;
+use crate::context::parts::Transport;
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::protocol::reshare::join;
 use crate::protocol::{epochs, rollback, survey};
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire;
 use crate::wire::refusal::Refusal;
@@ -24,7 +27,7 @@ pub struct Reports {
 }
 
 /// Asks the connected members. Waits up to one second for the answers.
-pub async fn reports(cx: &Context, share_state: &EpochState) -> Reports {
+pub async fn reports(cx: Transport<'_>, share_state: &EpochState) -> Reports {
     let there: BTreeSet<MemberId> = share_state.others().filter(|member| cx.peers.is_online(member)).collect();
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
     let mut reports = Reports::default();
@@ -39,7 +42,7 @@ pub async fn reports(cx: &Context, share_state: &EpochState) -> Reports {
 }
 
 /// Returns the reason why each connected member that is not ready would refuse to sign.
-pub async fn unready(cx: &Context, share_state: &EpochState) -> BTreeMap<MemberId, String> {
+pub async fn unready(cx: Transport<'_>, share_state: &EpochState) -> BTreeMap<MemberId, String> {
     reports(cx, share_state).await.unready
 }
 
@@ -59,26 +62,26 @@ fn refusal(share_state: &EpochState, status: &Status) -> Option<Refusal> {
 }
 
 /// Builds this member's status report for a peer.
-pub(crate) fn status(cx: &Context, asker: &MemberId) -> Status {
-    let tip = cx.chain().tip();
+pub(crate) fn status(chain: &dyn Chain, peers: &Messenger, shares: &Shares, asker: &MemberId) -> Status {
+    let tip = chain.tip();
     let status_of = |share_state: &EpochState| {
         // A partial status could tell a rolled-back peer that it has signed nothing.
         let left_out = |error: &StateError| {
             tracing::error!(wallet = share_state.name(), %error, "the wallet is left out of this member's status");
         };
-        wallet_status(cx, share_state, asker).inspect_err(left_out).ok()
+        wallet_status(peers.me(), share_state, asker).inspect_err(left_out).ok()
     };
-    let share_states = cx.shares.all();
+    let share_states = shares.all();
     let shared = share_states.iter().filter(|share_state| share_state.index_of(asker).is_some());
     let wallets = shared.filter_map(|share_state| status_of(share_state)).collect();
-    let buried = cx.chain().active_hash(tip.height.saturating_sub(wire::MAX_FORK)).unwrap_or(tip.hash);
-    let joining = join::promised_to(cx, asker);
-    let version = u32::from(cx.peers.negotiated(asker).protocol);
+    let buried = chain.active_hash(tip.height.saturating_sub(wire::MAX_FORK)).unwrap_or(tip.hash);
+    let joining = join::promised_to(shares, peers.me(), asker);
+    let version = u32::from(peers.negotiated(asker).protocol);
     Status { version, tip_height: tip.height, buried, wallets, joining }
 }
 
 pub(crate) fn wallet_status(
-    cx: &Context,
+    me: MemberId,
     share_state: &EpochState,
     asker: &MemberId,
 ) -> Result<WalletStatus, StateError> {
@@ -87,7 +90,7 @@ pub(crate) fn wallet_status(
         name: share_state.name().to_owned(),
         epoch: share_state.epoch(),
         locked: share_state.share().is_none(),
-        suspended: share_state.suspended().contains(&cx.me()),
+        suspended: share_state.suspended().contains(&me),
         unconfirmed: share_state.is_unconfirmed(),
         rolled_back: share_state.is_rolled_back(),
         has_policy: share_state.enforcer().policy().policy.is_some(),

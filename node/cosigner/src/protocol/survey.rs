@@ -8,10 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bitcoin::Network;
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
-use crate::context::Context;
+use crate::context::parts::Transport;
+use crate::env::Chain;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::session::channel::{Received, Session};
 use crate::session::gather::{Gather, Reply};
+use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
 use crate::timeouts::{OUTCOME_REPLY, SURVEY_REPLY, Timeout};
 use crate::wire::public_keys::decode_keys;
@@ -48,9 +50,9 @@ impl Survey {
     }
 
     /// Counts the members that cannot hold imported keys as missing.
-    pub fn for_imported_keys(mut self, cx: &Context) -> Self {
+    pub fn for_imported_keys(mut self, peers: &Messenger) -> Self {
         self.ready.retain(|member, _| {
-            let can_hold = cx.peers.negotiated(member).has(Feature::ImportedKeys);
+            let can_hold = peers.negotiated(member).has(Feature::ImportedKeys);
             if !can_hold {
                 self.missing.insert(*member, Missing { member: *member, why: Absence::NoImportedKeys });
             }
@@ -63,7 +65,7 @@ impl Survey {
 /// Asks the members in `how` for their status, and those in `keys` for the wallet's public keys. Returns when all have
 /// answered or the timeout expires.
 pub(crate) async fn ask(
-    cx: &Context,
+    cx: Transport<'_>,
     header: SessionHeader,
     how: &BTreeSet<MemberId>,
     keys: &BTreeSet<MemberId>,
@@ -71,7 +73,7 @@ pub(crate) async fn ask(
 ) -> Result<Survey, QuorumError> {
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let inbox = cx.sessions.open_own(info, timeout.work).await.map_err(|_| QuorumError::Busy)?;
-    let channel = Session::new(&cx.peers, header, inbox, how.union(keys).copied());
+    let channel = Session::new(cx.peers, header, inbox, how.union(keys).copied());
     let deadline = channel.deadline(timeout);
     let mut surveyed = Survey::default();
     let mut unheard: BTreeSet<MemberId> = how.intersection(channel.others()).copied().collect();
@@ -89,7 +91,8 @@ pub(crate) async fn ask(
     }
     while !unheard.is_empty() || !unshown.is_empty() {
         match channel.next(deadline).await {
-            Received::Message(from, Message::Status(status)) if unheard.remove(&from) => match unfit(cx, &status) {
+            Received::Message(from, Message::Status(status)) if unheard.remove(&from) => match unfit(cx.chain, &status)
+            {
                 Some(why) => {
                     surveyed.missing.insert(from, Missing { member: from, why });
                 }
@@ -123,27 +126,27 @@ pub(crate) async fn ask(
 }
 
 /// The reason why a member cannot take part now, judging by its reported status.
-fn unfit(cx: &Context, status: &Status) -> Option<Absence> {
-    if cx.network() == Network::Regtest {
+fn unfit(chain: &dyn Chain, status: &Status) -> Option<Absence> {
+    if chain.network() == Network::Regtest {
         return None;
     }
-    let (theirs, mine) = (status.tip_height, cx.chain().tip().height);
+    let (theirs, mine) = (status.tip_height, chain.tip().height);
     if theirs.saturating_add(MAX_BEHIND) < mine {
         return Some(Absence::ChainBehind { theirs, mine });
     }
     let buried = theirs.saturating_sub(MAX_FORK);
-    let known = cx.chain().active_hash(buried)?;
+    let known = chain.active_hash(buried)?;
     (known != status.buried).then_some(Absence::OtherChain { height: buried, hash: status.buried })
 }
 
 /// Asks the members for their status. A member that does not answer in time is listed as missing, with the reason.
-pub(crate) async fn probe(cx: &Context, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {
+pub(crate) async fn probe(cx: Transport<'_>, members: &BTreeSet<MemberId>) -> Result<Survey, QuorumError> {
     ask(cx, cx.peers.fresh_header(NO_WALLET, Epoch(0)), members, &BTreeSet::new(), SURVEY_REPLY).await
 }
 
 /// Asks members for their public keys of a wallet, and returns those whose certificates verify.
 pub(crate) async fn ask_keys(
-    cx: &Context,
+    cx: Transport<'_>,
     wallet: WalletId,
     epoch: Epoch,
     members: &BTreeSet<MemberId>,
@@ -155,7 +158,7 @@ pub(crate) async fn ask_keys(
 /// Collects the members' reports on the outcome of an epoch, until there are enough or every reachable member has
 /// answered.
 pub(crate) async fn outcomes(
-    cx: &Context,
+    cx: Transport<'_>,
     header: SessionHeader,
     members: &[MemberId],
     question: &Message,
@@ -169,7 +172,7 @@ pub(crate) async fn outcomes(
 }
 
 pub(crate) async fn answers<T>(
-    cx: &Context,
+    cx: Transport<'_>,
     header: SessionHeader,
     members: &[MemberId],
     question: &Message,
@@ -178,7 +181,7 @@ pub(crate) async fn answers<T>(
 ) -> Vec<T> {
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let Ok(inbox) = cx.sessions.open(info) else { return Vec::new() };
-    let channel = Session::new(&cx.peers, header, inbox, members.iter().copied());
+    let channel = Session::new(cx.peers, header, inbox, members.iter().copied());
     let mut replies = Gather::send(&channel, question);
     let mut results = Vec::new();
     let deadline = channel.deadline(OUTCOME_REPLY);

@@ -1,34 +1,34 @@
 //! An operator's suspension of a member. It binds only the operator's own node; the other members are told so that
 //! their operators see it: by a replicated fact, or by a message if they are of an earlier release.
 
-use std::sync::Arc;
-
 use tss_wallet::MemberId;
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::roster::MAX_MEMBERS;
 
-use crate::context::Context;
+use crate::context::parts::Replication;
 use crate::error::state::StateError;
 use crate::protocol::reshare::running;
 use crate::protocol::{replication, rollback, warnings};
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::wire::{Message, SessionHeader};
 
 /// Suspends a member for the given reason, or resumes it if the reason is `None`. The change is stored and in the audit
 /// log before the other members are notified and before this returns.
 pub fn suspend(
-    cx: &Arc<Context>,
+    cx: Replication<'_>,
     share_state: &EpochState,
     member: MemberId,
     reason: Option<&str>,
 ) -> Result<(), StateError> {
     share_state.suspend(member, reason)?;
     if reason.is_some() {
-        running::abort_ceremonies_with(cx, share_state.wallet(), &member);
+        running::abort_ceremonies_with(cx.sessions, share_state.wallet(), &member);
     }
     cx.limits.reset_aborted_reshares(share_state.wallet());
     share_state.enforcer().log(&Entry {
-        time: cx.chain().now(),
+        time: cx.chain.now(),
         kind: audit::Kind::Suspension,
         request: None,
         session: None,
@@ -38,29 +38,29 @@ pub fn suspend(
         detail: reason.unwrap_or_default().to_owned(),
     })?;
     share_state.enforcer().sync()?;
-    rollback::announce(cx, share_state);
-    warnings::publish_suspensions(cx, share_state);
+    rollback::announce(cx.peers, share_state);
+    warnings::publish_suspensions(cx.publishing(), share_state);
     for other in share_state.others().filter(|other| cx.peers.is_online(other)) {
-        send_suspensions(cx, share_state, other);
+        send_suspensions(cx.peers, share_state, other);
     }
     Ok(())
 }
 
 /// Sends a member the list of the members that this operator has suspended, unless it gets them as a fact.
-pub fn send_suspensions(cx: &Context, share_state: &EpochState, member: MemberId) {
-    if replication::replicates(cx, &member) {
+pub fn send_suspensions(peers: &Messenger, share_state: &EpochState, member: MemberId) {
+    if replication::replicates(peers, &member) {
         return;
     }
     let entries = share_state.enforcer().head().entries;
     let message = Message::Suspensions { entries, members: share_state.suspended().into_iter().collect() };
-    cx.peers.send(&cx.peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
+    peers.send(&peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &message);
 }
 
 /// Handles another member's list of the members that its operator has suspended.
-pub fn on_suspensions(cx: &Context, from: MemberId, header: &SessionHeader, entries: u64, members: &[MemberId]) {
-    let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else { return };
+pub fn on_suspensions(shares: &Shares, from: MemberId, header: &SessionHeader, entries: u64, members: &[MemberId]) {
+    let Some(share_state) = shares.of_member(&header.wallet, &from) else { return };
     if members.len() > MAX_MEMBERS {
-        tracing::warn!(%from, "suspensions dropped");
+        tracing::warn!(%from, "a member's list of suspensions was dropped: it names too many members");
         return;
     }
     share_state.suspensions().note_message(&share_state.public().roster, from, entries, members);

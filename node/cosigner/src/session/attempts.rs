@@ -100,7 +100,7 @@ impl<'a> Attempts<'a> {
                 Some(Inbound::Down(member)) => return Received::Down(member),
                 Some(Inbound::Frame { session, from, envelope }) => {
                     if !self.members.contains(&from) || from == self.peers.me() {
-                        tracing::warn!(%session, %from, "frame of a member that takes no part");
+                        tracing::warn!(%session, %from, "frame dropped: its sender is not in the session");
                         continue;
                     }
                     let Some((message, head)) = self.peers.open(&self.header(session), from, &envelope) else {

@@ -488,7 +488,11 @@ impl<'a> Session<'a> {
                 Some(Inbound::Down(_)) => {}
                 Some(Inbound::Frame { from, envelope, .. }) => {
                     if !self.others.contains(&from) {
-                        tracing::warn!(session = %self.header.session, %from, "frame of a member that takes no part");
+                        tracing::warn!(
+                            session = %self.header.session,
+                            %from,
+                            "frame dropped: its sender is not in the session"
+                        );
                         continue;
                     }
                     let Some((message, head)) = self.peers.open(&self.header, from, &envelope) else { continue };

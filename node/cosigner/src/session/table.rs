@@ -288,7 +288,7 @@ impl Sessions {
                 return;
             }
             if timeout_at(deadline, closed).await.is_err() {
-                return tracing::warn!("sessions are still open at the end of the wait for them");
+                return tracing::warn!("timed out waiting for stopped sessions to end");
             }
         }
     }

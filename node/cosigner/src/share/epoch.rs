@@ -94,7 +94,11 @@ impl EpochState {
         match self.departed(now) {
             Ok(None) => {}
             Ok(Some(departed)) => tracing::warn!(wallet = self.name(), "{departed}"),
-            Err(error) => tracing::warn!(wallet = self.name(), %error, "it is not known who could still sign"),
+            Err(error) => tracing::warn!(
+                wallet = self.name(),
+                %error,
+                "former members' old shares could not be checked; they may still be able to sign"
+            ),
         }
     }
 

@@ -39,7 +39,11 @@ impl Journal {
             _ => Err(io::Error::other("it is damaged, or from a later release")),
         });
         let (written, rows) = read.unwrap_or_else(|error| {
-            tracing::error!(%file, %error, "what waited for approval cannot be read and must be requested again");
+            tracing::error!(
+                %file,
+                %error,
+                "the stored requests that waited for approval cannot be read; make them again"
+            );
             Default::default()
         });
         *self.0.lock() = Some(Open { file, written, has_failed: false });
@@ -58,7 +62,11 @@ impl Journal {
             Ok(())
         });
         if let Some(error) = saved.as_ref().err().filter(|_| !*has_failed) {
-            tracing::error!(%file, %error, "the state of what waits for approval is not stored, and a restart would lose it");
+            tracing::error!(
+                %file,
+                %error,
+                "the requests that wait for approval could not be stored; a restart would lose them"
+            );
         }
         *has_failed = saved.is_err();
     }

@@ -113,7 +113,11 @@ impl Pending {
             return;
         }
         if let Err(error) = self.certify(shown.keys.certificate.clone()) {
-            tracing::warn!(wallet = self.name, %error, "a certificate that a member shows does not complete the share");
+            tracing::warn!(
+                wallet = self.name,
+                %error,
+                "a certificate from another member does not match the pending share"
+            );
         }
         self.acknowledgements().iter_mut().for_each(|acks| acks.merge(shown));
     }

@@ -7,7 +7,6 @@ use tss_wallet::MemberId;
 use tss_wallet::policy::{Facts, Spend, Subject};
 use tss_wallet::wallet::keychain::ChainId;
 
-use crate::context::Context;
 use crate::env::chain::Chain;
 use crate::share::epoch::EpochState;
 use crate::validate::request::{Checked, Own};
@@ -15,19 +14,12 @@ use crate::validate::request::{Checked, Own};
 pub(crate) const SECONDS_OF_DAY: u64 = 24 * 60 * 60;
 
 /// Collects this member's own view of a wallet, against which a request is validated.
-pub fn own<'a>(cx: &'a Context, share_state: &'a EpochState, marks: &'a [(ChainId, u32)]) -> Own<'a> {
-    Own {
-        wallet: share_state.wallet(),
-        keys: share_state.keys(),
-        imported: share_state,
-        marks,
-        chain: cx.chain().as_ref(),
-    }
+pub fn own<'a>(chain: &'a dyn Chain, share_state: &'a EpochState, marks: &'a [(ChainId, u32)]) -> Own<'a> {
+    Own { wallet: share_state.wallet(), keys: share_state.keys(), imported: share_state, marks, chain }
 }
 
 /// Gathers the facts on which the policy decides.
-pub fn facts(cx: &Context, coordinator: MemberId, checked: &Checked) -> Facts {
-    let chain = cx.chain();
+pub fn facts(chain: &dyn Chain, coordinator: MemberId, checked: &Checked) -> Facts {
     let now = chain.now();
     let tip = chain.block_facts(&chain.tip().hash);
     let current = !chain.is_initial_block_download();
@@ -38,7 +30,7 @@ pub fn facts(cx: &Context, coordinator: MemberId, checked: &Checked) -> Facts {
         block_time: tip.map(|tip| u64::from(tip.median_time)),
         tip_age_seconds: tip.filter(|_| current).map(|tip| now.saturating_sub(u64::from(tip.time))),
         time_of_day: u32::try_from(now % SECONDS_OF_DAY).ok(),
-        redirected: checked.spend.as_ref().and_then(|spend| redirected(chain.as_ref(), spend)),
+        redirected: checked.spend.as_ref().and_then(|spend| redirected(chain, spend)),
     }
 }
 

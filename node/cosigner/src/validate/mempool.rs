@@ -6,9 +6,8 @@ use bitcoin::absolute::LockTime;
 use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::policy::Denial;
 
-use crate::context::Context;
 use crate::env::chain::{PoolMark, Tested};
-use crate::env::sleep;
+use crate::env::{Chain, sleep};
 use crate::timeouts::PARENT_POLL;
 use crate::validate::request::Checked;
 use crate::wire::refusal::Refusal;
@@ -34,9 +33,9 @@ const MAX_ANCESTOR_BYTES: usize = 500_000;
 const NO_RELATIVE_LOCK: u32 = 1 << 31;
 
 /// Tests a transaction against the local mempool, waiting briefly for recently broadcast parents to arrive.
-pub(crate) async fn test_with_parents(cx: &Context, transaction: &Transaction) -> Tested {
+pub(crate) async fn test_with_parents(chain: &dyn Chain, transaction: &Transaction) -> Tested {
     for _ in 0..PARENT_POLLS {
-        match cx.chain().test_accept(transaction) {
+        match chain.test_accept(transaction) {
             Tested::MissingInputs => sleep(PARENT_POLL).await,
             tested => return tested,
         }
@@ -47,15 +46,15 @@ pub(crate) async fn test_with_parents(cx: &Context, transaction: &Transaction) -
 /// Checks that Bitcoin Core's rules would admit the transaction to the local mempool, ignoring its signatures. Returns
 /// the mempool state for which the answer holds. A spend of a timelocked script may be signed ahead of its time, so it is
 /// tested as if that time had come.
-pub(crate) async fn acceptable(cx: &Context, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
+pub(crate) async fn acceptable(chain: &dyn Chain, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     // Read before the test, so that a mempool change during the test invalidates the result.
-    let mark = cx.chain().pool_mark();
+    let mark = chain.pool_mark();
     let Some(dummy) = &checked.dummy else { return Ok(mark) };
-    let mut tested = test_with_parents(cx, dummy).await;
+    let mut tested = test_with_parents(chain, dummy).await;
     let is_premature =
         matches!(&tested, Tested::Refused(reason) if PREMATURE.iter().any(|one| reason.starts_with(one)));
     if is_premature && checked.has_timelock {
-        tested = test_with_parents(cx, &without_lock_times(dummy)).await;
+        tested = test_with_parents(chain, &without_lock_times(dummy)).await;
     }
     match tested {
         Tested::Accepted | Tested::ScriptsFail => Ok(mark),

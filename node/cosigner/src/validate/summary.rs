@@ -8,7 +8,7 @@ use bitcoin::{Psbt, Transaction};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::{MemberId, PartyIndex, SessionId};
 
-use crate::context::Context;
+use crate::env::Chain;
 use crate::schema::approval::{Approval, Payment};
 use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
@@ -35,13 +35,13 @@ pub struct Requester {
     pub provenance: Provenance,
 }
 
-pub(crate) fn entry(cx: &Context, asking: &Requester, checked: &Checked) -> Entry {
-    let mut detail = described(cx, checked);
+pub(crate) fn entry(chain: &dyn Chain, asking: &Requester, checked: &Checked) -> Entry {
+    let mut detail = described(chain, checked);
     if let Some(origin) = asking.provenance.origin.filter(|origin| *origin != asking.coordinator) {
         detail.push_str(&format!("; on behalf of {}", peer_name(&origin)));
     }
     Entry {
-        time: cx.chain().now(),
+        time: chain.now(),
         kind: Kind::Request,
         request: Some(checked.request),
         session: asking.session,
@@ -54,9 +54,9 @@ pub(crate) fn entry(cx: &Context, asking: &Requester, checked: &Checked) -> Entr
 }
 
 /// Describes the request for the audit log.
-pub(crate) fn described(cx: &Context, checked: &Checked) -> String {
+pub(crate) fn described(chain: &dyn Chain, checked: &Checked) -> String {
     let named = |script: &bitcoin::ScriptBuf| {
-        let address = bitcoin::Address::from_script(script, cx.network());
+        let address = bitcoin::Address::from_script(script, chain.network());
         let shortened = || match script.as_bytes().get(..MAX_LOGGED_SCRIPT) {
             Some(begin) => format!("{}... ({} bytes)", begin.as_hex(), script.len()),
             None => script.to_hex_string(),
@@ -99,7 +99,7 @@ pub(crate) fn described(cx: &Context, checked: &Checked) -> String {
 }
 
 pub(crate) fn approval_request(
-    cx: &Context,
+    chain: &dyn Chain,
     share_state: &EpochState,
     asking: &Requester,
     checked: &Checked,
@@ -116,7 +116,7 @@ pub(crate) fn approval_request(
         change_sat: checked.change.to_sat(),
         fee_sat: checked.spend.as_ref().and_then(|spend| spend.fee).map(bitcoin::Amount::to_sat),
         agreed: asking.agreed.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect(),
-        ..Approval::new(asking.coordinator, "", cx.chain().now(), asking.approval_seconds)
+        ..Approval::new(asking.coordinator, "", chain.now(), asking.approval_seconds)
     }
 }
 

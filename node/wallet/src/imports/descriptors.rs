@@ -244,17 +244,24 @@ impl Importer {
     ) -> Result<(), ImportError> {
         let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
         let (cosigner, share_state, started) = (keys.quorum.core(), &keys.share_state, self.chain.now());
-        let request = key_import::public_part(cosigner, &secrets, records.clone()).id();
-        match (key_import::import(cosigner, share_state, secrets, records).await, call) {
+        let request = key_import::public_part(cosigner.me(), &secrets, records.clone()).id();
+        match (key_import::import(cosigner.resharing(), share_state, secrets, records).await, call) {
             (Ok(()), Some(_)) => {
                 let goal = Goal::Import { request, sealed: Vec::new() };
-                change::note_done(cosigner, share_state.name(), &goal, share_state.public());
+                change::note_done(cosigner.tracking(), share_state.name(), &goal, share_state.public());
                 Ok(())
             }
             (Err(error @ QuorumError::CannotImport { .. }), Some(call)) => {
                 let goal = Goal::Import { request, sealed: sealed::seal(&keys, call)? };
-                Err(change::wait_if_unapproved(cosigner, share_state.name(), Some(share_state), goal, started, error)
-                    .into())
+                Err(change::wait_if_unapproved(
+                    cosigner.tracking(),
+                    share_state.name(),
+                    Some(share_state),
+                    goal,
+                    started,
+                    error,
+                )
+                .into())
             }
             (result, _) => Ok(result?),
         }

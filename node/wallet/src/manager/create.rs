@@ -113,7 +113,7 @@ impl Creator<'_> {
             passphrase: request.passphrase.clone().map(|passphrase| Passphrase(passphrase.into())),
         });
         let (name, started) = (request.name.as_str(), self.chain.now());
-        let repeated = change::repeated(cosigner, name, |earlier| goal.repeats(earlier)).await;
+        let repeated = change::repeated(cosigner.tracking(), name, |earlier| goal.repeats(earlier)).await;
         let _alone = match repeated.map_err(CreateError::KeyGeneration)? {
             Repeated::Done(warnings) => return Ok(LoadOutcome { name: name.to_owned(), warnings }),
             Repeated::Open(lock) => lock,
@@ -123,11 +123,11 @@ impl Creator<'_> {
                 cosigner
                     .state_by_name(name)
                     .iter()
-                    .for_each(|own| change::note_done(cosigner, name, &goal, own.public()));
+                    .for_each(|own| change::note_done(cosigner.tracking(), name, &goal, own.public()));
                 Ok(created)
             }
             Err(CreateError::KeyGeneration(error)) => {
-                Err(match change::wait_if_unapproved(cosigner, name, None, goal, started, error) {
+                Err(match change::wait_if_unapproved(cosigner.tracking(), name, None, goal, started, error) {
                     error @ QuorumError::Continues { .. } if request.passphrase.is_some() => {
                         CreateError::ContinuesWithPassphrase(error)
                     }
@@ -177,7 +177,7 @@ impl Creator<'_> {
         let name = request.name.as_str();
         let (mut tries, mut is_contested) = (0, false);
         loop {
-            while keygen::is_invited(cosigner, name, roster) {
+            while keygen::is_invited(cosigner.transport(), name, roster) {
                 is_contested = true;
                 sleep(INVITED_POLL_INTERVAL).await;
             }
@@ -192,7 +192,7 @@ impl Creator<'_> {
             tries += 1;
             let delay = match &result {
                 Err(CreateError::KeyGeneration(error)) if tries < MAX_TRIES => {
-                    keygen::collision_delay(cosigner, roster, error)
+                    keygen::collision_delay(cosigner.peers(), roster, error)
                 }
                 _ => None,
             };
@@ -252,7 +252,7 @@ impl Creator<'_> {
                 let roster = self.roster(cosigner, request.quorum.as_ref())?;
                 let invitation =
                     Invitation { threshold: roster.threshold(), members: roster.members().to_vec(), ..invitation };
-                let created = keygen::create(cosigner, invitation).await;
+                let created = keygen::create(cosigner.key_generation(), invitation).await;
                 let share_state = created.map_err(|error| match error {
                     QuorumError::Unfinished(_) if request.passphrase.is_some() => {
                         CreateError::UnfinishedWithoutPassphrase(error)

@@ -86,7 +86,7 @@ impl ShareDeletion<'_> {
     /// other operators must approve, the call fails and the departure continues by itself.
     pub(crate) async fn delete(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
         let Some(cosigner) = self.member.core().filter(|_| !force) else { return self.attempt(name, force).await };
-        let repeated = change::repeated(cosigner, name, |goal| matches!(goal, Goal::Leave(_))).await;
+        let repeated = change::repeated(cosigner.tracking(), name, |goal| matches!(goal, Goal::Leave(_))).await;
         let _alone = match repeated.map_err(DeleteError::Quorum)? {
             Repeated::Done(warnings) => return Ok((None, warnings)),
             Repeated::Open(lock) => lock,
@@ -95,13 +95,19 @@ impl ShareDeletion<'_> {
         match self.attempt(name, false).await {
             Err(DeleteError::NeedsApproval { error, roster }) => {
                 let own = cosigner.state_by_name(name);
-                let error =
-                    change::wait_if_unapproved(cosigner, name, own.as_deref(), Goal::Leave(roster), started, error);
+                let error = change::wait_if_unapproved(
+                    cosigner.tracking(),
+                    name,
+                    own.as_deref(),
+                    Goal::Leave(roster),
+                    started,
+                    error,
+                );
                 Err(DeleteError::Quorum(error))
             }
             result => {
                 if let Some(keys) = own.filter(|_| result.is_ok()) {
-                    change::note_done(cosigner, name, &Goal::Leave(keys.roster.clone()), &keys);
+                    change::note_done(cosigner.tracking(), name, &Goal::Leave(keys.roster.clone()), &keys);
                 }
                 result
             }
@@ -129,7 +135,7 @@ impl ShareDeletion<'_> {
 
     async fn attempt(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
         let Some(loaded) = self.registry.get(name) else {
-            if force && self.member.core().is_some_and(|cosigner| keygen::give_up(cosigner, name)) {
+            if force && self.member.core().is_some_and(|cosigner| keygen::give_up(cosigner.shares(), name)) {
                 tracing::warn!(wallet = name, "a share is erased whose wallet was never finished");
                 return Ok((None, Vec::new()));
             }
@@ -143,14 +149,21 @@ impl ShareDeletion<'_> {
             return Err(DeleteError::Deferred { warnings });
         }
         let cosigner = Arc::clone(keys.quorum.core());
-        if force && !keys.share_state.later().is_out() && !reshare::others_can_sign(&cosigner, &keys.share_state).await
+        if force
+            && !keys.share_state.later().is_out()
+            && !reshare::others_can_sign(cosigner.transport(), &keys.share_state).await
         {
             warnings
                 .push("The others have too few shares to sign without this one: only a backup brings it back".into());
         }
         if force || is_out {
             let why = if force { "without the others" } else { "the quorum had gone on without this member" };
-            reshare::note(&cosigner, &keys.share_state, "erased", format!("by this operator's word, {why}"));
+            reshare::note(
+                cosigner.chain().as_ref(),
+                &keys.share_state,
+                "erased",
+                format!("by this operator's word, {why}"),
+            );
         }
         // Keep the audit log: the record of what this member signed may be needed long after it has left.
         let log = self.options.files.audit_log(name, cosigner.chain().now());
@@ -188,7 +201,7 @@ impl ShareDeletion<'_> {
         let cosigner = keys.quorum.core();
         let share_state = cosigner.state(&keys.share_state.wallet()).unwrap_or_else(|| Arc::clone(&keys.share_state));
         let public = share_state.public();
-        let others_can_sign = async || reshare::others_can_sign(cosigner, &share_state).await;
+        let others_can_sign = async || reshare::others_can_sign(cosigner.transport(), &share_state).await;
         let others: Vec<MemberId> = share_state.others().collect();
         let roster = match Roster::new(public.roster.threshold(), others, Split::Accepted) {
             Ok(roster) => roster,
@@ -196,7 +209,7 @@ impl ShareDeletion<'_> {
         };
         cosigner.changes().supersede(share_state.name(), &Goal::Leave(roster.clone()));
         let request = Request { kind: ReshareKind::Reshare, roster, unasked: false };
-        let error = match reshare::run(cosigner, &share_state, &request).await {
+        let error = match reshare::run(cosigner.resharing(), &share_state, &request).await {
             Ok(done) => {
                 warnings.extend(done.warnings(Some(&share_state)));
                 return Ok(false);
@@ -205,7 +218,9 @@ impl ShareDeletion<'_> {
             Err(QuorumError::Overtaken { epoch }) if share_state.epoch().0 < epoch => {
                 return Box::pin(Self::leave(keys, warnings)).await;
             }
-            Err(QuorumError::Out { .. }) if reshare::is_left_behind(cosigner, &share_state).await => return Ok(true),
+            Err(QuorumError::Out { .. }) if reshare::is_left_behind(cosigner.transport(), &share_state).await => {
+                return Ok(true);
+            }
             Err(QuorumError::Out { epoch }) => {
                 return Err(DeleteError::SuccessorsOffline { epoch });
             }

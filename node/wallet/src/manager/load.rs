@@ -295,7 +295,7 @@ impl Loader<'_> {
         if cosigner.is_joining(name) {
             return Ok(None);
         }
-        let opened = keygen::open_one(cosigner, name, dir).await;
+        let opened = keygen::open_one(cosigner.custody(), name, dir).await;
         // If a concurrent caller opened the share meanwhile, use that instance.
         match (cosigner.state_by_name(name), opened) {
             (None, Err(error)) => Err(LoadError::Share(error)),

@@ -175,7 +175,7 @@ impl LocalMember {
         cosigner.set_host(host);
         let [changes, joins] = self.options.files.waiting().map(|path| Box::new(journal::File(path)));
         cosigner.open_journals(changes, joins);
-        keygen::open_all(&cosigner, directories).await;
+        keygen::open_all(cosigner.custody(), directories).await;
         carrier.set_height(self.chain.tip().height);
         // Set once, like the network. Set before listening, because a message from another member may load a
         // wallet immediately.

@@ -188,7 +188,7 @@ impl Migrator<'_> {
         let location = self.loader.node.options.location(name);
         let is_pending = || location.has_own_data() && !location.has_wallet();
         if let Some(cosigner) = self.loader.member.core().filter(|_| is_pending()) {
-            keygen::resolve_pending(cosigner).await;
+            keygen::resolve_pending(cosigner.key_generation()).await;
             if is_pending() {
                 return Err(MigrateError::KeyGenerationPending);
             }

@@ -256,7 +256,7 @@ impl Restorer<'_> {
         if cosigner.state(&wallet).is_some() {
             return Err(unusable(dir, UnusableCause::AlreadyHeld).into());
         }
-        let unconfirmed = restore::admit(cosigner, &share.keys, &request.name, request.force)
+        let unconfirmed = restore::admit(cosigner.transport(), &share.keys, &request.name, request.force)
             .await
             .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
         directory::set_unconfirmed(&share.db, unconfirmed).map_err(|error| unusable(dir, error))?;
@@ -266,9 +266,9 @@ impl Restorer<'_> {
         self.reseal(&share).map_err(|error| unusable(dir, error))?;
         drop(share);
         archive::end_restore(dir).map_err(|error| unusable(dir, error))?;
-        keygen::open_one(cosigner, &request.name, dir).await.map_err(|error| unusable(dir, error))?;
+        keygen::open_one(cosigner.custody(), &request.name, dir).await.map_err(|error| unusable(dir, error))?;
         if let Some(share_state) = cosigner.state(&wallet) {
-            restore::lift(cosigner, &share_state).await;
+            restore::lift(cosigner.transport(), cosigner.host(), &share_state).await;
         }
         Ok(())
     }
@@ -295,7 +295,7 @@ impl Restorer<'_> {
         if in_backup != (cosigner.me(), keys.statement()) {
             return Err(RestoreError::OtherShareUnconfirmed { name: name.to_owned() });
         }
-        restore::admit(cosigner, &keys, name, true)
+        restore::admit(cosigner.transport(), &keys, name, true)
             .await
             .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
         if self.registry.get(name).is_some() {

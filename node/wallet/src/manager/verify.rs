@@ -78,7 +78,9 @@ impl BackupVerifier<'_> {
                 Some(now) if now == epoch => None,
                 Some(now) => Some(format!("it is of epoch {epoch}, and the quorum is in epoch {now}")),
                 // This node may have lost its own share, so ask the other members.
-                None => restore::admit(cosigner, &share.keys, name.as_deref().unwrap_or_default(), false).await.err(),
+                None => restore::admit(cosigner.transport(), &share.keys, name.as_deref().unwrap_or_default(), false)
+                    .await
+                    .err(),
             }
         };
         let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());

@@ -104,7 +104,8 @@ impl IdempotentPayment<'_> {
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let cosigner = self.keys.quorum.core();
         let must_stop = || self.payer.background.must_stop(note.session);
-        let mut lease = idempotency::lease(cosigner, &self.keys.share_state, self.key, approval, &must_stop).await?;
+        let mut lease =
+            idempotency::lease(cosigner.key_leases(), &self.keys.share_state, self.key, approval, &must_stop).await?;
         let mut attempts = 0;
         loop {
             if let Some(txid) = self.find_payment(&lease).await? {

@@ -45,7 +45,7 @@ pub(crate) fn load(payer: &Payer) -> Result<(), BackgroundError> {
     }
     payer.background.load(&Vec::from_iter(payments.iter().map(|payment| (payment.session, payment.expires))))?;
     let stored = Vec::from_iter(payments.iter().map(|payment| payment.request));
-    requests::end_orphans(keys.quorum.core(), &keys.share_state, &stored);
+    requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, &stored);
     Ok(())
 }
 
@@ -96,7 +96,7 @@ async fn attempt(
     let keys = payer.quorum.signing_keys().map_err(SigningError::from)?;
     let (approval, must_stop) =
         (Duration::from_secs(terms.approval_seconds), || payer.background.must_stop(terms.payment));
-    let lease = idempotency::lease(keys.quorum.core(), &keys.share_state, key, approval, &must_stop).await;
+    let lease = idempotency::lease(keys.quorum.core().key_leases(), &keys.share_state, key, approval, &must_stop).await;
     let lease = lease.map_err(quorum_error)?;
     let recipient = |(script, amount, subtract_fee)| Recipient { script, amount, subtract_fee };
     let request = SpendRequest {

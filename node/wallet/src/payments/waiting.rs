@@ -235,7 +235,7 @@ impl WaitingPayments {
             return Some(Ok(tx.as_ref().clone()));
         }
         // After a restore from a backup, only the other members remember that the payment has ended.
-        let published = requests::own_payment(keys.quorum.core(), &keys.share_state, &payment.request);
+        let published = requests::own_payment(keys.quorum.core().me(), &keys.share_state, &payment.request);
         let error = if self.background.is_aborted(payment.session) {
             quorum_error(QuorumError::Stopped)
         } else if let Some(ending) = published.and_then(|ask| ask.ending) {
@@ -263,7 +263,7 @@ impl WaitingPayments {
         if let Ok(tx) = &result {
             self.broadcaster.broadcast(tx);
         }
-        requests::end_payment(keys.quorum.core(), &keys.share_state, &payment.request, ending);
+        requests::end_payment(keys.quorum.core().publishing(), &keys.share_state, &payment.request, ending);
         let paid = result.as_ref().ok().map(Transaction::compute_txid);
         // A background payment that has failed here may still select other coins, and reports its own end.
         if paid.is_some() || pursuit.is_resumed || payment.is_blocking {

@@ -37,7 +37,7 @@ pub(super) fn publish(step: &mut Step<'_>, script: &Script, origin: Origin) -> R
     }
     // Published even if it is in force: an operator confirms another member's label by setting it again.
     step.publish(key_of(script), Some(&label), Precedence::Explicit)?;
-    without_facts::send_label(step.cosigner, step.share, || {
+    without_facts::send_label(step.cosigner.peers(), step.share, || {
         let key = step.wallet.key_info(script)?.id;
         (key.chain.branch == Branch::External).then(|| AddressLabel { key, label: label.text.clone() })
     });

@@ -80,7 +80,7 @@ impl Step<'_> {
     /// Publishes a value, or with `None` a removal.
     pub fn publish<T: Serialize>(&self, key: FactKey, value: Option<&T>, precedence: Precedence) -> Result<()> {
         let value = value.map(postcard::to_allocvec).transpose()?;
-        match publish_draft(self.cosigner, self.share, Draft { key, value, precedence }) {
+        match publish_draft(self.cosigner.publishing(), self.share, Draft { key, value, precedence }) {
             // Another attempt would fail too, and hold up all later changes.
             Err(error @ (FactError::TooLarge | FactError::QuotaUsed)) => {
                 tracing::warn!(wallet = self.share.name(), "A change is kept on this node only: {error}");

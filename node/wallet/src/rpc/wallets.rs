@@ -107,7 +107,7 @@ impl Wallets for WalletManager {
         let name = name.map(str::to_owned);
         run(self, async move |this| {
             let Some(core) = this.core() else { return Ok(Vec::new()) };
-            let claims = remote::list(core, name.as_deref()).await?;
+            let claims = remote::list(core.transport(), core.shares(), name.as_deref()).await?;
             Ok::<_, RepairError>(claims.into_iter().map(|claim| changes::remote_wallet(core, claim)).collect())
         })
         .await
@@ -118,7 +118,9 @@ impl Wallets for WalletManager {
     }
 
     fn abort_share_change(&self, id: &str) -> bool {
-        self.core().zip(<[u8; 32]>::from_hex(id).ok()).is_some_and(|(core, id)| change::abort(core, &SessionId(id)))
+        self.core()
+            .zip(<[u8; 32]>::from_hex(id).ok())
+            .is_some_and(|(core, id)| change::abort(core.tracking(), &SessionId(id)))
     }
 
     async fn reshare_after_leaving(&self, name: Option<&str>, threshold: u16, members: &[String]) -> Option<Redealt> {

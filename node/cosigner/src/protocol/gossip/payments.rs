@@ -18,12 +18,14 @@ use parking_lot::MutexGuard;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
-use crate::context::Context;
 use crate::error::state::StateError;
 use crate::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
 use crate::schema::rows;
+use crate::session::admission::limits::Limits;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
+use crate::share::registry::Shares;
 use crate::wire::idempotency::GossipedPayment;
 use crate::wire::replication::Digest;
 use crate::wire::{Message, SessionHeader};
@@ -36,16 +38,22 @@ fn table(share_state: &EpochState) -> MutexGuard<'_, GossipedPayments> {
 }
 
 /// Sends `members` the latest idempotent payments known to this member.
-pub(crate) fn send(cx: &Context, share_state: &EpochState, members: impl IntoIterator<Item = MemberId>) {
+pub(crate) fn send(peers: &Messenger, share_state: &EpochState, members: impl IntoIterator<Item = MemberId>) {
     let known = share_state.payments().latest_payments(MAX_OWN).map(|own| table(share_state).to_pass_on(own));
     let message = match known {
         Ok(payments) if payments.is_empty() => return,
         Ok(payments) => Message::GossipedPayments(payments),
-        Err(error) => return tracing::warn!(wallet = share_state.name(), %error, "names of payments could not be read"),
+        Err(error) => {
+            return tracing::warn!(
+                wallet = share_state.name(),
+                %error,
+                "idempotency records could not be read, so they are not gossiped"
+            );
+        }
     };
-    let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
+    let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
     for member in members {
-        cx.peers.notify(&header, member, &message);
+        peers.notify(&header, member, &message);
     }
 }
 
@@ -70,18 +78,29 @@ pub(crate) fn lacks(share_state: &EpochState, from: MemberId, digest: Digest) ->
 
 /// Handles records gossiped by another member. Its earlier records are retained after the new ones, because it may have
 /// lost its disk since.
-pub fn on_payments(cx: &Context, from: MemberId, header: &SessionHeader, payments: Vec<GossipedPayment>) {
-    let known = cx.shares.of_member(&header.wallet, &from);
+pub fn on_payments(
+    limits: &Limits,
+    shares: &Shares,
+    from: MemberId,
+    header: &SessionHeader,
+    payments: Vec<GossipedPayment>,
+) {
+    let known = shares.of_member(&header.wallet, &from);
     let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
-    let turn = cx.limits.peer_lock(from);
+    let turn = limits.peer_lock(from);
     let _turn = turn.lock();
-    if let Err(error) = keep(cx, &share_state, from, payments) {
-        tracing::warn!(wallet = share_state.name(), %from, %error, "names of payments could not be stored");
+    if let Err(error) = keep(limits, &share_state, from, payments) {
+        tracing::warn!(
+            wallet = share_state.name(),
+            %from,
+            %error,
+            "a member's gossiped idempotency records could not be stored"
+        );
     }
 }
 
 fn keep(
-    cx: &Context,
+    limits: &Limits,
     share_state: &EpochState,
     from: MemberId,
     payments: Vec<GossipedPayment>,
@@ -90,7 +109,7 @@ fn keep(
     let now = first_of(payments.into_iter().chain(before.iter().copied()));
     if now != before {
         // A write is charged to the same rate limit as a request for state gossip.
-        if !cx.limits.may_ask_gossip(from) {
+        if !limits.may_ask_gossip(from) {
             return Ok(());
         }
         store(share_state, from, now)?;

@@ -6,9 +6,11 @@ use bitcoin::consensus::encode::serialize;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::KeyId;
 
-use crate::context::Context;
+use crate::context::host::HostSlot;
 use crate::protocol::replication::replicates;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::validate::request::LEASE_WINDOW;
 use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
 
@@ -20,8 +22,8 @@ const MAX_MESSAGE_BYTES: usize = 500_000;
 const MAX_LABEL_BYTES: usize = 1_000;
 
 /// Sends them an address label.
-pub fn send_label(cx: &Context, share_state: &EpochState, label: impl Fn() -> Option<AddressLabel>) {
-    for member in share_state.others().filter(|member| cx.peers.is_online(member) && !replicates(cx, member)) {
+pub fn send_label(peers: &Messenger, share_state: &EpochState, label: impl Fn() -> Option<AddressLabel>) {
+    for member in share_state.others().filter(|member| peers.is_online(member) && !replicates(peers, member)) {
         let Some(label) = label() else { return };
         if label.label.len() > MAX_LABEL_BYTES {
             return tracing::warn!(
@@ -31,24 +33,24 @@ pub fn send_label(cx: &Context, share_state: &EpochState, label: impl Fn() -> Op
                 label.label.len()
             );
         }
-        let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-        cx.peers.send(&header, 0, member, &Message::Labels { fill: false, labels: vec![label] });
+        let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
+        peers.send(&header, 0, member, &Message::Labels { fill: false, labels: vec![label] });
     }
 }
 
 /// Sends one of them all labels and mempool transactions.
-pub(super) fn send_all(cx: &Context, share_state: &EpochState, member: MemberId) {
-    let Some(host) = cx.host() else { return };
+pub(super) fn send_all(peers: &Messenger, host: &HostSlot, share_state: &EpochState, member: MemberId) {
+    let Some(host) = host.get() else { return };
     let (wallet, epoch) = (share_state.wallet(), share_state.epoch());
     let transactions: Vec<Blob> = host.unconfirmed(wallet).iter().map(|tx| Blob(serialize(tx))).collect();
     for transactions in by_size(&transactions) {
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
+        peers.send(&peers.fresh_header(wallet, epoch), 0, member, &Message::Sent(transactions.to_vec()));
     }
     let mut labels = host.labels(wallet);
     labels.retain(|label| label.label.len() <= MAX_LABEL_BYTES);
     for labels in labels.chunks(MAX_LABELS) {
         let message = Message::Labels { fill: true, labels: labels.to_vec() };
-        cx.peers.send(&cx.peers.fresh_header(wallet, epoch), 0, member, &message);
+        peers.send(&peers.fresh_header(wallet, epoch), 0, member, &message);
     }
 }
 
@@ -69,8 +71,15 @@ fn by_size(mut transactions: &[Blob]) -> Vec<&[Blob]> {
 }
 
 /// Handles address labels from another member. With `fill`, only addresses that have no label here are labelled.
-pub fn on_labels(cx: &Context, from: MemberId, header: &SessionHeader, fill: bool, labels: &[AddressLabel]) {
-    let known = cx.shares.of_member(&header.wallet, &from);
+pub fn on_labels(
+    shares: &Shares,
+    host: &HostSlot,
+    from: MemberId,
+    header: &SessionHeader,
+    fill: bool,
+    labels: &[AddressLabel],
+) {
+    let known = shares.of_member(&header.wallet, &from);
     let Some(share_state) = known.filter(|share_state| !share_state.suspended().contains(&from)) else { return };
     // Accept labels only for addresses that could have been handed out.
     let marks = share_state.leases().high_water_marks();
@@ -80,10 +89,13 @@ pub fn on_labels(cx: &Context, from: MemberId, header: &SessionHeader, fill: boo
     };
     let fits = |label: &AddressLabel| label.label.len() <= MAX_LABEL_BYTES && is_near(&label.key);
     if labels.len() > MAX_LABELS || !labels.iter().all(fits) {
-        tracing::warn!(%from, "labels dropped");
+        tracing::warn!(
+            %from,
+            "a member's labels were dropped: too many, too long, or for addresses that were never leased"
+        );
         return;
     }
-    if let Some(host) = cx.host() {
+    if let Some(host) = host.get() {
         host.labels_received(header.wallet, from, labels, fill);
     }
 }

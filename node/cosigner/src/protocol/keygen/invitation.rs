@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::parts::KeyGeneration;
+use crate::env::Chain;
 use crate::protocol::keygen::pending;
 use crate::protocol::operator;
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
@@ -23,7 +25,7 @@ pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {
 /// Validates an invitation. One that matches this member's configuration needs no operator approval, unless its sender
 /// has created many wallets recently. On regtest none needs approval.
 pub(crate) fn validate(
-    cx: &Context,
+    cx: KeyGeneration<'_>,
     from: &MemberId,
     header: &SessionHeader,
     invitation: &Invitation,
@@ -31,7 +33,7 @@ pub(crate) fn validate(
     if invitation.version != PROTOCOL_VERSION {
         return Err(older_ceremonies::refuse_invitation(invitation.version));
     }
-    if invitation.network != cx.network().magic().to_bytes() || invitation.genesis != cx.genesis() {
+    if invitation.network != cx.chain.network().magic().to_bytes() || invitation.genesis != cx.chain.genesis() {
         return Err(Refusal::OtherNetwork);
     }
     let roster = roster_of(invitation)?;
@@ -40,30 +42,32 @@ pub(crate) fn validate(
     }
     // An embedded co-signer chooses its own directory name, so the wallet name need not be safe.
     let is_safe = is_safe_name(&invitation.name) && !invitation.name.contains(tss_wallet::text::is_display_control);
-    if !cx.membership().accepts_any && !is_safe {
+    if !cx.settings.membership().accepts_any && !is_safe {
         return Err(Refusal::UnsafeName(invitation.name.escape_debug().to_string()));
     }
-    let id = DkgParams::wallet_id(&invitation.name, cx.network(), &roster, &header.session);
+    let id = DkgParams::wallet_id(&invitation.name, cx.chain.network(), &roster, &header.session);
     if id != header.wallet || header.epoch != Epoch(0) {
         return Err(Refusal::Malformed("the wallet's id does not fit the invitation".to_owned()));
     }
-    if cx.host().is_some_and(|host| !host.name_is_free(&invitation.name)) || pending::is_pending(cx, &invitation.name) {
+    if cx.host.get().is_some_and(|host| !host.name_is_free(&invitation.name))
+        || pending::is_pending(cx.shares, &invitation.name)
+    {
         return Err(Refusal::NameTaken(invitation.name.clone()));
     }
     if let Some(why) = approval_reason(cx, from, &roster) {
-        let (request, question) = question(cx, from, &invitation.name, &roster, why);
+        let (request, question) = question(cx.chain, cx.settings, cx.me(), from, &invitation.name, &roster, why);
         let (wallet, name) = (header.wallet, invitation.name.clone());
         cx.latest_requests.record(LatestRequest { requester: *from, wallet, name, held: None, id: request });
-        cx.ask_about_join(&invitation.name, request, question)?;
+        cx.join_approvals.ask_about_join(cx.env.observer.as_ref(), &cx.me(), &invitation.name, request, question)?;
     }
     Ok(roster)
 }
 
 /// Returns the reason why operator approval is needed, if it is.
-fn approval_reason(cx: &Context, from: &MemberId, roster: &Roster) -> Option<&'static str> {
-    if operator::asks_nobody(cx) {
+fn approval_reason(cx: KeyGeneration<'_>, from: &MemberId, roster: &Roster) -> Option<&'static str> {
+    if operator::asks_nobody(cx.chain, cx.settings) {
         None
-    } else if !is_configured(cx, roster) {
+    } else if !is_configured(cx.settings, cx.me(), roster) {
         Some("The members or the threshold differ from this node's configuration")
     } else if !cx.limits.may_make_wallet(*from) {
         Some("The requesting member has created many wallets recently")
@@ -73,9 +77,9 @@ fn approval_reason(cx: &Context, from: &MemberId, roster: &Roster) -> Option<&'s
 }
 
 /// Whether the members and the threshold match this member's configuration.
-fn is_configured(cx: &Context, roster: &Roster) -> bool {
-    let policy = cx.membership();
-    let mine: BTreeSet<MemberId> = policy.cosigners.iter().copied().chain([cx.me()]).collect();
+fn is_configured(settings: &Settings, me: MemberId, roster: &Roster) -> bool {
+    let policy = settings.membership();
+    let mine: BTreeSet<MemberId> = policy.cosigners.iter().copied().chain([me]).collect();
     let theirs: BTreeSet<MemberId> = roster.members().iter().copied().collect();
     let threshold = policy.threshold.unwrap_or_else(|| Roster::default_threshold(theirs.len()));
     let split = 2 * usize::from(roster.threshold()) <= theirs.len();
@@ -83,8 +87,16 @@ fn is_configured(cx: &Context, roster: &Roster) -> bool {
 }
 
 /// Builds the approval request shown to the operator, and the hash to which the answer is bound.
-fn question(cx: &Context, from: &MemberId, name: &str, roster: &Roster, why: &str) -> ([u8; 32], Approval) {
-    let known: BTreeSet<MemberId> = cx.membership().cosigners.into_iter().chain([cx.me()]).collect();
+fn question(
+    chain: &dyn Chain,
+    settings: &Settings,
+    me: MemberId,
+    from: &MemberId,
+    name: &str,
+    roster: &Roster,
+    why: &str,
+) -> ([u8; 32], Approval) {
+    let known: BTreeSet<MemberId> = settings.membership().cosigners.into_iter().chain([me]).collect();
     let shown = |member: &MemberId| {
         let stranger = if known.contains(member) { "" } else { " (not on this node's list)" };
         format!("{}{stranger}", peer_name(member))
@@ -100,7 +112,6 @@ fn question(cx: &Context, from: &MemberId, name: &str, roster: &Roster, why: &st
     engine.input(text.as_bytes());
     roster.members().iter().for_each(|member| engine.input(member.as_bytes()));
     let membership = Some(Membership::new(Purpose::NewWallet, name, None, roster));
-    let approval =
-        Approval { text, membership, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Approval { text, membership, ..Approval::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

@@ -13,17 +13,19 @@ use futures::future::join_all;
 use tss_wallet::store::LET_GO;
 use tss_wallet::{Epoch, MemberId, SessionId, ShareStore};
 
-use crate::context::Context;
+use crate::context::parts::{Custody, KeyGeneration, Transport};
 use crate::env::open_when_free;
 use crate::error::state::StateError;
 use crate::protocol::reshare::join;
 use crate::protocol::share_log::note_once;
-use crate::protocol::survey;
-use crate::session::table::{SessionInfo, SessionKind};
+use crate::protocol::{epochs, survey};
+use crate::session::messenger::Messenger;
+use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
+use crate::share::registry::Shares;
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::refusal::Refusal;
 use crate::wire::{KeygenProgress, Message, SessionHeader};
@@ -32,55 +34,60 @@ use crate::wire::{KeygenProgress, Message, SessionHeader};
 const MAX_PENDING: usize = 8;
 
 /// Activates a wallet for which all members have sent commit acknowledgements.
-pub(crate) fn activate(cx: &Context, pending: &Pending) -> Result<Arc<EpochState>, StateError> {
+pub(crate) fn activate(cx: Custody<'_>, pending: &Pending) -> Result<Arc<EpochState>, StateError> {
     // Keep the acknowledgements as proof for members that do not yet know that the wallet is active.
     pending.acknowledgements().iter().try_for_each(|acks| store_acknowledgements(acks, &pending.db))?;
-    let share_state =
-        EpochState::open(&pending.name, &pending.dir, Arc::clone(&pending.db), &cx.layout.seal_key(), cx.me())?;
+    let share_state = EpochState::open(
+        &pending.name,
+        &pending.dir,
+        Arc::clone(&pending.db),
+        &cx.settings.layout.seal_key(),
+        cx.me(),
+    )?;
     let share_state = Arc::new(share_state);
     let (keys, roster) = (share_state.public().fingerprint(), &share_state.public().roster);
     let detail = format!("key generation: {} of {}, fingerprint {keys}", roster.threshold(), roster.count());
-    note_once(cx, &share_state, "made", detail)?;
+    note_once(cx.chain, &share_state, "made", detail)?;
     directory::set_complete(&pending.dir)?;
-    cx.install_epoch(Arc::clone(&share_state));
-    tracing::info!(wallet = share_state.name(), id = %share_state.wallet(), %keys, "wallet made by the quorum");
+    epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&share_state));
+    tracing::info!(wallet = share_state.name(), id = %share_state.wallet(), %keys, "wallet created by the quorum");
     Ok(share_state)
 }
 
 /// Refuses a new wallet if its coordinator already has the maximum number of other wallets in key generation or
 /// pending. The new wallet's session must already be open.
-pub(crate) fn check_pending_limit(cx: &Context, coordinator: &MemberId) -> Result<(), Refusal> {
+pub(crate) fn check_pending_limit(sessions: &Sessions, shares: &Shares, coordinator: &MemberId) -> Result<(), Refusal> {
     let of_it = |pending: &&Arc<Pending>| pending.coordinator == Some(*coordinator);
     let made = |row: &&SessionInfo| row.kind == SessionKind::KeyGeneration && row.coordinator == *coordinator;
-    let count = cx.sessions.list().iter().filter(made).count() + cx.shares.pending().iter().filter(of_it).count();
+    let count = sessions.list().iter().filter(made).count() + shares.pending().iter().filter(of_it).count();
     let others = count.saturating_sub(1);
     if others < MAX_PENDING { Ok(()) } else { Err(Refusal::Unfinished(others)) }
 }
 
 /// Drops a pending share on the operator's request. Members that keep their shares then have one signer fewer. Returns
 /// false if there is no such share.
-pub fn give_up(cx: &Context, name: &str) -> bool {
-    let pending = cx.shares.pending().into_iter().find(|pending| pending.name == name);
+pub fn give_up(shares: &Shares, name: &str) -> bool {
+    let pending = shares.pending().into_iter().find(|pending| pending.name == name);
     let Some(pending) = pending.filter(|pending| pending.decide(Fate::Dropped)) else { return false };
     directory::remove_unfinished(&pending.dir);
-    cx.shares.end_pending(&pending);
+    shares.end_pending(&pending);
     true
 }
 
 /// Whether a wallet with this name is pending.
-pub(crate) fn is_pending(cx: &Context, name: &str) -> bool {
-    cx.shares.pending().iter().any(|pending| pending.name == name)
+pub(crate) fn is_pending(shares: &Shares, name: &str) -> bool {
+    shares.pending().iter().any(|pending| pending.name == name)
 }
 
 /// Answers an outcome query from a member that did not see key generation finish.
-pub fn on_ask_outcome(cx: &Arc<Context>, from: MemberId, header: SessionHeader, ceremony: SessionId) {
+pub fn on_ask_outcome(cx: KeyGeneration<'_>, from: MemberId, header: SessionHeader, ceremony: SessionId) {
     // Look in lifecycle order (running, pending, active), so that a wallet that advances concurrently is found by the
     // next lookup.
-    let running = cx.sessions.is_open(&ceremony) || !cx.has_opened_all_shares();
+    let running = cx.sessions.is_open(&ceremony) || cx.shutdown.is_stopping() || !cx.shares.are_all_open();
     let pending = cx.shares.pending().into_iter().find(|pending| pending.wallet == header.wallet);
     let making = match (pending, cx.shares.get(&header.wallet)) {
         (Some(pending), _) => pending.progress(),
-        (None, Some(share_state)) => active_progress(cx, &share_state),
+        (None, Some(share_state)) => active_progress(cx.peers, &share_state),
         // A member drops its share if all others answer "unknown", so never give that answer while an unopened share
         // may be on disk.
         (None, None) if running => KeygenProgress::Running,
@@ -94,35 +101,39 @@ pub fn on_ask_outcome(cx: &Arc<Context>, from: MemberId, header: SessionHeader, 
 }
 
 /// Returns the proof that a wallet is active on this member.
-fn active_progress(cx: &Context, share_state: &EpochState) -> KeygenProgress {
+fn active_progress(peers: &Messenger, share_state: &EpochState) -> KeygenProgress {
     let keys = || (share_state.epoch() == Epoch(0)).then(|| (**share_state.public()).clone());
     let acks =
-        stored_acknowledgements(share_state.db()).or_else(|| Some(Acknowledgements::new(keys()?, cx.identity())));
+        stored_acknowledgements(share_state.db()).or_else(|| Some(Acknowledgements::new(keys()?, peers.identity())));
     acks.map_or(KeygenProgress::Running, |acks| KeygenProgress::Acknowledged(Box::new(acks)))
 }
 
 /// Queries the other members about every pending wallet, then activates it, drops it or leaves it pending.
-pub async fn resolve_pending(cx: &Arc<Context>) {
+pub async fn resolve_pending(cx: KeyGeneration<'_>) {
     // Query concurrently, so that an unresponsive member costs only one timeout.
     let all = cx.shares.pending();
-    let fates = join_all(all.iter().map(|pending| decide(cx, pending))).await;
+    let fates = join_all(all.iter().map(|pending| decide(cx.transport(), pending))).await;
     for (pending, fate) in all.into_iter().zip(fates) {
         let Some(fate) = fate else { continue };
         if fate == Fate::Dropped {
-            tracing::info!(wallet = pending.name, "a wallet whose making never ended is dropped");
+            tracing::info!(wallet = pending.name, "key generation never finished; the pending wallet was removed");
             directory::remove_unfinished(&pending.dir);
             cx.shares.end_pending(&pending);
             continue;
         }
-        match activate(cx, &pending) {
+        match activate(cx.custody(), &pending) {
             Ok(share_state) => {
                 cx.shares.end_pending(&pending);
-                if let Some(host) = cx.host() {
+                if let Some(host) = cx.host.get() {
                     host.wallet_created(&share_state).await;
                 }
             }
             Err(error) => {
-                tracing::error!(wallet = pending.name, %error, "a wallet could not be opened");
+                tracing::error!(
+                    wallet = pending.name,
+                    %error,
+                    "a pending wallet could not be activated; trying again later"
+                );
                 pending.undecided();
             }
         }
@@ -130,7 +141,7 @@ pub async fn resolve_pending(cx: &Arc<Context>) {
 }
 
 /// Queries the other members once for a wallet's outcome, and adopts any proof that they return.
-pub(crate) async fn ask(cx: &Context, pending: &Pending) -> Vec<KeygenProgress> {
+pub(crate) async fn ask(cx: Transport<'_>, pending: &Pending) -> Vec<KeygenProgress> {
     let header = cx.peers.fresh_header(pending.wallet, Epoch(0));
     let read = |message: &Message| match message {
         Message::KeygenProgress(making) => Some(making.clone()),
@@ -148,7 +159,7 @@ pub(crate) async fn ask(cx: &Context, pending: &Pending) -> Vec<KeygenProgress> 
 
 /// Decides how the caller must resolve a pending share. Returns `None` if the outcome is still unknown or another
 /// caller is resolving it.
-pub(crate) async fn decide(cx: &Context, pending: &Pending) -> Option<Fate> {
+pub(crate) async fn decide(cx: Transport<'_>, pending: &Pending) -> Option<Fate> {
     let replies = ask(cx, pending).await;
     let others = pending.members.iter().filter(|member| **member != cx.me()).count();
     let all_say = |is: fn(&KeygenProgress) -> bool| replies.len() == others && replies.iter().all(is);
@@ -165,9 +176,9 @@ pub(crate) async fn decide(cx: &Context, pending: &Pending) -> Option<Fate> {
 
 /// Opens the wallets on disk. Complete wallets are loaded, shares from unfinished key generations become pending, and
 /// other leftovers of those are removed. A wallet that cannot be opened is logged and left untouched.
-pub async fn open_all(cx: &Context, names: &[String]) {
+pub async fn open_all(cx: Custody<'_>, names: &[String]) {
     for name in names {
-        let dir = cx.layout.wallet_dir(name);
+        let dir = cx.settings.layout.wallet_dir(name);
         if !directory::is_ours(&dir) {
             continue;
         }
@@ -179,8 +190,8 @@ pub async fn open_all(cx: &Context, names: &[String]) {
 }
 
 /// Opens one wallet's share.
-pub async fn open_one(cx: &Context, name: &str, dir: &Path) -> Result<(), StateError> {
-    let db = open_when_free(cx.env().store.as_ref(), &dir.join("db"), LET_GO).await?;
+pub async fn open_one(cx: Custody<'_>, name: &str, dir: &Path) -> Result<(), StateError> {
+    let db = open_when_free(cx.env.store.as_ref(), &dir.join("db"), LET_GO).await?;
     let store = ShareStore::new(Arc::clone(&db), cx.me());
     // A crash may have interrupted an erasure. If the scrub fails, it is retried once the wallet is open.
     if let Err(error) = store.scrub_if_due() {
@@ -191,8 +202,8 @@ pub async fn open_one(cx: &Context, name: &str, dir: &Path) -> Result<(), StateE
         if let Some((ceremony, facts)) = directory::stored_invitation(&db)? {
             let made_by = (SessionId(ceremony), &facts);
             cx.shares.add_pending(Arc::new(Pending::new(
-                cx.identity(),
-                cx.layout.seal_key(),
+                cx.peers.identity(),
+                cx.settings.layout.seal_key(),
                 name,
                 dir,
                 Arc::clone(&db),
@@ -206,11 +217,16 @@ pub async fn open_one(cx: &Context, name: &str, dir: &Path) -> Result<(), StateE
         let wallet = directory::wallet_of(&db, cx.me())?;
         let is_made = store.public()?.is_some_and(|keys| keys.epoch > Epoch(0));
         if complete && !joins::is_unfinished(&db)? {
-            cx.install_epoch(Arc::new(EpochState::open(name, dir, db, &cx.layout.seal_key(), cx.me())?));
+            epochs::install(
+                cx.limits,
+                cx.shares,
+                cx.host,
+                Arc::new(EpochState::open(name, dir, db, &cx.settings.layout.seal_key(), cx.me())?),
+            );
         } else if is_made {
             // A share that this member received in a reshare took effect just before the process exited. Activate it
             // without waiting for the outcome of any later epoch that this member has signed for.
-            join::activate(&Join { name: name.to_owned(), wallet, dir: dir.to_owned(), db }, cx)?;
+            join::activate(cx, &Join { name: name.to_owned(), wallet, dir: dir.to_owned(), db })?;
         } else {
             making(wallet)?;
         }

@@ -3,11 +3,9 @@
 //! A member that joined late has not seen every earlier roster. It accepts an unknown author only if a threshold of one roster
 //! vouches for it, because one member could otherwise invent authors and fill a quota for each.
 
-use std::sync::Arc;
-
 use tss_wallet::{MemberId, Roster};
 
-use crate::context::Context;
+use crate::context::parts::Publishing;
 use crate::error::facts::FactError;
 use crate::protocol::replication::publish;
 use crate::schema::rows;
@@ -28,7 +26,7 @@ pub(super) fn is_author(share_state: &EpochState, author: &MemberId) -> Result<b
 }
 
 /// Vouches for each former member whose log this member keeps.
-pub(super) fn vouch_for_former_members(cx: &Arc<Context>, share_state: &EpochState) {
+pub(super) fn vouch_for_former_members(cx: Publishing<'_>, share_state: &EpochState) {
     let vouch = |author: MemberId| {
         let vouchers = share_state.facts().versions(Topic::FORMER_MEMBER, author.as_bytes())?;
         if vouchers.iter().any(|fact| fact.author == cx.me()) {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bitcoin::Txid;
 use tss_wallet::{MemberId, WalletId};
 
-use crate::context::Context;
+use crate::context::host::HostSlot;
+use crate::context::parts::{Replication, Transport};
 use crate::env::sleep;
 use crate::error::facts::FactError;
 use crate::protocol::replication::authors::is_author;
@@ -16,6 +17,7 @@ use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::{FACT_PULL_INTERVAL, FACT_REPLY, FACT_TURN, Timeout};
 use crate::wire::Message;
 use crate::wire::facts::{Fact, LogId, MAX_VALUE_BYTES, Position};
@@ -42,16 +44,16 @@ pub(super) fn report(share_state: &EpochState, member: MemberId, error: &FactErr
 }
 
 /// Stores facts of known authors, and has the ledger apply them.
-pub(super) fn merge(cx: &Context, share_state: &EpochState, facts: &[Fact]) -> Result<usize, FactError> {
+pub(super) fn merge(host: &HostSlot, share_state: &EpochState, facts: &[Fact]) -> Result<usize, FactError> {
     let new = share_state.facts().merge(facts)?;
-    if let Some(host) = cx.host().filter(|_| new > 0) {
+    if let Some(host) = host.get().filter(|_| new > 0) {
         host.facts_received(share_state.wallet());
     }
     Ok(new)
 }
 
 /// Handles another member's digest.
-pub(super) fn on_digest(cx: &Arc<Context>, share_state: &EpochState, member: MemberId, digest: Digest) {
+pub(super) fn on_digest(cx: Replication<'_>, share_state: &EpochState, member: MemberId, digest: Digest) {
     if digest != share_state.facts().digest() {
         share_state.exchange().request_pull(member);
         return start(cx, share_state, member);
@@ -59,13 +61,13 @@ pub(super) fn on_digest(cx: &Arc<Context>, share_state: &EpochState, member: Mem
     for head in share_state.facts().heads() {
         share_state.exchange().note_reconciled(member, head.log, head.latest);
     }
-    if let Some(host) = cx.host().filter(|_| share_state.exchange().note_caught_up()) {
+    if let Some(host) = cx.host.get().filter(|_| share_state.exchange().note_caught_up()) {
         host.facts_received(share_state.wallet());
     }
 }
 
 /// Starts a pull in the background, if one is needed and none is running.
-pub(super) fn start(cx: &Arc<Context>, share_state: &EpochState, member: MemberId) {
+pub(super) fn start(cx: Replication<'_>, share_state: &EpochState, member: MemberId) {
     if !share_state.exchange().begin_pull(member) {
         return;
     }
@@ -80,7 +82,7 @@ pub(super) fn start(cx: &Arc<Context>, share_state: &EpochState, member: MemberI
                 return;
             }
             exchange.note_caught_up();
-            cx.host().iter().for_each(|host| host.facts_received(wallet));
+            cx.host.get().iter().for_each(|host| host.facts_received(wallet));
             if !exchange.begin_pull(member) {
                 return;
             }
@@ -90,15 +92,16 @@ pub(super) fn start(cx: &Arc<Context>, share_state: &EpochState, member: MemberI
 
 /// Sends a request in a session of its own, and waits for the reply.
 pub(super) async fn ask(
-    cx: &Context,
+    cx: Transport<'_>,
+    shares: &Shares,
     wallet: WalletId,
     member: MemberId,
     request: Request,
     timeout: Timeout,
 ) -> Option<Reply> {
-    let header = cx.peers.fresh_header(wallet, cx.shares.of_member(&wallet, &member)?.epoch());
+    let header = cx.peers.fresh_header(wallet, shares.of_member(&wallet, &member)?.epoch());
     let inbox = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())).ok()?;
-    let channel = Session::new(&cx.peers, header, inbox, [member]);
+    let channel = Session::new(cx.peers, header, inbox, [member]);
     channel.allow_transfer(slowest_transfer((PAGE_BYTES + MAX_VALUE_BYTES) as u64));
     if !channel.send(member, 0, &Message::Replicate(request)) {
         return None;
@@ -110,7 +113,12 @@ pub(super) async fn ask(
 }
 
 /// Pulls everything from one member. Returns false if the pull did not finish.
-pub(super) async fn from_member(cx: &Context, wallet: WalletId, member: MemberId, including: Option<Txid>) -> bool {
+pub(super) async fn from_member(
+    cx: Replication<'_>,
+    wallet: WalletId,
+    member: MemberId,
+    including: Option<Txid>,
+) -> bool {
     let pull = Pull { cx, wallet, member };
     let result = pull.run(including).await;
     if let (Err(PullError::Facts(error)), Ok(share_state)) = (&result, pull.share_state()) {
@@ -121,7 +129,7 @@ pub(super) async fn from_member(cx: &Context, wallet: WalletId, member: MemberId
 
 /// It looks the share up for each step, so that a long pull keeps no earlier epoch's share in memory.
 struct Pull<'a> {
-    cx: &'a Context,
+    cx: Replication<'a>,
     wallet: WalletId,
     member: MemberId,
 }
@@ -133,7 +141,7 @@ impl Pull<'_> {
     }
 
     async fn ask(&self, request: Request) -> Option<Reply> {
-        ask(self.cx, self.wallet, self.member, request, FACT_REPLY).await
+        ask(self.cx.transport(), self.cx.shares, self.wallet, self.member, request, FACT_REPLY).await
     }
 
     fn own_head(&self, log: &LogId) -> Result<Option<Head>, PullError> {
@@ -218,7 +226,7 @@ impl Pull<'_> {
         if !is_advancing || page.facts.iter().any(|fact| fact.log() != range.log) {
             return Err(PullError::Interrupted);
         }
-        merge(self.cx, &share_state, &page.facts)?;
+        merge(self.cx.host, &share_state, &page.facts)?;
         Ok((range, page.resume_after))
     }
 }

@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 
 use tss_wallet::{MemberId, PublicKeys, RedealParams};
 
-use crate::context::Context;
+use crate::context::parts::{Transport, Vetting};
 use crate::error::Absence;
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::survey::{self, Survey};
 use crate::schema::rows;
+use crate::session::admission::limits::Limits;
 use crate::session::channel::Session;
 use crate::session::gather::ask_all;
 use crate::session::table::SessionKind;
@@ -27,7 +28,8 @@ use crate::wire::{Message, Proposal};
 
 /// Refuses a proposal that leaves out available members.
 pub(crate) async fn check(
-    cx: &Context,
+    cx: Transport<'_>,
+    limits: &Limits,
     from: &MemberId,
     share_state: &EpochState,
     proposal: &Proposal,
@@ -42,13 +44,13 @@ pub(crate) async fn check(
     if doubtful.is_empty() {
         return Ok(());
     }
-    cx.limits.may_survey_for(*from)?;
+    limits.may_survey_for(*from)?;
     let there = would_take_part(cx, share_state, proposal, &doubtful).await?;
     if there.is_empty() { Ok(()) } else { Err(Refusal::NotAbsent(there)) }
 }
 
 async fn would_take_part(
-    cx: &Context,
+    cx: Transport<'_>,
     share_state: &EpochState,
     proposal: &Proposal,
     doubtful: &BTreeSet<MemberId>,
@@ -66,7 +68,7 @@ async fn would_take_part(
     let header = header();
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let inbox = cx.sessions.open(info).map_err(Refusal::from)?;
-    let channel = Session::new(&cx.peers, header, inbox, fit);
+    let channel = Session::new(cx.peers, header, inbox, fit);
     let replies = ask_all(
         &channel,
         &Message::Reshare(Box::new(proposal.clone())),
@@ -93,7 +95,7 @@ fn has_gone_ahead(share_state: &EpochState, surveyed: &Survey, member: &MemberId
 }
 
 /// Answers a proposal that leaves this member out: either why it would not take part, or that it would.
-pub(crate) fn left_out(cx: &Context, from: &MemberId, proposal: &Proposal, params: &RedealParams) -> Refusal {
+pub(crate) fn left_out(cx: Vetting<'_>, from: &MemberId, proposal: &Proposal, params: &RedealParams) -> Refusal {
     let (old, me) = (&params.old, cx.me());
     let Some(share_state) = cx.shares.get(&old.wallet) else { return Refusal::UnknownWallet };
     if share_state.public().statement() != old.statement() {
@@ -105,7 +107,7 @@ pub(crate) fn left_out(cx: &Context, from: &MemberId, proposal: &Proposal, param
     }
     let mut change = Change::of(proposal.kind, params, &share_state);
     change.left_out.remove(&me);
-    match consent::consents(cx, from, &change, &share_state) {
+    match consent::consents(cx.approving(), from, &change, &share_state) {
         Ok(()) => Refusal::NotAbsent(vec![me]),
         Err(refusal) => refusal,
     }

@@ -11,19 +11,30 @@ use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::store::Ban;
 use tss_wallet::{Epoch, MemberId};
 
-use crate::context::Context;
+use crate::context::parts::Custody;
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::protocol::share_log::note;
 use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use crate::session::table::Sessions;
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
+use crate::share::report;
 use crate::wire::SessionHeader;
 use crate::wire::refusal::peer_name;
 
 /// Handles a peer's report that a check failed between it and this member, by banning the pair. A false report excludes
 /// only the reporter.
-pub fn on_pair_banned(cx: &Context, from: MemberId, header: &SessionHeader, epoch: Epoch) {
-    let known = cx.shares.of_member(&header.wallet, &from);
+pub fn on_pair_banned(
+    chain: &dyn Chain,
+    sessions: &Sessions,
+    shares: &Shares,
+    from: MemberId,
+    header: &SessionHeader,
+    epoch: Epoch,
+) {
+    let known = shares.of_member(&header.wallet, &from);
     // The report is repeated on every connection, in case it was lost.
     let is_news = |share_state: &Arc<EpochState>| {
         epoch <= share_state.epoch() && !share_state.pair_bans().knows_failure(&from, epoch)
@@ -33,19 +44,24 @@ pub fn on_pair_banned(cx: &Context, from: MemberId, header: &SessionHeader, epoc
     tracing::warn!(
         wallet = share_state.name(),
         member,
-        "a member says that a check failed with this one; the two sign apart"
+        "a member reports a failed ECDSA check with this member; the pair is banned from ECDSA signing until a \
+         refresh and both operators' approval"
     );
-    let (time_seconds, reason) = (cx.chain().now(), "by its word".to_owned());
+    let (time_seconds, reason) = (chain.now(), "by its word".to_owned());
     if let Err(error) = share_state.pair_bans().keep_ban(Ban { member: from, epoch, time_seconds, reason }) {
-        tracing::error!(wallet = share_state.name(), %error, "a ban could not be stored; the other end keeps its own");
+        tracing::error!(
+            wallet = share_state.name(),
+            %error,
+            "a pair ban could not be stored; the other member still enforces it"
+        );
     }
-    cx.sessions.pair_banned(share_state.wallet(), from);
-    note(cx, &share_state, "banned by a member", member);
+    sessions.pair_banned(share_state.wallet(), from);
+    note(chain, &share_state, "banned by a member", member);
 }
 
 /// Lifts the bans whose pairs have a fresh setup and that the operator has approved lifting. Requests approval for the
 /// other bans with a fresh setup.
-pub(crate) fn review(cx: &Context, share_state: &Arc<EpochState>) {
+pub(crate) fn review(cx: Custody<'_>, share_state: &Arc<EpochState>) {
     let ended = ended(cx, share_state).and_then(|ended| {
         ended.iter().try_for_each(|ban| {
             share_state.pair_bans().end_ban(&ban.member)?;
@@ -53,18 +69,18 @@ pub(crate) fn review(cx: &Context, share_state: &Arc<EpochState>) {
             tracing::warn!(
                 wallet = share_state.name(),
                 member,
-                "a member that failed a check may sign with this one again"
+                "pair ban lifted; the member may sign with this member again"
             );
-            note(cx, share_state, "ban ended", member);
+            note(cx.chain, share_state, "ban ended", member);
             Ok(())
         })
     });
     if let Err(error) = ended {
-        tracing::error!(wallet = share_state.name(), %error, "the bans of members could not be looked after");
+        tracing::error!(wallet = share_state.name(), %error, "pair bans could not be reviewed; trying again later");
     }
 }
 
-fn ended(cx: &Context, share_state: &EpochState) -> Result<Vec<Ban>, StateError> {
+fn ended(cx: Custody<'_>, share_state: &EpochState) -> Result<Vec<Ban>, StateError> {
     let (public, mut ended) = (share_state.public(), Vec::new());
     for ban in share_state.store().bans()?.into_values().filter(|ban| ban.epoch < share_state.epoch()) {
         let has_a_pair = public.roster.index_of(&ban.member).is_some_and(|party| !public.absent.contains(&party));
@@ -75,16 +91,16 @@ fn ended(cx: &Context, share_state: &EpochState) -> Result<Vec<Ban>, StateError>
     Ok(ended)
 }
 
-fn may_end(cx: &Context, share_state: &EpochState, ban: &Ban) -> Result<bool, StateError> {
-    if cx.membership().accepts_any {
+fn may_end(cx: Custody<'_>, share_state: &EpochState, ban: &Ban) -> Result<bool, StateError> {
+    if cx.settings.membership().accepts_any {
         return Ok(true);
     }
-    let (request, question) = question(cx, share_state, ban);
+    let (request, question) = question(cx.chain, cx.me(), share_state, ban);
     match share_state.enforcer().ask_operator(request, question)? {
         OperatorReply::Answered(answer) => Ok(answer.is_ok()),
         OperatorReply::Waits(asked) => {
             if asked.opened {
-                cx.announce_approval(share_state, &request);
+                report::announce(cx.env.observer.as_ref(), &cx.me(), share_state, &request);
             }
             Ok(false)
         }
@@ -93,7 +109,7 @@ fn may_end(cx: &Context, share_state: &EpochState, ban: &Ban) -> Result<bool, St
 }
 
 /// Builds the approval request shown to the operator, and the hash that binds the answer to this specific ban.
-fn question(cx: &Context, share_state: &EpochState, ban: &Ban) -> ([u8; 32], Approval) {
+fn question(chain: &dyn Chain, me: MemberId, share_state: &EpochState, ban: &Ban) -> ([u8; 32], Approval) {
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/ban/v1");
     engine.input(share_state.wallet().as_bytes());
@@ -107,6 +123,6 @@ fn question(cx: &Context, share_state: &EpochState, ban: &Ban) -> ([u8; 32], App
         ban.epoch,
         ban.reason
     );
-    let approval = Approval { text, ..Approval::new(cx.me(), "ban", cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Approval { text, ..Approval::new(me, "ban", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

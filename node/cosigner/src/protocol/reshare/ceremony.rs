@@ -9,14 +9,14 @@ use tss_wallet::redeal::RedealImports;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{DkgError, EcdsaModes, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
 
-use crate::context::Context;
+use crate::context::parts::Custody;
 use crate::env::{Instant, entropy};
 use crate::error::state::StateError;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
 use crate::protocol::gossip::payments;
 use crate::protocol::reshare::{bans, imports, join, reconcile};
-use crate::protocol::rollback;
 use crate::protocol::share_log::note;
+use crate::protocol::{epochs, rollback};
 use crate::schema::accusation::Accusation;
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
@@ -41,7 +41,7 @@ const MAX_LOOKED_AT: usize = 128;
 
 /// One participant's context for a reshare.
 pub(crate) struct Ceremony<'a> {
-    pub cx: &'a Arc<Context>,
+    pub cx: Custody<'a>,
     pub channel: &'a Session<'a>,
     pub params: RedealParams,
     pub imports: RedealImports,
@@ -119,7 +119,7 @@ impl Ceremony<'_> {
         // Gossip the idempotency records first: a signer set of the next epoch need not overlap with one of this epoch.
         self.share_state
             .iter()
-            .for_each(|share_state| payments::send(self.cx, share_state, self.channel.others().iter().copied()));
+            .for_each(|share_state| payments::send(self.cx.peers, share_state, self.channel.others().iter().copied()));
         let mut written = Written { key, ..Written::default() };
         let (machine, mut switched) = self.drive(early, &mut written).await?;
         let keys = machine
@@ -145,7 +145,7 @@ impl Ceremony<'_> {
     ) -> Result<(Redeal, BTreeSet<MemberId>), QuorumError> {
         let began = Instant::now();
         let share = self.share_state.and_then(|share_state| share_state.share());
-        let identity = self.cx.identity().clone();
+        let identity = self.cx.peers.identity().clone();
         let (params, imports) = (self.params.clone(), self.imports.clone());
         let started = Redeal::start_for(
             EcdsaModes::V2Only,
@@ -292,15 +292,20 @@ impl Ceremony<'_> {
     /// to the wallet has nowhere to record one.
     fn void(&self, machine: &Redeal, error: &DkgError) -> QuorumError {
         let (session, culprit) = (self.channel.header().session, machine.culprit(error));
-        tracing::warn!(%session, culprit = ?culprit.as_ref().map(peer_name), %error, "ceremony void");
+        tracing::warn!(
+            %session,
+            culprit = ?culprit.as_ref().map(peer_name),
+            %error,
+            "reshare aborted after a failed protocol check"
+        );
         self.channel.send_complaint(machine.round(), error);
         if let (Some(share_state), Some(member)) = (self.share_state, culprit)
             && let Some(kind) = blame::kind_in_ceremony(error)
             && let Some(evidence) = self.evidence(machine, error, &member)
         {
-            let (kind, reason, time) = (kind.to_owned(), error.to_string(), self.cx.chain().now());
+            let (kind, reason, time) = (kind.to_owned(), error.to_string(), self.cx.chain.now());
             let accusation = Accusation { member, kind, session, time, reason, evidence };
-            if let Err(error) = blame::accuse(self.cx.env().observer.as_ref(), share_state, &accusation) {
+            if let Err(error) = blame::accuse(self.cx.env.observer.as_ref(), share_state, &accusation) {
                 tracing::error!(%session, %error, "an accusation could not be stored");
             }
         }
@@ -359,12 +364,18 @@ impl Ceremony<'_> {
 
     /// Creates the directory of a wallet that is new to this node.
     fn new_place(&self, keys: &PublicKeys) -> Result<Place, QuorumError> {
-        let join = join::place(self.cx, &self.proposal.facts.name, self.params.old.wallet)?;
+        let join = join::place(
+            self.cx.env,
+            self.cx.settings,
+            self.cx.shares,
+            &self.proposal.facts.name,
+            self.params.old.wallet,
+        )?;
         directory::store_invitation(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts)
             .map_err(storage)?;
         join.note_dealers(keys, &self.params).map_err(storage)?;
         rosters::note_roster(&join.db, &self.params.old).map_err(storage)?;
-        let key = SealKey::load_or_create(&self.cx.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
+        let key = SealKey::load_or_create(&self.cx.settings.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
         Ok(Place { store: join.store(self.cx.me()), key, join: Some(join) })
     }
 
@@ -377,19 +388,21 @@ impl Ceremony<'_> {
             if !self.imports.is_empty() {
                 detail.push_str(&format!(", imported keys: {}", self.imports.key_count()));
             }
-            note(self.cx, share_state, "dealt", detail);
+            note(self.cx.chain, share_state, "dealt", detail);
         }
         let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
         match (self.share_state, &place.join) {
-            (Some(share_state), _) => self.cx.install_epoch(Arc::new(share_state.renewed(share))),
+            (Some(share_state), _) => {
+                epochs::install(self.cx.limits, self.cx.shares, self.cx.host, Arc::new(share_state.renewed(share)))
+            }
             (None, Some(join)) => {
-                join::activate(join, self.cx).map_err(storage)?;
+                join::activate(self.cx, join).map_err(storage)?;
             }
             (None, None) => return Err(failed(CeremonyFailure::Internal("the share has no place"))),
         }
         tracing::info!(wallet = self.proposal.facts.name, epoch = %keys.epoch, "new epoch in force");
         if let Some(share_state) = self.cx.shares.get(&keys.wallet) {
-            rollback::clear_after_repair(self.cx, &share_state);
+            rollback::clear_after_repair(self.cx.chain, &share_state);
             bans::review(self.cx, &share_state);
         }
         Ok(())
@@ -414,7 +427,7 @@ impl Ceremony<'_> {
                 Received::Down(member) if switched.contains(&member) => {}
                 Received::Down(_) | Received::Stop | Received::Deadline => {
                     let names: Vec<String> = waiting.iter().map(peer_name).collect();
-                    tracing::warn!(waiting = ?names, "these have not said that they have the new epoch");
+                    tracing::warn!(waiting = ?names, "these members have not confirmed their switch to the new epoch");
                     // A member that reconnects then queries the outcome instead of waiting for this member.
                     self.channel
                         .record_abort_for(waiting, Refusal::Failed("it has the new epoch, and is done".to_owned()));
@@ -432,7 +445,7 @@ impl Ceremony<'_> {
             return if can_sign { share_state.store().erase_previous().map_err(storage) } else { Ok(()) };
         }
         if self.channel.others().is_subset(switched) {
-            reconcile::leave(self.cx, share_state, self.params.epoch).await;
+            reconcile::leave(self.cx.chain, self.cx.shares, self.cx.host, share_state, self.params.epoch).await;
         }
         Ok(())
     }

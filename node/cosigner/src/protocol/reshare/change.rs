@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use tss_wallet::{MemberId, PublicKeys, SessionId};
 
-use crate::context::Context;
-use crate::context::locks::{Lock, LockKey};
-use crate::env::{Instant, sleep};
+use crate::context::locks::{Lock, LockKey, Locks};
+use crate::context::parts::{ShareChanges, Tracking};
+use crate::context::shutdown::Shutdown;
+use crate::env::{Chain, Instant, sleep};
 use crate::error::QuorumError;
 use crate::protocol::requests;
 use crate::protocol::reshare::coordinator::run;
@@ -22,8 +23,9 @@ use crate::protocol::reshare::{poll, remote, repair};
 use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::session::table::SessionKind;
 use crate::share::changes::wait::{Blockers, Step, Wait};
-use crate::share::changes::{Change, Completed, Expected, Goal, Progress};
+use crate::share::changes::{Change, Changes, Completed, Expected, Goal, Progress};
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::{CEREMONY_LOCK_POLL, CHANGE_RESULT_FRESH};
 use crate::wire::ReshareKind;
 use crate::wire::course::{Ask, Ending, Matter};
@@ -39,7 +41,7 @@ const NO_PASSPHRASE: &str =
 
 /// Runs a change for a caller. `own` is this node's share of the wallet; only a repair can do without one.
 pub async fn request(
-    cx: &Arc<Context>,
+    cx: ShareChanges<'_>,
     name: &str,
     own: Option<Arc<EpochState>>,
     goal: Goal,
@@ -48,10 +50,10 @@ pub async fn request(
         cx.changes.supersede(name, &goal);
         return begin(cx, name, own, goal).await;
     };
-    let alone = lock(cx, earlier.id).await?;
-    let Some(change) = still_waiting(cx, &earlier.id) else {
+    let alone = lock(cx.locks, cx.shutdown, earlier.id).await?;
+    let Some(change) = still_waiting(cx.tracking(), &earlier.id) else {
         drop(alone);
-        return match take_result(cx, &earlier.id) {
+        return match take_result(cx.tracking(), &earlier.id) {
             Some(result) => Ok(result),
             None => begin(cx, name, own, goal).await,
         };
@@ -59,14 +61,14 @@ pub async fn request(
     let goal = if matches!(goal, Goal::Repair { fingerprint: None, .. }) { change.goal } else { goal };
     let error = match attempt(cx, name, own.as_ref(), &goal).await {
         Ok(result) => {
-            finish(cx, &change.id, result.clone(), true);
+            finish(cx.chain, cx.shares, cx.changes, &change.id, result.clone(), true);
             return Ok(result);
         }
         Err(error) => error,
     };
     let blockers = Blockers::of(cx.me(), &error);
     // A mistyped fingerprint leaves the earlier request as it was.
-    if blockers.is_final && !cx.is_stopping() && !matches!(error, QuorumError::OtherFingerprint { .. }) {
+    if blockers.is_final && !cx.shutdown.is_stopping() && !matches!(error, QuorumError::OtherFingerprint { .. }) {
         cx.changes.fail(&change.id, &error.to_string());
     }
     if blockers.awaited.is_empty() {
@@ -83,11 +85,11 @@ pub async fn request(
 }
 
 /// Waits until neither the background nor another caller works on a change.
-async fn lock(cx: &Context, id: SessionId) -> Result<Lock, QuorumError> {
+async fn lock(locks: &Locks, shutdown: &Shutdown, id: SessionId) -> Result<Lock, QuorumError> {
     loop {
-        match cx.locks.try_lock(LockKey::Change(id)) {
+        match locks.try_lock(LockKey::Change(id)) {
             Some(lock) => return Ok(lock),
-            None if cx.is_stopping() => return Err(QuorumError::Stopped),
+            None if shutdown.is_stopping() => return Err(QuorumError::Stopped),
             None => sleep(CEREMONY_LOCK_POLL).await,
         }
     }
@@ -102,38 +104,38 @@ pub enum Repeated {
 }
 
 /// For a caller that makes its own attempts: looks for the earlier call that it repeats.
-pub async fn repeated(cx: &Context, name: &str, repeats: impl Fn(&Goal) -> bool) -> Result<Repeated, QuorumError> {
+pub async fn repeated(cx: Tracking<'_>, name: &str, repeats: impl Fn(&Goal) -> bool) -> Result<Repeated, QuorumError> {
     let Some(earlier) = cx.changes.latest(name).filter(|earlier| repeats(&earlier.goal)) else {
         return Ok(Repeated::Open(None));
     };
-    let alone = lock(cx, earlier.id).await?;
+    let alone = lock(cx.locks, cx.shutdown, earlier.id).await?;
     still_waiting(cx, &earlier.id);
     Ok(take_result(cx, &earlier.id).map_or(Repeated::Open(Some(alone)), |result| Repeated::Done(result.warnings)))
 }
 
 /// Records that a caller's own attempt has achieved a goal, in case that is waiting.
-pub fn note_done(cx: &Context, name: &str, goal: &Goal, keys: &Arc<PublicKeys>) {
+pub fn note_done(cx: Tracking<'_>, name: &str, goal: &Goal, keys: &Arc<PublicKeys>) {
     for change in cx.changes.list().iter().filter(|row| row.name == name && row.is_waiting() && row.goal.repeats(goal))
     {
-        finish(cx, &change.id, completed_by_host(Arc::clone(keys), Vec::new()), true);
+        finish(cx.chain, cx.shares, cx.changes, &change.id, completed_by_host(Arc::clone(keys), Vec::new()), true);
     }
 }
 
 /// Makes the first attempt.
 async fn begin(
-    cx: &Arc<Context>,
+    cx: ShareChanges<'_>,
     name: &str,
     own: Option<Arc<EpochState>>,
     goal: Goal,
 ) -> Result<Completed, QuorumError> {
-    let started = cx.chain().now();
+    let started = cx.chain.now();
     let result = attempt(cx, name, own.as_ref(), &goal).await;
-    result.map_err(|error| wait_if_unapproved(cx, name, own.as_deref(), goal, started, error))
+    result.map_err(|error| wait_if_unapproved(cx.tracking(), name, own.as_deref(), goal, started, error))
 }
 
 /// Hands a change over to the background if its first attempt lacked approvals. Returns the error for the caller.
 pub fn wait_if_unapproved(
-    cx: &Arc<Context>,
+    cx: Tracking<'_>,
     name: &str,
     own: Option<&EpochState>,
     goal: Goal,
@@ -179,33 +181,34 @@ fn leaving(own: Option<&EpochState>, goal: &Goal) -> BTreeSet<MemberId> {
 }
 
 async fn attempt(
-    cx: &Arc<Context>,
+    cx: ShareChanges<'_>,
     name: &str,
     own: Option<&Arc<EpochState>>,
     goal: &Goal,
 ) -> Result<Completed, QuorumError> {
     let started = Instant::now();
     let done = match (goal, own) {
-        (Goal::Repair { lost, fingerprint: None }, _) => repair::repair_here(cx, name, *lost).await?,
+        (Goal::Repair { lost, fingerprint: None }, _) => repair::repair_here(cx.resharing(), name, *lost).await?,
         (Goal::Repair { lost, fingerprint: Some(fingerprint) }, _) => {
-            remote::check_fingerprint(cx, name, fingerprint).await?;
+            remote::check_fingerprint(cx.transport(), name, fingerprint).await?;
             let expectation =
                 cx.changes.expect(Expected { name: name.to_owned(), lost: *lost, fingerprint: fingerprint.clone() });
-            repair::repair_here(cx, name, *lost).await.map_err(|error| match expectation.refused() {
+            repair::repair_here(cx.resharing(), name, *lost).await.map_err(|error| match expectation.refused() {
                 Some(reported) => QuorumError::OtherFingerprint { given: fingerprint.clone(), reported },
                 None => error,
             })?
         }
         (Goal::Refresh, Some(own)) => {
             let roster = own.public().roster.clone();
-            run(cx, own, &Request { kind: ReshareKind::Refresh, roster, unasked: false }).await?
+            run(cx.resharing(), own, &Request { kind: ReshareKind::Refresh, roster, unasked: false }).await?
         }
         (Goal::Reshare(roster), Some(own)) => {
-            run(cx, own, &Request { kind: ReshareKind::Reshare, roster: roster.clone(), unasked: false }).await?
+            run(cx.resharing(), own, &Request { kind: ReshareKind::Reshare, roster: roster.clone(), unasked: false })
+                .await?
         }
         (Goal::Refresh | Goal::Reshare(_), None) => return Err(QuorumError::Stopped),
         (Goal::Leave(_) | Goal::Create(_) | Goal::Import { .. }, _) => {
-            let warnings = cx.host().ok_or(QuorumError::Stopped)?.continue_change(name, goal).await?;
+            let warnings = cx.host.get().ok_or(QuorumError::Stopped)?.continue_change(name, goal).await?;
             let share_state = cx.shares.by_name(name).or_else(|| own.cloned()).ok_or(QuorumError::Stopped)?;
             return Ok(completed_by_host(Arc::clone(share_state.public()), warnings));
         }
@@ -224,31 +227,38 @@ fn completed_by_host(keys: Arc<PublicKeys>, warnings: Vec<String>) -> Completed 
 }
 
 /// A change that has succeeded is done even if its wait was ended meanwhile.
-fn finish(cx: &Context, id: &SessionId, mut result: Completed, reported: bool) {
-    let is_unencrypted = cx.shares.get(&result.keys.wallet).is_some_and(|own| !own.secret().is_encrypted());
-    cx.changes.update(id, |change| {
+fn finish(
+    chain: &dyn Chain,
+    shares: &Shares,
+    changes: &Changes,
+    id: &SessionId,
+    mut result: Completed,
+    reported: bool,
+) {
+    let is_unencrypted = shares.get(&result.keys.wallet).is_some_and(|own| !own.secret().is_encrypted());
+    changes.update(id, |change| {
         if is_unencrypted && matches!(&change.goal, Goal::Create(creation) if creation.wants_passphrase) {
             tracing::warn!(wallet = change.name, "{NO_PASSPHRASE}");
             result.warnings.push(NO_PASSPHRASE.to_owned());
         }
         tracing::info!(wallet = change.name, change = %id, epoch = %result.keys.epoch, "an approved change of shares is done");
-        change.progress = Progress::Done { result, at: cx.chain().now(), reported };
+        change.progress = Progress::Done { result, at: chain.now(), reported };
     });
 }
 
 /// This node's current share of the wallet that a change is about.
-fn share_of(cx: &Context, change: &Change) -> Option<Arc<EpochState>> {
-    change.base.map_or_else(|| cx.shares.by_name(&change.name), |(wallet, _)| cx.shares.get(&wallet))
+fn share_of(shares: &Shares, change: &Change) -> Option<Arc<EpochState>> {
+    change.base.map_or_else(|| shares.by_name(&change.name), |(wallet, _)| shares.get(&wallet))
 }
 
 /// Returns a change if it is still waiting. Ends it if it has expired, or if this member is in another epoch by now.
-fn still_waiting(cx: &Context, id: &SessionId) -> Option<Change> {
+fn still_waiting(cx: Tracking<'_>, id: &SessionId) -> Option<Change> {
     // A co-signer that is stopping closes its shares, which says nothing about the change.
-    let change = cx.changes.get(id).filter(|change| change.is_waiting() && !cx.is_stopping())?;
-    let own = share_of(cx, &change);
+    let change = cx.changes.get(id).filter(|change| change.is_waiting() && !cx.shutdown.is_stopping())?;
+    let own = share_of(cx.shares, &change);
     if own.as_ref().map(|own| (own.wallet(), own.epoch())) == change.base || (own.is_some() && change.goal.is_import())
     {
-        if cx.chain().now() < change.expires {
+        if cx.chain.now() < change.expires {
             return Some(change);
         }
         cx.changes.fail(id, EXPIRED);
@@ -266,7 +276,14 @@ fn still_waiting(cx: &Context, id: &SessionId) -> Option<Change> {
     match own.filter(achieves) {
         Some(own) => {
             let done = Done::held_by_others(Arc::clone(own.public()), &cx.me());
-            finish(cx, id, completed(done, &change.goal, change.base.map(|_| own.as_ref())), false);
+            finish(
+                cx.chain,
+                cx.shares,
+                cx.changes,
+                id,
+                completed(done, &change.goal, change.base.map(|_| own.as_ref())),
+                false,
+            );
         }
         None => drop(cx.changes.fail(id, why)),
     }
@@ -275,10 +292,10 @@ fn still_waiting(cx: &Context, id: &SessionId) -> Option<Change> {
 
 /// The result of a change that finished in the background, for the first call that repeats it within a day. The result must
 /// still be in force: otherwise the caller wants another change.
-fn take_result(cx: &Context, id: &SessionId) -> Option<Completed> {
+fn take_result(cx: Tracking<'_>, id: &SessionId) -> Option<Completed> {
     let change = cx.changes.get(id)?;
     let Progress::Done { mut result, at, reported: false } = change.progress.clone() else { return None };
-    let in_force = match share_of(cx, &change) {
+    let in_force = match share_of(cx.shares, &change) {
         own if change.goal.needs_host() => own.is_none() == matches!(change.goal, Goal::Leave(_)),
         own if result.keys.roster.index_of(&cx.me()).is_none() => own.is_none_or(|own| own.epoch() < result.keys.epoch),
         Some(own) => {
@@ -287,7 +304,7 @@ fn take_result(cx: &Context, id: &SessionId) -> Option<Completed> {
         }
         None => false,
     };
-    let age = cx.chain().now().saturating_sub(at);
+    let age = cx.chain.now().saturating_sub(at);
     let is_first = |change: &mut Change| match &mut change.progress {
         Progress::Done { reported, .. } => !std::mem::replace(reported, true),
         Progress::Waiting(_) | Progress::Failed(_) => false,
@@ -306,70 +323,80 @@ fn take_result(cx: &Context, id: &SessionId) -> Option<Completed> {
 }
 
 /// The result of a reshare that finished in the background and removed this member, whose wallet is no longer loaded.
-pub async fn result_after_leaving(cx: &Context, name: Option<&str>, goal: &Goal) -> Option<Completed> {
+pub async fn result_after_leaving(cx: Tracking<'_>, name: Option<&str>, goal: &Goal) -> Option<Completed> {
     let is_it = |change: &&Change| name.is_none_or(|name| name == change.name) && goal.repeats(&change.goal);
     let change = cx.changes.list().iter().rev().find(is_it)?.clone();
     if !matches!(goal, Goal::Reshare(next) if next.index_of(&cx.me()).is_none()) {
         return None;
     }
     // The wallet is unloaded just before the attempt ends.
-    let _alone = lock(cx, change.id).await;
+    let _alone = lock(cx.locks, cx.shutdown, change.id).await;
     take_result(cx, &change.id)
 }
 
 /// Continues every waiting change that no caller is working on. Runs at each maintenance tick.
-pub(crate) fn resume_all(cx: &Arc<Context>) {
-    publish_all(cx);
+pub(crate) fn resume_all(cx: ShareChanges<'_>) {
+    publish_all(cx.tracking());
     for id in cx.changes.list().iter().filter(|change| change.is_waiting()).map(|change| change.id) {
         if let Some(alone) = cx.locks.try_lock(LockKey::Change(id)) {
             cx.spawn(async move |cx| {
                 resume(cx, &id).await;
-                publish_all(cx);
+                publish_all(cx.tracking());
                 drop(alone);
             });
         }
     }
 }
 
-async fn resume(cx: &Arc<Context>, id: &SessionId) {
-    let Some(change) = still_waiting(cx, id) else { return };
+async fn resume(cx: ShareChanges<'_>, id: &SessionId) {
+    let Some(change) = still_waiting(cx.tracking(), id) else { return };
     // After a start, the wallet is loaded later than its share.
-    let is_loaded = |(wallet, _)| cx.host().is_some_and(|host| host.is_loaded(wallet));
+    let is_loaded = |(wallet, _)| cx.host.get().is_some_and(|host| host.is_loaded(wallet));
     if change.goal.needs_host() && !change.base.is_none_or(is_loaded) {
         return;
     }
-    let replies = poll::poll(cx, &change).await;
-    if still_waiting(cx, id).is_none() {
+    let replies = poll::poll(cx.polling(), &change).await;
+    if still_waiting(cx.tracking(), id).is_none() {
         return;
     }
     let why = match cx.changes.update_wait(id, |wait| wait.on_poll(cx.me(), &replies, Instant::now())) {
         None | Some(Step::Wait) => return,
         Some(Step::Rejected(member)) => format!("{REJECTED}{member}"),
         Some(Step::Outdated) => OVERTAKEN.to_owned(),
-        Some(Step::Attempt) => match attempt(cx, &change.name, share_of(cx, &change).as_ref(), &change.goal).await {
-            Ok(result) => return finish(cx, id, result, false),
-            Err(_) if cx.is_stopping() => return,
-            Err(error) => {
-                let blockers = Blockers::of(cx.me(), &error);
-                if cx.changes.update_wait(id, |wait| wait.on_failure(blockers, Instant::now())) == Some(true) {
-                    return tracing::info!(wallet = change.name, change = %id, %error, "a change of shares still waits");
+        Some(Step::Attempt) => {
+            match attempt(cx, &change.name, share_of(cx.shares, &change).as_ref(), &change.goal).await {
+                Ok(result) => return finish(cx.chain, cx.shares, cx.changes, id, result, false),
+                Err(_) if cx.shutdown.is_stopping() => return,
+                Err(error) => {
+                    let blockers = Blockers::of(cx.me(), &error);
+                    if cx.changes.update_wait(id, |wait| wait.on_failure(blockers, Instant::now())) == Some(true) {
+                        return tracing::info!(
+                            wallet = change.name,
+                            change = %id,
+                            %error,
+                            "an attempt at a change of shares failed; the change keeps waiting"
+                        );
+                    }
+                    error.to_string()
                 }
-                error.to_string()
             }
-        },
+        }
     };
     cx.changes.fail(id, &why);
 }
 
 /// Tells the other members of each change that is new to them or has got further.
-fn publish_all(cx: &Arc<Context>) {
+fn publish_all(cx: Tracking<'_>) {
     for change in cx.changes.list() {
-        let Some((share_state, ask)) = share_of(cx, &change).zip(course(&change)) else { continue };
+        let Some((share_state, ask)) = share_of(cx.shares, &change).zip(course(&change)) else { continue };
         if change.published.as_ref() != Some(&ask) {
             // Under the lock of the rows, so that an older state cannot be published after a newer one.
             cx.changes.update(&change.id, |change| {
                 change.published = course(change);
-                change.published.iter().for_each(|ask| requests::publish_change(cx, &share_state, &change.id.0, ask));
+                change
+                    .published
+                    .iter()
+                    .for_each(|ask| requests::publish_change(cx.publishing(), &share_state, &change.id.0, ask));
             });
         }
     }
@@ -404,7 +431,7 @@ fn course(change: &Change) -> Option<Ask> {
 
 /// Ends a waiting change at the operator's request, and the ceremony that this member may be running for it. Returns false
 /// if no such change is waiting.
-pub fn abort(cx: &Arc<Context>, id: &SessionId) -> bool {
+pub fn abort(cx: Tracking<'_>, id: &SessionId) -> bool {
     let is_aborted = cx.changes.fail(id, ABORTED);
     publish_all(cx);
     let wallet = cx.changes.get(id).and_then(|change| change.base).map(|(wallet, _)| wallet);

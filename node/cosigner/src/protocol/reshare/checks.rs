@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tss_wallet::redeal::RedealImports;
 use tss_wallet::{MemberId, RedealParams, Roster, Split};
 
-use crate::context::Context;
+use crate::context::parts::{Approving, Vetting};
+use crate::env::{Chain, Environment};
 use crate::protocol::epochs::{self, MAX_EPOCH_JUMP};
 use crate::protocol::operator;
 use crate::protocol::reshare::consent::{self, Change};
@@ -17,10 +18,10 @@ use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHe
 
 /// Finds a member of the old roster that would receive a share without dealing one, and without a repair that operators
 /// are asked to approve.
-fn not_repaired(cx: &Context, kind: ReshareKind, params: &RedealParams) -> Option<MemberId> {
+fn not_repaired(chain: &dyn Chain, kind: ReshareKind, params: &RedealParams) -> Option<MemberId> {
     let stays = |member: &MemberId| params.old.roster.index_of(member).is_some();
     let deals = |member: &MemberId| params.dealers.contains(member);
-    params.holders().find(|member| stays(member) && !deals(member) && !repairs(cx, kind, member))
+    params.holders().find(|member| stays(member) && !deals(member) && !repairs(chain, kind, member))
 }
 
 /// Refuses a roster that this kind of change cannot produce. No kind may allow two disjoint quorums to sign, unless the
@@ -47,7 +48,7 @@ fn check_roster(kind: ReshareKind, old: &Roster, next: &Roster) -> Result<(), Re
 /// Runs a participant's checks of a proposal. Operator approval comes last, so that the operator is never asked about a
 /// proposal that would be refused anyway.
 pub(crate) async fn validate(
-    cx: &Context,
+    cx: Vetting<'_>,
     from: &MemberId,
     header: &SessionHeader,
     proposal: &Proposal,
@@ -56,13 +57,13 @@ pub(crate) async fn validate(
     if proposal.version != PROTOCOL_VERSION {
         return Err(older_ceremonies::refuse_proposal(cx.me(), proposal));
     }
-    if proposal.facts.network != cx.network().magic().to_bytes() || proposal.facts.genesis != cx.genesis() {
+    if proposal.facts.network != cx.chain.network().magic().to_bytes() || proposal.facts.genesis != cx.chain.genesis() {
         return Err(Refusal::OtherNetwork);
     }
     let params = params_of(header, proposal)?;
     params.check().map_err(|refusal| Refusal::Malformed(refusal.to_string()))?;
     let old = &params.old;
-    if header.wallet != old.wallet || header.epoch != old.epoch || old.network != cx.network() {
+    if header.wallet != old.wallet || header.epoch != old.epoch || old.network != cx.chain.network() {
         return Err(malformed("the topic does not fit the keys"));
     }
     if !params.dealers.contains(from) {
@@ -75,18 +76,18 @@ pub(crate) async fn validate(
         return Err(Refusal::UnknownCoordinator);
     }
     check_roster(proposal.kind, &old.roster, &params.roster)?;
-    if let Some(member) = not_repaired(cx, proposal.kind, &params) {
+    if let Some(member) = not_repaired(cx.chain, proposal.kind, &params) {
         return Err(Refusal::NotRepaired(peer_name(&member)));
     }
-    let imports = imports::accept(cx, from, proposal, &params)?;
+    let imports = imports::accept(cx.shares, from, proposal, &params)?;
     match cx.shares.get(&old.wallet) {
         Some(share_state) => {
             cx.limits.check_aborted_reshare_limit(share_state.wallet(), *from)?;
-            fits(cx, from, &share_state, proposal, &params)?;
+            fits(cx.approving(), from, &share_state, proposal, &params)?;
             if params.dealers.contains(&cx.me()) {
-                absent::check(cx, from, &share_state, proposal, &params).await?;
+                absent::check(cx.transport(), cx.limits, from, &share_state, proposal, &params).await?;
             }
-            consent::consents(cx, from, &Change::of(proposal.kind, &params, &share_state), &share_state)?;
+            consent::consents(cx.approving(), from, &Change::of(proposal.kind, &params, &share_state), &share_state)?;
         }
         None => newcomer::validate(cx, from, proposal, &params)?,
     }
@@ -98,14 +99,14 @@ pub(crate) async fn validate(
 /// completed during the first check; a proposal based on the previous epoch would then bring back members that the
 /// quorum has removed.
 pub(crate) fn present(
-    cx: &Context,
+    cx: Vetting<'_>,
     from: &MemberId,
     proposal: &Proposal,
     params: &RedealParams,
 ) -> Result<Option<Arc<EpochState>>, Refusal> {
     let share_state = cx.shares.get(&params.old.wallet);
     match &share_state {
-        Some(share_state) => fits(cx, from, share_state, proposal, params)?,
+        Some(share_state) => fits(cx.approving(), from, share_state, proposal, params)?,
         None => newcomer::validate(cx, from, proposal, params)?,
     }
     Ok(share_state)
@@ -114,18 +115,24 @@ pub(crate) fn present(
 /// Returns the reason, if any, why this member cannot deal in this kind of change. A rolled-back member may still deal
 /// in a repair or replacement: its share is intact, dealing uses no pairwise state, and it may be the only way to
 /// repair others. That needs operator approval if the quorum has been in a later epoch.
-pub(crate) fn cannot_deal(cx: &Context, share_state: &EpochState, kind: ReshareKind) -> Option<Refusal> {
-    let refusal = share_state.own_refusal(&cx.me())?;
+pub(crate) fn cannot_deal(
+    chain: &dyn Chain,
+    env: &Environment,
+    me: MemberId,
+    share_state: &EpochState,
+    kind: ReshareKind,
+) -> Option<Refusal> {
+    let refusal = share_state.own_refusal(&me)?;
     if refusal != Refusal::RolledBack || kind.for_whom().is_none() {
         return Some(refusal);
     }
     let later = share_state.enforcer().signed_later(share_state.epoch())?;
-    (!restore::operator_allows_resume(cx, share_state, later)).then_some(Refusal::NeedsOperator)
+    (!restore::operator_allows_resume(chain, env, me, share_state, later)).then_some(Refusal::NeedsOperator)
 }
 
 /// Checks a proposal against the share that this member currently holds.
 fn fits(
-    cx: &Context,
+    cx: Approving<'_>,
     from: &MemberId,
     share_state: &EpochState,
     proposal: &Proposal,
@@ -152,7 +159,7 @@ fn fits(
     if share_state.enforcer().awaits_operator(share_state.epoch()) {
         return Err(Refusal::NeedsOperator);
     }
-    if deals && let Some(refusal) = cannot_deal(cx, share_state, proposal.kind) {
+    if deals && let Some(refusal) = cannot_deal(cx.chain, cx.env, cx.me(), share_state, proposal.kind) {
         return Err(refusal);
     }
     let suspended = share_state.suspended();
@@ -165,11 +172,11 @@ fn fits(
              the epoch numbers.",
             proposal.epoch
         );
-        let (request, question) = operator::bound(cx, from, old, text);
-        consent::note_latest(cx, proposal.kind.for_whom().unwrap_or(*from), share_state, request);
-        operator::asked(cx, share_state, request, question)?;
+        let (request, question) = operator::bound(cx.chain, from, old, text);
+        consent::note_latest(cx.latest_requests, proposal.kind.for_whom().unwrap_or(*from), share_state, request);
+        operator::asked(cx.env, cx.me(), share_state, request, question)?;
     }
-    consent::unsettled(cx, from, share_state, params)
+    consent::unsettled(cx.chain, cx.env, cx.me(), from, share_state, params)
 }
 
 /// Whether the proposal's wallet metadata matches this member's. Membership is not compared, because it may change.

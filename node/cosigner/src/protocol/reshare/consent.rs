@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::parts::Approving;
+use crate::env::{Chain, Environment};
 use crate::protocol::operator;
 use crate::schema::approval::{Approval, Membership, Purpose};
-use crate::share::approvals::latest::LatestRequest;
+use crate::share::approvals::latest::{LatestRequest, LatestRequests};
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
 use crate::wire::refusal::{Refusal, peer_name};
@@ -21,7 +23,9 @@ pub(crate) const FORGETS: &str = " This member was rolled back and will sign aga
 /// If t of that attempt's share holders are absent, two quorums could sign independently. Only the operator can know
 /// that those members are gone for good, so it is asked on every network.
 pub(crate) fn unsettled(
-    cx: &Context,
+    chain: &dyn Chain,
+    env: &Environment,
+    me: MemberId,
     from: &MemberId,
     share_state: &EpochState,
     params: &RedealParams,
@@ -32,8 +36,8 @@ pub(crate) fn unsettled(
         "Continue although epoch {epoch} may be in force at {names}. Approve only if they are gone for good, with all their \
          shares and backups. Otherwise two quorums could spend the same coins."
     );
-    let (request, question) = operator::bound(cx, from, &params.old, text);
-    match operator::asked(cx, share_state, request, question) {
+    let (request, question) = operator::bound(chain, from, &params.old, text);
+    match operator::asked(env, me, share_state, request, question) {
         Err(Refusal::NeedsApproval) => Err(refusal),
         answered => answered,
     }
@@ -80,12 +84,18 @@ impl<'a> Change<'a> {
 /// Whether a member with a share accepts a change without operator approval. It does so for its own repair, and for a
 /// refresh in which no member loses a share. Leaving a member out needs approval, because the coordinator could then go
 /// silent and halt the wallet. So does a repair after a rollback, which reactivates an old policy.
-pub(crate) fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochState) -> bool {
+pub(crate) fn is_granted(
+    chain: &dyn Chain,
+    settings: &Settings,
+    me: MemberId,
+    change: &Change<'_>,
+    share_state: &EpochState,
+) -> bool {
     match change.kind {
         // The replacement's claim to the lost member's place cannot be verified by any other node.
-        ReshareKind::Replace { .. } => cx.membership().accepts_any,
-        _ if operator::asks_nobody(cx) => true,
-        ReshareKind::Repair(target) => target == cx.me() && !share_state.is_rolled_back(),
+        ReshareKind::Replace { .. } => settings.membership().accepts_any,
+        _ if operator::asks_nobody(chain, settings) => true,
+        ReshareKind::Repair(target) => target == me && !share_state.is_rolled_back(),
         ReshareKind::Refresh => change.left_out.is_empty(),
         // An import has an approval request of its own.
         ReshareKind::Import => true,
@@ -97,28 +107,33 @@ pub(crate) fn is_granted(cx: &Context, change: &Change<'_>, share_state: &EpochS
 /// Requires operator approval for roster changes, repairs and exclusions that are not accepted automatically. The
 /// requester tries again after the operator has answered.
 pub(crate) fn consents(
-    cx: &Context,
+    cx: Approving<'_>,
     from: &MemberId,
     change: &Change<'_>,
     share_state: &EpochState,
 ) -> Result<(), Refusal> {
-    if is_granted(cx, change, share_state) {
+    if is_granted(cx.chain, cx.settings, cx.me(), change, share_state) {
         return Ok(());
     }
-    let (request, question) = question(cx, from, change, share_state);
-    note_latest(cx, change.kind.for_whom().unwrap_or(*from), share_state, request);
-    operator::asked(cx, share_state, request, question)
+    let (request, question) = question(cx.chain, from, change, share_state);
+    note_latest(cx.latest_requests, change.kind.for_whom().unwrap_or(*from), share_state, request);
+    operator::asked(cx.env, cx.me(), share_state, request, question)
 }
 
 /// Lets the member that wants a change poll for the answer to this request.
-pub(super) fn note_latest(cx: &Context, requester: MemberId, share_state: &EpochState, id: [u8; 32]) {
+pub(super) fn note_latest(
+    latest_requests: &LatestRequests,
+    requester: MemberId,
+    share_state: &EpochState,
+    id: [u8; 32],
+) {
     let (wallet, name, held) = (share_state.wallet(), share_state.name().to_owned(), Some(share_state.epoch()));
-    cx.latest_requests.record(LatestRequest { requester, wallet, name, held, id });
+    latest_requests.record(LatestRequest { requester, wallet, name, held, id });
 }
 
 /// Builds the approval request shown to the operator, and the hash that binds the answer to this change in this epoch.
 pub(super) fn question(
-    cx: &Context,
+    chain: &dyn Chain,
     from: &MemberId,
     change: &Change<'_>,
     share_state: &EpochState,
@@ -160,7 +175,7 @@ pub(super) fn question(
     {
         text.push_str(&format!(" After this change, {departed}."));
     }
-    let (request, approval) = operator::bound(cx, from, old, text);
+    let (request, approval) = operator::bound(chain, from, old, text);
     let named = roster.members().iter().chain(left_out).copied().chain(kind.for_whom());
     (operator::bind_members(&request, named), Approval { membership: Some(membership), ..approval })
 }

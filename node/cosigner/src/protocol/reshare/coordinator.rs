@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster};
 
-use crate::context::Context;
 use crate::context::locks::LockKey;
+use crate::context::parts::Resharing;
 use crate::env::{entropy, sleep};
 use crate::error::{Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::ceremony::{Ceremony, failed};
@@ -129,13 +129,13 @@ impl Tries<'_> {
 }
 
 /// Reshares a wallet as coordinator. The new epoch is active on success.
-pub async fn run(cx: &Arc<Context>, share_state: &Arc<EpochState>, request: &Request) -> Result<Done, QuorumError> {
+pub async fn run(cx: Resharing<'_>, share_state: &Arc<EpochState>, request: &Request) -> Result<Done, QuorumError> {
     run_importing(cx, share_state, request, None).await
 }
 
 /// Like [`run`], with the keys that a request of kind `Import` adds.
 pub(crate) async fn run_importing(
-    cx: &Arc<Context>,
+    cx: Resharing<'_>,
     share_state: &Arc<EpochState>,
     request: &Request,
     import: Option<&Import>,
@@ -145,7 +145,7 @@ pub(crate) async fn run_importing(
     let roster = share_state.public().roster.clone();
     let mut tries = Tries { import, count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
     if !request.unasked {
-        plan::await_links(cx, share_state, request).await;
+        plan::await_links(cx.links(), share_state, request).await;
     }
     loop {
         let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
@@ -155,7 +155,7 @@ pub(crate) async fn run_importing(
         match attempt(cx, &current, request, &mut tries).await {
             // The running reshare may satisfy this refresh, so wait for it. Imports queue up.
             Err(Failure::UnderWay) if matches!(request.kind, ReshareKind::Refresh | ReshareKind::Import) => {
-                with_ceremony_lock(cx, &share_state.wallet(), || ()).await.ok_or_else(under_way)?;
+                with_ceremony_lock(cx.locks, cx.shutdown, &share_state.wallet(), || ()).await.ok_or_else(under_way)?;
             }
             Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
                 let least = STEP_BACK_MS * tries.count;
@@ -190,13 +190,13 @@ fn under_way() -> QuorumError {
 }
 
 async fn attempt(
-    cx: &Arc<Context>,
+    cx: Resharing<'_>,
     share_state: &Arc<EpochState>,
     request: &Request,
     tries: &mut Tries<'_>,
 ) -> Result<Done, Failure> {
     let _one_at_a_time = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).ok_or(Failure::UnderWay)?;
-    let surveyed = plan::survey(cx, share_state, request).await?;
+    let surveyed = plan::survey(cx.transport(), share_state, request).await?;
     let share_state = &present(cx, share_state, &surveyed).await?;
     if let Some(done) = tries.settled(request, share_state)? {
         return Ok(done);
@@ -204,10 +204,10 @@ async fn attempt(
     if share_state.share().is_none() {
         return Err(QuorumError::Locked.into());
     }
-    if let Some(refusal) = checks::cannot_deal(cx, share_state, request.kind) {
+    if let Some(refusal) = checks::cannot_deal(cx.chain, cx.env, cx.me(), share_state, request.kind) {
         return Err(QuorumError::OwnRefusal(refusal).into());
     }
-    let mut proposal = plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
+    let mut proposal = plan::plan(cx.chain, cx.peers, share_state, request, &surveyed, &tries.unwilling)?;
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let mut params = rules::params_of(&header, &proposal).map_err(failed)?;
     let import = tries.import;
@@ -216,26 +216,26 @@ async fn attempt(
             QuorumError::CannotReshare { why: Obstacle::Imports(refusal), missing: MissingList(Vec::new()) }
         })?;
     proposal.imports = proposed;
-    consent::unsettled(cx, &cx.me(), share_state, &params).map_err(QuorumError::OwnRefusal)?;
+    consent::unsettled(cx.chain, cx.env, cx.me(), &cx.me(), share_state, &params).map_err(QuorumError::OwnRefusal)?;
     if let Some(target) = request.kind.for_whom() {
         // The operator has approved the repair, but not yet leaving any member out.
         let change = consent::Change::of(request.kind, &params, share_state);
-        consent::consents(cx, &target, &change, share_state).map_err(QuorumError::OwnRefusal)?;
+        consent::consents(cx.approving(), &target, &change, share_state).map_err(QuorumError::OwnRefusal)?;
     }
-    let mut info = cx.session_info(&header, SessionKind::Reshare, cx.me());
+    let mut info = cx.transport().session_info(&header, SessionKind::Reshare, cx.me());
     let participants = params.participants();
     info.signers.clone_from(&participants);
-    let inbox = cx.sessions.open_own(info, cx.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
-    let channel = Session::new(&cx.peers, header, inbox, participants).for_reshare();
+    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+    let channel = Session::new(cx.peers, header, inbox, participants).for_reshare();
     imports::allow_transfer(&channel, &params, &imports);
     let extra_time = imports::reply_time(&proposal, &imports);
     let dealers = proposal.dealers.clone();
     let result: Result<_, Failure> = async {
-        let parts = invite(cx, &channel, &proposal, &request.roster, extra_time, tries).await?;
+        let parts = invite(cx.me(), &channel, &proposal, &request.roster, extra_time, tries).await?;
         params.context = contributions::bind(params.context, &parts);
         let secrets = import.map_or(&[][..], |import| &import.secrets);
         let ceremony = Ceremony {
-            cx,
+            cx: cx.custody(),
             channel: &channel,
             params,
             imports,
@@ -254,10 +254,10 @@ async fn attempt(
         Err(failure) => {
             let (Failure::Again(error) | Failure::Over(error)) = &failure else { return Err(failure) };
             tracing::warn!(wallet = share_state.name(), %error, "the shares were not changed");
-            note(cx, share_state, "failed", error.to_string());
+            note(cx.chain, share_state, "failed", error.to_string());
             channel.abort(Refusal::Aborted(error.reason()));
             // Replan now, to fail immediately if the reshare is impossible without the members that refused.
-            plan::plan(cx, share_state, request, &surveyed, &tries.unwilling)?;
+            plan::plan(cx.chain, cx.peers, share_state, request, &surveyed, &tries.unwilling)?;
             Err(failure)
         }
     }
@@ -265,7 +265,7 @@ async fn attempt(
 
 /// Reconciles with the outcomes of earlier reshares that other members have shown, and returns the current share state.
 async fn present(
-    cx: &Arc<Context>,
+    cx: Resharing<'_>,
     share_state: &Arc<EpochState>,
     surveyed: &Survey,
 ) -> Result<Arc<EpochState>, QuorumError> {
@@ -282,7 +282,7 @@ async fn present(
 
 /// Sends the proposal to all participants and waits for their answers.
 async fn invite(
-    cx: &Context,
+    me: MemberId,
     channel: &Session<'_>,
     proposal: &Proposal,
     next: &Roster,
@@ -302,7 +302,7 @@ async fn invite(
         return Err(if hopeful { Failure::Again(error) } else { Failure::Over(error) });
     }
     let mut parts = answers.parts;
-    parts.insert(cx.me(), entropy::bytes());
+    parts.insert(me, entropy::bytes());
     channel.send_all(0, &Message::Begin(parts.clone()));
     Ok(parts)
 }

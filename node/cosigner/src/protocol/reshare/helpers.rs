@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tss_wallet::{MemberId, PublicKeys, RedealRefusal, WalletId};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::parts::{Resharing, Transport};
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::epochs;
 use crate::protocol::link_wait::{LinkWait, Need};
@@ -26,9 +27,9 @@ pub(super) struct Helpers {
 impl Helpers {
     /// Asks all possible helpers for their status. Members that are offline, silent, on an old version or on another chain
     /// are identified within a second.
-    pub async fn find(cx: &Context, name: &str, own: Option<&EpochState>) -> Result<Self, QuorumError> {
+    pub async fn find(cx: Transport<'_>, name: &str, own: Option<&EpochState>) -> Result<Self, QuorumError> {
         // Include the configured co-signers: every member of the roster known here may have been replaced since.
-        let mut asked = cx.membership().cosigners;
+        let mut asked = cx.settings.membership().cosigners;
         asked.extend(own.iter().flat_map(|own| own.others()));
         let surveyed = survey::probe(cx, &asked).await?.for_ceremony();
         let shown = keys_shown(cx, name, own, &surveyed).await;
@@ -37,7 +38,7 @@ impl Helpers {
         let mut seen = BTreeSet::new();
         // A member's current keys come before its earlier ones.
         for (member, keys) in shown.iter().filter(|(member, _)| seen.insert(*member)) {
-            if is_superseded(cx, keys, &shown) {
+            if is_superseded(cx.settings, cx.me(), keys, &shown) {
                 helpers.ready.remove(member);
                 helpers.missing.insert(*member, Missing { member: *member, why: Absence::NeedsRepair });
             } else {
@@ -53,16 +54,16 @@ impl Helpers {
     /// Like [`Self::find`], but waits for links that are coming up, and fails if too few share holders are there. `lost` is not
     /// waited for.
     pub async fn find_enough(
-        cx: &Context,
+        cx: Resharing<'_>,
         (name, lost): (&str, Option<MemberId>),
         own: Option<&EpochState>,
     ) -> Result<Self, QuorumError> {
-        let links = LinkWait::new(cx);
+        let links = LinkWait::new(cx.links());
         // Each pass follows the connection of one more member.
         let mut connected = BTreeSet::from_iter(lost);
         loop {
-            let helpers = Self::find(cx, name, own).await?;
-            let shortage = helpers.shortage(cx, own);
+            let helpers = Self::find(cx.transport(), name, own).await?;
+            let shortage = helpers.shortage(cx.me(), own);
             let need = if shortage.is_some() || helpers.ready.is_empty() { Need::Required } else { Need::Optional };
             let offline = helpers.missing.values().filter(|missing| matches!(missing.why, Absence::Offline { .. }));
             let offline: Vec<_> =
@@ -84,15 +85,15 @@ impl Helpers {
     /// If every set of public keys that the reachable members report implies too few dealers, returns the reason and the
     /// absent share holders. This avoids asking each helper in turn, which would wait for the silent members again and
     /// reach the same result. Every dealer must be able to reach this member, so this member sees all that count.
-    fn shortage(&self, cx: &Context, own: Option<&EpochState>) -> Option<(Obstacle, Vec<MemberId>)> {
+    fn shortage(&self, me: MemberId, own: Option<&EpochState>) -> Option<(Obstacle, Vec<MemberId>)> {
         let lacks = |keys: &PublicKeys| {
             // This member's own share may be intact, or usable for its own repair.
             let has_own = own.is_some_and(|own| own.public().statement() == keys.statement());
-            let is_here = |member: &MemberId| self.ready.contains(member) || (has_own && *member == cx.me());
+            let is_here = |member: &MemberId| self.ready.contains(member) || (has_own && *member == me);
             let holders = keys.holders().filter_map(|party| keys.roster.member(party).copied());
             let (here, away): (Vec<MemberId>, Vec<MemberId>) = holders.partition(is_here);
             let (got, needed) = (here.len(), rules::enough(&keys.roster));
-            let away = || away.into_iter().filter(|member| *member != cx.me()).collect();
+            let away = || away.into_iter().filter(|member| *member != me).collect();
             (got < needed).then(|| (Obstacle::Rules(RedealRefusal::TooFewDealers { got, needed }), away()))
         };
         self.keys.iter().map(lacks).collect::<Option<Vec<_>>>()?.pop()
@@ -101,7 +102,7 @@ impl Helpers {
 
 /// The wallet's public keys that the ready members hold, and those since the earliest epoch that one of them is in.
 async fn keys_shown(
-    cx: &Context,
+    cx: Transport<'_>,
     name: &str,
     own: Option<&EpochState>,
     surveyed: &Survey,
@@ -118,8 +119,8 @@ async fn keys_shown(
 }
 
 /// Whether a later epoch is proven, and enough of its members are here to go on. A claim alone excludes no helper.
-fn is_superseded(cx: &Context, keys: &PublicKeys, shown: &[(MemberId, PublicKeys)]) -> bool {
+fn is_superseded(settings: &Settings, me: MemberId, keys: &PublicKeys, shown: &[(MemberId, PublicKeys)]) -> bool {
     let later = epochs::later(shown, keys, Some(keys.epoch));
-    epochs::later_epoch(cx, keys, &later, shown)
+    epochs::later_epoch(settings, me, keys, &later, shown)
         .is_some_and(|later| epochs::witnesses(shown, later, &later.roster) >= usize::from(later.roster.threshold()))
 }

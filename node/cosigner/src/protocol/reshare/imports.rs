@@ -10,13 +10,16 @@ use tss_wallet::redeal::{ImportRefusal, KeyImport, RedealImports};
 use tss_wallet::text::escape_controls;
 use tss_wallet::{MemberId, RedealParams};
 
-use crate::context::Context;
-use crate::context::host::list_keys;
+use crate::context::config::Settings;
+use crate::context::host::{HostSlot, list_keys};
+use crate::context::parts::Vetting;
+use crate::env::Chain;
 use crate::protocol::operator;
 use crate::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
 use crate::session::channel::Session;
 use crate::session::clock::slowest_transfer;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::{CEREMONY_BYTES_PER_MEMBER, DEALING_PER_IMPORTED_POINT, IMPORT_REPLY, PROPOSAL_PER_IMPORTED_KEY};
 use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::{Refusal, peer_name};
@@ -36,14 +39,14 @@ impl Import {
 }
 
 /// Whether this member takes part in key imports.
-pub(crate) fn are_allowed(cx: &Context) -> bool {
-    cx.network() == Network::Regtest || cx.membership().allows_key_import
+pub(crate) fn are_allowed(chain: &dyn Chain, settings: &Settings) -> bool {
+    chain.network() == Network::Regtest || settings.membership().allows_key_import
 }
 
 /// Has the wallet service check an import. Returns its description for the operator, or what is wrong with it.
-pub(crate) fn describe(cx: &Context, import: &KeyImport) -> Result<String, String> {
+pub(crate) fn describe(host: &HostSlot, import: &KeyImport) -> Result<String, String> {
     let keys: Vec<_> = import.keys.iter().copied().collect();
-    cx.host().map_or_else(|| Ok(list_keys(&keys)), |host| host.describe_import(&keys, &import.records))
+    host.get().map_or_else(|| Ok(list_keys(&keys)), |host| host.describe_import(&keys, &import.records))
 }
 
 /// The coordinator's side: the ceremony's imported keys, and what the proposal must say about them.
@@ -73,13 +76,13 @@ fn requested(from: &MemberId, proposal: &Proposal) -> Option<KeyImport> {
 /// A participant's side: the ceremony's imported keys. A member without a share of the current epoch takes them from the
 /// proposal. If the coordinator withholds them, that member's parameters differ from the dealers', and the ceremony fails.
 pub(crate) fn accept(
-    cx: &Context,
+    shares: &Shares,
     from: &MemberId,
     proposal: &Proposal,
     params: &RedealParams,
 ) -> Result<RedealImports, Refusal> {
     let invalid = |refusal: ImportRefusal| Refusal::InvalidImport(refusal.to_string());
-    let current = cx.shares.get(&params.old.wallet).filter(|mine| mine.public().statement() == params.old.statement());
+    let current = shares.get(&params.old.wallet).filter(|mine| mine.public().statement() == params.old.statement());
     let held = match (current, &proposal.imports.held) {
         (Some(share_state), _) => share_state.imported(),
         (None, Some(bytes)) => Arc::new(
@@ -92,21 +95,21 @@ pub(crate) fn accept(
 
 /// Checks a proposed import, and requires the operator's approval except on regtest and among embedded co-signers.
 pub(crate) fn consents(
-    cx: &Context,
+    cx: Vetting<'_>,
     from: &MemberId,
     proposal: &Proposal,
     params: &RedealParams,
 ) -> Result<(), Refusal> {
     let Some(import) = requested(from, proposal) else { return Ok(()) };
-    if !are_allowed(cx) {
+    if !are_allowed(cx.chain, cx.settings) {
         return Err(Refusal::KeyImportDisabled);
     }
     let mut holders = params.old.holders().filter_map(|party| params.old.roster.member(party));
     if holders.any(|member| params.absent.contains(member)) {
         return Err(Refusal::InvalidImport("it leaves out a member that holds a share".to_owned()));
     }
-    let description = describe(cx, &import).map_err(Refusal::InvalidImport)?;
-    if operator::asks_nobody(cx) {
+    let description = describe(cx.host, &import).map_err(Refusal::InvalidImport)?;
+    if operator::asks_nobody(cx.chain, cx.settings) {
         return Ok(());
     }
     let share_state = cx.shares.get(&params.old.wallet).ok_or(Refusal::UnknownWallet)?;
@@ -116,9 +119,8 @@ pub(crate) fn consents(
         peer_name(from),
         escape_controls(&description)
     );
-    let question =
-        Approval { text, ..Approval::new(*from, KEY_IMPORT_RULE, cx.chain().now(), OPEN_SECONDS_UNATTENDED) };
-    operator::asked(cx, &share_state, import.id(), question)
+    let question = Approval { text, ..Approval::new(*from, KEY_IMPORT_RULE, cx.chain.now(), OPEN_SECONDS_UNATTENDED) };
+    operator::asked(cx.env, cx.me(), &share_state, import.id(), question)
 }
 
 fn times(each: Duration, count: usize) -> Duration {

@@ -11,26 +11,29 @@ use std::sync::Arc;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{Epoch, MemberId, PublicKeys, ShareStore, WalletDb, WalletId};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::parts::{Custody, Gossip};
+use crate::env::Environment;
 use crate::error::QuorumError;
 use crate::error::state::StateError;
-use crate::protocol::address_lease;
 use crate::protocol::share_log::note_once;
+use crate::protocol::{address_lease, epochs};
 use crate::schema::rows;
 use crate::share::directory::{self, remove_unfinished};
 use crate::share::epoch::EpochState;
 use crate::share::joins::{Join, was_dealt_by};
+use crate::share::registry::Shares;
 use crate::share::sealed::nonce;
 
 /// Abandons a join that will never complete: erases the dealt shares and removes the directory if it was created for
 /// the join. Data from an earlier membership is kept.
-pub(crate) fn give_up(cx: &Context, join: Arc<Join>) {
+pub(crate) fn give_up(shares: &Shares, me: MemberId, join: Arc<Join>) {
     let (name, dir) = (join.name.clone(), join.dir.clone());
-    if let Err(error) = join.store(cx.me()).erase_all() {
-        tracing::error!(wallet = name, %error, "a share that is void could not be erased");
+    if let Err(error) = join.store(me).erase_all() {
+        tracing::error!(wallet = name, %error, "the share of an abandoned reshare could not be erased");
         return;
     }
-    cx.shares.end_join(&join);
+    shares.end_join(&join);
     // Closes the database.
     drop(join);
     remove_unfinished(&dir);
@@ -38,52 +41,58 @@ pub(crate) fn give_up(cx: &Context, join: Arc<Join>) {
     tracing::warn!(
         wallet = name,
         name_is_free,
-        "the share dealt to this new member is void: the others do not go on with it"
+        "the other members abandoned the reshare that added this member; its share was erased"
     );
 }
 
 /// Opens a new member's wallet after fetching the address high-water marks, so that the wallet sees all its coins.
 /// Opening scans the whole chain since the wallet's birthday, so no other work on the wallet may depend on this call.
-pub(crate) async fn open(cx: &Arc<Context>, keys: &PublicKeys) {
+pub(crate) async fn open(cx: Gossip<'_>, keys: &PublicKeys) {
     for member in keys.roster.members().iter().filter(|member| **member != cx.me()) {
         address_lease::exchange_status(cx, *member).await;
     }
-    if let (Some(share_state), Some(host)) = (cx.shares.get(&keys.wallet), cx.host()) {
+    if let (Some(share_state), Some(host)) = (cx.shares.get(&keys.wallet), cx.host.get()) {
         host.wallet_created(&share_state).await;
     }
 }
 
 /// Returns the storage for a share dealt to this member in a wallet that is not active here: the directory of an
 /// earlier attempt or membership, or a new one.
-pub(crate) fn place(cx: &Context, name: &str, wallet: WalletId) -> Result<Arc<Join>, QuorumError> {
-    if let Some(join) = cx.shares.join(name) {
+pub(crate) fn place(
+    env: &Environment,
+    settings: &Settings,
+    shares: &Shares,
+    name: &str,
+    wallet: WalletId,
+) -> Result<Arc<Join>, QuorumError> {
+    if let Some(join) = shares.join(name) {
         return Ok(join);
     }
-    let dir = cx.layout.wallet_dir(name);
-    let db = cx.env().store.open(&dir.join("db")).map_err(StateError::from)?;
+    let dir = settings.layout.wallet_dir(name);
+    let db = env.store.open(&dir.join("db")).map_err(StateError::from)?;
     let join = Arc::new(Join { name: name.to_owned(), wallet, dir, db });
-    cx.shares.add_join(Arc::clone(&join));
+    shares.add_join(Arc::clone(&join));
     Ok(join)
 }
 
 /// The database in the directory with this name, which holds no active wallet.
-pub(crate) fn begun(cx: &Context, name: &str) -> Option<Arc<WalletDb>> {
-    if let Some(join) = cx.shares.join(name) {
+pub(crate) fn begun(env: &Environment, settings: &Settings, shares: &Shares, name: &str) -> Option<Arc<WalletDb>> {
+    if let Some(join) = shares.join(name) {
         return Some(Arc::clone(&join.db));
     }
-    let dir = cx.layout.wallet_dir(name);
-    let db = directory::is_ours(&dir).then(|| cx.env().store.open(&dir.join("db")))?;
+    let dir = settings.layout.wallet_dir(name);
+    let db = directory::is_ours(&dir).then(|| env.store.open(&dir.join("db")))?;
     db.inspect_err(|error| tracing::warn!(wallet = name, %error, "an existing wallet database cannot be opened")).ok()
 }
 
 /// Whether the directory can be reused for a new share. It must hold no active share, and only the result of an earlier
 /// attempt, the remains of an earlier membership in the same wallet, or nothing (an attempt ended before it wrote
 /// anything).
-pub(crate) fn is_resumable(cx: &Context, name: &str, store: &ShareStore, keys: &PublicKeys) -> bool {
+pub(crate) fn is_resumable(settings: &Settings, name: &str, store: &ShareStore, keys: &PublicKeys) -> bool {
     let of_this_wallet = || -> Result<bool, StateError> {
         let mut known = store.promised()?;
         known.extend(store.public()?);
-        let begun = !known.is_empty() || !directory::is_complete(&cx.layout.wallet_dir(name));
+        let begun = !known.is_empty() || !directory::is_complete(&settings.layout.wallet_dir(name));
         Ok(!store.has_share()? && begun && known.iter().all(|mine| mine.same_wallet(keys)))
     };
     of_this_wallet().unwrap_or_else(|error| {
@@ -94,10 +103,10 @@ pub(crate) fn is_resumable(cx: &Context, name: &str, store: &ShareStore, keys: &
 
 /// The wallets that this member is joining, each with the highest epoch it has signed for. Reported only to members
 /// that may deal it another share.
-pub(crate) fn promised_to(cx: &Context, asker: &MemberId) -> Vec<(WalletId, Epoch)> {
-    let joins = cx.shares.joins().into_iter();
+pub(crate) fn promised_to(shares: &Shares, me: MemberId, asker: &MemberId) -> Vec<(WalletId, Epoch)> {
+    let joins = shares.joins().into_iter();
     let of = |join: Arc<Join>| {
-        let promised = rows::or_warn(&join.db, join.store(cx.me()).promised())?;
+        let promised = rows::or_warn(&join.db, join.store(me).promised())?;
         let concerns =
             promised.iter().any(|keys| keys.roster.index_of(asker).is_some()) || was_dealt_by(&join.db, asker);
         promised.iter().map(|keys| keys.epoch).max().filter(|_| concerns).map(|epoch| (join.wallet, epoch))
@@ -107,27 +116,31 @@ pub(crate) fn promised_to(cx: &Context, asker: &MemberId) -> Vec<(WalletId, Epoc
 
 /// Activates the share that belongs to a complete certificate, and the wallet with it.
 pub(crate) fn activate_with_certificate(
+    cx: Custody<'_>,
     join: &Join,
-    cx: &Arc<Context>,
     keys: &PublicKeys,
 ) -> Result<Arc<EpochState>, StateError> {
-    let key = SealKey::load(&cx.layout.seal_key())?;
+    let key = SealKey::load(&cx.settings.layout.seal_key())?;
     let store = join.store(cx.me());
     store.take_up(keys)?;
     store.switch(keys.certificate.clone(), &key, &nonce())?;
-    let share_state = activate(join, cx)?;
-    tracing::info!(wallet = join.name, epoch = %keys.epoch, "the certificate has turned up; the wallet lives here");
+    let share_state = activate(cx, join)?;
+    tracing::info!(
+        wallet = join.name,
+        epoch = %keys.epoch,
+        "the epoch's certificate has arrived; the wallet is now active on this node"
+    );
     Ok(share_state)
 }
 
 /// Logs that this member has joined, marks the wallet directory as complete, and loads the share.
-pub(crate) fn activate(join: &Join, cx: &Context) -> Result<Arc<EpochState>, StateError> {
+pub(crate) fn activate(cx: Custody<'_>, join: &Join) -> Result<Arc<EpochState>, StateError> {
     let db = Arc::clone(&join.db);
-    let made = Arc::new(EpochState::open(&join.name, &join.dir, db, &cx.layout.seal_key(), cx.me())?);
+    let made = Arc::new(EpochState::open(&join.name, &join.dir, db, &cx.settings.layout.seal_key(), cx.me())?);
     let (epoch, roster) = (made.epoch(), &made.public().roster);
     let detail = format!("joined in epoch {epoch}: {} of {}", roster.threshold(), roster.count());
-    note_once(cx, &made, "dealt", detail)?;
+    note_once(cx.chain, &made, "dealt", detail)?;
     directory::set_complete(&join.dir)?;
-    cx.install_epoch(Arc::clone(&made));
+    epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&made));
     Ok(made)
 }

@@ -1,9 +1,7 @@
 //! The periodic work on each wallet's share: reconciles it, and starts the repair or refresh that it needs.
 
-use std::sync::Arc;
-
-use crate::context::Context;
 use crate::context::locks::LockKey;
+use crate::context::parts::ShareChanges;
 use crate::error::QuorumError;
 use crate::protocol::reshare::helpers::Helpers;
 use crate::protocol::reshare::reconcile::{self, Left};
@@ -14,30 +12,30 @@ use crate::share::changes::{self, Goal};
 use crate::share::epoch::EpochState;
 
 /// Reconciles every wallet that has unfinished work. Runs periodically and whenever a member connects.
-pub async fn reconcile_all(cx: &Arc<Context>) {
+pub async fn reconcile_all(cx: ShareChanges<'_>) {
     for join in cx.shares.joins() {
-        if !cx.is_stopping() {
-            reconcile::reconcile_join(cx, join).await;
+        if !cx.shutdown.is_stopping() {
+            reconcile::reconcile_join(cx.resharing(), join).await;
         }
     }
     for share_state in cx.shares.take_unloaded(|member| cx.peers.is_online(member)) {
-        cx.spawn(async move |cx| join::open(cx, share_state.public()).await);
+        cx.spawn(async move |cx| join::open(cx.gossip(), share_state.public()).await);
     }
     for share_state in cx.shares.all() {
-        if cx.is_stopping() {
+        if cx.shutdown.is_stopping() {
             return;
         }
-        restore::lift(cx, &share_state).await;
+        restore::lift(cx.transport(), cx.host, &share_state).await;
         // The member that reported the later epoch may be offline again by the time the operator answers.
         let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
         if let Some(later) = guard.signed_later(epoch).filter(|_| guard.is_forced(epoch)) {
-            restore::operator_allows_resume(cx, &share_state, later);
+            restore::operator_allows_resume(cx.chain, cx.env, cx.me(), &share_state, later);
         }
-        bans::review(cx, &share_state);
-        rollback::clear_after_repair(cx, &share_state);
-        rollback::remind(cx, &share_state);
+        bans::review(cx.custody(), &share_state);
+        rollback::clear_after_repair(cx.chain, &share_state);
+        rollback::remind(cx.peers, &share_state);
         share_state.secret().scrub();
-        match reconcile::reconcile(cx, &share_state).await {
+        match reconcile::reconcile(cx.resharing(), &share_state).await {
             Left::Stale(epoch) => {
                 catch_up(cx, &share_state, &format!("its share is stale: the quorum is in epoch {epoch}"));
             }
@@ -46,20 +44,20 @@ pub async fn reconcile_all(cx: &Arc<Context>) {
             }
             Left::Asked => {}
             Left::Nothing if share_state.is_rolled_back() => catch_up(cx, &share_state, "it was rolled back"),
-            Left::Nothing if rollback::is_unknown(cx, &share_state).await => {
+            Left::Nothing if rollback::is_unknown(cx.transport(), &share_state).await => {
                 catch_up(cx, &share_state, "the others know its share from a later epoch alone");
             }
-            Left::Nothing => schedule::refresh_when_due(cx, &share_state).await,
+            Left::Nothing => schedule::refresh_when_due(cx.resharing(), &share_state).await,
         }
     }
 }
 
 /// Starts an automatic repair in the background when this member's share is stale, or unusable after a rollback. Does
 /// nothing if repairs are left to the operator, one is waiting for approval, or an attempt has just failed.
-fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
+fn catch_up(cx: ShareChanges<'_>, share_state: &EpochState, why: &str) {
     let is_suspended = share_state.suspended().contains(&cx.me());
     let waits_for_word = share_state.enforcer().awaits_operator(share_state.epoch());
-    if !cx.membership().repairs_itself || share_state.share().is_none() || is_suspended || waits_for_word {
+    if !cx.settings.membership().repairs_itself || share_state.share().is_none() || is_suspended || waits_for_word {
         return;
     }
     let is_current = cx.shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() == share_state.epoch());
@@ -76,21 +74,25 @@ fn catch_up(cx: &Arc<Context>, share_state: &EpochState, why: &str) {
     tracing::warn!(wallet, %mine, why, "asking the others to deal this member a new share");
     cx.spawn(async move |cx| {
         let _one_at_a_time = one_at_a_time;
-        let (own, started) = (cx.shares.by_name(&wallet), cx.chain().now());
+        let (own, started) = (cx.shares.by_name(&wallet), cx.chain.now());
         // Other members may still be connecting, so do not count them here: the helper checks for itself who is
         // reachable.
         let repair = async {
-            let helpers = Helpers::find(cx, &wallet, own.as_deref()).await?;
-            repair::ask_in_turn(cx, (&wallet, None), own.as_deref(), helpers).await
+            let helpers = Helpers::find(cx.transport(), &wallet, own.as_deref()).await?;
+            repair::ask_in_turn(cx.transport(), cx.shares, (&wallet, None), own.as_deref(), helpers).await
         };
         let goal = Goal::Repair { lost: None, fingerprint: None };
-        let wait = |error| change::wait_if_unapproved(cx, &wallet, own.as_deref(), goal, started, error);
+        let wait = |error| change::wait_if_unapproved(cx.tracking(), &wallet, own.as_deref(), goal, started, error);
         match repair.await.map_err(wait) {
             Ok(done) => {
-                tracing::info!(wallet, epoch = %done.keys.epoch, "this member's share is of the present epoch again")
+                tracing::info!(wallet, epoch = %done.keys.epoch, "this member's share was repaired")
             }
             Err(error @ QuorumError::Continues { .. }) => tracing::warn!(wallet, "{error}"),
-            Err(error) => tracing::warn!(wallet, %error, "this member has got no new share; trying again later"),
+            Err(error) => tracing::warn!(
+                wallet,
+                %error,
+                "the repair of this member's share failed; trying again later"
+            ),
         }
     });
 }

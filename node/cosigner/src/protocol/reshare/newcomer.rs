@@ -10,7 +10,8 @@ use std::sync::Arc;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
-use crate::context::Context;
+use crate::context::parts::Vetting;
+use crate::env::Chain;
 use crate::protocol::reshare::{consent, join};
 use crate::protocol::{operator, replication};
 use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
@@ -21,7 +22,7 @@ use crate::wire::refusal::Refusal;
 use crate::wire::{Proposal, ReshareKind};
 
 pub(crate) fn validate(
-    cx: &Context,
+    cx: Vetting<'_>,
     from: &MemberId,
     proposal: &Proposal,
     params: &RedealParams,
@@ -33,27 +34,27 @@ pub(crate) fn validate(
     if !is_safe_name(name) {
         return Err(Refusal::UnsafeName(name.escape_debug().to_string()));
     }
-    let left = join::begun(cx, name);
+    let left = join::begun(cx.env, cx.settings, cx.shares, name);
     let begun = left.as_ref().map(|db| ShareStore::new(Arc::clone(db), cx.me()));
-    let is_free = cx.host().is_none_or(|host| host.name_is_free(name));
-    if !is_free && !begun.as_ref().is_some_and(|store| join::is_resumable(cx, name, store, old)) {
+    let is_free = cx.host.get().is_none_or(|host| host.name_is_free(name));
+    if !is_free && !begun.as_ref().is_some_and(|store| join::is_resumable(cx.settings, name, store, old)) {
         return Err(Refusal::NameTaken(name.clone()));
     }
     if let Some(store) = begun {
         unsettled(&store, proposal, params)?;
     }
     // Without the blocks, the wallet's history must come from a member that replicates it.
-    let gets_history = params.dealers.iter().any(|dealer| replication::replicates(cx, dealer));
-    if !gets_history && cx.host().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
+    let gets_history = params.dealers.iter().any(|dealer| replication::replicates(cx.peers, dealer));
+    if !gets_history && cx.host.get().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
         return Err(Refusal::Pruned);
     }
     if let Some(expected) = cx.changes.expected(name, &old.fingerprint()) {
-        return check_expected(cx, &expected, proposal.kind, old);
+        return check_expected(cx.me(), &expected, proposal.kind, old);
     }
-    if operator::asks_nobody(cx) {
+    if operator::asks_nobody(cx.chain, cx.settings) {
         return Ok(());
     }
-    let (request, question) = question(cx, from, name, old, &params.roster);
+    let (request, question) = question(cx.chain, from, name, old, &params.roster);
     let requester = proposal.kind.for_whom().unwrap_or(*from);
     cx.latest_requests.record(LatestRequest {
         requester,
@@ -62,17 +63,16 @@ pub(crate) fn validate(
         held: None,
         id: request,
     });
-    cx.ask_about_join(name, request, question)
+    cx.join_approvals.ask_about_join(cx.env.observer.as_ref(), &cx.me(), name, request, question)
 }
 
 /// Accepts only the repair that the operator has requested, of the wallet whose fingerprint the operator gave. The
 /// fingerprint covers the old roster, and the kind of change determines the next one.
-fn check_expected(cx: &Context, expected: &Expected, kind: ReshareKind, old: &PublicKeys) -> Result<(), Refusal> {
+fn check_expected(me: MemberId, expected: &Expected, kind: ReshareKind, old: &PublicKeys) -> Result<(), Refusal> {
     if old.fingerprint() != expected.fingerprint {
         return Err(Refusal::Failed("its operator has given another fingerprint for this wallet".to_owned()));
     }
-    let by = cx.me();
-    if kind != expected.lost.map_or(ReshareKind::Repair(by), |lost| ReshareKind::Replace { lost, by }) {
+    if kind != expected.lost.map_or(ReshareKind::Repair(me), |lost| ReshareKind::Replace { lost, by: me }) {
         return Err(Refusal::Failed("its operator has requested a different repair of this wallet".to_owned()));
     }
     Ok(())
@@ -89,7 +89,7 @@ fn unsettled(store: &ShareStore, proposal: &Proposal, params: &RedealParams) -> 
 
 /// The approval request shown to the operator, and the id that binds the answer to this wallet, this epoch and the next
 /// roster.
-fn question(cx: &Context, from: &MemberId, name: &str, old: &PublicKeys, next: &Roster) -> ([u8; 32], Approval) {
+fn question(chain: &dyn Chain, from: &MemberId, name: &str, old: &PublicKeys, next: &Roster) -> ([u8; 32], Approval) {
     let text = format!(
         "Take a share of the wallet \"{name}\" with fingerprint {}. Its quorum is {} and will be {}. The wallet's creators \
          could have kept its key, so compare the fingerprint with getquoruminfo on a member that you trust.",
@@ -104,5 +104,5 @@ fn question(cx: &Context, from: &MemberId, name: &str, old: &PublicKeys, next: &
     let request =
         operator::bind_members(sha256::Hash::from_engine(engine).as_byte_array(), next.members().iter().copied());
     let membership = Some(Membership::new(Purpose::TakeShare, name, Some(&old.roster), next));
-    (request, Approval { text, membership, ..Approval::new(*from, "join", cx.chain().now(), OPEN_SECONDS_UNATTENDED) })
+    (request, Approval { text, membership, ..Approval::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) })
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tss_wallet::{Epoch, MemberId};
 
-use crate::context::Context;
+use crate::context::parts::{Links, Transport};
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::epochs::{self, MAX_EPOCH_JUMP};
@@ -13,6 +14,7 @@ use crate::protocol::link_wait::{self, LinkWait, Need};
 use crate::protocol::reshare::request::Request;
 use crate::protocol::reshare::rules;
 use crate::protocol::survey::{self, Survey};
+use crate::session::messenger::Messenger;
 use crate::share::directory;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
@@ -23,7 +25,7 @@ use crate::wire::{PROTOCOL_VERSION, Proposal, ReshareKind, Status};
 
 /// Waits for the links that a change needs. A short outage of a member that stays is waited out too, because being left out
 /// would cost that member its share. One that leaves is waited for only if the others are too few.
-pub(crate) async fn await_links(cx: &Context, share_state: &EpochState, request: &Request) {
+pub(crate) async fn await_links(cx: Links<'_>, share_state: &EpochState, request: &Request) {
     let (links, old, holders) = (LinkWait::new(cx), &share_state.public().roster, link_wait::partners(share_state));
     let dealers =
         if request.kind == ReshareKind::Import { holders.len() } else { rules::enough(old).saturating_sub(1) };
@@ -34,21 +36,25 @@ pub(crate) async fn await_links(cx: &Context, share_state: &EpochState, request:
     {
         links.for_short_outages(&Vec::from_iter(next.filter(|member| holders.contains(member)))).await;
     }
-    link_wait::pace(cx, &holders).await;
+    link_wait::pace(cx.peers, &holders).await;
 }
 
 /// Asks the members of both rosters for their status, and every member that may know of another epoch for its public
 /// keys.
-pub(crate) async fn survey(cx: &Context, share_state: &EpochState, request: &Request) -> Result<Survey, QuorumError> {
+pub(crate) async fn survey(
+    cx: Transport<'_>,
+    share_state: &EpochState,
+    request: &Request,
+) -> Result<Survey, QuorumError> {
     let (next, is_import) = (&request.roster, request.kind == ReshareKind::Import);
     let concerned: BTreeSet<MemberId> = share_state.members().iter().chain(next.members()).copied().collect();
-    let mut all = epochs::known_members(cx, share_state);
+    let mut all = epochs::known_members(cx.settings, share_state);
     all.extend(&concerned);
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     // An import cannot go on without a slow member.
     let timeout = if is_import { SURVEY_REPLY.plus(IMPORT_REPLY) } else { SURVEY_REPLY };
     let surveyed = survey::ask(cx, header, &concerned, &all, timeout).await?.for_ceremony();
-    Ok(if is_import || !share_state.imported().is_empty() { surveyed.for_imported_keys(cx) } else { surveyed })
+    Ok(if is_import || !share_state.imported().is_empty() { surveyed.for_imported_keys(cx.peers) } else { surveyed })
 }
 
 /// The role that a responding member can take in a ceremony.
@@ -61,7 +67,7 @@ enum Part {
 }
 
 fn part_of(
-    cx: &Context,
+    chain: &dyn Chain,
     share_state: &EpochState,
     kind: ReshareKind,
     surveyed: &Survey,
@@ -86,7 +92,7 @@ fn part_of(
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed && row.rolled_back => Part::RolledBack,
         Some(row) if row.epoch == old.epoch && holds && !row.unconfirmed => Part::Deals,
         // The member has lost its share or missed an epoch. Dealing it a share is a repair, which needs consent.
-        _ if old.roster.index_of(member).is_some() && !rules::repairs(cx, kind, member) => {
+        _ if old.roster.index_of(member).is_some() && !rules::repairs(chain, kind, member) => {
             Part::None(Absence::NeedsRepair)
         }
         _ => Part::Receives,
@@ -96,7 +102,8 @@ fn part_of(
 /// Chooses the dealers, the receivers and the absent members, or reports why the ceremony is impossible and which
 /// members are missing. Members in `unwilling` count as absent.
 pub(crate) fn plan(
-    cx: &Context,
+    chain: &dyn Chain,
+    peers: &Messenger,
     share_state: &EpochState,
     request: &Request,
     surveyed: &Survey,
@@ -106,16 +113,16 @@ pub(crate) fn plan(
     let suspended = share_state.suspended();
     let (mut dealers, mut rolled_back) = (BTreeSet::new(), Vec::new());
     if share_state.is_rolled_back() {
-        rolled_back.push(cx.me());
+        rolled_back.push(peers.me());
     } else {
-        dealers.insert(cx.me());
+        dealers.insert(peers.me());
     }
     let mut missing = surveyed.missing.clone();
     for (member, status) in &surveyed.ready {
         let part = match unwilling.get(member) {
             _ if suspended.contains(member) => Part::None(Absence::Suspended),
             Some(refused) => Part::None(refused.why.clone()),
-            None => part_of(cx, share_state, request.kind, surveyed, member, status),
+            None => part_of(chain, share_state, request.kind, surveyed, member, status),
         };
         match part {
             Part::Deals => {
@@ -132,14 +139,14 @@ pub(crate) fn plan(
         // Rolled-back members deal only in a repair or replacement, and only if there are too few other dealers.
         if request.kind.for_whom().is_some() && dealers.len() < rules::enough(&old.roster) {
             dealers.insert(member);
-        } else if member == cx.me() {
+        } else if member == peers.me() {
             return Err(QuorumError::OwnRefusal(Refusal::RolledBack));
-        } else if !rules::repairs(cx, request.kind, &member) {
+        } else if !rules::repairs(chain, request.kind, &member) {
             missing.insert(member, Missing::refused(member, &Refusal::RolledBack));
         }
     }
     let proposal = propose(share_state, request, next_epoch(share_state, surveyed)?, dealers, &missing)?;
-    match objection(cx, share_state, request, &proposal, &missing) {
+    match objection(peers, share_state, request, &proposal, &missing) {
         None => Ok(proposal),
         Some(why) => Err(QuorumError::CannotReshare { why, missing: MissingList(missing.into_values().collect()) }),
     }
@@ -161,7 +168,7 @@ fn next_epoch(share_state: &EpochState, surveyed: &Survey) -> Result<Epoch, Quor
         if reported <= present.saturating_add(MAX_EPOCH_JUMP / 2) {
             highest = highest.max(reported);
         } else {
-            tracing::warn!(%member, reported, "a member speaks of an epoch that nobody can have come to; not believed");
+            tracing::warn!(%member, reported, "a member reports an implausibly high epoch, which is ignored");
         }
     }
     Ok(Epoch(highest.saturating_add(1)))
@@ -198,7 +205,7 @@ fn propose(
 
 /// The reason why the proposal cannot be made, if there is one.
 fn objection(
-    cx: &Context,
+    peers: &Messenger,
     share_state: &EpochState,
     request: &Request,
     proposal: &Proposal,
@@ -213,7 +220,7 @@ fn objection(
     }) {
         return Some(Obstacle::OlderVersion);
     }
-    let params = match rules::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), proposal) {
+    let params = match rules::params_of(&peers.fresh_header(old.wallet, old.epoch), proposal) {
         Ok(params) => params,
         Err(refusal) => return Some(Obstacle::Invalid(refusal)),
     };

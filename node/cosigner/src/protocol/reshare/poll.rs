@@ -6,7 +6,7 @@ use bitcoin::Network;
 use bitcoin::hex::{DisplayHex, FromHex};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
-use crate::context::Context;
+use crate::context::parts::Polling;
 use crate::protocol::survey::{self, MAX_BEHIND};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
@@ -22,12 +22,12 @@ const BY_ID: &str = "request/";
 
 /// Answers a poll. The asker learns the state of its own request, and that the share is locked if a repair request with
 /// the same arguments would tell it so.
-pub fn on_ask_consent(cx: &Context, from: MemberId, header: &SessionHeader, asked: (&str, Option<MemberId>)) {
+pub fn on_ask_consent(cx: Polling<'_>, from: MemberId, header: &SessionHeader, asked: (&str, Option<MemberId>)) {
     cx.peers.send(header, 0, from, &Message::Consent(consent_for(cx, &from, header.wallet, asked)));
 }
 
-fn consent_for(cx: &Context, from: &MemberId, wallet: WalletId, (name, lost): (&str, Option<MemberId>)) -> Consent {
-    let now = cx.chain().now();
+fn consent_for(cx: Polling<'_>, from: &MemberId, wallet: WalletId, (name, lost): (&str, Option<MemberId>)) -> Consent {
+    let now = cx.chain.now();
     let consent = match name.strip_prefix(BY_ID).and_then(|id| <[u8; 32]>::from_hex(id).ok()) {
         Some(id) => cx.shares.of_member(&wallet, from).map(|share_state| share_state.enforcer().consent(&id, now)),
         None => cx.latest_requests.find(from, wallet, name).map(|request| match cx.shares.get(&request.wallet) {
@@ -44,21 +44,21 @@ fn consent_for(cx: &Context, from: &MemberId, wallet: WalletId, (name, lost): (&
 
 /// Returns the replies of this member and of those that may take part in the change. A member that has to catch up with the
 /// chain first, such as a new node, has no reply.
-pub(crate) async fn poll(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
+pub(crate) async fn poll(cx: Polling<'_>, change: &Change) -> BTreeMap<MemberId, Consent> {
     let mut replies = ask(cx, change).await;
     let is_asked = |(_, reply): &(&MemberId, &Consent)| matches!(reply, Consent::Pending | Consent::Approved);
     let asked = replies.iter().filter(is_asked).map(|(member, _)| *member).collect();
-    let Ok(surveyed) = survey::probe(cx, &asked).await else { return replies };
+    let Ok(surveyed) = survey::probe(cx.transport(), &asked).await else { return replies };
     replies.retain(|member, _| !surveyed.missing.contains_key(member));
     // One member that lies about its height must not stall the change.
     let lowest = surveyed.ready.values().map(|status| status.tip_height).min().unwrap_or(0);
-    if cx.network() != Network::Regtest && cx.chain().tip().height.saturating_add(MAX_BEHIND) < lowest {
+    if cx.chain.network() != Network::Regtest && cx.chain.tip().height.saturating_add(MAX_BEHIND) < lowest {
         replies.remove(&cx.me());
     }
     replies
 }
 
-async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
+async fn ask(cx: Polling<'_>, change: &Change) -> BTreeMap<MemberId, Consent> {
     let (wallet, epoch) = change.base.unwrap_or((NO_WALLET, Epoch(0)));
     let mut members: BTreeSet<MemberId> = cx.shares.get(&wallet).iter().flat_map(|held| held.others()).collect();
     let (mut name, mut lost) = (change.name.clone(), None);
@@ -69,15 +69,17 @@ async fn ask(cx: &Context, change: &Change) -> BTreeMap<MemberId, Consent> {
         Goal::Reshare(roster) => members.extend(roster.members()),
         Goal::Repair { lost: replaced, .. } => {
             lost = *replaced;
-            members.extend(cx.membership().cosigners);
+            members.extend(cx.settings.membership().cosigners);
         }
     }
     members.retain(|member| u32::from(cx.peers.negotiated(member).protocol) >= PROTOCOL_VERSION);
 
     let mut replies = BTreeMap::from([(cx.me(), consent_for(cx, &cx.me(), wallet, (&name, lost)))]);
     let header = cx.peers.fresh_header(wallet, epoch);
-    let Ok(inbox) = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())) else { return replies };
-    let channel = Session::new(&cx.peers, header, inbox, members);
+    let Ok(inbox) = cx.sessions.open(cx.transport().session_info(&header, SessionKind::Probe, cx.me())) else {
+        return replies;
+    };
+    let channel = Session::new(cx.peers, header, inbox, members);
     let deadline = channel.deadline(SURVEY_REPLY);
     let mut gather = Gather::send(&channel, &Message::AskConsent { name, lost });
     while let Ok(Some(reply)) = gather.next(deadline, |message| matches!(message, Message::Consent(_))).await {

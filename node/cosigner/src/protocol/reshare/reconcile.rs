@@ -13,24 +13,28 @@ use std::sync::Arc;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
-use crate::context::Context;
-use crate::context::locks::LockKey;
+use crate::context::host::HostSlot;
+use crate::context::locks::{LockKey, Locks};
+use crate::context::parts::{Custody, Resharing, Transport};
+use crate::env::Chain;
 use crate::error::state::StateError;
 use crate::protocol::epochs::{self, proven};
 use crate::protocol::reshare::{bans, join, restore};
 use crate::protocol::share_log::{note, note_once};
 use crate::protocol::survey::{self, outcomes};
 use crate::schema::rows;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
+use crate::share::registry::Shares;
 use crate::share::sealed::nonce;
 use crate::wire::public_keys::encode_keys;
 use crate::wire::{Message, Outcome, SessionHeader};
 
 /// Answers a request for the public keys that this member holds. Former members are answered too, so that they can
 /// learn that they have left.
-pub fn on_ask_keys(cx: &Arc<Context>, from: MemberId, header: SessionHeader) {
-    let known = cx.shares.get(&header.wallet).filter(|share_state| {
+pub fn on_ask_keys(peers: &Messenger, shares: &Shares, from: MemberId, header: SessionHeader) {
+    let known = shares.get(&header.wallet).filter(|share_state| {
         let former = || {
             rows::or_warn(share_state.db(), share_state.store().is_former(&from)) == Some(true)
                 || joins::was_dealt_by(share_state.db(), &from)
@@ -42,23 +46,30 @@ pub fn on_ask_keys(cx: &Arc<Context>, from: MemberId, header: SessionHeader) {
     };
     let earlier = known.as_ref().and_then(history).unwrap_or_default();
     if !earlier.is_empty() {
-        cx.peers.send(&header, 0, from, &Message::Earlier(earlier.iter().filter_map(encode_keys).collect()));
+        peers.send(&header, 0, from, &Message::Earlier(earlier.iter().filter_map(encode_keys).collect()));
     }
     let keys = known.and_then(|share_state| encode_keys(share_state.public()));
-    cx.peers.send(&header, 0, from, &Message::Keys(keys));
+    peers.send(&header, 0, from, &Message::Keys(keys));
 }
 
 /// Answers a member that signed for an epoch and asks for its outcome.
-pub fn on_ask_epoch(cx: &Arc<Context>, from: MemberId, header: SessionHeader, statement: &[u8; 32]) {
+pub fn on_ask_epoch(
+    peers: &Messenger,
+    locks: &Locks,
+    shares: &Shares,
+    from: MemberId,
+    header: SessionHeader,
+    statement: &[u8; 32],
+) {
     // While a ceremony finishes, the signed epoch is briefly neither pending nor active. A member that has left may
     // also have signed for it. Both cases answer `Running`.
-    let outcome = match cx.locks.try_lock(LockKey::Ceremony(header.wallet)) {
+    let outcome = match locks.try_lock(LockKey::Ceremony(header.wallet)) {
         Some(_alone) => {
-            cx.shares.get(&header.wallet).map_or(Outcome::Running, |share_state| outcome_of(&share_state, statement))
+            shares.get(&header.wallet).map_or(Outcome::Running, |share_state| outcome_of(&share_state, statement))
         }
         None => Outcome::Running,
     };
-    cx.peers.send(&header, 0, from, &Message::Outcome(outcome));
+    peers.send(&header, 0, from, &Message::Outcome(outcome));
 }
 
 /// `Unknown` is a commitment: this member has not signed for that epoch and never will, or has moved on to a later one.
@@ -89,11 +100,11 @@ pub(crate) enum Left {
     Asked,
 }
 
-pub(super) async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
+pub(super) async fn reconcile_join(cx: Resharing<'_>, join: Arc<Join>) {
     let promised = || match join.store(cx.me()).promised() {
         Ok(promised) => Some(promised),
         Err(error) => {
-            tracing::error!(wallet = join.name, %error, "a share that was dealt cannot be read");
+            tracing::error!(wallet = join.name, %error, "a pending share cannot be read");
             None
         }
     };
@@ -105,7 +116,7 @@ pub(super) async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
     let Some(asked) = promised() else { return };
     let members = asked.iter().flat_map(|keys| keys.roster.members().iter().copied()).collect();
     let shown = match asked.first() {
-        Some(known) => survey::ask_keys(cx, known.wallet, known.epoch, &members).await,
+        Some(known) => survey::ask_keys(cx.transport(), known.wallet, known.epoch, &members).await,
         None => Vec::new(),
     };
     let is_asked = |keys: &&PublicKeys| asked.iter().any(|mine| mine.statement() == keys.statement());
@@ -113,7 +124,7 @@ pub(super) async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
     let certified = later.iter().copied().find(is_asked);
     let mut is_over = certified.is_none();
     for keys in &asked {
-        is_over = is_over && is_void(cx, &join, keys).await;
+        is_over = is_over && is_void(cx.transport(), &join, keys).await;
     }
     let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(join.wallet)) else { return };
     let statements = |all: &[PublicKeys]| all.iter().map(PublicKeys::statement).collect::<Vec<_>>();
@@ -123,25 +134,31 @@ pub(super) async fn reconcile_join(cx: &Arc<Context>, join: Arc<Join>) {
         return;
     }
     let lives = match certified {
-        Some(keys) => join::activate_with_certificate(&join, cx, keys),
+        Some(keys) => join::activate_with_certificate(cx.custody(), &join, keys),
         None if !is_over => return,
         // The share was activated, but this member's disk failed before the wallet was marked complete.
-        None if rows::or_warn(&join.db, join.store(cx.me()).has_share()).unwrap_or(true) => join::activate(&join, cx),
-        None => return join::give_up(cx, join),
+        None if rows::or_warn(&join.db, join.store(cx.me()).has_share()).unwrap_or(true) => {
+            join::activate(cx.custody(), &join)
+        }
+        None => return join::give_up(cx.shares, cx.me(), join),
     };
     match lives {
         Ok(share_state) => {
             cx.shares.end_join(&join);
             cx.shares.note_unloaded(share_state.wallet());
         }
-        Err(error) => tracing::error!(wallet = join.name, %error, "a share could not be put in force"),
+        Err(error) => tracing::error!(
+            wallet = join.name,
+            %error,
+            "a pending share could not be activated; trying again later"
+        ),
     }
 }
 
 /// Whether an epoch that this member has signed for can no longer become active. That is the case when t of the dealers
 /// report that they have not signed for it or have moved past it. At least one of them is honest. Without its signature
 /// no member's ceremony can have finished, and if it has moved on, too few members stayed behind to form a quorum.
-async fn is_void(cx: &Context, join: &Join, keys: &PublicKeys) -> bool {
+async fn is_void(cx: Transport<'_>, join: &Join, keys: &PublicKeys) -> bool {
     let Some(dealers) = join.dealers(keys) else { return false };
     let header = cx.peers.fresh_header(keys.wallet, keys.epoch);
     let is_enough = |replies: &[Outcome]| {
@@ -151,7 +168,7 @@ async fn is_void(cx: &Context, join: &Join, keys: &PublicKeys) -> bool {
 }
 
 /// Queries the other members about shares that lack a certificate, old shares that can be erased, and later epochs.
-pub(super) async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) -> Left {
+pub(super) async fn reconcile(cx: Resharing<'_>, share_state: &Arc<EpochState>) -> Left {
     let Some(promised) = rows::or_warn(share_state.db(), epochs::promised(share_state)) else { return Left::Nothing };
     if epochs::previous(share_state).is_none() && promised.is_none() && share_state.later().later_epoch().is_none() {
         return Left::Nothing;
@@ -161,8 +178,8 @@ pub(super) async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) 
     if cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())).is_none() {
         return Left::Nothing;
     }
-    let shown =
-        survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &epochs::known_members(cx, share_state)).await;
+    let members = epochs::known_members(cx.settings, share_state);
+    let shown = survey::ask_keys(cx.transport(), share_state.wallet(), share_state.epoch(), &members).await;
     let Some(_one_at_a_time) = cx.locks.try_lock(LockKey::Ceremony(share_state.wallet())) else { return Left::Nothing };
     let Some(share_state) = cx.shares.get(&share_state.wallet()) else { return Left::Nothing };
     reconcile_with(cx, &share_state, &shown).await
@@ -171,7 +188,7 @@ pub(super) async fn reconcile(cx: &Arc<Context>, share_state: &Arc<EpochState>) 
 /// Reconciles a wallet against keys that other members have already reported. The caller holds the wallet's ceremony
 /// lock.
 pub(crate) async fn reconcile_with(
-    cx: &Arc<Context>,
+    cx: Resharing<'_>,
     share_state: &Arc<EpochState>,
     shown: &[(MemberId, PublicKeys)],
 ) -> Left {
@@ -182,15 +199,19 @@ pub(crate) async fn reconcile_with(
     let later = epochs::later(shown, mine, Some(mine.epoch));
     // This member has signed for these keys itself, so their certificate is enough.
     if let Some(keys) = later.iter().find(|keys| promised.iter().any(|mine| mine.statement() == keys.statement())) {
-        if let Err(error) = take_up(cx, share_state, keys) {
-            tracing::error!(wallet = share_state.name(), %error, "a share could not be put in force");
+        if let Err(error) = take_up(cx.custody(), share_state, keys) {
+            tracing::error!(
+                wallet = share_state.name(),
+                %error,
+                "a pending share could not be activated; trying again later"
+            );
         }
         return Left::Nothing;
     }
     let leaving = pending.leaving.into_iter().filter(|keys| keys.epoch > mine.epoch);
     let without = leaving.filter_map(|leaving| goes_on_without(&cx.me(), mine, &leaving, &later, shown)).max();
     if let Some(epoch) = without.filter(|epoch| promised.iter().all(|keys| keys.epoch < *epoch)) {
-        leave(cx, share_state, epoch).await;
+        leave(cx.chain, cx.shares, cx.host, share_state, epoch).await;
         return Left::Out(epoch);
     }
     if epochs::previous(share_state).is_some()
@@ -199,11 +220,15 @@ pub(crate) async fn reconcile_with(
     {
         tracing::error!(wallet = share_state.name(), %error, "an old share could not be erased");
     }
-    let keys = epochs::later_epoch(cx, mine, &later, shown);
+    let keys = epochs::later_epoch(cx.settings, cx.me(), mine, &later, shown);
     share_state.later().set_proven_later(keys.map(|keys| keys.epoch));
     let Some(keys) = keys else { return Left::Nothing };
-    if share_state.enforcer().is_forced(mine.epoch) && !restore::lives(cx, share_state, keys, shown) {
-        return if restore::operator_allows_resume(cx, share_state, keys.epoch) { Left::Nothing } else { Left::Asked };
+    if share_state.enforcer().is_forced(mine.epoch) && !restore::lives(cx.gossip(), share_state, keys, shown) {
+        return if restore::operator_allows_resume(cx.chain, cx.env, cx.me(), share_state, keys.epoch) {
+            Left::Nothing
+        } else {
+            Left::Asked
+        };
     }
     let out = keys.roster.index_of(&cx.me()).is_none();
     if share_state.later().should_log_later(keys.epoch) {
@@ -262,29 +287,43 @@ pub(crate) fn can_sign(keys: &PublicKeys, me: &MemberId, is_there: impl Fn(&Memb
 }
 
 /// Erases this member's share and drops the wallet, because the quorum continues without this member.
-pub(crate) async fn leave(cx: &Arc<Context>, share_state: &Arc<EpochState>, epoch: Epoch) {
+pub(crate) async fn leave(
+    chain: &dyn Chain,
+    shares: &Shares,
+    host: &HostSlot,
+    share_state: &Arc<EpochState>,
+    epoch: Epoch,
+) {
     // Write the audit entry before the irreversible step.
     let detail = format!("the quorum goes on without this member in epoch {epoch}, and its share is erased");
-    if let Err(error) = note_once(cx, share_state, "left", detail).and_then(|()| share_state.secret().erase()) {
-        tracing::error!(wallet = share_state.name(), %error, "a share could not be erased");
+    if let Err(error) = note_once(chain, share_state, "left", detail).and_then(|()| share_state.secret().erase()) {
+        tracing::error!(
+            wallet = share_state.name(),
+            %error,
+            "this member has left the quorum, but its share could not be erased; trying again later"
+        );
         return;
     }
     let wallet = share_state.wallet();
-    cx.shares.forget(&wallet);
-    if let Some(host) = cx.host() {
+    shares.forget(&wallet);
+    if let Some(host) = host.get() {
         host.wallet_left(wallet).await;
     }
 }
 
-fn take_up(cx: &Context, share_state: &EpochState, keys: &PublicKeys) -> Result<(), StateError> {
+fn take_up(cx: Custody<'_>, share_state: &EpochState, keys: &PublicKeys) -> Result<(), StateError> {
     // A locked share is activated later, once it is unlocked.
     let Some(key) = share_state.secret().seal_key()? else { return Ok(()) };
     share_state.store().take_up(keys)?;
-    note(cx, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
+    note(cx.chain, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
     let share = share_state.store().switch(keys.certificate.clone(), &key, &nonce())?;
     let renewed = Arc::new(share_state.renewed(share));
-    cx.install_epoch(Arc::clone(&renewed));
+    epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&renewed));
     bans::review(cx, &renewed);
-    tracing::info!(wallet = share_state.name(), epoch = %keys.epoch, "the certificate has turned up; new epoch in force");
+    tracing::info!(
+        wallet = share_state.name(),
+        epoch = %keys.epoch,
+        "the epoch's certificate has arrived; new epoch in force"
+    );
     Ok(())
 }

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
-use crate::context::Context;
+use crate::context::parts::Transport;
 use crate::error::QuorumError;
 use crate::protocol::survey;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::directory::is_safe_name;
+use crate::share::registry::Shares;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, NO_WALLET};
@@ -31,13 +32,13 @@ pub struct RemoteWallet {
 }
 
 /// Lists the wallets of which this node holds no share: all that it is a member of, or those with the given name.
-pub async fn list(cx: &Context, name: Option<&str>) -> Result<Vec<RemoteWallet>, QuorumError> {
+pub async fn list(cx: Transport<'_>, shares: &Shares, name: Option<&str>) -> Result<Vec<RemoteWallet>, QuorumError> {
     let is_wanted = |wallet: &WalletId, its_name: &str| {
-        cx.shares.get(wallet).is_none() && is_safe_name(its_name) && name.is_none_or(|name| name == its_name)
+        shares.get(wallet).is_none() && is_safe_name(its_name) && name.is_none_or(|name| name == its_name)
     };
     let mut found = claims(cx, is_wanted).await?;
     if let Some(name) = name {
-        let mut unreported = cx.membership().cosigners;
+        let mut unreported = cx.settings.membership().cosigners;
         unreported.retain(|member| found.iter().all(|claim| !claim.reported_by.contains(member)));
         let reported_by = holders(cx, name, unreported).await?;
         found.extend((!reported_by.is_empty()).then(|| RemoteWallet {
@@ -51,7 +52,7 @@ pub async fn list(cx: &Context, name: Option<&str>) -> Result<Vec<RemoteWallet>,
 
 /// Fails if the co-signers show this node a wallet of that name, and none of them with this fingerprint. This spares their
 /// operators a request that this node would refuse in the end.
-pub(crate) async fn check_fingerprint(cx: &Context, name: &str, given: &str) -> Result<(), QuorumError> {
+pub(crate) async fn check_fingerprint(cx: Transport<'_>, name: &str, given: &str) -> Result<(), QuorumError> {
     let claims = claims(cx, |_, its_name| its_name == name).await?;
     let reported: Vec<String> = claims.iter().flat_map(|claim| &claim.keys).map(PublicKeys::fingerprint).collect();
     if reported.is_empty() || reported.iter().any(|reported| reported == given) {
@@ -61,9 +62,12 @@ pub(crate) async fn check_fingerprint(cx: &Context, name: &str, given: &str) -> 
 }
 
 /// The current public keys of the wanted wallets among those that the co-signers list to this node.
-async fn claims(cx: &Context, is_wanted: impl Fn(&WalletId, &str) -> bool) -> Result<Vec<RemoteWallet>, QuorumError> {
+async fn claims(
+    cx: Transport<'_>,
+    is_wanted: impl Fn(&WalletId, &str) -> bool,
+) -> Result<Vec<RemoteWallet>, QuorumError> {
     let mut listed: BTreeMap<(String, WalletId, Epoch), BTreeSet<MemberId>> = BTreeMap::new();
-    for (member, status) in survey::probe(cx, &cx.membership().cosigners).await?.ready {
+    for (member, status) in survey::probe(cx, &cx.settings.membership().cosigners).await?.ready {
         for row in status.wallets.into_iter().filter(|row| is_wanted(&row.wallet, &row.name)).take(MAX_WALLETS) {
             listed.entry((row.name, row.wallet, row.epoch)).or_default().insert(member);
         }
@@ -88,13 +92,17 @@ async fn claims(cx: &Context, is_wanted: impl Fn(&WalletId, &str) -> bool) -> Re
 
 /// The co-signers that hold a wallet of this name without this node. Each is asked to give up its own place in a repair,
 /// which it always refuses, without asking its operator. The refusal tells whether it knows the wallet.
-async fn holders(cx: &Context, name: &str, members: BTreeSet<MemberId>) -> Result<BTreeSet<MemberId>, QuorumError> {
+async fn holders(
+    cx: Transport<'_>,
+    name: &str,
+    members: BTreeSet<MemberId>,
+) -> Result<BTreeSet<MemberId>, QuorumError> {
     let mut holders = BTreeSet::new();
     for member in members.into_iter().filter(|member| cx.peers.is_online(member)) {
         let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
         let inbox =
             cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())).map_err(|_| QuorumError::Busy)?;
-        let channel = Session::new(&cx.peers, header, inbox, [member]);
+        let channel = Session::new(cx.peers, header, inbox, [member]);
         let mut gather = Gather::send(&channel, &Message::AskRepair { name: name.to_owned(), lost: Some(member) });
         let reply =
             gather.next(channel.deadline(SURVEY_REPLY), |message| matches!(message, Message::Refuse(_))).await?;

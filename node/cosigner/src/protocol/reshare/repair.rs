@@ -8,20 +8,22 @@ use std::sync::Arc;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
-use crate::context::Context;
 use crate::context::locks::LockKey;
-use crate::env::Instant;
+use crate::context::parts::{Resharing, Transport};
+use crate::env::{Environment, Instant};
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::helpers::Helpers;
 use crate::protocol::reshare::request::{Done, Request};
 use crate::protocol::reshare::{checks, plan, rules};
+use crate::session::admission::limits::Limits;
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::changes::wait::Blockers;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::{
     CEREMONY_BYTES_PER_MEMBER, REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT,
 };
@@ -30,7 +32,14 @@ use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader};
 
 /// The reason why this member cannot help with a repair, regardless of operator approval.
-async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> Option<Refusal> {
+async fn cannot_help(
+    cx: Transport<'_>,
+    env: &Environment,
+    limits: &Limits,
+    share_state: &EpochState,
+    from: &MemberId,
+    request: &Request,
+) -> Option<Refusal> {
     if share_state.suspended().contains(from) {
         return Some(Refusal::Suspended(peer_name(from)));
     }
@@ -42,27 +51,33 @@ async fn cannot_help(cx: &Context, share_state: &EpochState, from: &MemberId, re
         return Some(Refusal::NoMember(peer_name(&cx.me())));
     }
     if share_state.is_rolled_back()
-        && let Err(refusal) = is_needed(cx, share_state, from, request).await
+        && let Err(refusal) = is_needed(cx, limits, share_state, from, request).await
     {
         return Some(refusal);
     }
-    checks::cannot_deal(cx, share_state, request.kind)
+    checks::cannot_deal(cx.chain, env, cx.me(), share_state, request.kind)
 }
 
 /// Refuses on behalf of this rolled-back member if enough members that were not rolled back are reachable, so that they
 /// are asked instead.
-async fn is_needed(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> Result<(), Refusal> {
-    cx.limits.may_survey_for(*from)?;
+async fn is_needed(
+    cx: Transport<'_>,
+    limits: &Limits,
+    share_state: &EpochState,
+    from: &MemberId,
+    request: &Request,
+) -> Result<(), Refusal> {
+    limits.may_survey_for(*from)?;
     let planned = plan::survey(cx, share_state, request)
         .await
-        .and_then(|surveyed| plan::plan(cx, share_state, request, &surveyed, &BTreeMap::new()));
+        .and_then(|surveyed| plan::plan(cx.chain, cx.peers, share_state, request, &surveyed, &BTreeMap::new()));
     if let Err(QuorumError::OwnRefusal(refusal)) = planned { Err(refusal) } else { Ok(()) }
 }
 
 /// Builds and checks the reshare that a node asks for: the repair of its own share, or its replacing a member that has
 /// lost all its data.
 async fn requested_change(
-    cx: &Context,
+    cx: Resharing<'_>,
     share_state: &EpochState,
     from: &MemberId,
     lost: Option<MemberId>,
@@ -74,18 +89,24 @@ async fn requested_change(
     };
     let roster = roster.map_err(|error| Refusal::Malformed(error.to_string()))?;
     let request = Request { kind, roster, unasked: false };
-    if let Some(refusal) = cannot_help(cx, share_state, from, &request).await {
+    if let Some(refusal) = cannot_help(cx.transport(), cx.env, cx.limits, share_state, from, &request).await {
         return Err(refusal);
     }
     let mut change = Change { kind, old, roster: &request.roster, left_out: BTreeSet::new() };
-    if !consent::is_granted(cx, &change, share_state) {
-        change.left_out = left_out(cx, share_state, from, &request).await;
+    if !consent::is_granted(cx.chain, cx.settings, cx.me(), &change, share_state) {
+        change.left_out = left_out(cx.transport(), cx.limits, share_state, from, &request).await;
     }
-    consent::consents(cx, from, &change, share_state).map(|()| request)
+    consent::consents(cx.approving(), from, &change, share_state).map(|()| request)
 }
 
 /// The members that a repair would leave out. The operator's first request names them, so that no second one is needed.
-async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, request: &Request) -> BTreeSet<MemberId> {
+async fn left_out(
+    cx: Transport<'_>,
+    limits: &Limits,
+    share_state: &EpochState,
+    from: &MemberId,
+    request: &Request,
+) -> BTreeSet<MemberId> {
     let old = share_state.public();
     let holders = old.holders().filter_map(|party| old.roster.member(party));
     let helpers: Vec<&MemberId> =
@@ -93,7 +114,7 @@ async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, reque
     if helpers.len() <= rules::enough(&old.roster) {
         return BTreeSet::new();
     }
-    if cx.limits.may_survey_for(*from).is_err() {
+    if limits.may_survey_for(*from).is_err() {
         let suspended = share_state.suspended();
         let is_away = |member: &&MemberId| **member != cx.me() && !cx.peers.is_online(member);
         return helpers.into_iter().filter(is_away).filter(|member| !suspended.contains(member)).copied().collect();
@@ -102,7 +123,7 @@ async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, reque
         let mut surveyed = plan::survey(cx, share_state, request).await.ok()?;
         // A new node may still be downloading the chain. The repair then waits for it.
         surveyed.missing.remove(from);
-        let proposal = plan::plan(cx, share_state, request, &surveyed, &BTreeMap::new()).ok()?;
+        let proposal = plan::plan(cx.chain, cx.peers, share_state, request, &surveyed, &BTreeMap::new()).ok()?;
         let params = rules::params_of(&cx.peers.fresh_header(old.wallet, old.epoch), &proposal).ok()?;
         Some(Change::of(request.kind, &params, share_state).left_out)
     };
@@ -112,7 +133,7 @@ async fn left_out(cx: &Context, share_state: &EpochState, from: &MemberId, reque
 /// Handles a repair request from a member that has lost its share or missed an epoch, by running a reshare that
 /// includes it. `lost` is the member that the requester replaces, if it has a new identity.
 pub async fn on_ask_repair(
-    cx: &Arc<Context>,
+    cx: Resharing<'_>,
     from: MemberId,
     header: SessionHeader,
     (name, lost): (&str, Option<MemberId>),
@@ -169,21 +190,22 @@ pub async fn on_ask_repair(
 
 /// Asks other members to repair this member's share of a wallet, or to deal it a share in place of the member `lost`.
 /// If too few members are reachable, fails within seconds and lists all that are missing.
-pub(crate) async fn repair_here(cx: &Arc<Context>, name: &str, lost: Option<MemberId>) -> Result<Done, QuorumError> {
+pub(crate) async fn repair_here(cx: Resharing<'_>, name: &str, lost: Option<MemberId>) -> Result<Done, QuorumError> {
     let own = cx.shares.by_name(name);
     let helpers = Helpers::find_enough(cx, (name, lost), own.as_deref()).await?;
-    ask_in_turn(cx, (name, lost), own.as_deref(), helpers).await
+    ask_in_turn(cx.transport(), cx.shares, (name, lost), own.as_deref(), helpers).await
 }
 
 pub(super) async fn ask_in_turn(
-    cx: &Context,
+    cx: Transport<'_>,
+    shares: &Shares,
     (name, lost): (&str, Option<MemberId>),
     own: Option<&EpochState>,
     helpers: Helpers,
 ) -> Result<Done, QuorumError> {
     let mut missing: Vec<Missing> = helpers.missing.into_values().collect();
     for helper in helpers.ready {
-        match ask_one(cx, helper, (name, lost), own).await {
+        match ask_one(cx, shares, helper, (name, lost), own).await {
             Ok(keys) => return Ok(Done::held_by_others(Arc::new(keys), &cx.me())),
             Err(why) => missing.push(why),
         }
@@ -193,7 +215,8 @@ pub(super) async fn ask_in_turn(
 }
 
 async fn ask_one(
-    cx: &Context,
+    cx: Transport<'_>,
+    shares: &Shares,
     helper: MemberId,
     (name, lost): (&str, Option<MemberId>),
     own: Option<&EpochState>,
@@ -203,7 +226,7 @@ async fn ask_one(
     let header = cx.peers.fresh_header(wallet, own.map_or(Epoch(0), EpochState::epoch));
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let inbox = cx.sessions.open(info).map_err(|_| silent())?;
-    let channel = Session::new(&cx.peers, header, inbox, [helper]);
+    let channel = Session::new(cx.peers, header, inbox, [helper]);
     let question = Message::AskRepair { name: name.to_owned(), lost };
     if !channel.send(helper, 0, &question) {
         return Err(cx.peers.unreachable(helper));
@@ -216,7 +239,7 @@ async fn ask_one(
     let mut ask_again = Instant::now() + REPAIR_RETRANSMIT;
     let before = own.map(EpochState::epoch);
     let come = || {
-        let share_state = cx.shares.by_name(name).filter(|share_state| Some(share_state.epoch()) > before)?;
+        let share_state = shares.by_name(name).filter(|share_state| Some(share_state.epoch()) > before)?;
         Some((**share_state.public()).clone())
     };
     // The ceremony can outlive the connection on which it was requested.
@@ -232,7 +255,7 @@ async fn ask_one(
                 let keys = decode_keys(&keys).ok_or_else(silent)?;
                 // A share that this member already had does not count as a repair.
                 let come = |epoch| epoch >= keys.epoch && Some(epoch) > before;
-                let held = cx.shares.get(&keys.wallet).is_some_and(|share_state| come(share_state.epoch()));
+                let held = shares.get(&keys.wallet).is_some_and(|share_state| come(share_state.epoch()));
                 let unheld = || Missing { member: helper, why: Absence::RepairFailed };
                 return if held { Ok(keys) } else { Err(unheld()) };
             }

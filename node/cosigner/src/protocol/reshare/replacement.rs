@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use tss_wallet::MemberId;
 
-use crate::context::Context;
+use crate::context::parts::Transport;
 use crate::error::state::StateError;
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::rules;
@@ -44,7 +44,12 @@ pub struct Request {
 }
 
 /// Opens the request to give the place of `lost` to `by`, unless it is open or answered already.
-pub fn open(cx: &Context, share_state: &EpochState, lost: MemberId, by: MemberId) -> Result<Request, ReplacementError> {
+pub fn open(
+    cx: Transport<'_>,
+    share_state: &EpochState,
+    lost: MemberId,
+    by: MemberId,
+) -> Result<Request, ReplacementError> {
     let old = share_state.public();
     if lost == cx.me() || old.roster.index_of(&lost).is_none() {
         return Err(ReplacementError::NotAnotherMember(lost));
@@ -58,7 +63,7 @@ pub fn open(cx: &Context, share_state: &EpochState, lost: MemberId, by: MemberId
     }
     let warning = share_state.departed(&roster)?.map(|departed| format!("After this change, {departed}"));
     let change = Change { kind: ReshareKind::Replace { lost, by }, old, roster: &roster, left_out: BTreeSet::new() };
-    let (id, question) = consent::question(cx, &cx.me(), &change, share_state);
+    let (id, question) = consent::question(cx.chain, &cx.me(), &change, share_state);
     match share_state.enforcer().ask_operator(id, question)? {
         OperatorReply::Crowded => Err(ReplacementError::Crowded),
         reply => Ok(Request { id, is_approved: reply == OperatorReply::Answered(Ok(())), warning }),

@@ -19,7 +19,9 @@ use std::sync::Arc;
 
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
-use crate::context::Context;
+use crate::context::host::HostSlot;
+use crate::context::parts::{Gossip, Transport};
+use crate::env::{Chain, Environment};
 use crate::protocol::reshare::consent;
 use crate::protocol::{address_lease, epochs, operator, survey};
 use crate::share::epoch::EpochState;
@@ -29,18 +31,18 @@ use crate::share::epoch::EpochState;
 ///
 /// # Errors
 /// The reason for the refusal, worded for the operator.
-pub async fn admit(cx: &Context, keys: &PublicKeys, name: &str, force: bool) -> Result<bool, String> {
+pub async fn admit(cx: Transport<'_>, keys: &PublicKeys, name: &str, force: bool) -> Result<bool, String> {
     let others: BTreeSet<MemberId> = keys
         .roster
         .members()
         .iter()
-        .chain(&cx.membership().cosigners)
+        .chain(&cx.settings.membership().cosigners)
         .copied()
         .filter(|member| *member != cx.me())
         .collect();
     let answers = survey::ask_keys(cx, keys.wallet, keys.epoch, &others).await;
     let later = epochs::later(&answers, keys, Some(keys.epoch));
-    let Some(newest) = epochs::later_epoch(cx, keys, &later, &answers) else { return Ok(!force) };
+    let Some(newest) = epochs::later_epoch(cx.settings, cx.me(), keys, &later, &answers) else { return Ok(!force) };
     let holds = |member: &MemberId| {
         newest.roster.index_of(member).is_some_and(|party| newest.holders().any(|holder| holder == party))
     };
@@ -65,7 +67,7 @@ pub async fn admit(cx: &Context, keys: &PublicKeys, name: &str, force: bool) -> 
 /// Whether an epoch later than that of a force-restored share is active, meaning that a threshold of its members is
 /// reachable. If so, the share is treated like any other stale share.
 pub(crate) fn lives(
-    cx: &Arc<Context>,
+    cx: Gossip<'_>,
     share_state: &EpochState,
     later: &PublicKeys,
     shown: &[(MemberId, PublicKeys)],
@@ -74,7 +76,7 @@ pub(crate) fn lives(
         return false;
     }
     if let Err(error) = share_state.enforcer().forget_force() {
-        tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
+        tracing::error!(wallet = share_state.name(), %error, "the rollback protection state could not be stored");
     }
     // The other members' records of this member's signing counter apply again, so fetch them now.
     let others: BTreeSet<MemberId> = shown.iter().map(|(from, _)| *from).collect();
@@ -86,14 +88,20 @@ pub(crate) fn lives(
 /// approval, a restored share signs again and a rolled-back share may deal. While too few members of the later epoch
 /// are reachable to sign, only the operator can know whether the rest are gone. So the operator is asked on every
 /// network, once for all epochs of that period.
-pub(crate) fn operator_allows_resume(cx: &Context, share_state: &EpochState, later: Epoch) -> bool {
+pub(crate) fn operator_allows_resume(
+    chain: &dyn Chain,
+    env: &Environment,
+    me: MemberId,
+    share_state: &EpochState,
+    later: Epoch,
+) -> bool {
     let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
     if guard.outlives(epoch) >= Some(later) {
         return true;
     }
     // Two quorums could spend the same coins.
     if let Err(error) = guard.see_later(epoch, later) {
-        tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
+        tracing::error!(wallet = share_state.name(), %error, "the rollback protection state could not be stored");
     }
     let outlives = epochs::reached_since(epoch).max(later);
     let forgets = if share_state.is_rolled_back() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
@@ -102,14 +110,21 @@ pub(crate) fn operator_allows_resume(cx: &Context, share_state: &EpochState, lat
          only if all members that are not online now are gone for good, with their shares and backups. Otherwise two \
          quorums could spend the same coins.{forgets}"
     );
-    let (request, question) = operator::bound(cx, &cx.me(), share_state.public(), text);
-    let failed = |error| tracing::error!(wallet = share_state.name(), %error, "the fence could not be stored");
-    operator::asked(cx, share_state, request, question).is_ok() && guard.resume(epoch, outlives).map_err(failed).is_ok()
+    let (request, question) = operator::bound(chain, &me, share_state.public(), text);
+    let failed = |error| {
+        tracing::error!(
+            wallet = share_state.name(),
+            %error,
+            "the rollback protection state could not be stored"
+        )
+    };
+    operator::asked(env, me, share_state, request, question).is_ok()
+        && guard.resume(epoch, outlives).map_err(failed).is_ok()
 }
 
 /// Confirms a restored share once enough other members are in the same epoch, and adopts their address high-water
 /// marks. Takes at most a second.
-pub async fn lift(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
+pub async fn lift(cx: Transport<'_>, host: &HostSlot, share_state: &Arc<EpochState>) {
     if !share_state.is_unconfirmed() {
         return;
     }
@@ -130,19 +145,24 @@ pub async fn lift(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
             wallet = share_state.name(),
             confirmed = rows.len(),
             needed,
-            "the restored share waits for others"
+            "the restored share cannot sign until enough other members confirm its epoch"
         );
         return;
     }
     if forced && let Err(why) = admit(cx, share_state.public(), share_state.name(), true).await {
-        return tracing::info!(wallet = share_state.name(), why, "the restored share is not taken by force");
+        return tracing::info!(wallet = share_state.name(), why, "the share restored by force stays unconfirmed");
     }
-    let raised = rows.iter().try_for_each(|(from, row)| address_lease::adopt_marks(cx, share_state, *from, &row.marks));
+    let raised =
+        rows.iter().try_for_each(|(from, row)| address_lease::adopt_marks(host, share_state, *from, &row.marks));
     let raised = raised.and_then(|()| share_state.confirm());
     match raised {
         Ok(()) => {
             tracing::info!(wallet = share_state.name(), epoch = %share_state.epoch(), "the restored share is confirmed")
         }
-        Err(error) => tracing::error!(wallet = share_state.name(), %error, "a fence could not be lifted"),
+        Err(error) => tracing::error!(
+            wallet = share_state.name(),
+            %error,
+            "the confirmation of the restored share could not be stored"
+        ),
     }
 }

@@ -6,7 +6,7 @@ use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use tss_wallet::{MemberId, RedealParams, Roster, RosterError, Split};
 
-use crate::context::Context;
+use crate::env::Chain;
 use crate::wire::public_keys::decode_keys;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Proposal, ReshareKind, SessionHeader};
@@ -17,8 +17,8 @@ pub(crate) fn enough(roster: &Roster) -> usize {
 }
 
 /// Whether this ceremony may deal a share to a member that has none in the current epoch.
-pub(crate) fn repairs(cx: &Context, kind: ReshareKind, member: &MemberId) -> bool {
-    kind.for_whom() == Some(*member) || cx.network() == Network::Regtest
+pub(crate) fn repairs(chain: &dyn Chain, kind: ReshareKind, member: &MemberId) -> bool {
+    kind.for_whom() == Some(*member) || chain.network() == Network::Regtest
 }
 
 /// Converts a proposal into the parameters of the reshare state machine.

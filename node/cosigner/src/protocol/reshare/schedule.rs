@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::context::Context;
+use crate::context::parts::Resharing;
 use crate::error::QuorumError;
 use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::request::Request;
@@ -18,15 +18,15 @@ use crate::timeouts::REFRESH_HEAD_START;
 use crate::wire::ReshareKind;
 
 /// Refreshes the shares of a wallet if a refresh is due.
-pub(crate) async fn refresh_when_due(cx: &Arc<Context>, share_state: &Arc<EpochState>) {
-    let Some(interval) = cx.membership().refresh_interval else { return };
-    let since = match share_state.started_at(cx.chain().now()) {
+pub(crate) async fn refresh_when_due(cx: Resharing<'_>, share_state: &Arc<EpochState>) {
+    let Some(interval) = cx.settings.membership().refresh_interval else { return };
+    let since = match share_state.started_at(cx.chain.now()) {
         Ok(since) => since,
         Err(error) => {
             return tracing::error!(wallet = share_state.name(), %error, "the time of the last refresh is unknown");
         }
     };
-    let Some(late) = cx.chain().now().checked_sub(due(since, interval, share_state.me().position())) else { return };
+    let Some(late) = cx.chain.now().checked_sub(due(since, interval, share_state.me().position())) else { return };
     let missed = late / interval.as_secs().max(1) + 1;
     if share_state.share().is_none() {
         if share_state.later().should_log_missed(missed) {
@@ -49,7 +49,7 @@ fn due(since: u64, interval: Duration, position: usize) -> u64 {
 }
 
 /// `missed` is the number of refreshes that have come due in this epoch.
-async fn refresh(cx: &Arc<Context>, share_state: &Arc<EpochState>, missed: u64) {
+async fn refresh(cx: Resharing<'_>, share_state: &Arc<EpochState>, missed: u64) {
     let request = Request { kind: ReshareKind::Refresh, roster: share_state.public().roster.clone(), unasked: true };
     match run(cx, share_state, &request).await {
         Ok(done) => {
@@ -60,7 +60,8 @@ async fn refresh(cx: &Arc<Context>, share_state: &Arc<EpochState>, missed: u64) 
                 tracing::warn!(
                     wallet = share_state.name(),
                     %missing,
-                    "it is time to refresh the shares (-refreshinterval), which waits until all members take part; refreshshares leaves out who is away"
+                    "it is time to refresh the shares (-refreshinterval), which waits until all members take part; \
+                     run refreshshares to refresh without the missing ones"
                 );
             }
         }

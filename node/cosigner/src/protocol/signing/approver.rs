@@ -3,10 +3,13 @@
 
 use tss_wallet::MemberId;
 
-use crate::context::Context;
+use crate::context::parts::Signer;
+use crate::env::{Chain, Environment};
 use crate::protocol::signing::attempt::LEAST_OPEN_SECONDS;
 use crate::protocol::signing::authorize;
 use crate::schema::approval::Approval;
+use crate::session::admission::limits::Limits;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
@@ -20,34 +23,40 @@ const FOR_A_POLICY: &str = "a member's policy needs your approval";
 const FOR_A_DELEGATION: &str = "the member that asks does not sign this itself, and needs the others' approval";
 
 /// Answers another member's request for a signed approval.
-pub(crate) fn on_ask(cx: &Context, from: MemberId, header: &SessionHeader, referral: &Referral) {
+pub(crate) fn on_ask(cx: Signer<'_>, from: MemberId, header: &SessionHeader, referral: &Referral) {
     let approval = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet).and_then(|share_state| {
-        let (asking, checked) = check(cx, &share_state, from, referral)?;
-        approve(cx, &share_state, &asking, &checked)
+        let (asking, checked) = check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
+        approve(cx.chain, cx.env, cx.peers, &share_state, &asking, &checked)
     });
     cx.peers.send(header, 0, from, &approval.map_or_else(Message::Refuse, Message::Approval));
 }
 
 /// Validates a request that another member has referred to this one.
 pub(super) fn check(
-    cx: &Context,
+    chain: &dyn Chain,
+    limits: &Limits,
+    me: MemberId,
     share_state: &EpochState,
     from: MemberId,
     referral: &Referral,
 ) -> Result<(Requester, Checked), Refusal> {
-    let checked = match share_state.own_refusal(&cx.me()) {
+    let checked = match share_state.own_refusal(&me) {
         Some(refusal) => Err(refusal),
         None if share_state.suspended().contains(&from) => Err(Refusal::Suspended(peer_name(&from))),
         None => {
             // Validation can be slow and still end in a refusal, so run one at a time per peer.
-            let (turn, marks) = (cx.limits.peer_lock(from), share_state.leases().high_water_marks());
+            let (turn, marks) = (limits.peer_lock(from), share_state.leases().high_water_marks());
             let _turn = turn.lock();
-            request::check(facts::own(cx, share_state, &marks), &referral.subject, referral.idempotency_key.as_deref())
+            request::check(
+                facts::own(chain, share_state, &marks),
+                &referral.subject,
+                referral.idempotency_key.as_deref(),
+            )
         }
     };
     let checked = checked.inspect_err(|refusal| {
-        let txid = request::txid_of(&referral.subject, cx.network());
-        authorize::log_early_refusal(cx, share_state, (from, None), txid, refusal);
+        let txid = request::txid_of(&referral.subject, chain.network());
+        authorize::log_early_refusal(chain, share_state, (from, None), txid, refusal);
     })?;
     let asking = Requester {
         coordinator: from,
@@ -61,23 +70,29 @@ pub(super) fn check(
 
 /// This member's signed approval, once its operator has given it. Opens the approval request if there is none.
 pub(super) fn approve(
-    cx: &Context,
+    chain: &dyn Chain,
+    env: &Environment,
+    peers: &Messenger,
     share_state: &EpochState,
     asking: &Requester,
     checked: &Checked,
 ) -> Result<SignedApproval, Refusal> {
-    let logged = entry(cx, asking, checked);
+    let logged = entry(chain, asking, checked);
     let schemes = share_state.enforcer().check_schemes(checked.crossing);
     schemes.inspect_err(|refusal| authorize::refused(share_state, logged.clone(), refusal))?;
     let why = if asking.provenance.origin.is_some() { FOR_A_DELEGATION } else { FOR_A_POLICY };
-    let question = Approval { rule: why.to_owned(), ..approval_request(cx, share_state, asking, checked) };
-    let who = authorize::participants(cx, share_state, asking, &checked.request, cx.chain().now());
-    let facts = facts::facts(cx, asking.coordinator, checked);
+    let question = Approval { rule: why.to_owned(), ..approval_request(chain, share_state, asking, checked) };
+    let who = authorize::participants(peers, share_state, asking, &checked.request, chain.now());
+    let facts = facts::facts(chain, asking.coordinator, checked);
     let answer = share_state.enforcer().approval_for(&facts, &who, logged, question);
     match answer.map_err(|error| Refusal::Storage(error.to_string()))? {
-        Ok(given) => {
-            Ok(SignedApproval::new(cx.identity(), &share_state.wallet(), &checked.request, given.expires, given.user))
-        }
-        Err(decision) => Err(authorize::refusal_for(cx, share_state, &facts, decision)),
+        Ok(given) => Ok(SignedApproval::new(
+            peers.identity(),
+            &share_state.wallet(),
+            &checked.request,
+            given.expires,
+            given.user,
+        )),
+        Err(decision) => Err(authorize::refusal_for(env, peers.me(), share_state, &facts, decision)),
     }
 }

@@ -7,10 +7,11 @@ use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
 use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignError};
 
-use crate::context::Context;
+use crate::env::{Chain, Environment};
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
 use crate::session::channel::Session;
+use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
@@ -83,7 +84,9 @@ pub(crate) fn members_of(share_state: &EpochState, parties: &[PartyIndex]) -> Ve
 
 /// Logs a failure with its culprit. Any ban was already stored when the message was processed.
 pub(crate) fn note_failure(
-    cx: &Context,
+    chain: &dyn Chain,
+    env: &Environment,
+    peers: &Messenger,
     share_state: &EpochState,
     session: SessionId,
     error: &SignError,
@@ -91,14 +94,14 @@ pub(crate) fn note_failure(
 ) {
     tracing::warn!(%session, wallet = share_state.name(), culprit = ?error.culprit(), %error, "signing failed");
     if error.verdict() == Verdict::Ban {
-        rollback::announce(cx, share_state);
+        rollback::announce(peers, share_state);
     }
     let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
     let Some((kind, member)) = blame::kind_of(error).zip(member) else { return };
     let evidence = if error.verdict() == Verdict::Ban { Vec::new() } else { evidence() };
-    let (reason, time) = (error.to_string(), cx.chain.now());
+    let (reason, time) = (error.to_string(), chain.now());
     let accusation = Accusation { member, kind: kind.to_owned(), session, time, reason, evidence };
-    if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
+    if let Err(error) = blame::accuse(env.observer.as_ref(), share_state, &accusation) {
         tracing::error!(%session, %error, "an accusation could not be stored");
     }
 }

@@ -13,18 +13,23 @@ use tss_wallet::policy::{Facts, Verdict};
 use tss_wallet::wallet::keychain::ChainId;
 use tss_wallet::{MemberId, SessionId, Signature};
 
-use crate::context::Context;
-use crate::env::Task;
+use crate::context::config::Settings;
+use crate::context::host::HostSlot;
+use crate::context::parts::{Signer, Transport};
 use crate::env::chain::PoolMark;
+use crate::env::{Chain, Environment, Task};
 use crate::error::QuorumError;
 use crate::error::state::StateError;
 use crate::protocol::signing::{attempt, finished};
 use crate::protocol::{address_lease, idempotency, requests, rollback};
+use crate::session::messenger::Messenger;
+use crate::session::table::Sessions;
 use crate::share::enforcer::participants::Participants;
 use crate::share::enforcer::{Decision, PolicyEnforcer};
 use crate::share::epoch::EpochState;
 use crate::share::leases::MAX_REPORTED;
-use crate::share::report::audit;
+use crate::share::registry::Shares;
+use crate::share::report::{self, audit};
 use crate::validate::facts::facts;
 use crate::validate::mempool::{acceptable, objection};
 use crate::validate::request::Checked;
@@ -59,11 +64,11 @@ impl Drop for Allowed {
 }
 
 /// Runs the checks that precede the policy's rules.
-async fn ready(cx: &Context, share_state: &EpochState, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
+async fn ready(cx: Transport<'_>, share_state: &EpochState, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     share_state.check_not_rolled_back()?;
     share_state.enforcer().check_schemes(checked.crossing)?;
     rollback::check_compared(cx, share_state).await?;
-    if share_state.enforcer().wants_acceptance() { acceptable(cx, checked).await } else { Ok(None) }
+    if share_state.enforcer().wants_acceptance() { acceptable(cx.chain, checked).await } else { Ok(None) }
 }
 
 /// The approvals that count at `now`, one for each member: validly signed for this request, by a member of the roster that is not
@@ -92,7 +97,7 @@ fn eligible(share_state: &EpochState) -> BTreeSet<MemberId> {
 
 /// Who is behind a request, with the approvals that count at `now`.
 pub(super) fn participants(
-    cx: &Context,
+    peers: &Messenger,
     share_state: &EpochState,
     asking: &Requester,
     request: &[u8; 32],
@@ -104,30 +109,30 @@ pub(super) fn participants(
         user: provenance.user.clone(),
         eligible: eligible(share_state),
         approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
-        can_collect: *coordinator == cx.me() || cx.peers.negotiated(coordinator).has(Feature::SignedApprovals),
-        ..Participants::new(cx.me(), provenance.origin.unwrap_or(*coordinator))
+        can_collect: *coordinator == peers.me() || peers.negotiated(coordinator).has(Feature::SignedApprovals),
+        ..Participants::new(peers.me(), provenance.origin.unwrap_or(*coordinator))
     }
 }
 
 /// Authorizes or refuses a request. The outcome goes to the audit log; an authorization is durable once the policy
 /// enforcer has synced to disk.
 pub async fn decide(
-    cx: &Context,
+    cx: Signer<'_>,
     share_state: &EpochState,
     asking: &Requester,
     checked: &Checked,
 ) -> Result<Allowed, Refusal> {
-    let entry = entry(cx, asking, checked);
-    let acceptable_at = match ready(cx, share_state, checked).await {
+    let entry = entry(cx.chain, asking, checked);
+    let acceptable_at = match ready(cx.transport(), share_state, checked).await {
         Ok(mark) => mark,
         Err(refusal) => {
             refused(share_state, entry, &refusal);
             return Err(refusal);
         }
     };
-    let facts = facts(cx, asking.coordinator, checked);
-    let question = approval_request(cx, share_state, asking, checked);
-    let who = participants(cx, share_state, asking, &checked.request, entry.time);
+    let facts = facts(cx.chain, asking.coordinator, checked);
+    let question = approval_request(cx.chain, share_state, asking, checked);
+    let who = participants(cx.peers, share_state, asking, &checked.request, entry.time);
     match share_state.enforcer().decide(&facts, &who, entry.clone(), question) {
         Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
             let guard = Arc::clone(share_state.enforcer());
@@ -135,7 +140,7 @@ pub async fn decide(
             let (logged, is_news) = (decision != Decision::Sign { logged: false }, decision != Decision::Repeated);
             Ok(Allowed { guard, facts, asking: asking.clone(), acceptable_at, entry, logged, is_news, count })
         }
-        Ok(decision) => Err(match refusal_for(cx, share_state, &facts, decision) {
+        Ok(decision) => Err(match refusal_for(cx.env, cx.me(), share_state, &facts, decision) {
             // Naming the other approvers at once lets all operators be asked at the same time.
             Refusal::NeedsApproval => match share_state.enforcer().lacking_approvals(&facts, &who) {
                 others if others.is_empty() => Refusal::NeedsApproval,
@@ -148,7 +153,13 @@ pub async fn decide(
 }
 
 /// The answer to a request that is not allowed now. Notifies the operator if the request has just begun to wait for them.
-pub(super) fn refusal_for(cx: &Context, share_state: &EpochState, facts: &Facts, decision: Decision) -> Refusal {
+pub(super) fn refusal_for(
+    env: &Environment,
+    me: MemberId,
+    share_state: &EpochState,
+    facts: &Facts,
+    decision: Decision,
+) -> Refusal {
     match decision {
         Decision::Refuse(denial) => Refusal::Policy(denial),
         Decision::Crowded => Refusal::TooManyApprovals,
@@ -157,8 +168,8 @@ pub(super) fn refusal_for(cx: &Context, share_state: &EpochState, facts: &Facts,
         Decision::Wait(asked) => {
             // The request is retried every few moments, so announce it only when it is first opened.
             if asked.opened {
-                cx.env().observer.decided("ask");
-                cx.announce_approval(share_state, &facts.request);
+                env.observer.decided("ask");
+                report::announce(env.observer.as_ref(), &me, share_state, &facts.request);
                 tracing::info!(
                     wallet = share_state.name(), request = %SessionId(facts.request), coordinator = %facts.coordinator,
                     expires = asked.expires, "a request waits for this node's operator (listpendingapprovals)"
@@ -173,17 +184,17 @@ pub(super) fn refusal_for(cx: &Context, share_state: &EpochState, facts: &Facts,
 /// request. On success the release is in the audit log, the policy's accounting is on disk, and this member's signing
 /// counter has been sent to the other members.
 pub async fn release(
-    cx: &Context,
+    cx: Signer<'_>,
     share_state: &EpochState,
     allowed: &Allowed,
     checked: &Checked,
 ) -> Result<(), Refusal> {
-    let released = match watch_change(cx, share_state, allowed, checked) {
-        Ok(()) => check_before_release(cx, share_state, allowed, checked).await,
+    let released = match watch_change(cx.host, share_state, allowed, checked) {
+        Ok(()) => check_before_release(cx.chain, cx.peers, cx.shares, share_state, allowed, checked).await,
         refused => refused,
     };
     match &released {
-        Ok(()) => rollback::announce(cx, share_state),
+        Ok(()) => rollback::announce(cx.peers, share_state),
         Err(refusal) => refused(share_state, allowed.entry.clone(), refusal),
     }
     released
@@ -191,11 +202,16 @@ pub async fn release(
 
 /// Makes the wallet watch the transaction's change addresses, which may lie beyond the watched range, before a partial
 /// signature is released.
-fn watch_change(cx: &Context, share_state: &EpochState, allowed: &Allowed, checked: &Checked) -> Result<(), Refusal> {
+fn watch_change(
+    host: &HostSlot,
+    share_state: &EpochState,
+    allowed: &Allowed,
+    checked: &Checked,
+) -> Result<(), Refusal> {
     if checked.reach.is_empty() {
         return Ok(());
     }
-    address_lease::adopt_marks(cx, share_state, allowed.facts.coordinator, &checked.reach)
+    address_lease::adopt_marks(host, share_state, allowed.facts.coordinator, &checked.reach)
         .map_err(|error| Refusal::Storage(error.to_string()))?;
     let marks = share_state.leases().high_water_marks();
     let is_watched = |(chain, end): &(ChainId, u32)| marks.iter().any(|(of, mark)| of == chain && mark >= end);
@@ -210,35 +226,37 @@ fn release_entry(decision: &Entry, logged: bool, time: u64) -> Entry {
 }
 
 async fn check_before_release(
-    cx: &Context,
+    chain: &dyn Chain,
+    peers: &Messenger,
+    shares: &Shares,
     share_state: &EpochState,
     allowed: &Allowed,
     checked: &Checked,
 ) -> Result<(), Refusal> {
     // The operator may have suspended a member since the session began.
     let (suspended, coordinator) = (share_state.suspended(), allowed.facts.coordinator);
-    if let Some(member) = [cx.me(), coordinator].iter().find(|member| suspended.contains(member)) {
+    if let Some(member) = [peers.me(), coordinator].iter().find(|member| suspended.contains(member)) {
         return Err(Refusal::Suspended(crate::wire::refusal::peer_name(member)));
     }
     // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked. For other
     // coordinators, check the current share: it may belong to another epoch, in which the coordinator is not a member.
-    if coordinator != cx.me() {
-        let now = cx.shares.get(&share_state.wallet()).filter(|now| now.share().is_some()).ok_or(Refusal::Locked)?;
+    if coordinator != peers.me() {
+        let now = shares.get(&share_state.wallet()).filter(|now| now.share().is_some()).ok_or(Refusal::Locked)?;
         if now.index_of(&coordinator).is_none() {
             return Err(Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)));
         }
     }
     share_state.check_not_rolled_back()?;
     share_state.enforcer().check_schemes(checked.crossing)?;
-    let unchanged = allowed.acceptable_at.is_some_and(|mark| cx.chain().pool_mark() == Some(mark));
+    let unchanged = allowed.acceptable_at.is_some_and(|mark| chain.pool_mark() == Some(mark));
     if share_state.enforcer().wants_acceptance() && !unchanged {
-        acceptable(cx, checked).await?;
+        acceptable(chain, checked).await?;
     }
     idempotency::check_consistent(share_state, checked)?;
-    let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, cx.chain().now()));
+    let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, chain.now()));
     let enforcer = share_state.enforcer();
-    let who = participants(cx, share_state, &allowed.asking, &checked.request, allowed.entry.time);
-    let is_synced = enforcer.release(&facts(cx, coordinator, checked), &who, allowed.entry.time, entry.as_ref())?;
+    let who = participants(peers, share_state, &allowed.asking, &checked.request, allowed.entry.time);
+    let is_synced = enforcer.release(&facts(chain, coordinator, checked), &who, allowed.entry.time, entry.as_ref())?;
     // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
     // its only record and must be synced too.
     let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
@@ -253,14 +271,14 @@ async fn check_before_release(
 
 /// Logs a request that was refused before authorization, with its coordinator, its transaction and the reason.
 pub fn log_early_refusal(
-    cx: &Context,
+    chain: &dyn Chain,
     share_state: &EpochState,
     (coordinator, session): (MemberId, Option<SessionId>),
     txid: Option<Txid>,
     refusal: &Refusal,
 ) {
     let entry = Entry {
-        time: cx.chain().now(),
+        time: chain.now(),
         kind: Kind::Request,
         request: None,
         session,
@@ -273,8 +291,8 @@ pub fn log_early_refusal(
 }
 
 /// Logs the failure of a request that this member authorized and coordinated.
-pub fn failed(cx: &Context, share_state: &EpochState, allowed: &Allowed, error: &QuorumError) {
-    let (time, outcome, detail) = (cx.chain().now(), "failed".to_owned(), error.to_string());
+pub fn failed(chain: &dyn Chain, share_state: &EpochState, allowed: &Allowed, error: &QuorumError) {
+    let (time, outcome, detail) = (chain.now(), "failed".to_owned(), error.to_string());
     if let Err(error) =
         share_state.enforcer().log_rate_limited(Entry { time, outcome, detail, ..allowed.entry.clone() })
     {
@@ -291,7 +309,7 @@ pub(crate) fn refused(share_state: &EpochState, entry: Entry, refusal: &Refusal)
 /// Dry run that writes nothing. Returns the policy's verdict and the other members whose approvals it needs, or the
 /// refusal from a check that precedes the policy.
 pub async fn dry_run(
-    cx: &Context,
+    cx: Transport<'_>,
     share_state: &EpochState,
     coordinator: MemberId,
     checked: &Checked,
@@ -303,8 +321,8 @@ pub async fn dry_run(
     attempt::bans_beside(share_state, &[party], &checked.items)?;
     ready(cx, share_state, checked).await?;
     let who = Participants { eligible: eligible(share_state), ..Participants::new(cx.me(), coordinator) };
-    let (enforcer, facts) = (share_state.enforcer(), facts(cx, coordinator, checked));
-    Ok((enforcer.dry_run(&facts, &who, cx.chain().now()), enforcer.lacking_approvals(&facts, &who)))
+    let (enforcer, facts) = (share_state.enforcer(), facts(cx.chain, coordinator, checked));
+    Ok((enforcer.dry_run(&facts, &who, cx.chain.now()), enforcer.lacking_approvals(&facts, &who)))
 }
 
 /// Waits until the decisions are on disk. Releasing a partial signature waits for this too; a caller with idle time can
@@ -317,9 +335,9 @@ pub fn sync(share_state: &EpochState) -> Result<(), Refusal> {
 pub(crate) struct Syncing(Option<Task<Result<(), StateError>>>);
 
 impl Syncing {
-    pub fn start(cx: &Context, share_state: &EpochState) -> Self {
+    pub fn start(env: &Environment, share_state: &EpochState) -> Self {
         let enforcer = Arc::clone(share_state.enforcer());
-        Self(Some(cx.env().spawn(async move || enforcer.sync())))
+        Self(Some(env.spawn(async move || enforcer.sync())))
     }
 
     /// Waits for the sync, unless an earlier call has.
@@ -331,15 +349,15 @@ impl Syncing {
 }
 
 /// Lists the peer IDs of the signers of a locally open session.
-fn signers(cx: &Context, session: Option<SessionId>) -> String {
-    let signers = session.map(|id| cx.sessions.signers(&id)).unwrap_or_default();
+fn signers(sessions: &Sessions, session: Option<SessionId>) -> String {
+    let signers = session.map(|id| sessions.signers(&id)).unwrap_or_default();
     signers.iter().map(crate::wire::refusal::peer_name).collect::<Vec<_>>().join(", ")
 }
 
 /// Logs a completed signing session: what was signed, by whom, and whether the local mempool accepts the finished
 /// transaction. The coordinator also sends the transaction to the other members to test.
 pub fn signed(
-    cx: &Context,
+    cx: Transport<'_>,
     share_state: &EpochState,
     asking: &Requester,
     allowed: &Allowed,
@@ -348,13 +366,13 @@ pub fn signed(
 ) {
     let tx = assemble(checked, signatures);
     let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
-    let mut detail = format!("{} signatures by {}", signatures.len(), signers(cx, asking.session));
+    let mut detail = format!("{} signatures by {}", signatures.len(), signers(cx.sessions, asking.session));
     // A participant knows of the other signers only through the coordinator.
     if asking.coordinator != cx.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
         detail.push_str(", as its coordinator says");
     }
     if let Some(tx) = &tx {
-        match objection(cx.chain().test_accept(tx)) {
+        match objection(cx.chain.test_accept(tx)) {
             None => detail.push_str("; acceptable to the mempool"),
             Some(objection) => {
                 tracing::info!(wallet = share_state.name(), objection, "a finished transaction is not acceptable");
@@ -362,21 +380,28 @@ pub fn signed(
             }
         }
         if asking.coordinator == cx.me() {
-            finished::send(cx, share_state, tx);
+            finished::send(cx.settings, cx.peers, share_state, tx);
         }
     }
     if allowed.is_news {
         let outcome = "signed".to_owned();
-        audit(share_state, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(cx, asking, checked) });
+        audit(share_state, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(cx.chain, asking, checked) });
     }
 }
 
 /// Tests a transaction that was signed in several sessions, and sends it to the other members to test. Each session is
 /// already in the audit log.
-pub async fn finished_in_parts(cx: &Context, share_state: &EpochState, checked: &Checked, signatures: &[Signature]) {
+pub async fn finished_in_parts(
+    chain: &dyn Chain,
+    settings: &Settings,
+    peers: &Messenger,
+    share_state: &EpochState,
+    checked: &Checked,
+    signatures: &[Signature],
+) {
     if let Some(tx) = assemble(checked, signatures) {
-        finished::try_finished(cx, share_state, cx.me(), &tx).await;
-        finished::send(cx, share_state, &tx);
+        finished::try_finished(chain, share_state, peers.me(), &tx).await;
+        finished::send(settings, peers, share_state, &tx);
     }
 }
 

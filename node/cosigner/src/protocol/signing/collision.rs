@@ -10,8 +10,10 @@ use bitcoin::consensus::encode::serialize;
 use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::MemberId;
 
-use crate::context::Context;
-use crate::context::config::Layout;
+use crate::context::config::{Layout, Settings};
+use crate::context::host::HostSlot;
+use crate::env::Chain;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
 use crate::validate::request::Checked;
@@ -20,25 +22,27 @@ use crate::wire::{Blob, Message};
 
 /// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
 pub(crate) fn reserve(
-    cx: &Context,
+    chain: &dyn Chain,
+    settings: &Settings,
+    peers: &Messenger,
     share_state: &EpochState,
     coordinator: MemberId,
     txid: Txid,
     checked: &Checked,
 ) -> Result<ReservedCoins, Refusal> {
-    if let Some((input, rival)) = mempool_rival(cx, checked) {
-        if coordinator != cx.me() {
-            let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-            cx.peers.send(&header, 0, coordinator, &Message::Sent(vec![Blob(serialize(&rival))]));
+    if let Some((input, rival)) = mempool_rival(chain, settings, checked) {
+        if coordinator != peers.me() {
+            let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
+            peers.send(&header, 0, coordinator, &Message::Sent(vec![Blob(serialize(&rival))]));
         }
         return Err(Refusal::CoinTaken(input));
     }
     // Only a member that reserves coins without paying loses them to a coordinator that has waited long enough.
     let awaited = share_state.coin_reservations().lock().awaited_by(&coordinator);
-    if awaited.is_some_and(|coin| cx.chain().mempool_spender(&coin).is_some() || cx.chain().output(&coin).is_none()) {
+    if awaited.is_some_and(|coin| chain.mempool_spender(&coin).is_some() || chain.output(&coin).is_none()) {
         share_state.coin_reservations().lock().end_wait(&coordinator);
     }
-    share_state.set_round_trip(cx.peers.round_trip(share_state.members()));
+    share_state.set_round_trip(peers.round_trip(share_state.members()));
     share_state.reserve_coins(coordinator, txid, &checked.inputs)
 }
 
@@ -51,24 +55,30 @@ pub(crate) fn release(share_state: &EpochState, coordinator: MemberId, checked: 
 }
 
 /// The first input of the wallet that a mempool transaction spends, and that transaction.
-fn mempool_rival(cx: &Context, checked: &Checked) -> Option<(u32, Transaction)> {
-    contestable(cx, checked).find_map(|(input, coin)| Some((input, cx.chain().mempool_spender(coin)?)))
+fn mempool_rival(chain: &dyn Chain, settings: &Settings, checked: &Checked) -> Option<(u32, Transaction)> {
+    contestable(settings, checked).find_map(|(input, coin)| Some((input, chain.mempool_spender(coin)?)))
 }
 
 /// The first input of the wallet that another transaction spends, in the mempool or in a block.
-pub(crate) fn spent_input(cx: &Context, share_state: &EpochState, checked: &Checked) -> Option<u32> {
+pub(crate) fn spent_input(
+    chain: &dyn Chain,
+    settings: &Settings,
+    host: &HostSlot,
+    share_state: &EpochState,
+    checked: &Checked,
+) -> Option<u32> {
     let is_mined = |coin: &OutPoint| {
-        let has_spender = || cx.host().is_some_and(|host| host.spender(share_state.wallet(), coin).is_some());
-        cx.chain().output(coin).is_none() && (checked.own.contains(coin) || has_spender())
+        let has_spender = || host.get().is_some_and(|host| host.spender(share_state.wallet(), coin).is_some());
+        chain.output(coin).is_none() && (checked.own.contains(coin) || has_spender())
     };
-    let mut inputs = contestable(cx, checked);
-    inputs.find(|(_, coin)| cx.chain().mempool_spender(coin).is_some() || is_mined(coin)).map(|(input, _)| input)
+    let mut inputs = contestable(settings, checked);
+    inputs.find(|(_, coin)| chain.mempool_spender(coin).is_some() || is_mined(coin)).map(|(input, _)| input)
 }
 
 /// The inputs that another member could spend, with their positions. An embedded quorum has one coordinator, which may replace
 /// its own transactions as in Core.
-fn contestable<'a>(cx: &Context, checked: &'a Checked) -> impl Iterator<Item = (u32, &'a OutPoint)> + use<'a> {
-    let spend = checked.spend.as_ref().filter(|_| !matches!(cx.layout, Layout::Embedded { .. }));
+fn contestable<'a>(settings: &Settings, checked: &'a Checked) -> impl Iterator<Item = (u32, &'a OutPoint)> + use<'a> {
+    let spend = checked.spend.as_ref().filter(|_| !matches!(settings.layout, Layout::Embedded { .. }));
     let signed: HashSet<&OutPoint> = spend.iter().flat_map(|spend| &spend.inputs).collect();
     (0..).zip(&checked.inputs).filter(move |(_, coin)| signed.contains(coin))
 }

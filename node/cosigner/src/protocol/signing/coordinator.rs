@@ -31,7 +31,7 @@ use tss_wallet::sign::LowR;
 use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
 use tss_wallet::{EcdsaMode, EcdsaModes, KeyShare, MemberId, PartyIndex, SessionId, Signature};
 
-use crate::context::Context;
+use crate::context::parts::Signing;
 use crate::env::{Instant, caller, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
@@ -96,7 +96,7 @@ impl Default for Terms<'_> {
 
 /// Signs a subject with the quorum. Returns one signature for each item of the subject, in the same order.
 pub async fn sign(
-    cx: &Arc<Context>,
+    cx: Signing<'_>,
     share_state: &Arc<EpochState>,
     subject: &Subject,
     terms: Terms<'_>,
@@ -114,12 +114,12 @@ pub async fn sign(
         Err(QuorumError::TimedOut { .. } | QuorumError::NotApproved { .. }) => "timed out",
         Err(_) => "failed",
     };
-    cx.env().observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
+    cx.env.observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
     result.map_err(|error| if released.get() { QuorumError::HalfSigned(Box::new(error)) } else { error })
 }
 
 async fn coordinate(
-    cx: &Context,
+    cx: Signing<'_>,
     share_state: &Arc<EpochState>,
     subject: &Subject,
     terms: Terms<'_>,
@@ -138,13 +138,13 @@ async fn coordinate(
     let sign_chunk = async |number: usize| {
         let part = chunk(number);
         let marks = share_state.leases().high_water_marks();
-        let checked = request::check(facts::own(cx, share_state, &marks), &part, terms.idempotency_key);
+        let checked = request::check(facts::own(cx.chain, share_state, &marks), &part, terms.idempotency_key);
         let checked = checked.map_err(|refusal| {
             authorize::log_early_refusal(
-                cx,
+                cx.chain,
                 share_state,
                 (cx.me(), None),
-                request::txid_of(&part, cx.network()),
+                request::txid_of(&part, cx.chain.network()),
                 &refusal,
             );
             QuorumError::OwnRefusal(refusal)
@@ -160,10 +160,10 @@ async fn coordinate(
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
-        epoch_retry::across(cx, share_state, async |share_state, other_epoch| {
+        epoch_retry::across(cx.peers, cx.shares, share_state, async |share_state, other_epoch| {
             let items = &checked.items;
             let round_trips = cx.peers.round_trip(share_state.members()) * SIGNING_ROUND_TRIPS;
-            let time = cx.signing_timeout + rounds::extra_time(items, share_state.threshold()) + round_trips;
+            let time = cx.settings.signing_timeout + rounds::extra_time(items, share_state.threshold()) + round_trips;
             let expected = cx.peers.expect_bytes(attempt_bytes(&part, items, share_state.threshold()));
             let request = Request {
                 cx,
@@ -196,12 +196,12 @@ async fn coordinate(
     let signatures = chunks::sign_all(count, overlap, sign_chunk).await?;
     if count > 1
         && let Ok(whole) = request::check(
-            facts::own(cx, share_state, &share_state.leases().high_water_marks()),
+            facts::own(cx.chain, share_state, &share_state.leases().high_water_marks()),
             subject,
             terms.idempotency_key,
         )
     {
-        authorize::finished_in_parts(cx, share_state, &whole, &signatures).await;
+        authorize::finished_in_parts(cx.chain, cx.settings, cx.peers, share_state, &whole, &signatures).await;
     }
     let wallet = share_state.name();
     tracing::info!(wallet, signatures = signatures.len(), ms = started.elapsed().as_millis(), "signed by the quorum");
@@ -220,7 +220,7 @@ fn attempt_bytes(subject: &Subject, items: &[AnyKeyItem], threshold: u8) -> u64 
 }
 
 struct Request<'a> {
-    cx: &'a Context,
+    cx: Signing<'a>,
     share_state: &'a EpochState,
     /// The unlocked share that the request started with.
     opened: &'a RefCell<Option<Arc<KeyShare>>>,
@@ -272,7 +272,7 @@ impl Request<'_> {
         match &result {
             Ok(_) => coins.iter_mut().for_each(ReservedCoins::signed),
             Err(error) => {
-                authorize::failed(self.cx, self.share_state, &allowed, error);
+                authorize::failed(self.cx.chain, self.share_state, &allowed, error);
                 if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {
                     self.withdraw_questions(&selection);
                 }
@@ -341,7 +341,13 @@ impl Request<'_> {
     }
 
     fn turned_away(&self, refusal: Refusal) -> QuorumError {
-        authorize::log_early_refusal(self.cx, self.share_state, (self.cx.me(), None), self.checked.txid, &refusal);
+        authorize::log_early_refusal(
+            self.cx.chain,
+            self.share_state,
+            (self.cx.me(), None),
+            self.checked.txid,
+            &refusal,
+        );
         QuorumError::OwnRefusal(refusal)
     }
 
@@ -398,7 +404,7 @@ impl Request<'_> {
 
     /// The `listsigningsessions` row for a session of this request.
     fn session_info(&self, header: &SessionHeader) -> SessionInfo {
-        let mut info = self.cx.session_info(header, session_kind(&self.checked), self.cx.me());
+        let mut info = self.cx.transport().session_info(header, session_kind(&self.checked), self.cx.me());
         (info.txid, info.payment) = (self.checked.txid, self.terms.payment);
         info.expires = info.started.saturating_add(self.time.as_secs());
         info

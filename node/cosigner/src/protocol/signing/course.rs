@@ -2,12 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::sync::Arc;
 
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
 
-use crate::context::Context;
+use crate::context::parts::Signing;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::requests;
 use crate::share::epoch::EpochState;
@@ -29,7 +28,7 @@ impl fmt::Debug for dyn Keeper + '_ {
 }
 
 pub(crate) struct Course<'a> {
-    cx: &'a Arc<Context>,
+    cx: Signing<'a>,
     share_state: &'a EpochState,
     keeper: Option<&'a dyn Keeper>,
     /// `None` for a message, and until the transaction has passed this member's checks.
@@ -38,7 +37,7 @@ pub(crate) struct Course<'a> {
 }
 
 impl<'a> Course<'a> {
-    pub fn new(cx: &'a Arc<Context>, share_state: &'a EpochState, keeper: Option<&'a dyn Keeper>) -> Self {
+    pub fn new(cx: Signing<'a>, share_state: &'a EpochState, keeper: Option<&'a dyn Keeper>) -> Self {
         Self { cx, share_state, keeper, request: RefCell::default(), has_waited: Cell::default() }
     }
 
@@ -47,7 +46,7 @@ impl<'a> Course<'a> {
         let Some((txid, spend)) = checked.txid.zip(checked.spend.as_ref()) else { return };
         self.request.borrow_mut().get_or_insert_with(|| {
             let recipients = spend.recipients.iter().take(MAX_RECIPIENTS).cloned().collect();
-            let (matter, asked) = (Matter::Payment { txid, recipients, fee: spend.fee }, self.cx.chain().now());
+            let (matter, asked) = (Matter::Payment { txid, recipients, fee: spend.fee }, self.cx.chain.now());
             let (expires, is_stored) = (asked.saturating_add(approval_seconds), self.keeper.is_some());
             (checked.request, Ask { matter, asked, expires, is_stored, operators: Vec::new(), ending: None })
         });
@@ -58,13 +57,13 @@ impl<'a> Course<'a> {
         let Some((request, fresh)) = self.request.borrow().clone() else { return Ok(()) };
         let is_continued = self.has_waited.replace(true) || self.keeper.is_some_and(Keeper::is_kept);
         self.keeper.map_or(Ok(()), |keeper| keeper.keep(&request))?;
-        let published = requests::own_payment(self.cx, self.share_state, &request);
+        let published = requests::own_payment(self.cx.me(), self.share_state, &request);
         let mut ask = published.clone().filter(|ask| is_continued && ask.ending.is_none()).unwrap_or(fresh);
         ask.operators.extend(operators);
         ask.operators.sort_unstable();
         ask.operators.dedup();
         if published.as_ref() != Some(&ask) {
-            requests::publish_payment(self.cx, self.share_state, &request, &ask);
+            requests::publish_payment(self.cx.publishing(), self.share_state, &request, &ask);
         }
         Ok(())
     }
@@ -74,15 +73,17 @@ impl<'a> Course<'a> {
         let Some((request, ask)) = self.request.take().filter(|_| !keeper.is_some_and(Keeper::is_kept)) else { return };
         if self.has_waited.get() {
             let ending = failure.map_or(Ending::Done, |error| match final_ending(share_state, error) {
-                Some(Ending::Aborted) if cx.is_stopping() => requests::stopped(),
+                Some(Ending::Aborted) if cx.shutdown.is_stopping() => requests::stopped(),
                 ending => ending.or_else(|| denial(error)).unwrap_or_else(|| Ending::Failed(error.to_string())),
             });
-            return requests::end_payment(cx, share_state, &request, ending);
+            return requests::end_payment(cx.publishing(), share_state, &request, ending);
         }
         let Some(ending) = failure.and_then(denial) else { return };
         // A caller that repeats a refused request adds nothing.
-        if requests::own_payment(cx, share_state, &request).is_none_or(|known| known.ending.as_ref() != Some(&ending)) {
-            requests::publish_payment(cx, share_state, &request, &Ask { ending: Some(ending), ..ask });
+        if requests::own_payment(cx.me(), share_state, &request)
+            .is_none_or(|known| known.ending.as_ref() != Some(&ending))
+        {
+            requests::publish_payment(cx.publishing(), share_state, &request, &Ask { ending: Some(ending), ..ask });
         }
     }
 }

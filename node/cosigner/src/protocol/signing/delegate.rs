@@ -4,12 +4,10 @@
 //! its policy to the request both as this member's and as the asker's, so delegating escapes no rule but the asker's own. The
 //! asker keeps the payment: it does the waiting, and records and broadcasts the transaction.
 
-use std::sync::Arc;
-
 use tss_wallet::{MemberId, Signature};
 
-use crate::context::Context;
 use crate::context::locks::LockKey;
+use crate::context::parts::Signing;
 use crate::protocol::signing::coordinator::{self, Delegation, Terms};
 use crate::protocol::signing::course::final_ending;
 use crate::protocol::signing::{approver, authorize};
@@ -18,23 +16,23 @@ use crate::wire::course::Ending;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader};
 
-pub(crate) async fn on_request(cx: &Arc<Context>, from: MemberId, header: &SessionHeader, mut referral: Referral) {
+pub(crate) async fn on_request(cx: Signing<'_>, from: MemberId, header: &SessionHeader, mut referral: Referral) {
     referral.provenance.origin = Some(from);
     let result = coordinate(cx, from, header, &referral).await;
     cx.peers.send(header, 0, from, &result.map_or_else(Message::Refuse, Message::Delegated));
 }
 
 async fn coordinate(
-    cx: &Arc<Context>,
+    cx: Signing<'_>,
     from: MemberId,
     header: &SessionHeader,
     referral: &Referral,
 ) -> Result<Delegated, Refusal> {
     let share_state = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet)?;
     let _one_at_a_time = cx.locks.try_lock(LockKey::DelegatedBy(from)).ok_or(Refusal::Busy)?;
-    let (asking, checked) = approver::check(cx, &share_state, from, referral)?;
-    let own = approver::approve(cx, &share_state, &asking, &checked)?;
-    let (mut provenance, now) = (asking.provenance, cx.chain().now());
+    let (asking, checked) = approver::check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
+    let own = approver::approve(cx.chain, cx.env, cx.peers, &share_state, &asking, &checked)?;
+    let (mut provenance, now) = (asking.provenance, cx.chain.now());
     provenance.approvals.retain(|approval| approval.member != own.member);
     provenance.approvals = authorize::valid_approvals(&share_state, &provenance.approvals, &checked.request, now);
     provenance.approvals.push(own);

@@ -13,7 +13,7 @@ use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::AnyKeyParams;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, SignError, SigningSession};
 
-use crate::context::Context;
+use crate::context::parts::Transport;
 use crate::protocol::signing::attempt::needs_ecdsa;
 use crate::session::channel::Session;
 use crate::share::bans::PairLock;
@@ -29,7 +29,7 @@ pub(crate) trait BanList {
 
 /// A wallet's bans. A new one is also reported to the banned member and to the pair's open sessions.
 pub(crate) struct WalletBans<'a> {
-    cx: &'a Context,
+    cx: Transport<'a>,
     share_state: &'a EpochState,
 }
 
@@ -40,9 +40,14 @@ impl BanList for WalletBans<'_> {
 
     fn ban(&self, party: PartyIndex, failure: &SignError) {
         let Self { cx, share_state } = self;
-        if let Err(error) = share_state.ban(party, failure.to_string(), cx.chain().now()) {
+        if let Err(error) = share_state.ban(party, failure.to_string(), cx.chain.now()) {
             let wallet = share_state.name();
-            tracing::error!(wallet, %party, %error, "a ban could not be stored; it holds until restart alone");
+            tracing::error!(
+                wallet,
+                %party,
+                %error,
+                "a pair ban could not be stored; it stays in force, but a restart before it is stored would lose it"
+            );
         }
         if let Some(member) = share_state.public().roster.member(party) {
             cx.sessions.pair_banned(share_state.wallet(), *member);
@@ -64,7 +69,7 @@ pub(crate) struct Pairs<B> {
 
 impl<'a> Pairs<WalletBans<'a>> {
     /// Also subscribes the session to bans of its pairs.
-    pub fn of(cx: &'a Context, share_state: &'a EpochState, channel: &Session<'_>, params: &AnyKeyParams) -> Self {
+    pub fn of(cx: Transport<'a>, share_state: &'a EpochState, channel: &Session<'_>, params: &AnyKeyParams) -> Self {
         let mut locks = BTreeMap::new();
         if needs_ecdsa(&params.items) {
             channel.use_pairs();

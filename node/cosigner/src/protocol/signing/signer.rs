@@ -5,7 +5,6 @@
 
 pub mod one_round;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tss_wallet::roster::MAX_MEMBERS;
@@ -13,8 +12,8 @@ use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, largest_message};
 use tss_wallet::{EcdsaMode, EcdsaModes, MemberId, PartyIndex, SignError, SigningSession};
 
-use crate::context::Context;
-use crate::env::entropy;
+use crate::context::parts::Signer;
+use crate::env::{Chain, Environment, entropy};
 use crate::protocol::signing::attempt::{
     LEAST_OPEN_SECONDS, bans_beside, in_epoch, members_of, needs_ecdsa, note_failure, post, ready_share, session_kind,
 };
@@ -26,6 +25,7 @@ use crate::session::admission::RequestSlot;
 use crate::session::admission::rate::{CountedBytes, SPARE_BYTES};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
+use crate::session::messenger::Messenger;
 use crate::session::table::OpenError;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{
@@ -46,22 +46,22 @@ pub(crate) struct Incoming {
 }
 
 /// Handles a signing request from another member.
-pub(crate) async fn on_request(cx: &Arc<Context>, from: MemberId, header: SessionHeader, asked: Incoming) {
+pub(crate) async fn on_request(cx: Signer<'_>, from: MemberId, header: SessionHeader, asked: Incoming) {
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
-    let txid = request::txid_of(&asked.request.subject, cx.network());
+    let txid = request::txid_of(&asked.request.subject, cx.chain.network());
     let mut judged = false;
     let result = take_part(cx, &share_state, from, header, asked, &mut judged).await;
     match &result {
-        Ok(()) => cx.env().observer.decided("sign"),
+        Ok(()) => cx.env.observer.decided("sign"),
         // Counted once when the operator was notified, because the request is retried every few moments.
         Err(Refusal::NeedsApproval | Refusal::AwaitsApproval(_)) => {}
-        Err(_) => cx.env().observer.decided("refuse"),
+        Err(_) => cx.env.observer.decided("refuse"),
     }
     if let Err(refusal) = result {
         if !judged {
-            authorize::log_early_refusal(cx, &share_state, (from, Some(header.session)), txid, &refusal);
+            authorize::log_early_refusal(cx.chain, &share_state, (from, Some(header.session)), txid, &refusal);
         }
         cx.peers.refuse(&header, from, refusal);
     }
@@ -87,7 +87,7 @@ fn signers_of(share_state: &EpochState, from: &MemberId, raw: &[u8]) -> Result<V
 /// Validates, authorizes and signs a request. Sets `judged` once the authorization step has taken over logging the
 /// outcome.
 async fn take_part(
-    cx: &Context,
+    cx: Signer<'_>,
     share_state: &EpochState,
     from: MemberId,
     header: SessionHeader,
@@ -107,7 +107,7 @@ async fn take_part(
         // Validation can be slow and still end in a refusal, so run one at a time per peer.
         let turn = cx.limits.peer_lock(from);
         let _turn = turn.lock();
-        request::check(facts::own(cx, share_state, &marks), &request.subject, key)?
+        request::check(facts::own(cx.chain, share_state, &marks), &request.subject, key)?
     };
     let (items, kind) = (checked.items.clone(), session_kind(&checked));
     if modes == EcdsaModes::V2Only && request.mode != EcdsaMode::V2 && needs_ecdsa(&items) {
@@ -121,21 +121,22 @@ async fn take_part(
     let banned = bans_beside(share_state, &signers, &items)?;
     let mut coins = match (request.coins, checked.txid) {
         (CoinChoice::Wallet, Some(txid)) => {
-            if let Some(refusal) = gossip::refuse_spent(cx, share_state, from, &checked.inputs) {
+            if let Some(refusal) = gossip::refuse_spent(cx.chain, cx.peers, cx.host, share_state, from, &checked.inputs)
+            {
                 return Err(refusal);
             }
-            Some(collision::reserve(cx, share_state, from, txid, &checked)?)
+            Some(collision::reserve(cx.chain, cx.settings, cx.peers, share_state, from, txid, &checked)?)
         }
         _ => None,
     };
     idempotency::admit(share_state, &from, &checked)?;
     let members: Vec<MemberId> =
         signers.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect();
-    let mut info = cx.session_info(&header, kind, from);
+    let mut info = cx.transport().session_info(&header, kind, from);
     info.signers.clone_from(&members);
     info.txid = checked.txid;
     let timeout =
-        Duration::from_millis(u64::from(request.patience_ms)).min(MAX_SIGNING_TIMEOUT.max(cx.signing_timeout));
+        Duration::from_millis(u64::from(request.patience_ms)).min(MAX_SIGNING_TIMEOUT.max(cx.settings.signing_timeout));
     info.expires = info.started.saturating_add(timeout.as_secs());
     let inbox = match cx.sessions.open(info) {
         Ok(inbox) => inbox,
@@ -144,7 +145,7 @@ async fn take_part(
         Err(error) => return Err(error.into()),
     };
     drop(slot);
-    let channel = Session::new(&cx.peers, header, inbox, members);
+    let channel = Session::new(cx.peers, header, inbox, members);
     // The coordinator ends an attempt that trickles.
     channel.allow_transfer(MAX_SIGNING_SESSION.saturating_sub(timeout + SMALL_TRANSFER));
     let deadline = channel.now() + timeout;
@@ -185,7 +186,7 @@ fn weight(checked: &Checked, items: &[AnyKeyItem]) -> usize {
 /// The context of one member's part in one signing attempt.
 #[derive(Clone, Copy)]
 struct Part<'a> {
-    cx: &'a Context,
+    cx: Signer<'a>,
     share_state: &'a EpochState,
     channel: &'a Session<'a>,
     asking: &'a Requester,
@@ -213,11 +214,12 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
     let stuck_after =
         SIGNER_STUCK.plus(SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions());
     let share = share_state.share().ok_or(Refusal::Locked)?;
-    let pairs = Pairs::of(cx, share_state, channel, params);
+    let pairs = Pairs::of(cx.transport(), share_state, channel, params);
     let started = pairs.check().and_then(|()| SigningSession::start_in(mode, share, params, &entropy::bytes()));
-    let (mut session, outgoing) = started.map_err(|error| failed(cx, share_state, channel, &error))?;
+    let (mut session, outgoing) =
+        started.map_err(|error| failed(cx.chain, cx.env, cx.peers, share_state, channel, &error))?;
     post(channel, share_state, outgoing);
-    let mut syncing = authorize::Syncing::start(cx, share_state);
+    let mut syncing = authorize::Syncing::start(cx.env, share_state);
     let mut reported_stuck = false;
     let mut next_deadline = channel.earlier(channel.deadline(stuck_after), deadline);
     let signatures = loop {
@@ -228,7 +230,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
         channel.set_state("signing", waiting.iter().copied());
         let received = channel.next(next_deadline).await;
         // Another session may have banned one of the pairs meanwhile.
-        pairs.check().map_err(|error| failed(cx, share_state, channel, &error))?;
+        pairs.check().map_err(|error| failed(cx.chain, cx.env, cx.peers, share_state, channel, &error))?;
         match received {
             Received::Message(from, Message::Protocol(bodies)) => {
                 let Some(index) = share_state.index_of(&from) else { continue };
@@ -241,7 +243,9 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
                                 part.release().await?;
                             }
                             if !outgoing.is_empty() {
-                                pairs.check().map_err(|error| failed(cx, share_state, channel, &error))?;
+                                pairs.check().map_err(|error| {
+                                    failed(cx.chain, cx.env, cx.peers, share_state, channel, &error)
+                                })?;
                             }
                             moved = true;
                             channel.progressed();
@@ -253,7 +257,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
                             // message.
                             break;
                         }
-                        Err(error) => return Err(failed(cx, share_state, channel, &error)),
+                        Err(error) => return Err(failed(cx.chain, cx.env, cx.peers, share_state, channel, &error)),
                     }
                 }
                 if moved {
@@ -268,7 +272,10 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
             }
             Received::Message(..) => {}
             Received::Down(member) if member == coordinator => {
-                tracing::info!(session = %channel.header().session, "the coordinator is gone; attempt dropped");
+                tracing::info!(
+                    session = %channel.header().session,
+                    "the coordinator disconnected; signing attempt abandoned"
+                );
                 return Ok(false);
             }
             Received::Down(member) => {
@@ -285,14 +292,21 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
             }
         }
     };
-    authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
+    authorize::signed(cx.transport(), share_state, asking, allowed, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
     Ok(true)
 }
 
 /// Logs a signing failure and converts it to a refusal for the coordinator.
-fn failed(cx: &Context, share_state: &EpochState, channel: &Session<'_>, error: &SignError) -> Refusal {
-    note_failure(cx, share_state, channel.header().session, error, || channel.evidence());
+fn failed(
+    chain: &dyn Chain,
+    env: &Environment,
+    peers: &Messenger,
+    share_state: &EpochState,
+    channel: &Session<'_>,
+    error: &SignError,
+) -> Refusal {
+    note_failure(chain, env, peers, share_state, channel.header().session, error, || channel.evidence());
     match error {
         // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
         SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),

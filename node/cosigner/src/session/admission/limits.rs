@@ -31,7 +31,7 @@ pub(crate) enum Automatic {
 }
 
 #[derive(Default)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// The earliest time of the next repair or refresh attempt, and the number of attempts so far.
     tries: Mutex<HashMap<(WalletId, Automatic), (Instant, u32)>>,
     /// Per wallet and coordinator, the reshares in this epoch that were aborted after this member had signed for them.
@@ -55,7 +55,7 @@ fn take(of_all: &Mutex<HashMap<MemberId, Bucket>>, member: MemberId, at_once: u3
 
 impl Limits {
     /// Whether an automatic operation may be attempted now. If so, increases the backoff for the next attempt.
-    pub fn may_try(&self, wallet: WalletId, what: Automatic) -> bool {
+    pub(crate) fn may_try(&self, wallet: WalletId, what: Automatic) -> bool {
         let now = Instant::now();
         let mut tries = self.tries.lock();
         let (next, count) = tries.get(&(wallet, what)).copied().unwrap_or((now, 0));
@@ -68,24 +68,24 @@ impl Limits {
     }
 
     /// Resets a wallet's counters when this member gets a share of a new epoch.
-    pub fn begin_epoch(&self, wallet: WalletId) {
+    pub(crate) fn begin_epoch(&self, wallet: WalletId) {
         self.tries.lock().retain(|(of, _), _| *of != wallet);
         self.reset_aborted_reshares(wallet);
     }
 
     /// Counts a reshare by `coordinator` that was aborted after this member had signed for it.
-    pub fn note_aborted_reshare(&self, wallet: WalletId, coordinator: MemberId) {
+    pub(crate) fn note_aborted_reshare(&self, wallet: WalletId, coordinator: MemberId) {
         *self.unended().entry((wallet, coordinator)).or_default() += 1;
     }
 
     /// Refuses a further reshare from a coordinator with too many aborted ones.
-    pub fn check_aborted_reshare_limit(&self, wallet: WalletId, coordinator: MemberId) -> Result<(), Refusal> {
+    pub(crate) fn check_aborted_reshare_limit(&self, wallet: WalletId, coordinator: MemberId) -> Result<(), Refusal> {
         let count = self.unended().get(&(wallet, coordinator)).copied().unwrap_or(0);
         if count < MAX_ABORTED_RESHARES { Ok(()) } else { Err(Refusal::TooManyAborted(count)) }
     }
 
     /// Resets a wallet's counts of aborted reshares: the operator has suspended a member, which may have caused them.
-    pub fn reset_aborted_reshares(&self, wallet: WalletId) {
+    pub(crate) fn reset_aborted_reshares(&self, wallet: WalletId) {
         self.unended().retain(|(of, _), _| *of != wallet);
     }
 
@@ -94,25 +94,25 @@ impl Limits {
     }
 
     /// Whether a member may request a wallet's state gossip now.
-    pub fn may_ask_gossip(&self, member: MemberId) -> bool {
+    pub(crate) fn may_ask_gossip(&self, member: MemberId) -> bool {
         take(&self.news, member, GOSSIP_BURST, GOSSIP_PER_SECOND)
     }
 
     /// Whether a member may create another wallet with this one without operator approval.
-    pub fn may_make_wallet(&self, member: MemberId) -> bool {
+    pub(crate) fn may_make_wallet(&self, member: MemberId) -> bool {
         let now = Instant::now();
         let full = || Bucket::of(WALLETS_AT_ONCE * SECONDS_PER_WALLET, 1, now);
         self.wallets.lock().entry(member).or_insert_with(full).take_many(SECONDS_PER_WALLET, now)
     }
 
     /// The per-peer lock, which serializes work done on behalf of a member.
-    pub fn peer_lock(&self, member: MemberId) -> Arc<Mutex<()>> {
+    pub(crate) fn peer_lock(&self, member: MemberId) -> Arc<Mutex<()>> {
         Arc::clone(self.turns.lock().entry(member).or_default())
     }
 
     /// Rate-limits the status surveys run on behalf of a member. Each survey takes a session here, and the surveyed
     /// peers charge its requests to this member.
-    pub fn may_survey_for(&self, member: MemberId) -> Result<(), Refusal> {
+    pub(crate) fn may_survey_for(&self, member: MemberId) -> Result<(), Refusal> {
         let may = take(&self.surveys, member, SURVEYS_AT_ONCE, SURVEYS_PER_SECOND);
         if may { Ok(()) } else { Err(Refusal::Busy) }
     }

@@ -46,7 +46,7 @@ impl JoinApprovals {
                 if opened {
                     tracing::warn!(
                         wallet = name,
-                        "others ask this node to join a wallet: listpendingapprovals shows which"
+                        "a request to join a wallet waits for this node's operator; see listpendingapprovals"
                     );
                     observer.approval_requested(name, me, &request, &question);
                 }
@@ -71,7 +71,11 @@ impl JoinApprovals {
         let mut joins = self.0.lock();
         let row = joins.waiting(request, &answer, now)?.clone();
         let answered = Approval { answer: Some(answer), ..row };
-        tracing::warn!(question = answered.text, answer = ?answered.answer, "a join answered by the operator");
+        tracing::warn!(
+            question = answered.text,
+            answer = ?answered.answer,
+            "the operator answered a request to join a wallet"
+        );
         joins.all.insert(*request, answered);
         self.1.save(&Vec::from_iter(joins.all.iter().filter(|(_, row)| row.answer.is_some() && row.expires > now)));
         Ok(())

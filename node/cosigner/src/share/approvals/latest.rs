@@ -22,10 +22,10 @@ pub(crate) struct LatestRequest {
 
 /// Oldest first.
 #[derive(Default)]
-pub(crate) struct LatestRequests(Mutex<VecDeque<LatestRequest>>);
+pub struct LatestRequests(Mutex<VecDeque<LatestRequest>>);
 
 impl LatestRequests {
-    pub fn record(&self, request: LatestRequest) {
+    pub(crate) fn record(&self, request: LatestRequest) {
         let mut all = self.0.lock();
         all.retain(|known| (known.requester, known.wallet) != (request.requester, request.wallet));
         if all.len() >= MAX_OPEN {
@@ -35,12 +35,12 @@ impl LatestRequests {
     }
 
     /// Whether this request is known to have been raised in this epoch.
-    pub fn is_of_epoch(&self, id: &[u8; 32], epoch: Epoch) -> bool {
+    pub(crate) fn is_of_epoch(&self, id: &[u8; 32], epoch: Epoch) -> bool {
         self.0.lock().iter().any(|known| known.id == *id && known.held == Some(epoch))
     }
 
     /// A requester that has lost its share knows only the wallet's name.
-    pub fn find(&self, requester: &MemberId, wallet: WalletId, name: &str) -> Option<LatestRequest> {
+    pub(crate) fn find(&self, requester: &MemberId, wallet: WalletId, name: &str) -> Option<LatestRequest> {
         let is_it =
             |known: &&LatestRequest| if wallet == NO_WALLET { known.name == name } else { known.wallet == wallet };
         self.0.lock().iter().rev().filter(|known| known.requester == *requester).find(is_it).cloned()

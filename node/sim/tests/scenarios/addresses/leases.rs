@@ -142,7 +142,9 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(50)).await.unwrap_err();
     assert!(error.message.contains("Keypool ran out"), "{error}");
-    address_lease::lease(cluster.nodes[0].manager.core().unwrap(), &first, &[(chain, 50)]).await.unwrap_err();
+    address_lease::lease(cluster.nodes[0].manager.core().unwrap().address_leases(), &first, &[(chain, 50)])
+        .await
+        .unwrap_err();
     cluster.nodes[1]
         .wallet("w")
         .suspend(&keyless_cosigner::wire::refusal::peer_name(&liar), Some("it lies"))
@@ -154,7 +156,10 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
         node.manager.unload("w", None).await.unwrap();
     }
     let (core, raised) = (cluster.nodes[0].manager.core().unwrap(), mark(&first));
-    assert_eq!(address_lease::lease(core, &first, &[(chain, 50)]).await.unwrap(), range(chain, raised, 50));
+    assert_eq!(
+        address_lease::lease(core.address_leases(), &first, &[(chain, 50)]).await.unwrap(),
+        range(chain, raised, 50)
+    );
     drop((first, second));
     cluster.shutdown().await;
 }

@@ -106,10 +106,10 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);
     spawn_responder(raw, move |message| matches!(message, Message::Probe).then(|| Message::Status(status.clone())));
     until("the liar is there", || core.is_member_online(&liar)).await;
-    address_lease::exchange_status(&core, liar).await;
+    address_lease::exchange_status(core.gossip(), liar).await;
     assert!(mark() < told);
     wallet.suspend(&suspended, None).await.unwrap();
-    address_lease::exchange_status(&core, liar).await;
+    address_lease::exchange_status(core.gossip(), liar).await;
     assert_eq!(mark(), told);
     drop((wallet, core));
     cluster.shutdown().await;

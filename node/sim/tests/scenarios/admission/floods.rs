@@ -167,7 +167,7 @@ async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let mut asker = Requester::over(FakeChain::on(Network::Signet), AddressType::Bech32).await;
     let (core, share_state) = (asker.core(), asker.share_state());
     rollback::compare(
-        &core,
+        core.transport(),
         &share_state,
         asker.raw.me,
         Some(&counter_proving_rollback(&share_state, core.identity())),
@@ -204,8 +204,9 @@ async fn idle_byzantine_sessions_do_not_extend_timeouts() {
     let other = asker.cluster.nodes[1].options.identity.peer_id();
     asker.cluster.hub.detach(&other);
     let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, "a text"));
-    let signature =
-        keyless_sim::spawn(async move || coordinator::sign(&core, &share_state, &subject, Terms::default()).await);
+    let signature = keyless_sim::spawn(async move || {
+        coordinator::sign(core.signing(), &share_state, &subject, Terms::default()).await
+    });
     asked(&mut asker).await;
     let started = Instant::now();
     asker.cluster.hub.attach(&other);

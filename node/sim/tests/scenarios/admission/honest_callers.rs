@@ -73,7 +73,7 @@ async fn lease_waits_for_the_limit_on_the_leasing_rate() {
         while state.leases().grant(core.me(), &again, Instant::now()).unwrap() == Grant::Yes {}
     }
     let (wanted, started) = ([(ChainId::new(AddressType::Bech32, Branch::External), PER_SECOND)], Instant::now());
-    let leased = address_lease::lease(core, &share_state(&cluster, 0), &wanted).await.unwrap();
+    let leased = address_lease::lease(core.address_leases(), &share_state(&cluster, 0), &wanted).await.unwrap();
     assert_eq!((leased[0].count, started.elapsed().as_secs()), (PER_SECOND, 1));
     cluster.shutdown().await;
 }

@@ -175,20 +175,21 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
             bitcoin::OutPoint::new(cluster.chain.mine(&state.keys().derive(key).unwrap().script)[0].compute_txid(), 0);
         let (psbt, inputs) = (Blob(spend_to(coin, LARGE).serialize()), vec![InputKey { input: 0, key, sighash: 1 }]);
         let subject = Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 };
-        request::check(facts::own(&core, &state, &state.leases().high_water_marks()), &subject, None).unwrap()
+        request::check(facts::own(core.chain().as_ref(), &state, &state.leases().high_water_marks()), &subject, None)
+            .unwrap()
     });
     let decide = async |coordinator: usize, checked, approvals| {
         let (coordinator, agreed) = (member(&cluster, coordinator), vec![share_state(&cluster, 2).me()]);
         let provenance = Provenance { approvals, ..Provenance::default() };
         let asking = Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance };
-        authorize::decide(&core, &state, &asking, checked).await
+        authorize::decide(core.signer(), &state, &asking, checked).await
     };
     let awaits = Refusal::AwaitsApproval(vec![member(&cluster, 2)]);
 
     // Two coordinators each find room under the first rule. Only one may use it.
     let (one, other) = (decide(1, &first, Vec::new()).await.unwrap(), decide(2, &second, Vec::new()).await.unwrap());
-    authorize::release(&core, &state, &one, &first).await.unwrap();
-    assert_eq!(authorize::release(&core, &state, &other, &second).await, Err(awaits.clone()));
+    authorize::release(core.signer(), &state, &one, &first).await.unwrap();
+    assert_eq!(authorize::release(core.signer(), &state, &other, &second).await, Err(awaits.clone()));
     assert_eq!(Vec::from_iter(wallets[0].policy_status().unwrap().used), [(86_400, Amount::from_int_btc(50))]);
 
     let now = cluster.chain.now();
@@ -202,7 +203,7 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
         assert_eq!(decide(1, &second, vec![worthless]).await.unwrap_err(), awaits);
     }
     let allowed = decide(1, &second, vec![signed(2, &second.request, now + 60)]).await.unwrap();
-    assert_eq!(authorize::release(&core, &state, &allowed, &second).await, Ok(()));
+    assert_eq!(authorize::release(core.signer(), &state, &allowed, &second).await, Ok(()));
 }
 
 #[keyless_sim::test]

@@ -161,7 +161,9 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     let signatures: Vec<_> = (0..count)
         .map(|number| {
             let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, &number.to_string()));
-            keyless_sim::spawn(async move || coordinator::sign(&core, &share_state, &subject, Terms::default()).await)
+            keyless_sim::spawn(async move || {
+                coordinator::sign(core.signing(), &share_state, &subject, Terms::default()).await
+            })
         })
         .collect();
     let mut answers = Vec::new();

@@ -133,7 +133,13 @@ fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
     let header =
         SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session: SessionId([0; 32]) };
     let payments = vec![GossipedPayment { name: digest(&name), input: coin(number) }];
-    payments::on_payments(cluster.nodes[0].manager.core().unwrap(), teller, &header, payments);
+    payments::on_payments(
+        cluster.nodes[0].manager.core().unwrap().limits(),
+        cluster.nodes[0].manager.core().unwrap().shares(),
+        teller,
+        &header,
+        payments,
+    );
     !coins_of(&share_state, &name).is_empty()
 }
 
@@ -167,7 +173,7 @@ async fn response_with_more_gossiped_coins_than_max_members_is_ignored() {
         grant_all_idempotency_keys(raw, (0..said).map(coin).collect());
         until("the liar is there", || core.is_member_online(&liar)).await;
         let lease = async || {
-            idempotency::lease(core, &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+            idempotency::lease(core.key_leases(), &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
                 .await
                 .unwrap()
                 .gossiped_coins()
@@ -196,7 +202,7 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let [core, other] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("it is back", || core.is_member_online(&other.me())).await;
     let lease = async || {
-        idempotency::lease(core, &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+        idempotency::lease(core.key_leases(), &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
             .await
             .unwrap()
             .gossiped_coins()

@@ -173,7 +173,8 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
     // While the honest coordinator holds the key, requests from other coordinators are refused.
     let core = Arc::clone(asker.cluster.nodes[1].manager.core().unwrap());
     let share = core.state_by_name("w").unwrap();
-    let lease = idempotency::lease(&core, &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let lease =
+        idempotency::lease(core.key_leases(), &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
     assert_eq!(asker.refused(under).await, Refusal::KeyHeld);
     drop(lease);
     // Afterwards, a foreign coin that the Byzantine member includes in every request does not bind the key to anything.
@@ -207,7 +208,9 @@ async fn key_held_by_a_member_delays_but_does_not_block_payment() {
     let (cluster, wallets) = funded().await;
     let core = cluster.nodes[1].manager.core().unwrap().clone();
     let share_state = core.state_by_name("w").unwrap();
-    let lease = idempotency::lease(&core, &share_state, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let lease = idempotency::lease(core.key_leases(), &share_state, "invoice 7", Duration::from_secs(60), &|| false)
+        .await
+        .unwrap();
     let started = Instant::now();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     assert!(started.elapsed() >= cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());

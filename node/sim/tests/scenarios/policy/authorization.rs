@@ -64,7 +64,7 @@ impl Member {
 
     fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
         let marks = self.share_state.leases().high_water_marks();
-        check(facts::own(&self.core, &self.share_state, &marks), subject, name).unwrap()
+        check(facts::own(self.core.chain().as_ref(), &self.share_state, &marks), subject, name).unwrap()
     }
 
     /// Validates a request to sign the first input.
@@ -78,7 +78,7 @@ impl Member {
         let (coordinator, agreed) = (self.core.me(), vec![self.share_state.me()]);
         let asking =
             Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance: Default::default() };
-        authorize::decide(&self.core, &self.share_state, &asking, checked).await
+        authorize::decide(self.core.signer(), &self.share_state, &asking, checked).await
     }
 
     /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
@@ -120,12 +120,12 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     authorize::sync(share_state).unwrap();
     assert_eq!(share_state.enforcer().synced_count(), settled + 1);
 
-    let release = async |checked: &Checked| authorize::release(core, share_state, &allowed, checked).await;
+    let release = async |checked: &Checked| authorize::release(core.signer(), share_state, &allowed, checked).await;
     assert_eq!(release(&checked).await, Ok(()));
     // One block advances the clock by ten minutes.
     member.coin();
     assert_eq!(release(&checked).await, Ok(()));
-    authorize::failed(core, share_state, &allowed, &QuorumError::Stopped);
+    authorize::failed(core.chain().as_ref(), share_state, &allowed, &QuorumError::Stopped);
     let times: Vec<u64> =
         share_state.enforcer().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
     assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
@@ -149,7 +149,12 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     assert_eq!(release(&checked).await, Err(Refusal::Suspended(me.clone())));
     wallet.suspend(&me, None).await.unwrap();
     // The member detects that it was rolled back.
-    rollback::compare(core, share_state, core.me(), Some(&counter_proving_rollback(share_state, core.identity())));
+    rollback::compare(
+        core.transport(),
+        share_state,
+        core.me(),
+        Some(&counter_proving_rollback(share_state, core.identity())),
+    );
     assert_eq!(release(&checked).await, Err(Refusal::RolledBack));
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::RolledBack);
     member.cluster.shutdown().await;
@@ -219,13 +224,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
     assert_eq!(member.decide(&two).await.unwrap_err(), refused);
     assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
-    finished::try_finished(core, share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    finished::try_finished(core.chain().as_ref(), share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
     let (_, detail) = member.logged();
     assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
 
     // Nothing is logged for a transaction that has already been mined.
     let (mined, head) = (cluster.chain.mine(&script).remove(0), share_state.enforcer().head());
-    finished::try_finished(core, share_state, core.me(), &mined).await;
+    finished::try_finished(core.chain().as_ref(), share_state, core.me(), &mined).await;
     assert_eq!(share_state.enforcer().head(), head);
 
     // The approval request shows the operator all the details.
@@ -262,12 +267,12 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     assert!(detail.len() < 2_000 && detail.ends_with("\"; rule \"all\"") && !detail.contains('\n'), "{detail}");
 
     let before = core.chain().now();
-    let facts = facts::facts(core, core.me(), &text);
+    let facts = facts::facts(core.chain().as_ref(), core.me(), &text);
     let mut times = before..=core.chain().now();
     assert!(times.any(|now| facts.time_of_day == u32::try_from(now % 86_400).ok()), "{facts:?}");
     assert!(facts.tip_age_seconds.is_some());
     cluster.chain.set_downloading(true);
-    assert_eq!(facts::facts(core, core.me(), &text).tip_age_seconds, None);
+    assert_eq!(facts::facts(core.chain().as_ref(), core.me(), &text).tip_age_seconds, None);
     cluster.chain.set_downloading(false);
 
     // A signature in a scriptSig changes the txid.
@@ -303,7 +308,7 @@ async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
         guard.sync().unwrap();
         // Any later sync to disk also makes this decision durable.
         member.decide(&checked).await.unwrap();
-        authorize::release(&member.core, &member.share_state, &allowed, &checked).await.unwrap();
+        authorize::release(member.core.signer(), &member.share_state, &allowed, &checked).await.unwrap();
         guard.synced_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
@@ -316,7 +321,7 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     let member = Member::new().await;
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
-    authorize::release(&member.core, &member.share_state, &member.decide(&signed).await.unwrap(), &signed)
+    authorize::release(member.core.signer(), &member.share_state, &member.decide(&signed).await.unwrap(), &signed)
         .await
         .unwrap();
     let guard = member.share_state.enforcer();
@@ -329,8 +334,8 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     };
     let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
         let before = guard.head().entries;
-        authorize::release(&member.core, &member.share_state, &allowed, checked).await.unwrap();
-        authorize::signed(&member.core, &member.share_state, &asking, &allowed, checked, &[]);
+        authorize::release(member.core.signer(), &member.share_state, &allowed, checked).await.unwrap();
+        authorize::signed(member.core.transport(), &member.share_state, &asking, &allowed, checked, &[]);
         guard.head().entries - before
     };
     assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
@@ -398,7 +403,7 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let release = async |checked: &Checked| {
         let allowed = member.decide(checked).await.unwrap();
         authorize::sync(share_state).unwrap();
-        authorize::release(core, share_state, &allowed, checked).await
+        authorize::release(core.signer(), share_state, &allowed, checked).await
     };
     let beyond = end(CHANGE.chain) + 5;
     let checked = ask(beyond);

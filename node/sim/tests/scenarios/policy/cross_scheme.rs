@@ -81,8 +81,8 @@ async fn a_coordinator_refuses_every_crossing_script_before_it_asks_anybody_and_
             let subject = spend(&cluster, kind, |_| vec![case.clone()], |_| {});
             let error = sign(&cluster, &subject).await.unwrap_err();
             assert!(matches!(&error, QuorumError::OwnRefusal(why) if *why == refusal(0)), "{case:?}: {error:?}");
-            let checked = check(facts::own(core, &state, &[]), &subject, None).unwrap();
-            assert_eq!(authorize::dry_run(core, &state, core.me(), &checked).await, Err(refusal(0)));
+            let checked = check(facts::own(core.chain().as_ref(), &state, &[]), &subject, None).unwrap();
+            assert_eq!(authorize::dry_run(core.transport(), &state, core.me(), &checked).await, Err(refusal(0)));
         }
     }
     // The crossing input is in the second session of the request.
@@ -135,7 +135,7 @@ async fn no_operator_is_asked_to_approve_a_delegated_crossing_request() {
     refuse_on(&cluster, &[1, 2]).await;
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
     let terms = Terms { delegation: Delegation::ToOthers, approval_seconds: 5, ..Terms::default() };
-    coordinator::sign(core, &state, &crossing(&cluster, Bech32m), terms).await.unwrap_err();
+    coordinator::sign(core.signing(), &state, &crossing(&cluster, Bech32m), terms).await.unwrap_err();
     for index in [1, 2] {
         assert_eq!(cluster.nodes[index].wallet("w").pending_approvals().unwrap(), []);
         let log = share_state(&cluster, index).enforcer().entries(10, 0).unwrap();
@@ -148,7 +148,7 @@ async fn no_operator_is_asked_to_approve_a_delegated_crossing_request() {
 async fn no_share_is_released_if_the_field_was_set_after_the_decision() {
     let cluster = cluster().await;
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
-    let checked = check(facts::own(core, &state, &[]), &crossing(&cluster, Bech32m), None).unwrap();
+    let checked = check(facts::own(core.chain().as_ref(), &state, &[]), &crossing(&cluster, Bech32m), None).unwrap();
     let asking = Requester {
         coordinator: core.me(),
         session: None,
@@ -156,8 +156,8 @@ async fn no_share_is_released_if_the_field_was_set_after_the_decision() {
         approval_seconds: 60,
         provenance: Default::default(),
     };
-    let allowed = authorize::decide(core, &state, &asking, &checked).await.unwrap();
+    let allowed = authorize::decide(core.signer(), &state, &asking, &checked).await.unwrap();
     refuse_on(&cluster, &[0]).await;
-    assert_eq!(authorize::release(core, &state, &allowed, &checked).await, Err(refusal(0)));
+    assert_eq!(authorize::release(core.signer(), &state, &allowed, &checked).await, Err(refusal(0)));
     cluster.shutdown().await;
 }

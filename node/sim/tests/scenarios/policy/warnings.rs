@@ -91,7 +91,7 @@ async fn member_withdraws_a_published_warning_that_is_not_its_state() {
     let list = postcard::to_allocvec(&list).unwrap();
     // The other report is malformed, and shows nothing.
     for (subject, value) in [(DiskFailure::SUBJECT, vec![0xff]), (SuspensionList::SUBJECT, list)] {
-        replication::publish(core, &share_state, Topic::WARNING, subject, Some(value)).unwrap();
+        replication::publish(core.publishing(), &share_state, Topic::WARNING, subject, Some(value)).unwrap();
     }
     assert_eq!(reports::<SuspensionList>(share_state.facts())[&core.me()].members.len(), 1);
     let other = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();

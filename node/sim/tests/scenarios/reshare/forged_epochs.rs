@@ -177,7 +177,7 @@ async fn member_that_omits_a_wallet_from_its_status_delays_nothing() {
         _ => None,
     });
     let started = Instant::now();
-    address_lease::exchange_status(cluster.nodes[0].manager.core().unwrap(), me).await;
+    address_lease::exchange_status(cluster.nodes[0].manager.core().unwrap().gossip(), me).await;
     let took = started.elapsed();
     until("it is asked", || asked.load(Ordering::Relaxed) > 0).await;
     assert!(took < Duration::from_millis(900), "{took:?}");

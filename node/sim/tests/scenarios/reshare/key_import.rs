@@ -62,7 +62,13 @@ fn request(keys: &[u16]) -> (Vec<PrivateKeyToDeal>, Vec<ImportRecord>) {
 
 pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(), QuorumError> {
     let (keys, records) = request(keys);
-    key_import::import(cluster.nodes[index].manager.core().unwrap(), &share_state(cluster, index), keys, records).await
+    key_import::import(
+        cluster.nodes[index].manager.core().unwrap().resharing(),
+        &share_state(cluster, index),
+        keys,
+        records,
+    )
+    .await
 }
 
 /// Whether a node is unlocked and has a share of exactly these keys, with their records in this order.
@@ -131,7 +137,7 @@ async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
     let (embedded, first) = Embedded::create(dir.path(), Devquorum::default(), facts, &surroundings).await.unwrap();
     for keys in [Vec::from_iter(1..=700), vec![701]] {
         let (keys, records) = request(&keys);
-        key_import::import(embedded.own(), &first, keys, records).await.unwrap();
+        key_import::import(embedded.own().resharing(), &first, keys, records).await.unwrap();
     }
     for cosigner in embedded.cores() {
         assert_eq!(cosigner.state(&first.wallet()).unwrap().imported().keys().len(), 701);
@@ -302,7 +308,7 @@ pub async fn spend_imported_coins(cluster: &Cluster, index: usize) {
     ];
     let subject = Subject::Scripts { psbt: Blob(psbt.serialize()), inputs, change: Vec::new(), first: 0, count: 2 };
     let (core, state) = (cluster.nodes[index].manager.core().unwrap(), share_state(cluster, index));
-    let signatures = coordinator::sign(core, &state, &subject, Terms::default()).await.unwrap();
+    let signatures = coordinator::sign(core.signing(), &state, &subject, Terms::default()).await.unwrap();
     let [Signature::Ecdsa { signature, .. }, Signature::Schnorr(schnorr)] = &signatures[..] else {
         panic!("{signatures:?}")
     };

@@ -332,9 +332,9 @@ async fn suspension_locked_share_and_rollback_block_proposals() {
     // remembers.
     let (share_state, core) = (one.asker.share_state(), one.asker.core());
     let mark = |by: usize| counter_proving_rollback(&share_state, &one.identities[by]);
-    rollback::compare(&core, &share_state, one.asker.raw.me, Some(&mark(1)));
+    rollback::compare(core.transport(), &share_state, one.asker.raw.me, Some(&mark(1)));
     assert!(!share_state.is_rolled_back(), "only its own signature shuts a member");
-    rollback::compare(&core, &share_state, one.asker.raw.me, Some(&mark(0)));
+    rollback::compare(core.transport(), &share_state, one.asker.raw.me, Some(&mark(0)));
     assert_eq!(one.refused(base.clone()).await, Refusal::RolledBack);
     assert_eq!(one.asker.refused(|_| {}).await, Refusal::RolledBack);
     let (chain, victim) = (one.asker.key.chain, one.asker.victim);

@@ -71,7 +71,7 @@ async fn rollback_is_detected_if_witness_receives_later_counter_first() {
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     until("the witness is there", || second.is_member_online(&first.me())).await;
     assert!(!share_state(&cluster, 1).is_rolled_back());
-    rollback::announce(second, &share_state(&cluster, 1));
+    rollback::announce(second.peers(), &share_state(&cluster, 1));
     until("it is fenced", || share_state(&cluster, 1).is_rolled_back()).await;
     cluster.shutdown().await;
 }
@@ -95,7 +95,7 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
     });
     cluster.hub.attach(&witness);
     until("the witness is there", || second.is_member_online(&first.me())).await;
-    rollback::announce(second, &share_state(&cluster, 1));
+    rollback::announce(second.peers(), &share_state(&cluster, 1));
     until("the mark was replaced, and is lost", || run() != forgotten && lost.load(Ordering::Relaxed)).await;
     cluster.hub.detach(&witness);
     assert!(!share_state(&cluster, 1).is_rolled_back());
@@ -127,7 +127,7 @@ async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     cluster.hub.set_rule(rule(Some(Arc::clone(&lost))));
     cluster.hub.attach(&witness);
     until("the mark was replaced, and is lost", || {
-        rollback::announce(cluster.nodes[1].manager.core().unwrap(), &share_state(&cluster, 1));
+        rollback::announce(cluster.nodes[1].manager.core().unwrap().peers(), &share_state(&cluster, 1));
         run(&cluster) != forgotten && lost.load(Ordering::Relaxed)
     })
     .await;
@@ -228,10 +228,10 @@ async fn unsolicited_counter_does_not_pass_startup_rollback_check() {
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
     let (mark, held) =
         (rollback::peer_counter(&share_state(&cluster, 0), &second.me()).unwrap().unwrap(), share_state(&cluster, 1));
-    let is_confirmed = async || rollback::check_compared(second, &held).await.is_ok();
-    rollback::on_counter(second, &held, first.me(), &mark);
+    let is_confirmed = async || rollback::check_compared(second.transport(), &held).await.is_ok();
+    rollback::on_counter(second.transport(), &held, first.me(), &mark);
     assert!(!is_confirmed().await && !held.is_rolled_back());
-    rollback::compare(second, &held, first.me(), Some(&mark));
+    rollback::compare(second.transport(), &held, first.me(), Some(&mark));
     assert!(is_confirmed().await, "as the answer to its question it does");
     drop(held);
     cluster.shutdown().await;

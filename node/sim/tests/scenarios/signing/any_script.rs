@@ -49,8 +49,8 @@ pub fn spend(
 /// Has the first member coordinate, and verifies that there is one signature for each item, in order.
 pub async fn sign(cluster: &Cluster, subject: &Subject) -> Result<Vec<Signature>, QuorumError> {
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(cluster, 0));
-    let signatures = coordinator::sign(core, &state, subject, Terms::default()).await?;
-    let checked = check(facts::own(core, &state, &[]), subject, None).unwrap();
+    let signatures = coordinator::sign(core.signing(), &state, subject, Terms::default()).await?;
+    let checked = check(facts::own(core.chain().as_ref(), &state, &[]), subject, None).unwrap();
     verify(&state.share().unwrap(), &checked.items, &signatures).unwrap();
     Ok(signatures)
 }

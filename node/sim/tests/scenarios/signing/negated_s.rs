@@ -35,7 +35,9 @@ struct Shares {
 async fn a_message_signed_with_an_imported_key_verifies_although_the_last_signer_negates_s() {
     let cluster = Cluster::with_wallet(2).await;
     let [honest, liar] = [0, 1].map(|index| cluster.nodes[index].manager.core().unwrap());
-    key_import::import(honest, &share_state(&cluster, 0), vec![secret(1)], vec![record_in("pkh", 1)]).await.unwrap();
+    key_import::import(honest.resharing(), &share_state(&cluster, 0), vec![secret(1)], vec![record_in("pkh", 1)])
+        .await
+        .unwrap();
     let (wallet, key) = (cluster.nodes[0].wallet("w"), PublicKey::new(public_key(1)));
     let script = ScriptBuf::new_p2pkh(&key.pubkey_hash());
     wait_for("the wallet signs with the key", async || wallet.sign_message(&script, TEXT).await.is_ok()).await;

@@ -103,7 +103,7 @@ async fn a_member_does_not_vouch_for_a_wallet_with_an_unreadable_counter_or_pend
     let log = Log::listen();
     let cluster = Cluster::with_wallet(2).await;
     let (held, asker) = (share_state(&cluster, 0), cluster.nodes[1].manager.core().unwrap());
-    let unready = async || status::unready(asker, &share_state(&cluster, 1)).await;
+    let unready = async || status::unready(asker.transport(), &share_state(&cluster, 1)).await;
     let counter = [b"fence/3/of/".as_slice(), asker.me().as_bytes()].concat();
     for (family, key, what) in
         [(Family::Claims, counter.as_slice(), "signing counter"), (Family::Share, b"pending/public", "pending epoch")]
@@ -135,7 +135,7 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     let core = manager.core().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();
     let header = SessionHeader { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
-    reshare::on_ask_keys(core, stranger, header);
+    reshare::on_ask_keys(core.peers(), core.shares(), stranger, header);
 
     for key in keys {
         assert!(log.count(&format!("cannot be read (row {key})")) > 0, "{key}");

@@ -62,7 +62,7 @@ impl CutOffCalls {
 
     fn publish(&self, payment: &WaitingPayment, call: Option<BlockingCall>) {
         if let Some((id, keys)) = payment.call_id().zip(self.quorum.keys()) {
-            requests::publish_call(keys.quorum.core(), &keys.share_state, &id, call);
+            requests::publish_call(keys.quorum.core().publishing(), &keys.share_state, &id, call);
         }
     }
 
@@ -119,7 +119,8 @@ impl CutOffCalls {
             }
             None => {
                 let keys = self.quorum.keys().filter(|_| key.is_none());
-                let other = keys.and_then(|keys| requests::broken_call(keys.quorum.core(), &keys.share_state, &id));
+                let other =
+                    keys.and_then(|keys| requests::broken_call(keys.quorum.core().transport(), &keys.share_state, &id));
                 other.map_or(Ok(None), |call| {
                     Err(WaitError::Elsewhere { member: call.author, request: SessionId(call.value.request) })
                 })

@@ -58,7 +58,7 @@ impl Request<'_> {
         };
         let mut all: Vec<_> = self.approvals.take().into_iter().filter(stands).collect();
         all.extend(replies.values().flatten().cloned());
-        let valid = authorize::valid_approvals(self.share_state, &all, &self.checked.request, self.cx.chain().now());
+        let valid = authorize::valid_approvals(self.share_state, &all, &self.checked.request, self.cx.chain.now());
         let has_approved = |member: &MemberId| valid.iter().any(|approval| approval.member == *member);
         let lacking = replies.into_iter().filter(|(member, _)| !has_approved(member));
         let lacking = lacking
@@ -77,7 +77,7 @@ impl Request<'_> {
         let (mut replies, mut asked) = (Replies::new(), Vec::new());
         for &member in members {
             let reply = if member == cx.me() {
-                let own = approver::approve(cx, share_state, &self.asking(None), &self.checked);
+                let own = approver::approve(cx.chain, cx.env, cx.peers, share_state, &self.asking(None), &self.checked);
                 own.map_err(|refusal| Missing::refused(member, &refusal))
             } else if share_state.suspended().contains(&member) {
                 Err(Missing { member, why: Absence::Suspended })
@@ -95,7 +95,7 @@ impl Request<'_> {
             return Ok(replies);
         }
         let channel = self.open_channel(asked).await?;
-        let deadline = channel.deadline(SIGNING_SILENCE.within(cx.signing_timeout));
+        let deadline = channel.deadline(SIGNING_SILENCE.within(cx.settings.signing_timeout));
         let mut gather = Gather::send(&channel, &Message::AskApproval(Box::new(self.referral()))).showing(FOR_APPROVAL);
         let is_answer = |message: &Message| matches!(message, Message::Approval(_) | Message::Refuse(_));
         while let Some(reply) = gather.next(deadline, is_answer).await? {
@@ -113,7 +113,7 @@ impl Request<'_> {
     pub(super) async fn open_channel(&self, members: Vec<MemberId>) -> Result<Session<'_>, QuorumError> {
         let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
         let inbox = self.cx.sessions.open_own(self.session_info(&header), self.time).await;
-        let channel = Session::new(&self.cx.peers, header, inbox.map_err(|_| QuorumError::Busy)?, members);
+        let channel = Session::new(self.cx.peers, header, inbox.map_err(|_| QuorumError::Busy)?, members);
         channel.allow_transfer(self.transfer_limit());
         Ok(channel)
     }

@@ -23,7 +23,15 @@ impl Request<'_> {
     /// Reserves the coins at this member, if the wallet selected them.
     pub(super) fn reserve_coins(&self) -> Result<Option<ReservedCoins>, QuorumError> {
         let (CoinChoice::Wallet, Some(txid)) = (self.terms.coins, self.checked.txid) else { return Ok(None) };
-        let reserved = collision::reserve(self.cx, self.share_state, self.cx.me(), txid, &self.checked);
+        let reserved = collision::reserve(
+            self.cx.chain,
+            self.cx.settings,
+            self.cx.peers,
+            self.share_state,
+            self.cx.me(),
+            txid,
+            &self.checked,
+        );
         reserved.map(Some).map_err(|refusal| self.own_refusal(refusal))
     }
 
@@ -44,8 +52,9 @@ impl Request<'_> {
 
     /// A coin that this node sees spent, if others may be selected in its place.
     pub(super) fn spent_coin(&self) -> Option<OutPoint> {
-        let input =
-            self.may_select_again().then(|| collision::spent_input(self.cx, self.share_state, &self.checked))??;
+        let input = self.may_select_again().then(|| {
+            collision::spent_input(self.cx.chain, self.cx.settings, self.cx.host, self.share_state, &self.checked)
+        })??;
         self.coin_of(&Refusal::CoinTaken(input))
     }
 
@@ -92,7 +101,9 @@ impl Request<'_> {
             collision::release(self.share_state, self.cx.me(), &self.checked)
                 .map_err(|refusal| self.own_refusal(refusal))?;
         }
-        authorize::release(self.cx, self.share_state, allowed, &self.checked).await.map_err(QuorumError::OwnRefusal)
+        authorize::release(self.cx.signer(), self.share_state, allowed, &self.checked)
+            .await
+            .map_err(QuorumError::OwnRefusal)
     }
 
     /// Returns the error that ends the request when a member reports a coin as taken, so that other coins can be
@@ -113,7 +124,8 @@ impl Request<'_> {
             self.later.set(true);
         }
         let coin = self.coin_of(refusal)?;
-        let is_spent = || self.cx.host().is_some_and(|host| host.spender(self.share_state.wallet(), &coin).is_some());
+        let is_spent =
+            || self.cx.host.get().is_some_and(|host| host.spender(self.share_state.wallet(), &coin).is_some());
         let is_costly = if selection.asks() { !self.waited.get().is_zero() } else { others_sign };
         if self.terms.last_draw || is_costly && !is_spent() {
             self.last_taken.set(Some(coin));
@@ -132,7 +144,7 @@ impl Request<'_> {
         if self.terms.coins != CoinChoice::Wallet || self.terms.last_draw {
             return Ok(());
         }
-        let facts = facts::facts(self.cx, self.cx.me(), &self.checked);
+        let facts = facts::facts(self.cx.chain, self.cx.me(), &self.checked);
         self.share_state.enforcer().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }
 }

@@ -57,7 +57,7 @@ impl<'a> Request<'a> {
 
     /// Waits until enough members are online to sign, if they are expected.
     pub(super) async fn await_links(&self) -> Result<(), QuorumError> {
-        self.unless_stopped(FOR_COSIGNERS, link_wait::for_threshold(self.cx, self.share_state)).await
+        self.unless_stopped(FOR_COSIGNERS, link_wait::for_threshold(self.cx.links(), self.share_state)).await
     }
 
     /// Waits for this member's earlier requests. That time does not count toward the signing timeout.
@@ -76,7 +76,7 @@ impl<'a> Request<'a> {
 
     /// Notes who is behind. Called before members are asked, since one may catch up just after it has refused.
     pub(super) fn note_lag(&self, lag: &mut Lag) {
-        let mine = self.cx.chain().tip().height;
+        let mine = self.cx.chain.tip().height;
         lag.behind = self.share_state.others().filter(|member| self.lower_height(member, mine).is_some()).collect();
     }
 
@@ -94,7 +94,7 @@ impl<'a> Request<'a> {
         if self.later.get() || self.spent_coin().is_some() {
             return Ok(false);
         }
-        let ancestors = unconfirmed_ancestors(&|txid| self.cx.chain().mempool_transaction(txid), &self.checked.inputs);
+        let ancestors = unconfirmed_ancestors(&|txid| self.cx.chain.mempool_transaction(txid), &self.checked.inputs);
         let (mut ready, mut lagging, mut offline) = (0, Vec::new(), Vec::new());
         for member in link_wait::partners(self.share_state) {
             match selection.out.get(&member) {
@@ -117,7 +117,7 @@ impl<'a> Request<'a> {
                 self.cx.peers.send(&header, 0, *member, &message);
             }
         }
-        let links = LinkWait::new(self.cx);
+        let links = LinkWait::new(self.cx.links());
         let either = async {
             tokio::select! {
                 biased;
@@ -138,8 +138,8 @@ impl<'a> Request<'a> {
 
     /// Waits until one of the members has this node's present height. Returns false if none gets there in time.
     async fn until_caught_up(&self, members: &[MemberId], retries: u32) -> bool {
-        let ends = Instant::now() + gap_within(CATCH_UP_GRACE, self.cx.signing_timeout);
-        let (mine, mut pause) = (self.cx.chain().tip().height, CATCH_UP_POLL * 2_u32.pow(retries));
+        let ends = Instant::now() + gap_within(CATCH_UP_GRACE, self.cx.settings.signing_timeout);
+        let (mine, mut pause) = (self.cx.chain.tip().height, CATCH_UP_POLL * 2_u32.pow(retries));
         while !members.is_empty() && Instant::now() < ends {
             sleep(std::mem::replace(&mut pause, CATCH_UP_POLL)).await;
             if members.iter().any(|member| self.lower_height(member, mine).is_none()) {
@@ -152,7 +152,7 @@ impl<'a> Request<'a> {
     /// Names the lag of each member that refused because of it, since the refusal itself blames the transaction.
     pub(super) fn name_lag(&self, mut error: QuorumError) -> QuorumError {
         if let QuorumError::NotEnough { missing, .. } = &mut error {
-            let mine = self.cx.chain().tip().height;
+            let mine = self.cx.chain.tip().height;
             for Missing { member, why } in &mut missing.0 {
                 if matches!(why, Absence::Refused(refusal) if may_need_a_block(refusal))
                     && let Some(theirs) = self.lower_height(member, mine)

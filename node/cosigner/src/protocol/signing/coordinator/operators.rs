@@ -23,7 +23,7 @@ impl Request<'_> {
     /// Authorizes the request on this node, waiting for its operator if the policy requires approval.
     pub(crate) async fn own_decision(&self) -> Result<Allowed, QuorumError> {
         loop {
-            match authorize::decide(self.cx, self.share_state, &self.asking(None), &self.checked).await {
+            match authorize::decide(self.cx.signer(), self.share_state, &self.asking(None), &self.checked).await {
                 Ok(allowed) => return Ok(allowed),
                 Err(Refusal::AwaitsApproval(members)) if !members.contains(&self.cx.me()) => {
                     let collected = self.collect(&members.into_iter().collect()).await?;
@@ -135,9 +135,9 @@ impl Request<'_> {
             // members are polled again.
             sleep(until.saturating_duration_since(now)).await;
             self.deadline.set(Instant::now() + self.time);
-            return if cx.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
+            return if cx.shutdown.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
         };
-        let channel = Session::new(&cx.peers, header, inbox, share_state.others());
+        let channel = Session::new(cx.peers, header, inbox, share_state.others());
         channel.set_state(FOR_APPROVAL, asked);
         let stopped = loop {
             match channel.next(until).await {

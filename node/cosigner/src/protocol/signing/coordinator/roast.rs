@@ -77,13 +77,13 @@ impl Request<'_> {
         let machine = Roast::for_any_key(self.share()?, self.checked.items.clone()).map_err(internal)?;
         let home = self.cx.peers.fresh_session();
         let inbox = self.cx.sessions.open_own(self.info(home), self.time).await.map_err(|_| QuorumError::Busy)?;
-        let channels = Attempts::new(&self.cx.peers, self.share_state.public(), home, inbox);
+        let channels = Attempts::new(self.cx.peers, self.share_state.public(), home, inbox);
         let mut run = Run {
             request: self,
             allowed,
             machine,
             channels,
-            clock: LinkClock::new(&self.cx.peers),
+            clock: LinkClock::new(self.cx.peers),
             home,
             attempts: Vec::new(),
             asked: BTreeMap::new(),
@@ -186,7 +186,7 @@ impl Run<'_> {
     }
 
     fn pause(&self) -> Duration {
-        self.grown(SIGNING_SILENCE.within(self.request.cx.signing_timeout), SIGNING_SILENCE_PER_ITEM)
+        self.grown(SIGNING_SILENCE.within(self.request.cx.settings.signing_timeout), SIGNING_SILENCE_PER_ITEM)
     }
 
     /// Whether another attempt may start, because no running attempt will finish soon.
@@ -295,7 +295,11 @@ impl Run<'_> {
     }
 
     fn reported_stock(&self, member: &MemberId) -> u16 {
-        if self.request.cx.keeps_nonce_stock() { self.request.share_state.nonces().stock(member) } else { FULL_STOCK }
+        if self.request.cx.settings.keeps_nonce_stock() {
+            self.request.share_state.nonces().stock(member)
+        } else {
+            FULL_STOCK
+        }
     }
 
     fn offer(
@@ -385,7 +389,7 @@ impl Run<'_> {
             return self.blame(self.home, from, &SignError::Malformed { culprit: party }, selection);
         };
         let items = self.request.checked.items.len();
-        let kept = if self.request.cx.keeps_nonce_stock() { offered.len() } else { items };
+        let kept = if self.request.cx.settings.keeps_nonce_stock() { offered.len() } else { items };
         match nonces.learn_and_draw(from, offered.into_iter().take(kept), items) {
             Some(commitments) => self.offer(from, party, commitments, selection),
             None => {
@@ -409,7 +413,7 @@ impl Run<'_> {
         let waiting = self.machine.waiting_for(session);
         if waiting.contains(&party) {
             match Commitment::parse_all(next) {
-                Some(next) if self.request.cx.keeps_nonce_stock() => share_state.nonces().learn(from, next),
+                Some(next) if self.request.cx.settings.keeps_nonce_stock() => share_state.nonces().learn(from, next),
                 Some(_) => {}
                 None => {
                     let malformed = SignError::Malformed { culprit: party };
@@ -451,7 +455,7 @@ impl Run<'_> {
             tracing::warn!(%session, %from, %error, "message dropped");
             return Ok(());
         }
-        note_failure(cx, share_state, session, error, || self.channels.evidence(&session));
+        note_failure(cx.chain, cx.env, cx.peers, share_state, session, error, || self.channels.evidence(&session));
         let member = error.culprit().and_then(|party| share_state.public().roster.member(party).copied());
         let member = member.ok_or_else(|| QuorumError::Internal(error.to_string()))?;
         self.leave_out(
@@ -557,12 +561,20 @@ impl Run<'_> {
             }
         }
         for (party, commitments) in self.machine.into_unused() {
-            if let Some(member) = share_state.public().roster.member(party).filter(|_| cx.keeps_nonce_stock()) {
+            if let Some(member) = share_state.public().roster.member(party).filter(|_| cx.settings.keeps_nonce_stock())
+            {
                 share_state.nonces().put_back(*member, commitments);
             }
         }
         if let Some((session, signatures)) = done {
-            authorize::signed(cx, share_state, &self.request.asking(Some(session)), self.allowed, checked, signatures);
+            authorize::signed(
+                cx.transport(),
+                share_state,
+                &self.request.asking(Some(session)),
+                self.allowed,
+                checked,
+                signatures,
+            );
         }
         result.map(|(_, signatures)| signatures)
     }

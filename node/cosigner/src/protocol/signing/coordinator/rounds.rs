@@ -11,7 +11,6 @@ use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams};
 use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature, SigningSession};
 
-use crate::context::Context;
 use crate::env::{Instant, entropy, sleep};
 use crate::error::{Missing, QuorumError};
 use crate::protocol::signing::attempt::{members_of, needs_ecdsa, note_failure, post};
@@ -20,6 +19,7 @@ use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
 use crate::protocol::signing::pairs::Pairs;
 use crate::session::channel::{Received, Session};
+use crate::session::messenger::Messenger;
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, protocol13};
@@ -124,7 +124,7 @@ impl Request<'_> {
         let mut info = self.session_info(&header);
         info.signers = members_of(share_state, &signers);
         let inbox = cx.sessions.open_own(info, self.time).await.map_err(|_| Failure::Final(QuorumError::Busy))?;
-        let channel = Session::new(&cx.peers, header, inbox, partners.iter().copied());
+        let channel = Session::new(cx.peers, header, inbox, partners.iter().copied());
         let result = self.drive(&channel, signers, allowed, selection).await;
         self.allow_for_transfer(channel.transfer_time());
         if result.is_err() {
@@ -148,19 +148,20 @@ impl Request<'_> {
         let request_ends = channel.now() + timeout;
         let request = self.sign_request(header.session, &signers, timeout);
         let mode = request.mode;
-        gone(cx, channel.send_all(0, &Message::Sign(request)))?;
+        gone(cx.peers, channel.send_all(0, &Message::Sign(request)))?;
         let mut pace = Pace::of(items.len(), channel.others().len());
         let params = AnyKeyParams { session: header.session, signers, items, banned: share_state.bans() };
         let share = self.share().map_err(Failure::Final)?;
-        let pairs = Pairs::of(cx, share_state, channel, &params);
+        let pairs = Pairs::of(cx.transport(), share_state, channel, &params);
         let start = || pairs.check().and_then(|()| SigningSession::start_in(mode, share, &params, &entropy::bytes()));
         let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
         channel.progressed();
-        gone(cx, post(channel, share_state, outgoing))?;
-        let mut syncing = authorize::Syncing::start(cx, share_state);
+        gone(cx.peers, post(channel, share_state, outgoing))?;
+        let mut syncing = authorize::Syncing::start(cx.env, share_state);
         let (asked, began) = (Instant::now(), channel.now());
         let mut heard_at = began;
-        let (silence, attempt) = (SIGNING_SILENCE.within(cx.signing_timeout), ECDSA_ATTEMPT.within(cx.signing_timeout));
+        let (silence, attempt) =
+            (SIGNING_SILENCE.within(cx.settings.signing_timeout), ECDSA_ATTEMPT.within(cx.settings.signing_timeout));
         // Starting again for a low R takes an unknown number of further rounds, and about as many bytes once more.
         let (attempt, passes) =
             if mode == protocol13::mode() { (protocol13::attempt(attempt), 2) } else { (attempt, 1) };
@@ -168,7 +169,7 @@ impl Request<'_> {
         let mut moved = true;
         loop {
             if let Some(signatures) = session.finished() {
-                authorize::signed(cx, share_state, &asking, allowed, &self.checked, &signatures);
+                authorize::signed(cx.transport(), share_state, &asking, allowed, &self.checked, &signatures);
                 return Ok(signatures);
             }
             let waiting = members_of(share_state, &session.waiting_for());
@@ -203,7 +204,7 @@ impl Request<'_> {
                                 }
                                 moved = true;
                                 channel.progressed();
-                                gone(cx, post(channel, share_state, outgoing))?;
+                                gone(cx.peers, post(channel, share_state, outgoing))?;
                             }
                             Err(error) if error.verdict() == Verdict::Dropped => {
                                 tracing::warn!(session = %header.session, %from, %error, "message dropped");
@@ -257,13 +258,21 @@ impl Request<'_> {
                 Received::Stop => return Err(Failure::Final(QuorumError::Stopped)),
                 // More sessions are active than before, which has extended the deadline.
                 Received::Deadline if !channel.is_due(ends()) => {}
-                Received::Deadline => return Err(silent(cx, &waiting, &stuck, channel.others().len())),
+                Received::Deadline => return Err(silent(cx.peers, &waiting, &stuck, channel.others().len())),
             }
         }
     }
 
     fn fault(&self, channel: &Session<'_>, error: &SignError) -> Failure {
-        note_failure(self.cx, self.share_state, channel.header().session, error, || channel.evidence());
+        note_failure(
+            self.cx.chain,
+            self.cx.env,
+            self.cx.peers,
+            self.share_state,
+            channel.header().session,
+            error,
+            || channel.evidence(),
+        );
         let culprit = error.culprit().and_then(|party| self.share_state.public().roster.member(party).copied());
         Failure::of(error, culprit, self.cx.me())
     }
@@ -277,24 +286,29 @@ fn own_refusal(refusal: Refusal) -> Failure {
     Failure::Final(QuorumError::OwnRefusal(refusal))
 }
 
-fn gone(cx: &Context, unreachable: BTreeSet<MemberId>) -> Result<(), Failure> {
+fn gone(peers: &Messenger, unreachable: BTreeSet<MemberId>) -> Result<(), Failure> {
     if unreachable.is_empty() {
         return Ok(());
     }
-    let missing = unreachable.into_iter().map(|member| (cx.peers.unreachable(member), Fault::Gone));
+    let missing = unreachable.into_iter().map(|member| (peers.unreachable(member), Fault::Gone));
     Err(Failure::Members(missing.collect()))
 }
 
 /// Attributes a timeout to the members that sent nothing. A member that reported whom it is waiting for is not blamed.
 /// If all reported, no culprit can be identified, because a member may be silent toward just one other.
-fn silent(cx: &Context, waiting: &[MemberId], stuck: &BTreeMap<MemberId, Vec<MemberId>>, partners: usize) -> Failure {
+fn silent(
+    peers: &Messenger,
+    waiting: &[MemberId],
+    stuck: &BTreeMap<MemberId, Vec<MemberId>>,
+    partners: usize,
+) -> Failure {
     let silent: Vec<MemberId> = waiting.iter().filter(|member| !stuck.contains_key(member)).copied().collect();
     if silent.is_empty() && partners > 1 {
         return Failure::Silence("the signers wait for each other".to_owned());
     }
     let silent = if silent.is_empty() { waiting.to_vec() } else { silent };
     let missing = silent.into_iter().map(|member| {
-        cx.peers.suspect(member);
+        peers.suspect(member);
         (Missing::silent(member), Fault::Silent)
     });
     Failure::Members(missing.collect())

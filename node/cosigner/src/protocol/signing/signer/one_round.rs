@@ -12,7 +12,8 @@ use tss_wallet::sign::any_key::{AnyKeyParams, Expected, answer_and_expect, nonce
 use tss_wallet::sign::{Commitment, Commitments, NonceError};
 use tss_wallet::{KeyShare, MemberId, PartyIndex, Signature};
 
-use crate::context::Context;
+use crate::context::config::Settings;
+use crate::context::parts::Signer;
 use crate::env::entropy;
 use crate::protocol::signing::attempt::{in_epoch, ready_share};
 use crate::protocol::signing::authorize;
@@ -22,8 +23,10 @@ use crate::session::admission::rate::CountedBytes;
 use crate::session::channel::Received;
 use crate::session::clock::Deadline;
 use crate::session::evidence::Evidence;
+use crate::session::messenger::Messenger;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
+use crate::share::registry::Shares;
 use crate::timeouts::NONCE_LIFETIME;
 use crate::wire;
 use crate::wire::refusal::Refusal;
@@ -34,55 +37,56 @@ const SHARE_ROUND: u16 = 2;
 const SIGNATURE_BYTES: usize = 64;
 
 /// Handles a coordinator's request for nonce commitments.
-pub(crate) fn on_ask_nonces(cx: &Context, from: MemberId, header: &SessionHeader, count: u16, stock: u16) {
+pub(crate) fn on_ask_nonces(cx: Signer<'_>, from: MemberId, header: &SessionHeader, count: u16, stock: u16) {
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(header, from, Refusal::UnknownWallet);
     };
-    let share = match share_for_nonces(cx, &share_state, from, header) {
+    let share = match share_for_nonces(cx.me(), &share_state, from, header) {
         Ok(share) => share,
         Err(refusal) => {
-            authorize::log_early_refusal(cx, &share_state, (from, Some(header.session)), None, &refusal);
+            authorize::log_early_refusal(cx.chain, &share_state, (from, Some(header.session)), None, &refusal);
             return cx.peers.refuse(header, from, refusal);
         }
     };
     let (nonces, seed) = (share_state.nonces(), entropy::bytes());
-    let offered = if cx.keeps_nonce_stock() {
+    let offered = if cx.settings.keeps_nonce_stock() {
         nonces.issue(from, &share, (count, stock), &seed)
     } else {
         // The coordinator waits for the slowest of the signers before it sends its request.
-        let lifetime = NONCE_LIFETIME.within(cx.signing_timeout).over(cx.peers.round_trip(share_state.members()));
+        let lifetime =
+            NONCE_LIFETIME.within(cx.settings.signing_timeout).over(cx.peers.round_trip(share_state.members()));
         nonces.issue_expiring(from, &share, count, lifetime, &seed)
     };
     match offered {
         Some(offered) => {
             cx.peers.send(header, 0, from, &Message::Nonces(Blob(Commitment::concat(&offered))));
-            restock(cx, &share_state, &from, &share);
+            restock(cx.settings, &share_state, &from, &share);
         }
         None => cx.peers.refuse(header, from, Refusal::Busy),
     }
 }
 
 /// Makes nonces ahead of their use, if this member keeps a stock. Its answers offer further commitments only from these.
-fn restock(cx: &Context, share_state: &EpochState, coordinator: &MemberId, share: &KeyShare) {
-    if cx.keeps_nonce_stock() {
+fn restock(settings: &Settings, share_state: &EpochState, coordinator: &MemberId, share: &KeyShare) {
+    if settings.keeps_nonce_stock() {
         share_state.nonces().restock(coordinator, share, &entropy::bytes());
     }
 }
 
 /// Erases the expired nonces of all wallets.
-pub(crate) fn expire_nonces(cx: &Context) {
-    let is_sending = |coordinator: &MemberId| cx.peers.link(coordinator).is_some_and(|link| link.is_receiving);
-    cx.shares.all().iter().for_each(|share_state| share_state.nonces().expire(is_sending));
+pub(crate) fn expire_nonces(peers: &Messenger, shares: &Shares) {
+    let is_sending = |coordinator: &MemberId| peers.link(coordinator).is_some_and(|link| link.is_receiving);
+    shares.all().iter().for_each(|share_state| share_state.nonces().expire(is_sending));
 }
 
 fn share_for_nonces(
-    cx: &Context,
+    me: MemberId,
     share_state: &EpochState,
     from: MemberId,
     header: &SessionHeader,
 ) -> Result<Arc<KeyShare>, Refusal> {
     in_epoch(share_state, header)?;
-    ready_share(share_state, &[from, cx.me()])
+    ready_share(share_state, &[from, me])
 }
 
 /// Parses a request's commitments by signer. Returns `None` unless there is exactly one per signer and item.
@@ -128,9 +132,9 @@ pub(super) async fn sign(
     let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
     channel.progressed();
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
-    restock(cx, share_state, &coordinator, &share);
+    restock(cx.settings, share_state, &coordinator, &share);
     let Some(signatures) = signatures(part, &expected, deadline).await? else { return Ok(false) };
-    authorize::signed(cx, share_state, asking, allowed, checked, &signatures);
+    authorize::signed(cx.transport(), share_state, asking, allowed, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
     Ok(true)
 }
@@ -149,7 +153,11 @@ async fn signatures(
             Received::Message(from, Message::Signatures(bytes)) if from == coordinator => {
                 match parse(&bytes.0).filter(|made| expected.accepts(made)) {
                     Some(made) => return Ok(Some(made)),
-                    None => tracing::warn!(%session, %from, "signatures that are not valid"),
+                    None => tracing::warn!(
+                        %session,
+                        %from,
+                        "the coordinator sent invalid signatures, which were ignored"
+                    ),
                 }
             }
             Received::Message(from, Message::Refuse(reason)) if from == coordinator => {
@@ -175,7 +183,12 @@ fn parse(bytes: &[u8]) -> Option<Vec<Signature>> {
 fn refused(part: Part<'_>, error: NonceError, envelope: CountedBytes) -> Refusal {
     let Part { cx, share_state, channel, asking, .. } = part;
     let session = channel.header().session;
-    tracing::warn!(%session, coordinator = %asking.coordinator, %error, "a request for nonces refused");
+    tracing::warn!(
+        %session,
+        coordinator = %asking.coordinator,
+        %error,
+        "signing request refused: its nonces are unknown or already used"
+    );
     if error == (NonceError::Used { other: true }) {
         let mut evidence = Evidence::default();
         if let Ok(head) = wire::head_of(&envelope, cx.me(), asking.coordinator) {
@@ -185,11 +198,11 @@ fn refused(part: Part<'_>, error: NonceError, envelope: CountedBytes) -> Refusal
             member: asking.coordinator,
             kind: "nonce reuse".to_owned(),
             session,
-            time: cx.chain().now(),
+            time: cx.chain.now(),
             reason: "it asked for a second signature with a nonce, for other messages".to_owned(),
             evidence: evidence.shown(),
         };
-        if let Err(error) = blame::accuse(cx.env().observer.as_ref(), share_state, &accusation) {
+        if let Err(error) = blame::accuse(cx.env.observer.as_ref(), share_state, &accusation) {
             tracing::error!(%session, %error, "an accusation could not be stored");
         }
     }
