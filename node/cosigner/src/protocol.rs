@@ -1,17 +1,21 @@
-//! The protocols between members. Each takes the shared context, and has a side that asks and a side that answers.
+//! The protocols between members. Each takes the parts of the context that it uses, and has a side that asks and a side that answers.
 
 pub mod address_lease;
 pub mod epoch_retry;
+mod epochs;
 pub mod gossip;
 pub mod idempotency;
 pub mod key_import;
 pub mod keygen;
 pub mod link_wait;
+mod operator;
 pub mod replication;
 pub mod requests;
 pub mod reshare;
 pub mod rollback;
+mod share_log;
 pub mod signing;
 pub mod status;
+mod survey;
 pub mod suspension;
 pub mod warnings;

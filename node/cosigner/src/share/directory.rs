@@ -130,3 +130,16 @@ pub fn wallet_of(db: &Arc<WalletDb>, me: MemberId) -> Result<WalletId, StateErro
     let public = ShareStore::new(Arc::clone(db), me).public()?;
     public.map(|keys| keys.wallet).ok_or_else(|| StateError::Damaged(db.path().to_owned(), "it holds no share"))
 }
+
+/// Removes the database of a wallet that was never activated, and its directory if that is then empty.
+pub fn remove_unfinished(dir: &Path) {
+    if is_complete(dir) {
+        return;
+    }
+    match std::fs::remove_dir_all(dir.join("db")) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            tracing::warn!(dir = %dir.display(), %error, "an unfinished wallet could not be removed");
+        }
+        _ => drop(std::fs::remove_dir(dir)),
+    }
+}

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use tss_wallet::MemberId;
 
-use crate::context::Context;
+use crate::context::parts::Transport;
 use crate::error::state::StateError;
 use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::{plan, repair};
+use crate::protocol::reshare::rules;
 use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
@@ -44,21 +44,26 @@ pub struct Request {
 }
 
 /// Opens the request to give the place of `lost` to `by`, unless it is open or answered already.
-pub fn open(cx: &Context, share_state: &EpochState, lost: MemberId, by: MemberId) -> Result<Request, ReplacementError> {
+pub fn open(
+    cx: Transport<'_>,
+    share_state: &EpochState,
+    lost: MemberId,
+    by: MemberId,
+) -> Result<Request, ReplacementError> {
     let old = share_state.public();
     if lost == cx.me() || old.roster.index_of(&lost).is_none() {
         return Err(ReplacementError::NotAnotherMember(lost));
     }
-    let roster = repair::with_another(&old.roster, &lost, &by).ok().filter(|_| by != lost);
+    let roster = rules::with_another(&old.roster, &lost, &by).ok().filter(|_| by != lost);
     let roster = roster.ok_or(ReplacementError::AlreadyMember(by))?;
     let left = old.holders().filter(|party| old.roster.member(*party) != Some(&lost)).count();
-    let needed = plan::enough(&old.roster);
+    let needed = rules::enough(&old.roster);
     if left < needed {
         return Err(ReplacementError::TooFewLeft { needed, left });
     }
     let warning = share_state.departed(&roster)?.map(|departed| format!("After this change, {departed}"));
     let change = Change { kind: ReshareKind::Replace { lost, by }, old, roster: &roster, left_out: BTreeSet::new() };
-    let (id, question) = consent::question(cx, &cx.me(), &change, share_state);
+    let (id, question) = consent::question(cx.chain, &cx.me(), &change, share_state);
     match share_state.enforcer().ask_operator(id, question)? {
         OperatorReply::Crowded => Err(ReplacementError::Crowded),
         reply => Ok(Request { id, is_approved: reply == OperatorReply::Answered(Ok(())), warning }),
