@@ -1,4 +1,5 @@
-//! The protocols between members. Each takes the parts of the context that it uses, and has a side that asks and a side that answers.
+//! The protocols between members. Each takes the parts of the context that it uses, and has a side that asks
+//! and a side that answers.
 
 pub mod address_lease;
 pub mod epoch_retry;
