@@ -31,6 +31,13 @@ pub(crate) fn record() {
     });
 }
 
+/// An RPC error for one that a scenario got from a co-signer directly, so that the assertions here apply to it.
+pub fn recorded(error: QuorumError) -> RpcError {
+    let message = error.to_string();
+    BY_MESSAGE.lock().insert(message.clone(), Box::leak(Box::new(error)));
+    RpcError::wallet(message)
+}
+
 /// The typed error that an RPC error was made from.
 #[track_caller]
 pub fn typed(error: &RpcError) -> Cause {

@@ -146,11 +146,7 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let since = match args.opt_str(0)?.filter(|text| !text.is_empty()) {
         None => None,
-        Some(_) => {
-            let cursor = args.block_hash(0, "blockhash")?;
-            lookup::branch(&ctx, wallet.as_ref(), cursor).await?;
-            Some(fork_of(&ctx, cursor).await?)
-        }
+        Some(_) => Some(find_fork(&ctx, wallet.as_ref(), args.block_hash(0, "blockhash")?).await?),
     };
     let target = args.opt_int::<i32>(1)?.unwrap_or(1);
     let target = u32::try_from(target).ok().filter(|target| *target > 0);
@@ -178,6 +174,9 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
         let removed = removed(&ctx, wallet.as_ref(), &gone, include_change, &style(ANY_DEPTH)).await?;
         out.push("removed", Value::Arr(removed));
     }
+    if target == 1 {
+        return Ok(out.with("lastblock", tip.hash));
+    }
     let last_height = (u64::from(tip.height) + 1).saturating_sub(u64::from(target));
     let lastblock = ctx.kernel("getblockhash", Value::arr([last_height]).compact()).await?;
     out.push("lastblock", Value::Raw(lastblock));
@@ -188,6 +187,21 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
 struct Fork {
     fork_height: i64,
     detached: Vec<BlockHash>,
+}
+
+/// Most callers poll with the wallet's tip or another active block, which needs no help from other members.
+async fn find_fork(ctx: &Ctx, wallet: &dyn WalletHandle, cursor: BlockHash) -> Result<Fork> {
+    let tip = select::query(wallet, |ledger| ledger.tip())?;
+    if cursor == tip.hash {
+        return Ok(Fork { fork_height: i64::from(tip.height), detached: Vec::new() });
+    }
+    if let Ok(fork) = fork_of(ctx, cursor).await
+        && fork.detached.is_empty()
+    {
+        return Ok(fork);
+    }
+    lookup::branch(ctx, wallet, cursor).await?;
+    fork_of(ctx, cursor).await
 }
 
 async fn fork_of(ctx: &Ctx, block: BlockHash) -> Result<Fork> {

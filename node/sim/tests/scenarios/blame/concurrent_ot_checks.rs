@@ -179,7 +179,7 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     }
     for signature in signatures {
         let error = signature.await.unwrap().unwrap_err();
-        assert_cause!(error, Absence::Banned);
+        assert_cause!(keyless_sim::errors::recorded(error), Absence::Banned);
     }
     wait_for_pair_ban(&mut asker).await;
     assert_eq!((failed_checks(&asker), asker.share_state().bans().len()), (1, 1));
