@@ -209,6 +209,8 @@ fn migrations_run_once_in_order_and_resume_after_a_failure() {
     for _ in 0..2 {
         assert_eq!(state(dir.path(), &[to_4, to_5]), ("keyless-wallet-5".to_owned(), vec![4, 5]));
     }
+    let to_6: Migration = |db| append(db, 6);
+    assert_eq!(state(dir.path(), &[to_4, to_5, to_6]), ("keyless-wallet-6".to_owned(), vec![4, 5, 6]));
     assert!(matches!(WalletDb::open(dir.path()), Err(StoreError::Format(_))));
     let fresh = tempfile::tempdir().unwrap();
     assert_eq!(state(fresh.path(), &[to_4, to_5]), ("keyless-wallet-5".to_owned(), vec![]));
