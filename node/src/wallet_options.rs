@@ -111,9 +111,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         notify: args.get("-walletnotify").filter(|command| !command.is_empty()),
         broadcast: args.get_bool("-walletbroadcast", true),
         spend_zero_conf_change: args.get_bool("-spendzeroconfchange", true),
-        kept_history: args
-            .get_int("-wallethistorycache")
-            .map_or(DEFAULT_KEPT_HISTORY, |count| usize::try_from(count).unwrap_or(0)),
+        kept_history: kept_history(args)?,
         avoid_partial_spends: args.get_bool("-avoidpartialspends", false),
         confirm_target: confirm_target(args),
         fallback_fee: (fallback_fee.0 > 0).then_some(fallback_fee),
@@ -278,6 +276,12 @@ fn psbt_version(args: &Args) -> Result<PsbtVersion, String> {
     let Some(text) = args.get("-walletpsbtversion") else { return Ok(PsbtVersion::default()) };
     let version = text.parse().ok().and_then(PsbtVersion::numbered);
     version.ok_or_else(|| format!("Invalid -walletpsbtversion value '{text}': use 0 or 2"))
+}
+
+/// Core would read `1e9` as 1, and archiving cannot be undone.
+fn kept_history(args: &Args) -> Result<usize, String> {
+    let Some(text) = args.get("-wallethistorycache") else { return Ok(DEFAULT_KEPT_HISTORY) };
+    text.parse().map_err(|_| format!("Invalid -wallethistorycache value '{text}': use a whole number of transactions"))
 }
 
 fn amount_option(args: &Args, name: &str) -> Result<Option<Amount>, String> {

@@ -247,6 +247,7 @@ fn options_are_refused_as_bitcoind_refuses_them() {
             "Error: Unknown -cosignerdiscovery value: 'smoke'",
         ),
         (&["-walletpsbtversion=1"], "Error: Invalid -walletpsbtversion value '1': use 0 or 2"),
+        (&["-wallethistorycache=1e9"], "Error: Invalid -wallethistorycache value '1e9': use a whole number"),
         (&["-signingtimeout=0"], "Error: Invalid -signingtimeout value '0'"),
         (&["-signingtimeout=soon"], "Error: Invalid -signingtimeout value 'soon'"),
         (&["-rpcallowip=zz"], "Error: Invalid -rpcallowip subnet specification: zz. Valid values are"),

@@ -72,7 +72,7 @@ const MANAGE: &[Method] = &[
     Method::wallet(
         "unloadwallet",
         &[Arg::opt("wallet_name", Kind::Str).text(), LOAD_ON_STARTUP],
-        "Unloads a wallet.",
+        "Unloads a wallet. A member's unencrypted share goes on signing for the others, under its policy.",
         local!(manage::unloadwallet),
     ),
     Method::wallet("listwallets", &[], "Lists the loaded wallets.", local!(manage::listwallets)),
