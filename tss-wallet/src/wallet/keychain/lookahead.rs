@@ -119,7 +119,7 @@ impl Keychains {
         (derived == *script).then_some(id)
     }
 
-    /// The watched keys whose scripts are not in [`Self::scripts`].
+    /// The watched keys whose scripts are not in [`Self::indexed_scripts`].
     pub fn lookahead_keys(&self) -> impl Iterator<Item = KeyId> + '_ {
         self.chains.iter().flat_map(|chain| {
             (chain.derived()..self.lookahead.end(chain)).map(|index| KeyId { chain: chain.id, index })
