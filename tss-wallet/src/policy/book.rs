@@ -42,6 +42,11 @@ impl Reservation {
         }
     }
 
+    /// Whether it pays exactly these amounts to these scripts, in any order.
+    pub fn pays(&self, recipients: &[(ScriptBuf, Amount)]) -> bool {
+        self.recipients == recipients_hash(recipients)
+    }
+
     /// The error names what is not known.
     pub(super) fn of_spend(facts: &Facts, spend: &Spend) -> Result<Self, &'static str> {
         Ok(Self {
@@ -123,6 +128,11 @@ impl SpendBook {
     /// Whether a share has left for this request.
     pub fn has_left(&self, request: &[u8; 32]) -> bool {
         self.released.get(request).is_some()
+    }
+
+    /// The requests for which a partial signature of this coin was released.
+    pub fn released_for<'a>(&'a self, coin: &'a OutPoint) -> impl Iterator<Item = &'a Reservation> {
+        self.released.spending(std::slice::from_ref(coin)).filter_map(|request| self.released.get(&request))
     }
 
     pub fn len(&self) -> usize {

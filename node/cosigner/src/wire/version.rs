@@ -26,6 +26,8 @@ pub enum Feature {
     Facts = 4,
     /// The member gives, collects and verifies signed approvals, and coordinates delegated requests.
     SignedApprovals = 5,
+    /// The member signs and sends nothing that was withdrawn, treats a repeated request as a new one, and obeys a freeze.
+    Withdrawals = 6,
 }
 
 impl Feature {
@@ -41,7 +43,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         | Feature::AnyScript.mask()
         | Feature::ImportedKeys.mask()
         | Feature::Facts.mask()
-        | Feature::SignedApprovals.mask(),
+        | Feature::SignedApprovals.mask()
+        | Feature::Withdrawals.mask(),
 };
 
 /// What this member and one peer both speak.
