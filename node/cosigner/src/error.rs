@@ -3,6 +3,8 @@
 mod ceremony;
 pub mod facts;
 mod missing;
+pub mod reject_code;
+mod released;
 pub mod state;
 
 use bitcoin::OutPoint;
@@ -10,6 +12,7 @@ use tss_wallet::SessionId;
 use tss_wallet::text::escape_controls;
 
 use crate::error::state::StateError;
+use crate::wire::course::Ending;
 use crate::wire::refusal::Refusal;
 
 pub use self::ceremony::{CeremonyFailure, Obstacle};
@@ -96,6 +99,8 @@ pub enum QuorumError {
     Out { epoch: u32 },
     #[error("too many signing sessions are open. Try again when some have ended (listsigningsessions)")]
     Busy,
+    #[error("the request has ended: {0}")]
+    Withdrawn(Ending),
     #[error("the session was stopped")]
     Stopped,
     #[error("{0}")]
@@ -105,6 +110,41 @@ pub enum QuorumError {
 }
 
 impl QuorumError {
+    /// The members that the error lists as taking no part.
+    pub fn missing(&self) -> &[Missing] {
+        match self {
+            Self::Absent { missing, .. }
+            | Self::Unfinished(missing)
+            | Self::NotEnough { missing, .. }
+            | Self::TimedOut { missing, .. }
+            | Self::NotApproved { missing, .. }
+            | Self::CannotReshare { missing, .. }
+            | Self::CannotImport { missing, .. }
+            | Self::Continues { missing, .. }
+            | Self::Ceremony(CeremonyFailure::Members(missing) | CeremonyFailure::AfterFailedCheck(missing))
+            | Self::Reshare(CeremonyFailure::Members(missing) | CeremonyFailure::AfterFailedCheck(missing)) => {
+                &missing.0
+            }
+            Self::ApprovalDenied(approver) => std::slice::from_ref(approver),
+            Self::HalfSigned(error) => error.missing(),
+            _ => &[],
+        }
+    }
+
+    /// The refusals behind the error: this member's own, the other members', and those that they relay.
+    pub fn refusals(&self) -> Vec<Refusal> {
+        let own = match self {
+            Self::HalfSigned(error) => return error.refusals(),
+            Self::OwnRefusal(refusal)
+            | Self::Ceremony(CeremonyFailure::Invalid(refusal))
+            | Self::Reshare(CeremonyFailure::Invalid(refusal))
+            | Self::CannotReshare { why: Obstacle::Invalid(refusal), .. }
+            | Self::CannotImport { why: Obstacle::Invalid(refusal), .. } => Some(refusal),
+            _ => None,
+        };
+        own.into_iter().chain(self.missing().iter().flat_map(|missing| missing.why.refusals())).cloned().collect()
+    }
+
     /// The reason to send to other members, without the consequences, which they describe themselves.
     pub(crate) fn reason(&self) -> String {
         match self {
@@ -117,5 +157,27 @@ impl QuorumError {
 impl From<StateError> for QuorumError {
     fn from(error: StateError) -> Self {
         Self::Storage(Box::new(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tss_wallet::MemberId;
+    use tss_wallet::policy::Denial;
+
+    use super::*;
+
+    fn refusals_behind(why: Absence) -> Vec<Refusal> {
+        let missing = Missing { member: MemberId([1; 32]), why }.into();
+        QuorumError::HalfSigned(Box::new(QuorumError::TimedOut { seconds: 1, missing })).refusals()
+    }
+
+    #[test]
+    fn only_a_released_delegates_text_is_searched() {
+        let text = "this node refuses to sign: another co-signer is paying under this name";
+        assert_eq!(refusals_behind(Absence::failed_as_delegate(text, false)), [Refusal::KeyHeld]);
+        assert_eq!(refusals_behind(Absence::relayed(text, false, vec![Refusal::Busy])), [Refusal::Busy]);
+        let quoting = Refusal::Policy(Denial::Rejected(text.to_owned()));
+        assert_eq!(refusals_behind(Absence::Refused(quoting.clone())), [quoting]);
     }
 }

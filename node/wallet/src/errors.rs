@@ -1,11 +1,12 @@
 //! The typed errors behind the wallets' RPC errors, for code that runs the wallets in its own process.
 //!
-//! An RPC error has only a code and a text. [`observe`] gives the simulation the value that each was made from.
+//! An RPC error has only a code, a text and a reason. [`observe`] gives the simulation the value that each was made from.
 
 use std::error::Error;
 use std::sync::OnceLock;
 
 pub use crate::address_pool::PoolError;
+pub use crate::approvals::ApprovalError;
 pub use crate::backup::BackupError;
 pub use crate::database::DatabaseError;
 pub use crate::disk::archive::ArchiveError;
@@ -24,7 +25,6 @@ pub use crate::payments::bump::BumpError;
 pub use crate::payments::error::{PaymentError, WaitError};
 pub use crate::payments::funding::FundingError;
 pub use crate::payments::idempotent::SendError;
-pub use crate::policy::ApprovalError;
 pub use crate::quorum::WithStaleNote;
 pub use crate::signer::{SignError, SigningError};
 

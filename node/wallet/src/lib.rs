@@ -15,6 +15,7 @@
 //! | `chain_view` | the interface to the node's chain and mempool |
 //! | `feed` | the queue of chain events |
 //! | `database` | the error for failures of a wallet's database |
+//! | `failure` | the stored error of a failed payment |
 //! | `disk` | wallets on disk: names, locations, `wallet.dat` and the backup format |
 //! | `passphrase_file` | the files of `-walletpassphrasefile` |
 //! | `options` | the settings that all wallets share |
@@ -51,6 +52,7 @@ mod database;
 mod disk;
 pub mod durable;
 pub mod errors;
+mod failure;
 mod feed;
 mod fees;
 mod gossip;

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use keyless_cosigner::embedded::Embedded;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
 use parking_lot::{Mutex, MutexGuard};
@@ -115,11 +114,6 @@ pub(crate) fn stale_share_error(share_state: &EpochState, later: Epoch) -> Quoru
     } else {
         QuorumError::Stale { wallet, mine, theirs }
     }
-}
-
-/// Whether the error names this refusal. A refusal that a member relays for another arrives only as text.
-pub(crate) fn reports_refusal(error: &QuorumError, refusal: &Refusal) -> bool {
-    error.to_string().contains(&refusal.to_string())
 }
 
 /// The member with this PeerId, if the text is one.

@@ -7,6 +7,7 @@ use keyless_p2p::cosigners::DownReason;
 use tss_wallet::text::escape_controls;
 use tss_wallet::{Epoch, MemberId, SignError};
 
+use crate::error::released;
 use crate::wire::refusal::{Refusal, peer_name};
 
 /// Maximum characters of a reason given by another member.
@@ -98,7 +99,7 @@ pub enum Absence {
     #[error("it has asked the others to sign")]
     Delegates,
     #[error("as the coordinator it reports: {reason}")]
-    FailedAsDelegate { reason: String, is_final: bool },
+    FailedAsDelegate { reason: String, is_final: bool, refusals: Vec<Refusal> },
     #[error("derives other addresses")]
     OtherAddresses,
     #[error("it has no share of this epoch")]
@@ -122,9 +123,24 @@ pub enum Absence {
 }
 
 impl Absence {
-    /// The member was to coordinate a delegated request, and reports this failure.
+    /// The member was to coordinate a delegated request, and reports this failure and the refusals behind it.
+    pub fn relayed(reason: &str, is_final: bool, refusals: Vec<Refusal>) -> Self {
+        Self::FailedAsDelegate { reason: reason.chars().take(MAX_WHY).collect(), is_final, refusals }
+    }
+
+    /// [`Self::relayed`] for a released member, which reports only a text.
     pub fn failed_as_delegate(reason: &str, is_final: bool) -> Self {
-        Self::FailedAsDelegate { reason: reason.chars().take(MAX_WHY).collect(), is_final }
+        Self::relayed(reason, is_final, released::refusals_in(reason))
+    }
+
+    /// The member's own refusal, or those that it relays.
+    pub fn refusals(&self) -> &[Refusal] {
+        match self {
+            Self::Refused(refusal) => std::slice::from_ref(refusal),
+            Self::ApprovalDenied(approver) => approver.why.refusals(),
+            Self::FailedAsDelegate { refusals, .. } => refusals,
+            _ => &[],
+        }
     }
 }
 

@@ -8,17 +8,11 @@ use std::collections::BTreeMap;
 use bitcoin::{Transaction, Txid};
 use tss_wallet::MemberId;
 
+use crate::error::reject_code::RejectCode;
+
 /// The maximum number and total size of the transactions kept per sender.
 const MAX_PAYMENTS: usize = 1_000;
 const MAX_BYTES: usize = 2 << 20;
-/// Bitcoin Core's rejection reasons that a longer chain may resolve.
-const LATER: [&str; 4] =
-    ["bad-txns-inputs-missingorspent", "bad-txns-premature-spend-of-coinbase", "non-final", "non-BIP68-final"];
-
-/// Whether a mempool may take a transaction that it has refused for this reason, once its chain has grown.
-pub fn may_pass_later(refusal: &str) -> bool {
-    LATER.iter().any(|reason| refusal.contains(reason))
-}
 
 #[derive(Default)]
 pub struct DeferredTransactions(BTreeMap<MemberId, Payments>);
@@ -32,7 +26,7 @@ struct Payments {
 impl DeferredTransactions {
     /// Keeps a transaction if its rejection may be temporary and its sender is within its limits.
     pub fn keep(&mut self, from: MemberId, transaction: Transaction, refusal: &str) {
-        if !may_pass_later(refusal) {
+        if !RejectCode::of(refusal).may_pass_later() {
             return;
         }
         let (txid, bytes) = (transaction.compute_txid(), transaction.total_size());

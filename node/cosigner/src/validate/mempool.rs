@@ -8,22 +8,12 @@ use tss_wallet::policy::Denial;
 
 use crate::env::chain::{PoolMark, Tested};
 use crate::env::{Chain, sleep};
+use crate::error::reject_code::{MISSING_INPUTS, RejectCode};
 use crate::timeouts::PARENT_POLL;
 use crate::validate::request::Checked;
 use crate::wire::refusal::Refusal;
 
 pub(crate) const PARENT_POLLS: usize = 20;
-
-/// Bitcoin Core's reject reasons for a transaction that is already confirmed, or already in the mempool (possibly with
-/// a different witness).
-pub(crate) const ALREADY_KNOWN: [&str; 3] =
-    ["txn-already-known", "txn-already-in-mempool", "txn-same-nonwitness-data-in-mempool"];
-
-/// Bitcoin Core's reject reasons for a transaction whose absolute or relative lock time has not passed.
-const PREMATURE: [&str; 2] = ["non-final", "non-BIP68-final"];
-
-const MISSING_INPUTS: &str = "bad-txns-inputs-missingorspent";
-const IMMATURE_COINBASE: &str = "bad-txns-premature-spend-of-coinbase";
 
 /// Limits on the ancestors sent to a signer: Core's default size of a cluster, and what fits in one message.
 const MAX_ANCESTORS: usize = 64;
@@ -51,8 +41,7 @@ pub(crate) async fn acceptable(chain: &dyn Chain, checked: &Checked) -> Result<O
     let mark = chain.pool_mark();
     let Some(dummy) = &checked.dummy else { return Ok(mark) };
     let mut tested = test_with_parents(chain, dummy).await;
-    let is_premature =
-        matches!(&tested, Tested::Refused(reason) if PREMATURE.iter().any(|one| reason.starts_with(one)));
+    let is_premature = matches!(&tested, Tested::Refused(reason) if RejectCode::of(reason).is_time_locked());
     if is_premature && checked.has_timelock {
         tested = test_with_parents(chain, &without_lock_times(dummy)).await;
     }
@@ -76,7 +65,7 @@ pub(crate) fn objection(tested: Tested) -> Option<String> {
         Tested::ScriptsFail => Some("its scripts fail".to_owned()),
         Tested::MissingInputs => Some("it spends coins that are not there".to_owned()),
         // The transaction has already arrived by another route.
-        Tested::Refused(reason) if ALREADY_KNOWN.iter().any(|there| reason.starts_with(there)) => None,
+        Tested::Refused(reason) if RejectCode::of(&reason) == RejectCode::AlreadyKnown => None,
         Tested::Refused(reason) => Some(format!("refused by the mempool: {reason}")),
     }
 }
@@ -97,9 +86,7 @@ pub(crate) fn is_about_coins(refusal: &Refusal) -> bool {
 /// Whether a member may refuse like this only because it lacks a block or an unconfirmed parent.
 pub(crate) fn may_need_a_block(refusal: &Refusal) -> bool {
     match refusal {
-        Refusal::Mempool(reason) => {
-            PREMATURE.iter().chain(&[MISSING_INPUTS, IMMATURE_COINBASE]).any(|early| reason.starts_with(early))
-        }
+        Refusal::Mempool(reason) => RejectCode::of(reason).may_pass_later(),
         Refusal::Policy(Denial::NotCurrent) => true,
         other => is_unknown_coin(other),
     }

@@ -21,7 +21,7 @@ use crate::manager::registry::Registry;
 use crate::manager::startup_list::StartupList;
 use crate::options::WalletOptions;
 use crate::policy::save_audit_log;
-use crate::quorum::{Keys, NoKeysError, Quorum, reports_refusal};
+use crate::quorum::{Keys, NoKeysError, Quorum};
 
 /// Advice from `deleteshare` when the other members cannot reshare without this one.
 const TRY_AGAIN: &str = "\
@@ -227,7 +227,7 @@ impl ShareDeletion<'_> {
             }
             Err(error) => error,
         };
-        if reports_refusal(&error, &Refusal::NeedsApproval) {
+        if error.refusals().contains(&Refusal::NeedsApproval) {
             return Err(DeleteError::NeedsApproval { error, roster: request.roster });
         }
         match &error {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, Txid};
-use keyless_rpc::error::RpcError;
+use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
     Ledger, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo, QuorumStatus, Redealt, ReplacementRequest,
@@ -387,16 +387,21 @@ impl WalletHandle for Handle {
     }
 
     async fn abort_session(&self, id: &str) -> Result<bool> {
-        Ok(self.wallet.payments.background().abort_session(id))
+        let id = id.to_owned();
+        self.run(async move |loaded| loaded.payments.abort(&id)).await
     }
 
     fn payment_error_code(&self, session: &str) -> Option<i32> {
-        self.wallet.payments.background().error_code(session)
+        self.wallet.payments.failure(session)?.code
+    }
+
+    fn payment_error_reason(&self, session: &str) -> Option<Reason> {
+        Reason::named(&self.wallet.payments.failure(session)?.reason?)
     }
 
     fn signing_sessions(&self) -> Vec<SigningSession> {
         let mut rows = self.wallet.keys().map(|keys| views::sessions(&keys)).unwrap_or_default();
-        rows.extend(views::background_payments(self.wallet.keys(), self.wallet.payments.background()));
+        rows.extend(views::background_payments(self.wallet.keys(), &self.wallet.payments));
         rows
     }
 }
