@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use keyless_console::{CallError, Config, Console, Feed, Node, Origin, StartError, Tls};
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::{self, address};
+use keyless_rpc::error::{Cause, CoreCause, Explained, Reason};
 use keyless_rpc::server::Gateway;
 use keyless_rpc::subnet::parse_address;
 
@@ -94,6 +95,21 @@ pub async fn start(
     }
 }
 
+fn call_error(Explained { error, cause, .. }: Explained) -> CallError {
+    use keyless_console::ErrorKind as Kind;
+    let kind = match cause {
+        Some(Cause::Own(Reason::AwaitingApproval, _)) => Kind::AwaitingApproval,
+        Some(Cause::Own(Reason::FingerprintMismatch, _)) => Kind::FingerprintMismatch,
+        Some(Cause::Own(Reason::PassphraseNeeded, _)) => Kind::PassphraseNeeded,
+        Some(Cause::Core(CoreCause::NoFeeEstimate)) => Kind::NoFeeEstimate,
+        Some(Cause::Core(CoreCause::BumpTooSmall)) => Kind::BumpTooSmall,
+        Some(Cause::Core(CoreCause::HasDescendants)) => Kind::HasDescendants,
+        _ => Kind::Other,
+    };
+    let data = cause.and_then(|cause| cause.data()?.compact().parse().ok()).map(Box::new);
+    CallError { code: error.code, message: error.message, kind, data }
+}
+
 pub struct Backend(pub Gateway, pub cosigners::Names);
 
 #[async_trait]
@@ -119,9 +135,12 @@ impl Node for Backend {
     }
 
     async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError> {
-        let result =
-            self.0.call(user, wallet, method, params).await.ok_or_else(|| CallError::forbidden(user, method))?;
-        result.map_err(|error| CallError { code: error.code, message: error.message })
+        let result = self
+            .0
+            .call_explained(user, wallet, method, params)
+            .await
+            .ok_or_else(|| CallError::forbidden(user, method))?;
+        result.map_err(call_error)
     }
 
     fn fingerprint(&self, peer_id: &str) -> Option<String> {

@@ -1,6 +1,16 @@
 //! RPC error codes, named as Core names them in `rpc/protocol.h`, and the error every method returns.
+//!
+//! A backend gives an error a typed cause with [`RpcError::because`], and the server sends that as `error.data`.
+
+mod cause;
+mod reason;
+mod scope;
 
 use crate::json::Value;
+
+pub use self::cause::{Cause, CoreCause};
+pub use self::reason::Reason;
+pub use self::scope::{Causes, Explained, explain};
 
 /// Numeric codes, as scripts read them.
 pub mod code {

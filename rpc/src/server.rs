@@ -34,7 +34,7 @@ use tokio::task::JoinSet;
 use tracing::{debug, error, info, warn};
 
 use crate::backend::{Ctx, Services};
-use crate::error::RpcError;
+use crate::error::{Explained, explain};
 use crate::json::Value;
 use crate::subnet::Subnet;
 
@@ -143,11 +143,14 @@ struct Shared {
 
 impl Shared {
     /// Calls a method that the user of `ctx` may call.
-    async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
-        if self.access.roles().limits(&ctx.user) {
-            roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
-        }
-        self.dispatcher.call(method, params, ctx).await
+    async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, Explained> {
+        explain(async {
+            if self.access.roles().limits(&ctx.user) {
+                roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
+            }
+            self.dispatcher.call(method, params, ctx).await
+        })
+        .await
     }
 }
 

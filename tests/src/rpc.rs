@@ -15,10 +15,12 @@ const CALL_DEADLINE: Duration = Duration::from_secs(120);
 pub struct RpcFailure {
     pub code: i64,
     pub message: String,
+    /// Null for an error that Bitcoin Core also gives.
+    pub data: Value,
 }
 
 impl RpcFailure {
-    /// Asserts the code and a part of the message. An error carries no other data, and many failures share a code.
+    /// Asserts the code and a part of the message. Many failures share a code.
     #[track_caller]
     pub fn assert_is(&self, code: i64, reason: &str) {
         assert!(self.code == code && self.message.contains(reason), "expected {code} with {reason:?}, got {self}");
@@ -72,13 +74,18 @@ impl RpcClient {
     /// Calls; a connection that fails is code 0.
     pub fn try_call(&self, method: &str, params: Value) -> Result<Value, RpcFailure> {
         let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}).to_string();
-        let (_, text) = self.post(&body).map_err(|error| RpcFailure { code: 0, message: error.to_string() })?;
-        let answer: Value = serde_json::from_str(&text)
-            .map_err(|error| RpcFailure { code: 0, message: format!("{error} in {text:?}") })?;
+        let (_, text) =
+            self.post(&body).map_err(|error| RpcFailure { code: 0, message: error.to_string(), data: Value::Null })?;
+        let answer: Value = serde_json::from_str(&text).map_err(|error| RpcFailure {
+            code: 0,
+            message: format!("{error} in {text:?}"),
+            data: Value::Null,
+        })?;
         match answer.get("error") {
             Some(error) if !error.is_null() => Err(RpcFailure {
                 code: error["code"].as_i64().unwrap_or(0),
                 message: error["message"].as_str().unwrap_or_default().to_owned(),
+                data: error["data"].clone(),
             }),
             _ => Ok(answer.get("result").cloned().unwrap_or(Value::Null)),
         }

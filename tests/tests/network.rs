@@ -302,5 +302,5 @@ fn is_mined(node: &Daemon, tx: &Transaction) -> bool {
 
 /// The one reason for which a transaction is refused that is valid on every branch.
 fn in_chain() -> RpcFailure {
-    RpcFailure { code: -27, message: "Transaction outputs already in utxo set".to_owned() }
+    RpcFailure { code: -27, message: "Transaction outputs already in utxo set".to_owned(), data: json!(null) }
 }

@@ -25,6 +25,8 @@ mod peer_text;
 mod policy_form;
 #[path = "quorum/reach.rs"]
 mod reach;
+#[path = "quorum/reasons.rs"]
+mod reasons;
 #[path = "quorum/roles.rs"]
 mod roles;
 #[path = "quorum/roster.rs"]

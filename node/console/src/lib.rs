@@ -55,7 +55,7 @@ mod view;
 
 pub use config::Config;
 pub use feed::Feed;
-pub use node::{CallError, Node};
+pub use node::{CallError, ErrorKind, Node};
 pub use origin::{Origin, OriginError};
 pub use server::{Console, Links, StartError};
 pub use tls::{Tls, TlsError};

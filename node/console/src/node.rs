@@ -44,6 +44,22 @@ pub trait Node: Send + Sync + 'static {
 pub struct CallError {
     pub code: i32,
     pub message: String,
+    pub kind: ErrorKind,
+    /// The `data` of the error, if it is Keyless's own.
+    pub data: Option<Box<Value>>,
+}
+
+/// The errors that a page explains in its own words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The call has only ended because its request goes on in the background.
+    AwaitingApproval,
+    FingerprintMismatch,
+    PassphraseNeeded,
+    NoFeeEstimate,
+    BumpTooSmall,
+    HasDescendants,
+    Other,
 }
 
 impl CallError {
@@ -56,24 +72,21 @@ impl CallError {
     /// `-rpcrole` or `-rpcwhitelist` forbids the call. Over HTTP this is status 403.
     pub const FORBIDDEN: i32 = -32001;
 
-    pub fn forbidden(user: &str, method: &str) -> Self {
-        Self {
-            code: Self::FORBIDDEN,
-            message: format!("-rpcwhitelist does not allow the user {user} to call {method}."),
-        }
+    pub(crate) fn new(code: i32, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), kind: ErrorKind::Other, data: None }
     }
 
-    /// What waits, if the call has only ended because its change goes on in the background.
-    pub(crate) fn waits_for_approval(&self) -> Option<&str> {
-        Some(self.message.split_once(". It continues by itself")?.0.trim_start_matches("Error: "))
+    pub fn forbidden(user: &str, method: &str) -> Self {
+        let message = format!("-rpcwhitelist does not allow the user {user} to call {method}.");
+        Self { data: Some(Box::new(json!({"reason": "forbidden"}))), ..Self::new(Self::FORBIDDEN, message) }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self { code: Self::INVALID_INPUT, message: message.into() }
+        Self::new(Self::INVALID_INPUT, message)
     }
 
     pub(crate) fn internal(message: impl Into<String>) -> Self {
-        Self { code: Self::INTERNAL, message: message.into() }
+        Self::new(Self::INTERNAL, message)
     }
 }
 

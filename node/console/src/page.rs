@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use crate::app::App;
 use crate::form::Form;
+use crate::json::Fields as _;
 use crate::markup::Tone;
-use crate::markup::format::capitalized;
-use crate::node::{CallError, CallResult, Client};
+use crate::node::{CallError, CallResult, Client, ErrorKind};
 use crate::outcome::Outcome;
 use crate::sessions::{Session, same_token};
 use crate::{cookie, standalone};
@@ -91,7 +91,7 @@ impl Page {
         }
         // The list may be empty because it could not be read.
         self.rpc.get("listwallets").await?;
-        Err(CallError { code: CallError::NO_WALLET, message: "No wallet is loaded.".to_owned() })
+        Err(CallError::new(CallError::NO_WALLET, "No wallet is loaded."))
     }
 
     /// A URL that keeps the current wallet.
@@ -170,10 +170,18 @@ pub fn download(name: &str, bytes: Vec<u8>) -> Response {
 
 /// A change that waits for approval ends its call with an error, although nothing has gone wrong.
 fn notice(error: CallError) -> (Tone, String) {
-    match error.waits_for_approval().map(capitalized) {
-        Some(waits) => (Tone::Plain, format!("{waits}. It continues by itself once the operators have approved it.")),
-        None => (Tone::Bad, error.message),
+    if error.kind != ErrorKind::AwaitingApproval {
+        return (Tone::Bad, error.message);
     }
+    let data = error.data.unwrap_or_default();
+    let list = |label: &str, members: Vec<String>| {
+        if members.is_empty() { String::new() } else { format!("; {label}: {}", members.join(", ")) }
+    };
+    let awaited = list("waiting for", data["waiting_for"].items().iter().map(|id| id.text().to_owned()).collect());
+    let absent = data["missing"].items().iter();
+    let absent = absent.map(|one| format!("{} ({})", one["peerid"].text(), one["reason"].text().replace('_', " ")));
+    let members = awaited + &list("missing", absent.collect());
+    (Tone::Plain, format!("This needs approval{members}. It continues by itself once the operators have approved it."))
 }
 
 pub fn url(path: &str, wallet: Option<&str>, pairs: &[(&str, &str)]) -> String {

@@ -373,6 +373,7 @@ async fn the_whitelist_applies_to_pages_forms_calls_and_subscriptions() {
         assert_eq!(socket.call(&format!("subscribe{topic}")).await["error"]["code"], CallError::FORBIDDEN, "{topic}");
     }
     assert_eq!(socket.call("approvesigning").await["error"]["code"], CallError::FORBIDDEN);
+    assert_eq!(socket.call("approvesigning").await["error"]["data"]["reason"], "forbidden");
     assert_eq!(fixture.approvals(), 0);
 }
 

@@ -15,7 +15,7 @@ mod wallets;
 use std::pin::Pin;
 
 use keyless_cosigner::env::{Environment, caller};
-use keyless_rpc::error::RpcError;
+use keyless_rpc::error::{Causes, RpcError};
 use keyless_rpc::wallet::backend::Result;
 
 /// Runs work that may block for the user of the current call, and waits for its result.
@@ -24,8 +24,8 @@ where
     T: Send + 'static,
     F: AsyncFnOnce() -> Result<T> + Send + 'static,
 {
-    let user = keyless_rpc::caller::user();
-    let task = env.spawn(async move || caller::scope(user, work()).await);
+    let (user, causes) = (keyless_rpc::caller::user(), Causes::current());
+    let task = env.spawn(async move || causes.scope(caller::scope(user, work())).await);
     Box::pin(async {
         task.await.unwrap_or_else(|error| Err(RpcError::internal(format!("the wallet's work ended early: {error}"))))
     })

@@ -19,7 +19,7 @@ use super::rest;
 use super::url::url_decode;
 use crate::backend::{Ctx, Services};
 use crate::code;
-use crate::error::RpcError;
+use crate::error::{Explained, RpcError};
 use crate::json::Value;
 
 /// Bytes asked of the socket at once.
@@ -157,7 +157,7 @@ async fn answer(request: &Request, sender: Option<String>, peer: SocketAddr, sha
     };
     let Ok(wallet) = wallet_name.transpose() else {
         let text = "The wallet name in the URL is not UTF-8 text. Percent-encode its UTF-8 bytes.";
-        return failure(&Envelope::default(), &RpcError::new(code::RPC_WALLET_NOT_FOUND, text));
+        return failure(&Envelope::default(), RpcError::new(code::RPC_WALLET_NOT_FOUND, text));
     };
     let ctx = Ctx { services: Arc::clone(shared.dispatcher.services()), user, wallet, uri: request.target.clone() };
     // Calls that wait for people, blocks or scans must not keep those out that would end them.
@@ -216,7 +216,7 @@ async fn json_rpc(body: &[u8], ctx: &Ctx, shared: &Shared) -> Response {
     let parsed = std::str::from_utf8(body).ok().and_then(|text| Value::parse(text).ok());
     let mut envelope = Envelope::default();
     let Some(parsed) = parsed else {
-        return failure(&envelope, &RpcError::new(code::RPC_PARSE_ERROR, "Parse error"));
+        return failure(&envelope, RpcError::new(code::RPC_PARSE_ERROR, "Parse error"));
     };
     if !shared.access.may_call_some(&ctx.user) {
         warn!(target: "rpc", "RPC User {} not allowed to call any methods", ctx.user);
@@ -225,7 +225,7 @@ async fn json_rpc(body: &[u8], ctx: &Ctx, shared: &Shared) -> Response {
     match parsed {
         request @ Value::Obj(_) => single(&mut envelope, request, ctx, shared).await,
         Value::Arr(requests) => batch(envelope, requests, ctx, shared).await,
-        _ => failure(&envelope, &RpcError::new(code::RPC_PARSE_ERROR, "Top-level object parse error")),
+        _ => failure(&envelope, RpcError::new(code::RPC_PARSE_ERROR, "Top-level object parse error")),
     }
 }
 
@@ -240,8 +240,9 @@ fn safe(text: &str) -> String {
     text.chars().filter(|c| c.is_ascii_alphanumeric() || " .,;-_/:?@()".contains(*c)).collect()
 }
 
-fn failure(envelope: &Envelope, error: &RpcError) -> Response {
-    Response::json(legacy_status(error), envelope.reply(Err(error)))
+fn failure(envelope: &Envelope, error: impl Into<Explained>) -> Response {
+    let failed = error.into();
+    Response::json(legacy_status(&failed.error), envelope.reply(Err(&failed)))
 }
 
 /// A whitelist's refusal is empty, as in Core. A role's says what is needed.
@@ -255,7 +256,7 @@ fn forbidden(envelope: &Envelope, method: &str, ctx: &Ctx, shared: &Shared) -> R
 
 async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Shared) -> Response {
     if let Err(error) = envelope.read(request) {
-        return failure(envelope, &error);
+        return failure(envelope, error);
     }
     note(envelope, ctx);
     if !shared.access.may_call(&ctx.user, &envelope.method) {
@@ -268,7 +269,7 @@ async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Sha
     match outcome {
         Ok(result) => Response::json(200, envelope.reply(Ok(&result))),
         Err(error) if envelope.version == Version::V2 => Response::json(200, envelope.reply(Err(&error))),
-        Err(error) => failure(envelope, &error),
+        Err(error) => failure(envelope, error),
     }
 }
 
@@ -289,7 +290,7 @@ async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: 
                     Err(error) => envelope.reply(Err(&error)),
                 }
             }
-            Err(error) => envelope.reply(Err(&error)),
+            Err(error) => envelope.reply(Err(&error.into())),
         };
         if !envelope.is_notification() {
             replies.push(reply);
@@ -306,12 +307,12 @@ fn whitelisted(envelope: &Envelope, requests: &[Value], ctx: &Ctx, shared: &Shar
     for request in requests {
         if request.as_obj().is_none() {
             let error = RpcError::new(code::RPC_INVALID_REQUEST, "Invalid Request object");
-            return Some(failure(envelope, &error));
+            return Some(failure(envelope, error));
         }
         let method = request.member("method");
         let Some(name) = method.as_str() else {
             let text = format!("JSON value of type {} is not of expected type string", method.type_name());
-            return Some(failure(envelope, &RpcError::new(code::RPC_PARSE_ERROR, text)));
+            return Some(failure(envelope, RpcError::new(code::RPC_PARSE_ERROR, text)));
         };
         if !shared.access.may_call(&ctx.user, name) {
             return Some(forbidden(envelope, name, ctx, shared));

@@ -18,7 +18,7 @@ use super::{StartReason, psbt_size};
 use crate::args::Args;
 use crate::backend::{Ctx, Services};
 use crate::code;
-use crate::error::RpcError;
+use crate::error::{Causes, Reason, RpcError};
 use crate::json::Value;
 use crate::methods;
 use crate::table::{Handler, Method};
@@ -79,7 +79,7 @@ impl Dispatcher {
             Some(MethodCallback::Async(callback)) => {
                 let params = Params::new(Some(&params)).into_owned();
                 let answer = callback(Id::Number(0), params, ConnectionId(0), usize::MAX, extensions);
-                self.tasks.spawn(answer).await.map_err(|failure| {
+                self.tasks.spawn(Causes::current().scope(answer)).await.map_err(|failure| {
                     error!(target: "rpc", method, %failure, "a method ended abnormally");
                     RpcError::internal("the call was interrupted")
                 })?
@@ -144,7 +144,23 @@ async fn run(method: &'static Method, params: Params<'static>, extensions: Exten
     if outcome.is_ok() && methods::regtest::submits_transaction(method.name) {
         control.transaction_submitted().await;
     }
-    fill(slot, outcome)
+    fill(slot, outcome.map_err(|error| with_general_reason(method, error)))
+}
+
+/// Gives a reason to an error that has none, if Core does not have the method.
+fn with_general_reason(method: &Method, error: RpcError) -> RpcError {
+    if !method.new || error.cause().is_some() {
+        return error;
+    }
+    match error.code {
+        code::RPC_INVALID_PARAMETER
+        | code::RPC_TYPE_ERROR
+        | code::RPC_INVALID_ADDRESS_OR_KEY
+        | code::RPC_DESERIALIZATION_ERROR
+        | code::RPC_WALLET_INVALID_LABEL_NAME => error.because(Reason::InvalidArgument),
+        code::RPC_WALLET_ERROR => error.because(Reason::Failed),
+        _ => error,
+    }
 }
 
 fn run_brief(method: &'static Method, params: &Params<'_>, extensions: &Extensions) -> Result<(), ErrorObjectOwned> {

@@ -4,7 +4,7 @@
 //! Core's `rpc/request.cpp`.
 
 use crate::code;
-use crate::error::RpcError;
+use crate::error::{Explained, RpcError};
 use crate::json::Value;
 
 /// Which form a request and its reply have.
@@ -88,7 +88,7 @@ impl Envelope {
     }
 
     /// The reply, on one line. The result is JSON text.
-    pub fn reply(&self, outcome: Result<&str, &RpcError>) -> String {
+    pub fn reply(&self, outcome: Result<&str, &Explained>) -> String {
         let mut out = String::with_capacity(64 + outcome.map_or(64, str::len));
         let legacy = self.version == Version::Legacy;
         out.push_str(if legacy { "{" } else { "{\"jsonrpc\":\"2.0\"," });
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn replies_have_cores_keys_in_cores_order() {
-        let error = RpcError::misc("x");
+        let error = RpcError::misc("x").into();
         for (request, ok, failed) in [
             (
                 r#"{"method":"m","id":1}"#,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use super::Shared;
 use super::connection::LONG_CALL;
 use crate::backend::Ctx;
-use crate::error::{RpcError, code};
+use crate::error::{Explained, RpcError, code};
 use crate::json::Value;
 use crate::methods;
 
@@ -56,8 +56,19 @@ impl Gateway {
         method: &str,
         params: &str,
     ) -> Option<Result<String, RpcError>> {
+        Some(self.call_explained(user, wallet, method, params).await?.map_err(|failed| failed.error))
+    }
+
+    /// [`Self::call`], with the cause of an error.
+    pub async fn call_explained(
+        &self,
+        user: &str,
+        wallet: Option<&str>,
+        method: &str,
+        params: &str,
+    ) -> Option<Result<String, Explained>> {
         let Some(shared) = self.0.upgrade().filter(|shared| !shared.interrupted.load(Ordering::Relaxed)) else {
-            return Some(Err(RpcError::misc("The node is shutting down")));
+            return Some(Err(RpcError::misc("The node is shutting down").into()));
         };
         if !shared.access.may_call(user, method) {
             return shared.access.roles().refusal(user, method).map(Err);
@@ -72,11 +83,11 @@ impl Gateway {
     }
 }
 
-async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Result<String, RpcError> {
+async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Result<String, Explained> {
     let params = match Value::parse(params) {
         Ok(params @ (Value::Arr(_) | Value::Obj(_))) => params,
         Ok(Value::Null) => Value::Arr(Vec::new()),
-        _ => return Err(RpcError::new(code::RPC_INVALID_REQUEST, "Params must be an array or object")),
+        _ => return Err(RpcError::new(code::RPC_INVALID_REQUEST, "Params must be an array or object").into()),
     };
     let place = shared.gate.enter().await.ok_or_else(|| RpcError::misc("Work queue depth exceeded"))?;
     // As over HTTP, a long call gives its place back.

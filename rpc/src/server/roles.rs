@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::classes::Class;
 use super::{COOKIE_USER, Config};
-use crate::error::RpcError;
+use crate::error::{Explained, Reason, RpcError};
 
 /// The error code of a call that the user's roles do not allow. Over HTTP, a forbidden method also has status 403.
 pub const FORBIDDEN: i32 = -32001;
@@ -104,7 +104,7 @@ impl Roles {
     }
 
     /// Why the user's roles forbid a method, if they do. A method without a class is for administrators.
-    pub(super) fn refusal(&self, user: &str, method: &str) -> Option<RpcError> {
+    pub(super) fn refusal(&self, user: &str, method: &str) -> Option<Explained> {
         let roles = self.0.get(user)?;
         let class = Class::of(method).unwrap_or(Class::Administer);
         if roles.iter().any(|role| role.allows(class)) {
@@ -115,7 +115,7 @@ impl Roles {
             "As {has}, the user {user} may not call {method}. That needs the role {needs}, which the node's \
              administrator gives with -rpcrole."
         );
-        Some(RpcError::new(FORBIDDEN, message))
+        Some(Explained { error: RpcError::new(FORBIDDEN, message), cause: Some(Reason::Forbidden.into()) })
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
             assert_eq!(roles.refusal("ann", method), None);
         }
         for method in ["setsigningpolicy", "methodofthenextrelease"] {
-            assert_eq!(roles.refusal("ann", method).unwrap().code, FORBIDDEN);
+            assert_eq!(roles.refusal("ann", method).unwrap().error.code, FORBIDDEN);
             assert_eq!((roles.refusal("bob", method), roles.refusal(COOKIE_USER, method)), (None, None));
         }
     }

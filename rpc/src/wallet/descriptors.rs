@@ -4,7 +4,7 @@ use bitcoin::bip32::Xpub;
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 use crate::json::Value;
 use crate::table::RpcResult;
 
@@ -23,7 +23,7 @@ pub(super) async fn listdescriptors(ctx: Ctx, args: Args) -> RpcResult {
             return Err(RpcError::wallet("Can't get private descriptor string for watch-only wallets"));
         }
         if !select::query(wallet.as_ref(), |ledger| ledger.descriptors())?.is_empty() {
-            return Err(RpcError::wallet(NO_EXPORT));
+            return Err(RpcError::wallet(NO_EXPORT).because(Reason::Unsupported));
         }
     }
     let mut found = select::query(wallet.as_ref(), |ledger| ledger.descriptors())?;
@@ -60,7 +60,7 @@ pub(super) async fn gethdkeys(ctx: Ctx, args: Args) -> RpcResult {
             continue;
         }
         if private && key.has_private {
-            return Err(RpcError::wallet(NO_EXPORT));
+            return Err(RpcError::wallet(NO_EXPORT).because(Reason::Unsupported));
         }
         key.descriptors.sort();
         key.descriptors.dedup();

@@ -9,7 +9,7 @@ use tss_wallet::wallet::keychain::imported::Scripts;
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{Explained, RpcError};
 use crate::json::Value;
 use crate::table::RpcResult;
 
@@ -43,7 +43,7 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
         lowest = lowest.min(timestamp);
         let mut answer = Value::obj().with("success", done.is_ok());
         if let Err(error) = done {
-            answer.push("error", error.to_value());
+            answer.push("error", Explained::from(error).to_value());
         }
         if !warnings.is_empty() {
             answer.push("warnings", Value::arr(warnings));
@@ -189,8 +189,7 @@ async fn import_one(
     let range = range_of(wallet, request, parsed.ranged, warnings)?;
     let takes_keys = wallet.scripts().is_some() && wallet.settings().private_keys_enabled;
     refuse_combinations(text, &wanted, &parsed, takes_keys)?;
-    let not_added =
-        |error: RpcError| RpcError::new(error.code, format!("Could not add descriptor '{text}': {}", error.message));
+    let not_added = |error: RpcError| error.reworded(format!("Could not add descriptor '{text}': {}", error.message));
     if let Some(scripts) = wallet.scripts() {
         branches.iter().try_for_each(|branch| check_branch(wallet, branch, warnings))?;
         let request = DescriptorRequest {

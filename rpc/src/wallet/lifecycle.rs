@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
@@ -194,8 +194,10 @@ async fn deleteshare(ctx: Ctx, args: Args) -> RpcResult {
 }
 
 async fn verifysharebackup(ctx: Ctx, args: Args) -> RpcResult {
-    let check = ctx.wallets()?.verify_backup(Path::new(args.str(0)?), args.opt_str(1)?).await?;
+    let (check, cause) = ctx.wallets()?.judge_backup(Path::new(args.str(0)?), args.opt_str(1)?).await?;
     let out = Value::obj().with("valid", check.reason.is_none()).with_opt("wallet", check.wallet);
     let out = out.with_opt("peerid", check.peerid).with_opt("epoch", check.epoch);
-    Ok(out.with_opt("reason", check.reason))
+    Ok(out
+        .with_opt("reason", check.reason)
+        .with_opt("outdated", (cause == Some(Reason::ShareOutdated)).then_some(true)))
 }

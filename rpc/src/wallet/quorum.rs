@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::{RpcError, code};
+use crate::error::{Reason, RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
@@ -223,10 +223,14 @@ pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
     let value_with_code = |session: SigningSession| {
         let failed_in = wallet.as_ref().filter(|_| session.error.is_some());
         let code = failed_in.and_then(|wallet| wallet.payment_error_code(&session.id));
-        session_value(session).with_opt("error_code", code)
+        let reason = failed_in.and_then(|wallet| wallet.payment_error_reason(&session.id));
+        session_value(session).with_opt("error_code", code).with_opt("error_reason", reason.map(Reason::name))
     };
+    let wallets = ctx.wallets()?;
     let change_value = |change: ShareChange| {
-        with_warnings(session_value(change.session).with("wallet", change.wallet), &change.warnings)
+        let reason = wallets.share_change_error_reason(&change.session.id).map(Reason::name);
+        let row = session_value(change.session).with_opt("error_reason", reason);
+        with_warnings(row.with("wallet", change.wallet), &change.warnings)
     };
     Ok(Value::arr(sessions.into_iter().map(value_with_code).chain(changes.into_iter().map(change_value))))
 }

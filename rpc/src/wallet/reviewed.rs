@@ -6,7 +6,7 @@ use tss_wallet::wallet::spend::review::{Conflict, Review, ReviewError};
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
@@ -77,9 +77,10 @@ impl Draft {
 
 fn refusal(error: ReviewError) -> RpcError {
     match error {
-        ReviewError::ConfirmedConflict(_) | ReviewError::UnnamedConflict(_) | ReviewError::MaxFeeExceeded { .. } => {
-            RpcError::wallet(error.to_string())
+        ReviewError::ConfirmedConflict(_) | ReviewError::UnnamedConflict(_) => {
+            RpcError::wallet(error.to_string()).because(Reason::Conflicted)
         }
+        ReviewError::MaxFeeExceeded { .. } => RpcError::wallet(error.to_string()),
         _ => RpcError::invalid_parameter(error.to_string()),
     }
 }

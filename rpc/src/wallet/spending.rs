@@ -181,7 +181,7 @@ fn is_own(ledger: &dyn Ledger, outpoint: OutPoint) -> bool {
 /// `send` reports a failure to fund as −4, not −6.
 fn as_wallet_error(error: RpcError) -> RpcError {
     match error.code {
-        code::RPC_WALLET_INSUFFICIENT_FUNDS => RpcError::wallet(error.message),
+        code::RPC_WALLET_INSUFFICIENT_FUNDS => RpcError::wallet(&error.message).with_cause(error.cause()),
         _ => error,
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     let version = params::tx_version(if version.is_null() { 2 } else { args::int_of(version)? })?;
     let filter = coin_filter(&asked, wallet.settings().avoid_reuse, version)?;
     let rbf = params::optional(&asked, "replaceable", args::bool_of)?.unwrap_or(wallet.settings().signal_rbf);
-    let (rate, _) = wallet.fee_rate(fee).await.map_err(low_rate)?;
+    let (rate, _) = wallet.fee_rate(fee).await.map_err(|error| low_rate(error, &asked))?;
     let lock_time = params::lock_time(asked.member("locktime"))?;
     let chosen = options::chosen_inputs(asked.member("inputs"), lock_time, rbf)?;
     let outputs = params::outputs(&Value::Arr(pairs), network)?;
@@ -123,8 +123,9 @@ fn coin_filter(asked: &Value, avoid_reuse: bool, version: i32) -> Result<Unspent
 }
 
 /// A rate of the user's own that is too low is −8 here.
-fn low_rate(error: RpcError) -> RpcError {
-    if error.message.starts_with("Fee rate (") { RpcError::invalid_parameter(error.message) } else { error }
+fn low_rate(error: RpcError, asked: &Value) -> RpcError {
+    let is_own_rate = error.code == code::RPC_WALLET_ERROR && !asked.member("fee_rate").is_null();
+    if is_own_rate { RpcError::invalid_parameter(error.message) } else { error }
 }
 
 fn refuse_combinations(asked: &Value) -> Result<()> {

@@ -10,7 +10,7 @@ use super::send::review::{self, Draft};
 use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, btc_change, grouped, time};
 use crate::markup::{card, card_with, copyable, table};
-use crate::node::{CallError, CallResult};
+use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::view::notes::Notes;
@@ -142,9 +142,9 @@ pub async fn draft(page: Page) -> Response {
 
 /// Adds the next step to Core's messages.
 fn with_advice(error: CallError) -> CallError {
-    let advice = if error.message.contains("has descendants") {
+    let advice = if error.kind == ErrorKind::HasDescendants {
         "A later transaction spends its output. Speed up that one instead: its fee then pays for both."
-    } else if error.message.starts_with("Insufficient total fee") {
+    } else if error.kind == ErrorKind::BumpTooSmall {
         "Enter a higher fee rate, or leave the field empty."
     } else {
         return fee::with_advice(error);

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::form::Form;
-use crate::node::{CallError, CallResult};
+use crate::node::{CallError, CallResult, ErrorKind};
 use crate::page::Page;
 
 /// Confirmation targets in blocks.
@@ -45,7 +45,7 @@ pub fn options(form: &Form) -> CallResult<Value> {
 }
 
 pub fn is_missing_estimate(error: &CallError) -> bool {
-    error.message.contains("Fee estimation failed")
+    error.kind == ErrorKind::NoFeeEstimate
 }
 
 /// Replaces Core's advice for a missing estimate, which needs a restart, with what the form offers.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bitcoin::BlockHash;
 use keyless_p2p::cosigners::DownReason;
+use tss_wallet::policy::Denial;
 use tss_wallet::text::escape_controls;
 use tss_wallet::{Epoch, MemberId, SignError};
 
@@ -44,11 +45,14 @@ impl Missing {
     pub fn refused(member: MemberId, refusal: &Refusal) -> Self {
         // Truncate the text: it comes from another member, and is stored and forwarded.
         let text = refusal.to_string();
-        let is_long = text.chars().count() > MAX_WHY;
-        let why = if is_long {
-            Absence::LongRefusal(text.chars().take(MAX_WHY).collect())
-        } else {
-            Absence::Refused(refusal.clone())
+        let why = match (refusal, text.chars().count().saturating_sub(MAX_WHY)) {
+            (_, 0) => Absence::Refused(refusal.clone()),
+            // A rejection stays one, however much its operator has written.
+            (Refusal::Policy(Denial::Rejected(words)), excess) => {
+                let kept = words.chars().take(words.chars().count().saturating_sub(excess)).collect();
+                Absence::Refused(Refusal::Policy(Denial::Rejected(kept)))
+            }
+            _ => Absence::LongRefusal(text.chars().take(MAX_WHY).collect()),
         };
         Self { member, why }
     }

@@ -183,7 +183,7 @@ mod tests {
             (Refusal::Policy(Denial::NotCurrent), false, true),
             (mempool("non-final"), true, true),
             (mempool(MISSING_INPUTS), true, true),
-            (mempool(IMMATURE_COINBASE), true, true),
+            (mempool("bad-txns-premature-spend-of-coinbase"), true, true),
             (mempool("insufficient fee"), true, false),
             (Refusal::Nothing, false, false),
         ] {

@@ -1,19 +1,24 @@
 //! The conversion of typed errors to RPC errors. The message is the error's `Display` text; the codes are Core's.
 
+mod causes;
+mod quorum_causes;
+
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::wire::course::Ending;
-use keyless_rpc::error::{RpcError, code};
+use keyless_rpc::error::{Cause, Reason, RpcError, code};
 use tss_wallet::store::reports_full_disk;
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
 
 use crate::address_pool::PoolError;
+use crate::approvals::ApprovalError;
 use crate::backup::paper::PaperError;
 use crate::backup::{BackupError, ExportError};
 use crate::chain_sync::rescan::RescanError;
 use crate::database::{DatabaseError, with_next_step};
 use crate::disk::without_keys::CreateDirError;
 use crate::errors::report;
+use crate::failure::Failure;
 use crate::fees::FeeError;
 use crate::imports::ImportError;
 use crate::manager::allowlist::AllowlistError;
@@ -33,13 +38,28 @@ use crate::payments::bump::BumpError;
 use crate::payments::error::{PaymentError, Purpose};
 use crate::payments::idempotent::SendError;
 use crate::payments::replaceable::NotReplaceable;
-use crate::policy::{ApprovalError, PolicyError};
+use crate::policy::PolicyError;
 use crate::quorum::{NoKeysError, WithStaleNote};
 use crate::signer::{SignError, SigningError};
+
+use self::causes::Classify;
+pub(crate) use self::quorum_causes::reason_of_ending;
 
 /// An error that has an RPC error code.
 trait Code {
     fn code(&self) -> i32;
+}
+
+/// The cause of an error, with a full disk told from other failures of storage.
+fn cause_of(error: &(impl Classify + ToString)) -> Option<Cause> {
+    let cause = error.classify()?;
+    let is_full = cause.reason() == Some(Reason::StorageFailed) && reports_full_disk(&error.to_string());
+    Some(if is_full { Reason::DiskFull.into() } else { cause })
+}
+
+fn failure_of(error: &(impl Code + Classify + ToString)) -> Failure {
+    let reason = cause_of(error).and_then(|cause| cause.reason()).map(|reason| reason.name().to_owned());
+    Failure { code: Some(error.code()), reason, message: with_next_step(error.to_string()) }
 }
 
 /// Implements `From` for the errors that operations return.
@@ -47,7 +67,7 @@ macro_rules! into_rpc_error {
     ($($error:ty),* $(,)?) => {$(
         impl From<$error> for RpcError {
             fn from(error: $error) -> Self {
-                let converted = Self::new(error.code(), with_next_step(error.to_string()));
+                let converted = Self::new(error.code(), with_next_step(error.to_string())).with_cause(cause_of(&error));
                 report(&converted.message, error);
                 converted
             }
@@ -87,9 +107,29 @@ into_rpc_error!(
 );
 
 /// For the list of background payments, when a caller gets the error too.
-impl From<&PaymentError> for RpcError {
+impl From<&PaymentError> for Failure {
     fn from(error: &PaymentError) -> Self {
-        Self::new(error.code(), with_next_step(error.to_string()))
+        failure_of(error)
+    }
+}
+
+impl From<SendError> for Failure {
+    fn from(error: SendError) -> Self {
+        WithStaleNote { error, stale: None }.into()
+    }
+}
+
+impl<E: Code + Classify + std::error::Error + Send + Sync + 'static> From<WithStaleNote<E>> for Failure {
+    fn from(error: WithStaleNote<E>) -> Self {
+        let failure = failure_of(&error);
+        report(&failure.message, error);
+        failure
+    }
+}
+
+impl From<Failure> for RpcError {
+    fn from(failure: Failure) -> Self {
+        Self::new(failure.code.unwrap_or(code::RPC_WALLET_ERROR), &failure.message).with_cause(failure.classify())
     }
 }
 
@@ -109,9 +149,11 @@ impl From<BackupError> for RpcError {
         let failed = "Error: Wallet backup failed!";
         let converted = match error {
             BackupError::NodeFile(_) | BackupError::WrongSealKey(_) | BackupError::Share(_) => {
-                Self::wallet(format!("{failed} {error}"))
+                Self::wallet(format!("{failed} {error}")).with_cause(cause_of(&error))
             }
-            _ if reports_full_disk(&error.to_string()) => Self::wallet(with_next_step(format!("{failed} {error}"))),
+            _ if reports_full_disk(&error.to_string()) => {
+                Self::wallet(with_next_step(format!("{failed} {error}"))).because(Reason::DiskFull)
+            }
             _ => Self::wallet(failed),
         };
         report(&converted.message, error);
@@ -317,6 +359,7 @@ impl Code for BumpError {
             Self::OutputsWithChangeIndex
             | Self::ChangeIndexOutOfRange
             | Self::NoRecipient
+            | Self::MayPayTwice
             | Self::BelowIncrement { .. }
             | Self::BelowRequired(_) => code::RPC_INVALID_PARAMETER,
             Self::UnknownTransaction => code::RPC_INVALID_ADDRESS_OR_KEY,
@@ -370,7 +413,7 @@ impl Code for ApprovalError {
         match self {
             Self::UnknownRequest => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Expired | Self::NoKeys(_) | Self::Ended { ending: Ending::Expired, .. } => code::RPC_WALLET_ERROR,
-            Self::OwnRequest(_) => code::RPC_WALLET_ERROR,
+            Self::OwnRequest(_) | Self::SameApprover(_) => code::RPC_WALLET_ERROR,
             Self::Ended { .. } => code::RPC_INVALID_ADDRESS_OR_KEY,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
         }

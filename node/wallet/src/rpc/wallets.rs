@@ -11,8 +11,9 @@ use keyless_cosigner::protocol::reshare::{change, remote};
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
+use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
-use keyless_rpc::error::RpcError;
+use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{ApprovalRequest, RemoteWallet, ShareChange};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
@@ -26,6 +27,7 @@ use crate::manager::allowlist::AllowlistError;
 use crate::manager::repair::RepairError;
 use crate::manager::{WalletManager, core_files};
 use crate::membership;
+use crate::rpc::errors::reason_of_ending;
 use crate::rpc::handle::Handle;
 use crate::rpc::{blocking, changes, views};
 
@@ -117,6 +119,11 @@ impl Wallets for WalletManager {
         self.core().map(|core| changes::share_changes(core)).unwrap_or_default()
     }
 
+    fn share_change_error_reason(&self, id: &str) -> Option<Reason> {
+        let change = self.core()?.changes().list().into_iter().find(|change| change.id.to_string() == id)?;
+        change.ending().filter(|ending| *ending != Ending::Done).as_ref().map(reason_of_ending)
+    }
+
     fn abort_share_change(&self, id: &str) -> bool {
         self.core()
             .zip(<[u8; 32]>::from_hex(id).ok())
@@ -155,13 +162,22 @@ impl Wallets for WalletManager {
         match core.answer_join(&request, answer) {
             Ok(()) => Ok(true),
             Err(AnswerError::Unknown) => Ok(false),
-            Err(error) => Err(RpcError::wallet(format!("Error: {error}"))),
+            Err(error) => {
+                let reason = if matches!(error, AnswerError::Expired) { Reason::Expired } else { Reason::Failed };
+                Err(RpcError::wallet(format!("Error: {error}")).because(reason))
+            }
         }
     }
 
     async fn verify_backup(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck> {
+        Ok(self.judge_backup(file, passphrase).await?.0)
+    }
+
+    async fn judge_backup(&self, file: &Path, passphrase: Option<&str>) -> Result<(BackupCheck, Option<Reason>)> {
         let (file, passphrase) = (file.to_owned(), passphrase.map(str::to_owned));
-        run(self, async move |this| this.backup_verifier().verify(&file, passphrase.as_deref()).await).await
+        let verdict =
+            run(self, async move |this| this.backup_verifier().verify(&file, passphrase.as_deref()).await).await?;
+        Ok((verdict.check, verdict.is_outdated.then_some(Reason::ShareOutdated)))
     }
 
     async fn delete_share(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>)> {

@@ -143,7 +143,8 @@ impl Owner {
                 peer.id, peer.ping.nonce, nonce.unwrap_or(0), payload.len()
             );
         }
-        if !matches!(problem, Some("Nonce mismatch" | "Unsolicited pong without ping")) {
+        // A pong with another nonce may answer an earlier ping, so the current one stays open.
+        if answered || matches!(nonce, None | Some(0)) {
             peer.ping.nonce = 0;
         }
         if answered && problem.is_none() && peer.is_private() {

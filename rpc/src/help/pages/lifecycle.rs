@@ -154,6 +154,7 @@ pub(super) const PAGES: &[Page] = &[
             string("peerid", "The member whose share it holds, if readable.").optional(),
             number("epoch", "The share's epoch, if readable.").optional(),
             string("reason", "Why the backup is not valid.").optional(),
+            boolean("outdated", "True if the backup is intact, but the quorum is in a later epoch.").optional(),
         ])])
         .examples(&[r#"["/mnt/backup/treasury.bak"]"#]),
     page("recordpapershare")

@@ -169,6 +169,8 @@ const SESSION: &[Field] = &[
     ),
     string("error", "Why a \"payment\" or a \"change\" failed.").optional(),
     number("error_code", "For a failed \"payment\": the RPC error code of its error.").optional(),
+    string("error_reason", "The stable name of the error, as in error.data. Errors of Bitcoin Core have none.")
+        .optional(),
     string("wallet", "For a \"change\": the wallet's name.").optional(),
     strings("warnings", "For a \"change\" that is done: the warnings of its result, if any.").optional(),
 ];

@@ -6,7 +6,7 @@
 use super::FORBIDDEN;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 use crate::json::Value;
 use crate::methods;
 use crate::server::dispatch::Dispatcher;
@@ -39,7 +39,7 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
     if kinds.is_empty() {
         return Err(RpcError::invalid_address_or_key(format!(
             "This ID names no payment or message {subject}. It may have ended or been answered; see listpaymentrequests."
-        )));
+        )).because(Reason::UnknownRequest));
     }
     if kinds.iter().all(|kind| EVERYDAY_KINDS.contains(&kind.as_str())) {
         return Ok(());
@@ -48,5 +48,6 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
     Err(RpcError::new(
         FORBIDDEN,
         format!("The user {user} may not call {method} for a change of members or keys. Ask an administrator."),
-    ))
+    )
+    .because(Reason::Forbidden))
 }

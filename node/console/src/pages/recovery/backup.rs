@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{UNLOCK_SECS, pasted_lines};
 use crate::json::Fields as _;
 use crate::markup::{Tone, card, hidden};
-use crate::node::{CallError, CallResult};
+use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::pages::setup;
@@ -15,8 +15,6 @@ use crate::upload::Upload;
 use crate::view::layout;
 
 pub const RESTORE: &str = "/recovery/restore";
-/// Parts of the warnings of `restorewallet` that name commands, and that the notices and steps say in the console's terms.
-const RESTATED: [&str; 2] = ["(getsigningpolicy, getquoruminfo)", "Run addcosigner"];
 
 fn file_fields() -> Markup {
     html! {
@@ -42,13 +40,14 @@ async fn check(page: &Page, path: &str) -> CallResult {
 }
 
 fn unusable(checked: &Value) -> CallError {
-    let reason = checked["reason"].text();
-    // What follows the reason for an outdated backup is advice for the command line.
-    CallError::invalid(match reason.split_once(", and the quorum is in epoch") {
-        Some((epoch, _)) => format!(
-            "This backup is outdated: {epoch}, and the shares have changed since. Make a new one on its member."
-        ),
-        None => format!("This backup cannot be used: {reason}. Check the file and its passphrase."),
+    // The reason for an outdated backup has advice for the command line.
+    CallError::invalid(if checked["outdated"].is_true() {
+        format!(
+            "This backup is outdated: it is of epoch {}, and the shares have changed since. Make a new one on its member.",
+            checked["epoch"]
+        )
+    } else {
+        format!("This backup cannot be used: {}. Check the file and its passphrase.", checked["reason"].text())
     })
 }
 
@@ -136,16 +135,13 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
     }
     let force = page.form.find("force").is_some();
     let params = json!({"wallet_name": wallet, "backup_file": path, "force": force, "passphrase": passphrase(page)});
-    let result =
-        node.call("restorewallet", params).await.map_err(|error| match error.message.split_once("Give that as") {
-            Some(_) => CallError::invalid("This backup has a passphrase. Enter it, and choose the file again."),
-            None => error,
-        })?;
-    let mut outcome = Outcome::done(
-        "The backup is restored. It has the policy and the suspensions of its day, so set again what has changed since.",
-        &result,
-    );
-    outcome.notices.retain(|(_, text)| !RESTATED.iter().any(|part| text.contains(part)));
+    let result = node.call("restorewallet", params).await.map_err(|error| match error.kind {
+        ErrorKind::PassphraseNeeded => {
+            CallError::invalid("This backup has a passphrase. Enter it, and choose the file again.")
+        }
+        _ => error,
+    })?;
+    let mut outcome = Outcome::done("The backup is restored.", &result);
     if let Some(passphrase) = passphrase(page) {
         let unlocked = node.for_wallet(Some(wallet)).call("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await;
         outcome.notices.extend(unlocked.err().map(|error| (Tone::Warn, error.message)));

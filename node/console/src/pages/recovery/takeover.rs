@@ -8,7 +8,7 @@ use super::{fingerprint_field, pasted_lines};
 use crate::json::Fields as _;
 use crate::markup::icon::Icon;
 use crate::markup::{card, empty, hidden};
-use crate::node::{CallError, CallResult};
+use crate::node::{CallError, CallResult, ErrorKind};
 use crate::page::Page;
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
@@ -43,7 +43,7 @@ pub async fn show(page: Page) -> Response {
 
 /// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
 async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult) -> Response {
-    let goes_on = repaired.as_ref().err().is_none_or(|error| error.waits_for_approval().is_some());
+    let goes_on = repaired.as_ref().err().is_none_or(|error| error.kind == ErrorKind::AwaitingApproval);
     // The wallet may still be scanning the chain.
     if page.rpc.loaded_wallets().await.is_ok_and(|loaded| loaded.iter().any(|name| name == wallet)) {
         page.rpc.wallet = Some(wallet.to_owned());
@@ -89,7 +89,7 @@ pub async fn recover_own(page: Page) -> Response {
     let params = json!([wallet, page.form.get("lost"), page.form.get("fingerprint")]);
     let repaired = page.rpc.for_wallet(None).call("repairshare", params).await.map_err(|error| {
         // The node's message shows the reported fingerprint, which would invite copying it.
-        if !error.message.contains("report the fingerprint") {
+        if error.kind != ErrorKind::FingerprintMismatch {
             return error;
         }
         CallError::invalid("The members report another fingerprint. Have an operator read out all 16 digits again.")

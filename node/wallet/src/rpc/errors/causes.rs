@@ -1,0 +1,440 @@
+//! The typed cause of each wallet error.
+
+use keyless_cosigner::QuorumError;
+use keyless_rpc::error::{Cause, CoreCause, Reason};
+
+use super::quorum_causes::{self, may_still_be_paid, of_ending, with_members};
+use super::{
+    AllowlistError, ApprovalError, BackgroundError, BackupError, BumpError, CopyError, CreateError, DatabaseError,
+    DeleteError, ExportError, Failure, FeeError, ImportError, LoadError, MembershipError, MigrateError, NoKeysError,
+    NotReplaceable, PassphraseError, PaymentError, PolicyError, PoolError, RepairError, RescanError, RestoreError,
+    SendError, SetupError, SignError, SigningError, UnloadError, VerifyError, WithStaleNote,
+};
+use crate::errors::{FundingError, UnusableCause, VerificationError, WaitError};
+
+/// An error that may have a typed cause.
+pub(super) trait Classify {
+    /// `None` if Core gives the error too, or if the general reason suffices that the server derives from the code in
+    /// Keyless's own methods.
+    fn classify(&self) -> Option<Cause> {
+        None
+    }
+}
+
+fn naming(reason: Reason, field: &'static str, id: &impl ToString) -> Option<Cause> {
+    Some(Cause::from(reason).with(field, id.to_string()))
+}
+
+impl Classify for NoKeysError {}
+
+impl Classify for UnloadError {}
+
+impl Classify for DatabaseError {
+    fn classify(&self) -> Option<Cause> {
+        Some(Reason::StorageFailed.into())
+    }
+}
+
+impl Classify for QuorumError {
+    fn classify(&self) -> Option<Cause> {
+        quorum_causes::of_error(self)
+    }
+}
+
+impl Classify for Failure {
+    fn classify(&self) -> Option<Cause> {
+        Reason::named(self.reason.as_ref()?).map(Cause::from)
+    }
+}
+
+impl<E: Classify + std::error::Error> Classify for WithStaleNote<E> {
+    fn classify(&self) -> Option<Cause> {
+        let cause = self.error.classify();
+        match (&self.stale, cause.as_ref().and_then(Cause::reason)) {
+            // The others take no part because of this member's share, so waiting for them would not help.
+            (Some(stale), Some(Reason::TooFewMembers)) => stale.classify(),
+            _ => cause,
+        }
+    }
+}
+
+impl Classify for FeeError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::BelowMinimum { .. } => None,
+            Self::NoEstimate => Some(CoreCause::NoFeeEstimate.into()),
+        }
+    }
+}
+
+impl Classify for NotReplaceable {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::WalletDescendants | Self::MempoolDescendants => Some(CoreCause::HasDescendants.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for FundingError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Fee(error) => error.classify(),
+            Self::Shortage(_) | Self::Draft(_) | Self::ChangeAddress(_) => None,
+            Self::CoinReserved(_) => Some(Reason::CoinsReserved.into()),
+            Self::ChangeNotLeased { cause, .. } => cause.classify(),
+            Self::ReservationNotStored(_) | Self::Database(_) => Some(Reason::StorageFailed.into()),
+        }
+    }
+}
+
+impl Classify for WaitError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Interrupted { session } | Self::StillWaiting { session } => {
+                naming(Reason::AwaitingApproval, "session", session)
+            }
+            Self::Elsewhere { request, .. } => naming(Reason::PendingElsewhere, "request", request),
+            Self::Expired(missing) => Some(with_members(Reason::Expired.into(), &missing.0)),
+            Self::Ended(ending) => Some(of_ending(ending)),
+            Self::HalfSigned(error) => Some(may_still_be_paid(error.classify())),
+            Self::Failed(error) => error.classify(),
+        }
+    }
+}
+
+impl Classify for PaymentError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Unloaded | Self::Aborted => Some(Reason::Aborted.into()),
+            Self::CoinsStillReserved(_) | Self::Reservation(_) => Some(Reason::CoinsReserved.into()),
+            Self::CoinSpent(_) => Some(Reason::Conflicted.into()),
+            Self::NotRecorded(error) => Some(may_still_be_paid(error.classify())),
+            Self::Funding { error, .. } => error.classify(),
+            Self::Signing(error) => error.classify(),
+            Self::NotReplaceable(error) => error.classify(),
+            Self::Waiting(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            Self::Unsignable | Self::Signatures(_) => None,
+        }
+    }
+}
+
+impl Classify for SendError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::KeyReused { txid, .. } => naming(Reason::IdempotencyKeyReused, "txid", txid),
+            Self::TooFewWitnesses { txid, .. } | Self::OnlyGossiped { txid, .. } => {
+                naming(Reason::MayStillBePaid, "txid", txid)
+            }
+            Self::Conflicted { substitute: Some(by), .. } | Self::CoinSpentInMempool { by, .. } => {
+                naming(Reason::Conflicted, "txid", by)
+            }
+            Self::Conflicted { substitute: None, .. } => Some(Reason::Conflicted.into()),
+            Self::Cancelled { by, .. } => naming(Reason::Cancelled, "txid", by),
+            Self::KeyLease(error) => error.classify(),
+            Self::Payment(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+        }
+    }
+}
+
+impl Classify for BackgroundError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::TooMany => Some(Reason::Busy.into()),
+            Self::Payment(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            Self::NoKeys(_) => None,
+        }
+    }
+}
+
+impl Classify for BumpError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::MayPayTwice => Some(Reason::MayPayTwice.into()),
+            Self::BelowIncrement { .. } | Self::BelowRequired(_) => Some(CoreCause::BumpTooSmall.into()),
+            Self::NotReplaceable(error) => error.classify(),
+            Self::Payment(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for SigningError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Musig2 { .. } => Some(Reason::Unsupported.into()),
+            Self::Quorum(error) => error.classify(),
+            Self::NoKeys(_) | Self::Request(_) | Self::Engine(_) => None,
+        }
+    }
+}
+
+impl Classify for SignError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Signing(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for ApprovalError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::UnknownRequest => Some(Reason::UnknownRequest.into()),
+            Self::Expired => Some(Reason::Expired.into()),
+            Self::OwnRequest(_) | Self::SameApprover(_) => Some(Reason::OtherApproverNeeded.into()),
+            Self::Ended { ending, .. } => Some(of_ending(ending)),
+            Self::Database(error) => error.classify(),
+            Self::NoKeys(_) => None,
+        }
+    }
+}
+
+impl Classify for PolicyError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Request(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for PoolError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Lease(error) => error.classify(),
+            Self::HardenedRangeUsed | Self::WatchedRangeUsed => Some(Reason::Unsupported.into()),
+            Self::Database(error) => error.classify(),
+            Self::Address(_) => None,
+        }
+    }
+}
+
+impl Classify for ImportError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Dealing(error) => error.classify(),
+            Self::NoQuorum => Some(Reason::NotConfigured.into()),
+            Self::NoAccounts(_) => Some(Reason::Unsupported.into()),
+            Self::MissingBlocks => Some(Reason::Failed.into()),
+            Self::Rescan(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for RescanError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Mempool(_) | Self::Database(_) => Some(Reason::StorageFailed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for BackupError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NodeFile(_) => Some(Reason::InvalidArgument.into()),
+            Self::WrongSealKey(_) | Self::Share(_) => Some(Reason::StorageFailed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for ExportError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Scratch(_) | Self::Archive(_) | Self::Io(_) => Some(Reason::StorageFailed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for VerifyError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NoFile => Some(Reason::InvalidArgument.into()),
+            Self::Disk(_) => Some(Reason::StorageFailed.into()),
+        }
+    }
+}
+
+impl Classify for PassphraseError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::ReshareInProgress => Some(Reason::Busy.into()),
+            Self::EncryptionFailed(_) | Self::Database(_) => Some(Reason::StorageFailed.into()),
+            Self::Incorrect | Self::NoKeys(_) => None,
+        }
+    }
+}
+
+impl Classify for MembershipError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Quorum(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for VerificationError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NodeFile(_) | Self::UnsafeName(_) | Self::Occupied { .. } => Some(Reason::InvalidArgument.into()),
+            Self::NewerFormat { .. } => Some(Reason::UpgradeNeeded.into()),
+            Self::Embedded(_) => Some(Reason::Failed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for UnusableCause {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NotAdmitted(_) => Some(Reason::ShareOutdated.into()),
+            Self::NotMigrated | Self::BackupNotMigrated => Some(Reason::Unsupported.into()),
+            Self::OtherChain | Self::OtherName(_) | Self::AlreadyHeld => Some(Reason::InvalidArgument.into()),
+            Self::UnknownFile | Self::Core(_) | Self::UnpackedShare(_) => Some(Reason::Failed.into()),
+            Self::Share(_) | Self::Io(_) => Some(Reason::StorageFailed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for LoadError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NoShare | Self::OtherIdentity => Some(Reason::NoShare.into()),
+            Self::NoNetwork => Some(Reason::NotConfigured.into()),
+            Self::EmbeddedOnMainnet => Some(Reason::Unsupported.into()),
+            Self::Embedded(_) => Some(Reason::Failed.into()),
+            Self::Share(_)
+            | Self::DamagedLedger(_)
+            | Self::Sync(_)
+            | Self::Replication(_)
+            | Self::CreateDir(_)
+            | Self::Database(_) => Some(Reason::StorageFailed.into()),
+            Self::Unverified(error) => error.classify(),
+            Self::Unusable(error) => error.cause.classify(),
+            Self::CoreCopy(error) => error.classify(),
+            Self::PaymentState(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for CopyError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Import(error) => error.classify(),
+            Self::Rescan(error) => error.classify(),
+            Self::Mempool(_) | Self::Database(_) => Some(Reason::StorageFailed.into()),
+            Self::Pruned => None,
+        }
+    }
+}
+
+impl Classify for CreateError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Experimental | Self::NoCosigners => Some(Reason::NotConfigured.into()),
+            Self::InvalidQuorum(_) => Some(Reason::InvalidArgument.into()),
+            Self::DirectoryReserved(_) => Some(Reason::Busy.into()),
+            Self::CreateDir(_) => Some(Reason::StorageFailed.into()),
+            Self::KeyGeneration(error)
+            | Self::UnfinishedWithoutPassphrase(error)
+            | Self::ContinuesWithPassphrase(error) => error.classify(),
+            Self::Unverified(error) => error.classify(),
+            Self::Load(error) => error.classify(),
+            Self::Passphrase(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for MigrateError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::AlreadyMigrated => Some(Reason::AlreadyDone.into()),
+            Self::OtherKind | Self::NeedsName(_) => Some(Reason::InvalidArgument.into()),
+            Self::Unreadable(_) => Some(Reason::Failed.into()),
+            Self::KeyGenerationPending => Some(Reason::AwaitingMembers.into()),
+            Self::ImportDisabled => Some(Reason::NotConfigured.into()),
+            Self::Unverified(error) => error.classify(),
+            Self::Create(error) => error.classify(),
+            Self::Load(error) => error.classify(),
+            Self::Passphrase(error) => error.classify(),
+            Self::Unfinished(error) => error.classify(),
+            Self::Database(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for RestoreError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::PassphraseNeeded(_) => Some(Reason::PassphraseNeeded.into()),
+            Self::DirectoryReserved(_) | Self::OtherShareUnconfirmed { .. } => Some(Reason::Busy.into()),
+            Self::MemberIsOtherNode { .. } | Self::NodeHasShares { .. } => Some(Reason::InvalidArgument.into()),
+            Self::Unverified(error) => error.classify(),
+            Self::Unusable(error) => error.cause.classify(),
+            Self::Load(error) => error.classify(),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for RepairError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::InvalidPeerId(_) | Self::InvalidFingerprint => Some(Reason::InvalidArgument.into()),
+            Self::NoCosigners => Some(Reason::NotConfigured.into()),
+            Self::Quorum(error) => error.classify(),
+        }
+    }
+}
+
+impl Classify for DeleteError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Embedded | Self::TooFewRemain { .. } => Some(Reason::Refused.into()),
+            Self::SuccessorsOffline { .. } => Some(Reason::TooFewMembers.into()),
+            Self::Deferred { .. } => Some(Reason::AwaitingMembers.into()),
+            Self::MembersMissing { error, .. } | Self::NeedsApproval { error, .. } | Self::Quorum(error) => {
+                error.classify()
+            }
+            Self::Database(error) => error.classify(),
+            Self::Unload(_) | Self::NoKeys(_) => None,
+        }
+    }
+}
+
+impl Classify for SetupError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::Devquorum => Some(Reason::Unsupported.into()),
+            Self::NotSaved => Some(Reason::StorageFailed.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Classify for AllowlistError {
+    fn classify(&self) -> Option<Cause> {
+        match self {
+            Self::NoNetwork => Some(Reason::NotConfigured.into()),
+            _ => None,
+        }
+    }
+}

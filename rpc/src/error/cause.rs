@@ -1,0 +1,64 @@
+//! The typed cause of an RPC error, and its form in `error.data`.
+
+use super::reason::Reason;
+use crate::json::Value;
+
+/// What code may decide by, instead of an error's message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// An error of Keyless's own, with the further fields of its `data`.
+    Own(Reason, Vec<(&'static str, Value)>),
+    /// An error that Bitcoin Core also gives. Its reply stays as Core's, so only this process learns the cause.
+    Core(CoreCause),
+}
+
+/// The errors of Bitcoin Core's wallet that share a code with others, and that callers in this process tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CoreCause {
+    /// There is neither a fee estimate nor a fallback fee.
+    NoFeeEstimate,
+    /// A replacement adds too little to the fee.
+    BumpTooSmall,
+    /// Another transaction spends an output of the one to replace.
+    HasDescendants,
+}
+
+impl Cause {
+    /// Adds a field to `data`.
+    #[must_use]
+    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
+        if let Self::Own(_, fields) = &mut self {
+            fields.push((name, value.into()));
+        }
+        self
+    }
+
+    /// The reason that clients are told.
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::Own(reason, _) => Some(*reason),
+            Self::Core(_) => None,
+        }
+    }
+
+    /// The value of `error.data`.
+    pub fn data(&self) -> Option<Value> {
+        let Self::Own(reason, fields) = self else { return None };
+        let data = Value::obj().with("reason", reason.name());
+        Some(fields.iter().cloned().fold(data, |data, (name, value)| data.with(name, value)))
+    }
+}
+
+impl From<Reason> for Cause {
+    fn from(reason: Reason) -> Self {
+        Self::Own(reason, Vec::new())
+    }
+}
+
+impl From<CoreCause> for Cause {
+    fn from(cause: CoreCause) -> Self {
+        Self::Core(cause)
+    }
+}
