@@ -11,6 +11,7 @@ pub mod epoch;
 pub mod exchange;
 pub mod facts;
 pub mod failures;
+pub mod freeze;
 pub mod gossiped;
 pub mod joins;
 pub mod journal;

@@ -11,6 +11,7 @@ mod error;
 pub mod extension;
 pub mod facts;
 mod frame;
+pub mod freeze;
 pub mod idempotency;
 pub mod imports;
 pub mod older_ceremonies;

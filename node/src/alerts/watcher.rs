@@ -13,7 +13,7 @@ use bitcoin::Txid;
 use bitcoin::hashes::{Hash as _, sha256};
 use keyless_rpc::json::Value;
 use keyless_rpc::server::Caller;
-use keyless_rpc::wallet::backend::{Wallets, Warning};
+use keyless_rpc::wallet::backend::{Wallets, Warning, WarningKind};
 use keyless_wallet::durable;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -174,7 +174,12 @@ impl Watcher {
         if self.webhooks.options.wants(Topic::Warning) {
             for wallet in loaded.iter().filter_map(|name| self.wallets.get(name)).collect::<Vec<_>>() {
                 if let Ok(warnings) = wallet.warnings().await {
-                    self.warnings(wallet.name(), warnings);
+                    self.warnings(wallet.name(), warnings, WarningKind::ALL);
+                }
+            }
+            for wallet in self.wallets.unloaded_shares() {
+                if let Ok(warnings) = self.wallets.share_warnings(&wallet).await {
+                    self.warnings(&wallet, warnings, WarningKind::WHILE_UNLOADED);
                 }
             }
         }
@@ -244,20 +249,25 @@ impl Watcher {
         }
     }
 
-    fn warnings(&mut self, wallet: &str, warnings: Vec<Warning>) {
+    /// `warnings` are all that the wallet has of these kinds.
+    fn warnings(&mut self, wallet: &str, warnings: Vec<Warning>, kinds: &[WarningKind]) {
         let prefix = format!("warning {} ", sha256::Hash::hash(wallet.as_bytes()));
         let mut current = BTreeSet::new();
-        for Warning { kind, message, members, reported_by, reason, .. } in warnings {
-            let subject =
+        for Warning { kind, message, members, reported_by, reason, id, .. } in warnings {
+            let mut subject =
                 format!("{prefix}{} {} {}", kind.as_str(), members.join(","), reported_by.as_deref().unwrap_or("-"));
+            subject.extend(id.iter().flat_map(|id| [" ", id.as_str()]));
             let data =
                 Value::obj().with("type", kind.as_str()).with("message", self.wallets.describe_members(&message));
             let data = data.with("members", members).with_opt("reported_by", reported_by).with_opt("reason", reason);
+            let data = data.with_opt("id", id);
             let entry = Entry { state: Kind::WarningRaised.name().to_owned(), time: None, memo: data.clone() };
             current.insert(subject.clone());
             self.announce(subject, entry, Kind::WarningRaised, wallet, data);
         }
         let ended = self.webhooks.announced.with_prefix(&prefix).filter(|(subject, _)| !current.contains(*subject));
+        let is_covered = |known: &Entry| kinds.iter().any(|kind| known.memo.member("type").val_str() == kind.as_str());
+        let ended = ended.filter(|(_, known)| is_covered(known));
         for (subject, data) in ended.map(|(subject, known)| (subject.clone(), known.memo.clone())).collect::<Vec<_>>() {
             let entry = entry(Kind::WarningCleared.name().to_owned(), Value::Null);
             self.announce(subject, entry, Kind::WarningCleared, wallet, data);

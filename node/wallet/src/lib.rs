@@ -35,6 +35,7 @@
 //! | `policy` | the signing policy, approvals and the audit log |
 //! | `membership` | refresh, reshare and suspension |
 //! | `warnings` | the list of a wallet's warnings |
+//! | `freeze` | the emergency stop |
 //! | `status` | readiness to sign, and metrics |
 //! | `loaded_wallet` | one loaded wallet, composed of the components above |
 //! | `manager` | the set of wallets: start, create, load, restore, migrate, repair, delete |
@@ -55,6 +56,7 @@ pub mod errors;
 mod failure;
 mod feed;
 mod fees;
+mod freeze;
 mod gossip;
 mod imports;
 mod ledger;

@@ -1,6 +1,9 @@
 //! Whether a wallet's quorum is ready to sign, and the wallet's metrics.
 
+use std::collections::BTreeSet;
+
 use keyless_cosigner::EpochState;
+use keyless_cosigner::protocol::freeze;
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::status::{self, Reports};
@@ -16,7 +19,7 @@ use crate::backup::automatic::AutomaticBackup;
 use crate::backup::last_backup;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
-use crate::quorum::{Keys, stale_share_error};
+use crate::quorum::{Keys, Quorum, stale_share_error};
 use crate::warnings;
 
 /// Whether a member has a share of the current epoch. A member that was absent from that epoch's ceremony has none
@@ -42,6 +45,9 @@ pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
         for member in suspending.filter(|member| *member != core.me() && core.is_member_online(member)) {
             reports.unready.entry(member).or_insert_with(|| "its operator has suspended this member".to_owned());
         }
+        for member in frozen_members(keys).into_iter().filter(|member| core.is_member_online(member)) {
+            reports.unready.entry(member).or_insert_with(|| Refusal::Frozen.to_string());
+        }
         for (member, cause) in warnings::failed_disks(share_state) {
             if core.is_member_online(&member) {
                 reports.unready.entry(member).or_insert_with(|| Refusal::Storage(cause).to_string());
@@ -58,6 +64,14 @@ pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
         behind: is_stale || removed || share_state.is_rolled_back(),
         removed,
         backup_verified: last_backup::is_verified(share_state),
+    }
+}
+
+/// The other members that are frozen. Embedded co-signers publish nothing, and are frozen together.
+fn frozen_members(Keys { quorum, share_state }: &Keys) -> BTreeSet<MemberId> {
+    match quorum {
+        Quorum::Embedded(_) => share_state.others().filter(|_| share_state.freezes().is_frozen()).collect(),
+        Quorum::Network(_) => freeze::frozen_members(share_state),
     }
 }
 
@@ -83,6 +97,7 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
     }
     match proven_later(share_state) {
         Some(later) => Some(stale_share_error(share_state, later).to_string()),
+        None if share_state.freezes().is_frozen() => Some(Refusal::Frozen.to_string()),
         None => share_state.enforcer().policy().policy.is_none().then(|| Denial::NoPolicy.to_string()),
     }
 }
@@ -100,6 +115,9 @@ fn cannot_sign(keys: &Keys) -> Option<String> {
     let is_ready = |member: &MemberId| has_share(share_state, member) && core.is_member_online(member);
     let ready = 1 + share_state.others().filter(is_ready).count();
     let (needed, name) = (usize::from(share_state.threshold()), share_state.name());
+    if share_state.freezes().is_frozen() {
+        return Some(format!("wallet \"{name}\": it is frozen"));
+    }
     if ready < needed {
         return Some(format!("wallet \"{name}\": {ready} of {needed} needed members are online and have a share"));
     }
@@ -112,11 +130,13 @@ fn cannot_sign(keys: &Keys) -> Option<String> {
     let suspending = share_state.suspended_by(&core.me());
     let willing: Vec<&MemberId> = left.iter().filter(|member| !suspending.contains(member)).collect();
     let failed_disks = warnings::failed_disks(share_state);
-    let able = willing.iter().filter(|member| !failed_disks.contains_key(member)).count();
+    let able =
+        BTreeSet::from_iter(willing.iter().map(|member| **member).filter(|member| !failed_disks.contains_key(member)));
     for (count, what) in [
         (1 + left.len(), "not suspended"),
         (1 + willing.len(), "have not suspended this one"),
-        (1 + able, "can write to their disks"),
+        (1 + able.len(), "can write to their disks"),
+        (1 + able.difference(&frozen_members(keys)).count(), "not frozen"),
     ] {
         if count < needed {
             return Some(format!("wallet \"{name}\": {count} of {needed} needed members are online and {what}"));

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use keyless_cosigner::protocol::freeze::frozen_members;
+use keyless_cosigner::protocol::warnings::{outdated_members, recent_loosenings};
 use keyless_cosigner::share::suspensions::Suspension;
 use keyless_cosigner::share::warnings::reports;
+use keyless_cosigner::wire::freeze::Freeze;
 use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::wire::warnings::{DiskFailure, shortened};
+use keyless_cosigner::wire::warnings::{DiskFailure, Loosening, shortened};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use tss_wallet::MemberId;
@@ -26,15 +29,86 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
         warning.reason = Some(failure.cause().to_owned());
         warning
     });
-    let Some(Keys { quorum, share_state }) = keys else { return own_disk.into_iter().collect() };
+    let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().collect() };
     let me = quorum.core().me();
-    let mut warnings: Vec<Warning> = departed(ledger, share_state, me).into_iter().chain(own_disk).collect();
+    let mut warnings = freezes(keys);
+    warnings.extend(departed(ledger, share_state, me).into_iter().chain(own_disk));
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
+    warnings.extend(loosenings(keys));
+    warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
     warnings.extend(automatic.problem().map(|message| Warning::new(WarningKind::BackupFailed, message)));
     warnings.extend(backup(share_state));
     warnings.extend(paper::warning(share_state).map(|message| Warning::new(WarningKind::PaperOutdated, message)));
     warnings
+}
+
+/// The warnings that are also raised while the wallet is not loaded.
+pub(crate) fn of_share(keys: &Keys) -> Vec<Warning> {
+    [freezes(keys), loosenings(keys)].concat()
+}
+
+/// The freezes in force here, or else the other members that are still frozen.
+pub(crate) fn freezes(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
+    let record = share_state.freezes().record();
+    if record.is_frozen() {
+        return record.in_force().map(|(author, freeze)| frozen(author, freeze, quorum.core().me())).collect();
+    }
+    frozen_members(share_state).difference(&share_state.suspended()).map(other_frozen).collect()
+}
+
+fn frozen(author: &MemberId, freeze: &Freeze, me: MemberId) -> Warning {
+    let (by, reason) = (peer_name(author), printable(&freeze.reason));
+    let message = format!(
+        "An operator of {} has frozen the wallet (\"{reason}\"), so this member signs nothing. When the danger is over, \
+         each member's administrator runs unfreezewallet.",
+        if *author == me { "this node" } else { &by }
+    );
+    let mut warning = Warning::new(WarningKind::WalletFrozen, message);
+    (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then_some(by));
+    (warning.reason, warning.id) = (Some(reason), Some(freeze.number.to_string()));
+    warning
+}
+
+/// A warning that a member gives about itself. The message starts with its name.
+fn self_reported(kind: WarningKind, member: &MemberId, predicate: &str) -> Warning {
+    let member = peer_name(member);
+    let mut warning = Warning::new(kind, format!("{member} {predicate}"));
+    (warning.members, warning.reported_by) = (vec![member.clone()], Some(member));
+    warning
+}
+
+fn other_frozen(member: &MemberId) -> Warning {
+    let predicate = "is still frozen, and signs nothing until its administrator runs unfreezewallet.";
+    self_reported(WarningKind::MemberFrozen, member, predicate)
+}
+
+fn loosenings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
+    let now = quorum.core().chain().now();
+    recent_loosenings(share_state, now).iter().map(|(member, loosening)| loosened(member, loosening, now)).collect()
+}
+
+fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loosening, now: u64) -> Warning {
+    let changes = escape_controls(&changes.join(" ")).into_owned();
+    let when = match effective.saturating_sub(now) {
+        0 => "has loosened its signing policy".to_owned(),
+        seconds @ ..7_200 => format!("will loosen its signing policy in {} min", seconds.div_ceil(60)),
+        seconds => format!("will loosen its signing policy in {} h", seconds.saturating_add(60) / 3_600),
+    };
+    let predicate =
+        format!("{when} (version {version}): {changes} If its operator did not intend that, run freezewallet.");
+    let mut warning = self_reported(WarningKind::PolicyLoosened, member, &predicate);
+    (warning.reason, warning.id) = (Some(changes), Some(format!("{version}-{effective}")));
+    warning
+}
+
+/// Names the guarantees that wait for a member's upgrade.
+pub(crate) fn outdated(member: &MemberId) -> Warning {
+    let predicate = "runs Keyless 0.2.0 or earlier. It ignores a freeze, may resend a cancelled payment, may sign a rejected \
+                     request or one that a suspended member made, and does not announce when it loosens its policy. Until all \
+                     members are upgraded, an identical transaction that is sent again keeps its request ID and the earlier \
+                     answers. Upgrade Keyless there.";
+    self_reported(WarningKind::MemberOutdated, member, predicate)
 }
 
 fn backup(share_state: &EpochState) -> Option<Warning> {
@@ -67,13 +141,12 @@ fn printable(text: &str) -> String {
 }
 
 fn other_disk(member: &MemberId, cause: String) -> Warning {
-    let member = peer_name(member);
-    let message = format!(
-        "{member} reports that it cannot write its wallet database (\"{cause}\"), so it signs nothing. Ask its \
+    let predicate = format!(
+        "reports that it cannot write its wallet database (\"{cause}\"), so it signs nothing. Ask its \
          operator to check its disk."
     );
-    let mut warning = Warning::new(WarningKind::DiskUnwritable, message);
-    (warning.members, warning.reported_by, warning.reason) = (vec![member.clone()], Some(member), Some(cause));
+    let mut warning = self_reported(WarningKind::DiskUnwritable, member, &predicate);
+    warning.reason = Some(cause);
     warning
 }
 

@@ -3,6 +3,7 @@
 mod addresses;
 mod books;
 mod coins;
+mod freeze;
 mod history;
 mod keys;
 mod lifecycle;
@@ -37,6 +38,7 @@ pub(super) static GROUPS: &[(&str, &[Page])] = &[
     ("Co-signers and sessions", quorum::PAGES),
     ("Shares and membership", lifecycle::PAGES),
     ("Replacing a member", replacing::PAGES),
+    ("Emergency stop", freeze::PAGES),
     ("Signing policy", policy::PAGES),
     ("Changes of policy", loosening::PAGES),
     ("Approvals and audit", oversight::PAGES),

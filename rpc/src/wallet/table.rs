@@ -31,6 +31,7 @@ pub const METHODS: &[&[Method]] = &[
     super::shared::METHODS,
     lifecycle::METHODS,
     super::replacing::METHODS,
+    super::freeze::METHODS,
     policy::METHODS,
     oversight::METHODS,
 ];

@@ -197,3 +197,28 @@ fn events_arrive_signed_over_https_and_survive_an_outage_and_a_crash() {
         receiver.posts("/distrusts", 200).is_empty() && quorum.members[2].log().contains("invalid peer certificate")
     );
 }
+
+#[test]
+fn each_loosening_and_a_freeze_are_announced_while_the_wallet_is_unloaded() {
+    let certificate = Certificate::generate();
+    let receiver = Receiver::start(&certificate);
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static);
+    let lines = [format!("webhook={}/b", receiver.url), format!("webhookcafile={}", certificate.chain().display())];
+    quorum.members[1].options.conf.extend(lines);
+    let quorum = quorum.started();
+    quorum.create_wallet("w");
+    let event = |kind, warning: &str| receiver.event("/b", kind, "/type", &json!(warning));
+    event("warning.raised", "backup_outdated");
+    quorum.members[1].call("unloadwallet", json!(["w"]));
+    let a = quorum.wallet(0, "w");
+    for action in ["ask", "sign", "ask", "sign", "ask"] {
+        a.call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": action}]}]));
+    }
+    assert_eq!(a.call("freezewallet", json!(["theft"])), json!({"wallet": "w", "frozen": true}));
+    assert_eq!(event("warning.raised", "wallet_frozen")["data"]["reason"], "theft");
+    assert_eq!(quorum.members[1].call("unfreezewallet", json!([]))["frozen"], false);
+    event("warning.cleared", "wallet_frozen");
+    let events = receiver.events("/b", 200);
+    let count = |warning: &str| events.iter().filter(|event| event["data"]["type"] == warning).count();
+    assert_eq!(["policy_loosened", "backup_outdated"].map(count), [2, 1], "{events:#?}");
+}

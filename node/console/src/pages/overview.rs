@@ -4,6 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::freeze;
 use super::recovery::steps;
 use crate::json::Fields as _;
 use crate::markup::format::{btc, bytes, count, grouped, relative_time};
@@ -28,7 +29,10 @@ async fn content(page: &Page) -> CallResult<Markup> {
         .and_then(Option::as_ref)
         .map(|quorum| html! { (quorum.warning_banners(page)) (steps::pointer(page, quorum)) });
     let (quorum, balances) = match quorum {
-        Ok(Some(quorum)) => (quorum_section(page, &quorum).await, page.rpc.get("getbalances").await.ok()),
+        Ok(Some(quorum)) => {
+            let section = quorum_section(page, &quorum).await;
+            (html! { (section) (freeze::control(page, &quorum)) }, page.rpc.get("getbalances").await.ok())
+        }
         Ok(None) => (layout::watch_only(), page.rpc.get("getbalances").await.ok()),
         Err(error) if error.code == CallError::NO_WALLET && page.rpc.wallet.is_none() => {
             (html! { div.card { (layout::no_wallet(page)) } }, None)

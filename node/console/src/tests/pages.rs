@@ -84,3 +84,16 @@ async fn a_start_deletes_the_backups_that_a_crash_has_left() {
     let fixture = Fixture::start_in(Network::Regtest, data_dir).await;
     assert_eq!(names.map(|name| fixture.data_dir.path().join(name).exists()), [false, true]);
 }
+
+#[tokio::test]
+async fn the_overview_offers_a_freeze_and_only_to_administrators_its_lifting() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.node.has_roles.store(true, Ordering::Relaxed);
+    let offered = async |user| {
+        let content = fixture.content(user, "/").await;
+        ["action=\"/freeze", "action=\"/unfreeze"].map(|form| content.contains(form))
+    };
+    assert_eq!([offered("admin").await, offered("reader").await], [[true, false]; 2]);
+    fixture.answer("getquoruminfo", json!({"warning_details": [{"type": "wallet_frozen"}]}));
+    assert_eq!([offered("admin").await, offered("reader").await], [[false, true], [false, false]]);
+}

@@ -102,6 +102,11 @@ impl Quorum {
         self.wallet["unlocked_until"] == 0
     }
 
+    /// Whether the wallet is frozen on this node.
+    pub fn is_frozen(&self) -> bool {
+        self.info["warning_details"].items().iter().any(|warning| warning["type"] == "wallet_frozen")
+    }
+
     /// The member's row in `enumeratecosigners`, or null.
     pub fn cosigner(&self, member: &Value) -> &Value {
         self.cosigners.items().iter().find(|peer| peer["peerid"] == member["peerid"]).unwrap_or(&Value::Null)
@@ -138,7 +143,7 @@ impl Quorum {
     pub fn verdict(&self) -> (Tone, &'static str) {
         let own = self.members().iter().find(|member| member["self"].is_true());
         if self.ready() < self.threshold() {
-            (Tone::Bad, "Cannot sign")
+            (Tone::Bad, if self.is_frozen() { "Frozen" } else { "Cannot sign" })
         } else if own.is_some_and(|own| self.state(own) != MemberState::Ready) {
             (Tone::Warn, "Only the others can sign")
         } else {
@@ -165,7 +170,7 @@ impl Quorum {
                 @let message = prose(page, warning["message"].text());
                 @match warning["type"].text() {
                     "backup_outdated" | "backup_unverified" => {}
-                    "departed_members" | "disk_unwritable" => { (banner(Tone::Bad, message)) }
+                    "departed_members" | "disk_unwritable" | "wallet_frozen" => { (banner(Tone::Bad, message)) }
                     _ => { (banner(Tone::Warn, message)) }
                 }
             }

@@ -303,6 +303,7 @@ fn quorum_refusals() {
             "key-import-disabled" => KeyImportDisabled,
             "invalid-import" => InvalidImport(text()),
             "awaits-approval" => AwaitsApproval(vec![member(1)]),
+            "frozen" => Frozen,
         });
     });
 }

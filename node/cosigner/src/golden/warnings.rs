@@ -1,10 +1,13 @@
 //! The reports that members publish for each other's operators.
 
 use keyless_golden::check;
-use tss_wallet::Epoch;
+use tss_wallet::{Epoch, SigningIdentity, WalletId};
 
 use crate::golden::{member, public_keys};
-use crate::wire::warnings::{DiskFailure, FormerRosters, Report, SuspensionList};
+use crate::schema::keys::{FREEZES, OBSERVED};
+use crate::share::warnings::Observed;
+use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
+use crate::wire::warnings::{DiskFailure, FormerRosters, Loosening, Loosenings, Report, SuspensionList};
 
 #[test]
 fn warning_reports_keep_their_bytes() {
@@ -15,5 +18,16 @@ fn warning_reports_keep_their_bytes() {
         golden.value("rosters", &FormerRosters([(Epoch(300), public_keys().roster)].into()));
         golden.bytes("disk/subject", DiskFailure::SUBJECT);
         golden.value("disk", &DiskFailure { cause: "full".into() });
+        let freeze = Freeze::new(&WalletId([7; 32]), &SigningIdentity::from_seed(&[1; 32]), 400, Epoch(300), "theft");
+        let obeyed = [(member(1), ObeyedFreeze { freeze, is_lifted: true })].into();
+        golden.bytes("freezes/key", FREEZES);
+        golden.bytes("freezes/subject", FreezeRecord::SUBJECT);
+        golden.value("freezes", &FreezeRecord { obeyed, ignored: [(member(2), 500)].into() });
+        let list = vec![Loosening { version: 200, effective: 300, changes: vec!["no cap".into()] }];
+        golden.bytes("loosenings/subject", Loosenings::SUBJECT);
+        golden.value("loosenings", &Loosenings { list, last_is_delayed: true });
+        let loosenings = [((member(2), 200, 300), 400)].into();
+        golden.bytes("observed/key", OBSERVED);
+        golden.value("observed", &Observed { outdated: [member(1)].into(), loosenings });
     });
 }

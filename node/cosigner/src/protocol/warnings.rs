@@ -3,30 +3,42 @@
 //! The maintenance tick compares the two, so a warning also gets out, or is withdrawn, after a failed write, an upgrade, a
 //! restore or a repair.
 
+use std::collections::BTreeSet;
+
 use tss_wallet::MemberId;
 
-use crate::context::config::{Layout, Settings};
 use crate::context::parts::Publishing;
-use crate::protocol::replication;
+use crate::error::facts::FactError;
+use crate::protocol::replication::freezes;
+use crate::protocol::replication::reports::{own_report, publish_report, send_unstored};
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::rosters;
-use crate::share::warnings::reports;
-use crate::wire::facts::{Class, Fact, LogId, Topic};
+use crate::share::warnings::{Observed, reports};
 use crate::wire::refusal::peer_name;
-use crate::wire::replication::Request;
-use crate::wire::warnings::{DiskFailure, FormerRosters, Report, SuspensionList, shortened};
-use crate::wire::{Blob, Message};
+use crate::wire::version::{Feature, Negotiated};
+use crate::wire::warnings::{
+    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, Report, SuspensionList,
+    shortened,
+};
+
+/// How long a loosening is shown after it has both arrived here and taken effect.
+pub const LOOSENING_SHOWN_SECONDS: u64 = 7 * 86_400;
 
 /// The maintenance tick.
 pub(crate) fn maintain(cx: Publishing<'_>) {
     for share_state in cx.shares.all() {
         log_suspensions(&share_state);
-        if share_state.db().recover().is_err() {
-            send_disk_failure(cx.settings, cx.peers, &share_state);
+        let recovered = share_state.db().recover();
+        freezes::maintain(cx, &share_state);
+        if recovered.is_err() {
+            if let Some(failure) = share_state.db().write_failure() {
+                send_unstored(cx, &share_state, &DiskFailure { cause: shortened(failure.cause()) });
+            }
             continue;
         }
+        observe(cx, &share_state);
         rows::or_warn(share_state.db(), share_state.pair_bans().store_unwritten());
         publish_rosters(cx, &share_state);
         publish_suspensions(cx, &share_state);
@@ -67,19 +79,9 @@ fn publish_rosters(cx: Publishing<'_>, share_state: &EpochState) {
     }
 }
 
-fn own_report<T: Report>(me: MemberId, share_state: &EpochState) -> Option<T> {
-    reports(share_state.facts()).remove(&me)
-}
-
-fn encoded(report: &impl Report) -> Option<Vec<u8>> {
-    postcard::to_allocvec(report).ok()
-}
-
-/// `None` withdraws the report. Embedded co-signers have one operator, and so nobody to tell.
+/// `None` withdraws the report.
 fn publish<T: Report>(cx: Publishing<'_>, share_state: &EpochState, report: Option<&T>) {
-    if !matches!(cx.settings.layout, Layout::Embedded { .. })
-        && let Err(error) = replication::publish(cx, share_state, Topic::WARNING, T::SUBJECT, report.and_then(encoded))
-    {
+    if let Err(error) = publish_report(cx, share_state, report) {
         tracing::warn!(
             wallet = share_state.name(),
             %error,
@@ -88,25 +90,75 @@ fn publish<T: Report>(cx: Publishing<'_>, share_state: &EpochState, report: Opti
     }
 }
 
-/// Sends a fact that this member cannot store. It is the same at each tick. After the recovery, replication brings it back
-/// here, and the tick withdraws it.
-fn send_disk_failure(settings: &Settings, peers: &Messenger, share_state: &EpochState) {
-    let failure = share_state.db().write_failure().filter(|_| !matches!(settings.layout, Layout::Embedded { .. }));
-    let Some(failure) = failure else { return };
-    let head = share_state.facts().head(&LogId { author: peers.me(), class: Class::Settings });
-    let fact = Fact {
-        author: peers.me(),
-        sequence: head.map_or(0, |head| head.latest.sequence).saturating_add(1),
-        clock: 1,
-        supersedes: Vec::new(),
-        time: 0,
-        topic: Topic::WARNING,
-        subject: DiskFailure::SUBJECT.to_vec(),
-        value: encoded(&DiskFailure { cause: shortened(failure.cause()) }),
-        signature: Blob(Vec::new()),
+/// Durably announces a loosening of this member's policy. It replaces one that is still scheduled; `None` only withdraws that.
+pub fn publish_loosening(
+    cx: Publishing<'_>,
+    share_state: &EpochState,
+    loosening: Option<&Loosening>,
+) -> Result<(), FactError> {
+    let (published, now) = (own_report::<Loosenings>(cx.me(), share_state).unwrap_or_default(), cx.chain.now());
+    let mut report = published.clone();
+    if report.last_is_delayed && report.list.pop_if(|last| last.effective > now).is_some() {
+        report.last_is_delayed = false;
+    }
+    if let Some(loosening) = loosening.map(Loosening::shortened).filter(|new| report.list.last() != Some(new)) {
+        report.last_is_delayed = loosening.effective > now;
+        report.list.push(loosening);
+    }
+    while report.list.len() > MAX_LOOSENINGS || rows::encoded(share_state.db(), &report)?.len() > MAX_REPORT_BYTES {
+        report.list.remove(0);
+    }
+    if report != published {
+        publish_report(cx, share_state, Some(&report))?;
+        share_state.db().sync()?;
+    }
+    Ok(())
+}
+
+/// The loosenings that the other members have published, each member's latest first.
+fn loosenings(share_state: &EpochState) -> impl Iterator<Item = (MemberId, Loosening)> + '_ {
+    let mut published = reports::<Loosenings>(share_state.facts());
+    share_state.others().flat_map(move |member| {
+        let list = published.remove(&member).unwrap_or_default().list;
+        list.into_iter().rev().take(MAX_LOOSENINGS).map(move |loosening| (member, loosening.shortened()))
+    })
+}
+
+/// The other members' loosenings that this operator is warned of.
+pub fn recent_loosenings(share_state: &EpochState, now: u64) -> Vec<(MemberId, Loosening)> {
+    let arrivals = Observed::read(share_state.db()).loosenings;
+    let is_recent = |(member, Loosening { version, effective, .. }): &(MemberId, Loosening)| {
+        let arrived = arrivals.get(&(*member, *version, *effective)).unwrap_or(&now);
+        now.saturating_sub(*arrived.max(effective)) < LOOSENING_SHOWN_SECONDS
     };
-    let message = Message::Replicate(Request::Push(vec![fact.signed(&share_state.wallet(), peers.identity())]));
-    for member in share_state.others().filter(|member| replication::replicates(peers, member)) {
-        peers.notify(&peers.fresh_header(share_state.wallet(), share_state.epoch()), member, &message);
+    loosenings(share_state).filter(is_recent).collect()
+}
+
+/// The other members that lack `Feature::Withdrawals`, or did when they were last connected.
+pub fn outdated_members(peers: &Messenger, share_state: &EpochState) -> BTreeSet<MemberId> {
+    let before = Observed::read(share_state.db()).outdated;
+    let is_outdated = |member: &MemberId| match peers.link(member) {
+        None if !peers.is_online(member) => before.contains(member),
+        link => !Negotiated::of(link.as_ref()).has(Feature::Withdrawals),
+    };
+    share_state.others().filter(is_outdated).collect()
+}
+
+/// Records the outdated members, and the arrival of new loosenings.
+fn observe(cx: Publishing<'_>, share_state: &EpochState) {
+    let before = Observed::read(share_state.db());
+    let arrival = |(member, Loosening { version, effective, .. })| {
+        let key = (member, version, effective);
+        let arrived = before.loosenings.get(&key).copied().unwrap_or_else(|| {
+            let (wallet, member) = (share_state.name(), peer_name(&member));
+            tracing::warn!(wallet, member, version, effective, "another member is loosening its signing policy");
+            cx.chain.now()
+        });
+        (key, arrived)
+    };
+    let loosenings = loosenings(share_state).map(arrival).collect();
+    let observed = Observed { outdated: outdated_members(cx.peers, share_state), loosenings };
+    if observed != before {
+        rows::or_warn(share_state.db(), observed.write(share_state.db()));
     }
 }

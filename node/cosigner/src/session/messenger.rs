@@ -139,6 +139,9 @@ impl Messenger {
             {
                 Some(Message::Sign(SignRequest { provenance: Box::default(), ..request.clone() }))
             }
+            Message::Refuse(refusal) if !self.negotiated(&to).has(Feature::Withdrawals) => {
+                refusal.before_withdrawals().map(Message::Refuse)
+            }
             _ => None,
         };
         let frame = match wire::seal(&self.identity, header, round, to, plain.as_ref().unwrap_or(message)) {

@@ -197,6 +197,11 @@ impl EpochState {
         self.check_not_rolled_back().err()
     }
 
+    /// Refuses while the wallet is frozen here. It is no part of [`Self::own_refusal`], because removing a thief takes a reshare.
+    pub fn check_not_frozen(&self) -> Result<(), Refusal> {
+        if self.freezes().is_frozen() { Err(Refusal::Frozen) } else { Ok(()) }
+    }
+
     /// Refuses if this member has signed more than it has a record of.
     pub(crate) fn check_not_rolled_back(&self) -> Result<(), Refusal> {
         if self.enforcer().awaits_operator(self.epoch()) {

@@ -16,6 +16,7 @@ use crate::share::directory;
 use crate::share::enforcer::PolicyEnforcer;
 use crate::share::exchange::Exchange;
 use crate::share::facts::FactStore;
+use crate::share::freeze::Freezes;
 use crate::share::gossiped::GossipedPayments;
 use crate::share::leases::AddressLeases;
 use crate::share::payments::PaymentRecords;
@@ -41,6 +42,7 @@ pub struct WalletState {
     gossiped: Mutex<GossipedPayments>,
     coins: Arc<Mutex<CoinReservations>>,
     suspensions: Suspensions,
+    freezes: Freezes,
     pair_bans: PairBans,
     replica: FactStore,
     exchange: Arc<Exchange>,
@@ -75,6 +77,7 @@ impl WalletState {
             gossiped: Mutex::new(gossiped),
             coins: Arc::default(),
             suspensions: Suspensions::open(&db, dir, &guard)?,
+            freezes: Freezes::open(&guard)?,
             pair_bans: PairBans::open(&store, &guard)?,
             replica: FactStore::open(&db, public.wallet)?,
             exchange: Arc::default(),
@@ -103,6 +106,10 @@ impl WalletState {
 
     pub(crate) fn suspensions(&self) -> &Suspensions {
         &self.suspensions
+    }
+
+    pub fn freezes(&self) -> &Freezes {
+        &self.freezes
     }
 
     pub(crate) fn pair_bans(&self) -> &PairBans {

@@ -150,6 +150,16 @@ pub enum Refusal {
     /// also the answer of a signer whose policy requires the approvals of these members.
     #[error("it waits for the approval of {}", names(.0))]
     AwaitsApproval(Vec<MemberId>),
+    #[error("the wallet is frozen on it; getquoruminfo shows why, and its administrator can run unfreezewallet")]
+    Frozen,
+}
+
+impl Refusal {
+    /// The substitute for a refusal that a member without `Feature::Withdrawals` cannot decode.
+    pub(crate) fn before_withdrawals(&self) -> Option<Self> {
+        // Such a member keeps a waiting payment after `Failed`.
+        matches!(self, Self::Frozen).then(|| Self::Failed(self.to_string()))
+    }
 }
 
 /// A member's peer id, by which operators identify it.

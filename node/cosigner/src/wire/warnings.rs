@@ -12,6 +12,10 @@ use tss_wallet::{Epoch, MemberId, Roster};
 pub const MAX_TEXT_CHARS: usize = 500;
 /// The most rosters in a [`FormerRosters`].
 pub const MAX_ROSTERS: usize = 256;
+/// The most entries in a [`Loosenings`].
+pub const MAX_LOOSENINGS: usize = 16;
+/// The most sentences in a published [`Loosening`].
+pub const MAX_CHANGES: usize = 12;
 /// A larger value is ignored.
 pub const MAX_REPORT_BYTES: usize = 128 << 10;
 
@@ -48,6 +52,40 @@ pub struct DiskFailure {
 
 impl Report for DiskFailure {
     const SUBJECT: &'static [u8] = b"disk";
+}
+
+/// A change of the author's policy that allows something new.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loosening {
+    /// The version of the looser policy.
+    pub version: u64,
+    /// When it takes effect, in Unix time.
+    pub effective: u64,
+    /// A sentence for each weakened safeguard.
+    pub changes: Vec<String>,
+}
+
+impl Loosening {
+    /// Cuts the changes to [`MAX_CHANGES`] short sentences, and marks the cut.
+    #[must_use]
+    pub fn shortened(&self) -> Self {
+        let kept = if self.changes.len() > MAX_CHANGES { MAX_CHANGES - 1 } else { self.changes.len() };
+        let mut changes = Vec::from_iter(self.changes.iter().take(kept).map(|change| shortened(change)));
+        changes.extend((kept < self.changes.len()).then(|| format!("And {} more changes.", self.changes.len() - kept)));
+        Self { changes, ..*self }
+    }
+}
+
+/// The author's latest loosenings, oldest first. A later tightening removes none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loosenings {
+    pub list: Vec<Loosening>,
+    /// Whether the last one was announced ahead of its time, and so can be withdrawn until then.
+    pub last_is_delayed: bool,
+}
+
+impl Report for Loosenings {
+    const SUBJECT: &'static [u8] = b"loosenings";
 }
 
 /// Cuts a text to [`MAX_TEXT_CHARS`], and marks the cut.

@@ -67,6 +67,7 @@ mod policy {
     pub mod cross_scheme;
     pub mod dry_run;
     pub mod enforcement;
+    pub mod freeze;
     pub mod operator_visibility;
     pub mod refusal_coverage;
     pub mod request_validation;

@@ -51,6 +51,10 @@ fn has_stale_share(view: &View<'_>, member: &Value) -> bool {
     member.member("share").as_bool() == Some(false) || (epoch.is_some() && epoch < view.quorum.member("epoch").as_i64())
 }
 
+pub fn has_warning(view: &View<'_>, kind: WarningKind) -> bool {
+    items(view.quorum.member("warning_details")).iter().any(|warning| text(warning, "type") == kind.as_str())
+}
+
 /// The next steps, most urgent first. `command` completes a command line for this node and wallet.
 pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<String> {
     let step = |purpose: &str, words: &str| format!("  {purpose}: {}", command(words));
@@ -59,8 +63,10 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
         return vec![step("Erase this share", &format!("deleteshare {wallet} {wallet}"))];
     }
     let mut steps = Vec::new();
-    let warnings = items(view.quorum.member("warning_details"));
-    if warnings.iter().any(|warning| text(warning, "type") == WarningKind::DepartedMembers.as_str()) {
+    if has_warning(view, WarningKind::WalletFrozen) {
+        steps.push(step("When the danger is over, lift the freeze on this member", "unfreezewallet"));
+    }
+    if has_warning(view, WarningKind::DepartedMembers) {
         steps.push(step("Create a new wallet, and move the coins to it", r#"sendall '["<address>"]'"#));
     }
     if view.locked {

@@ -5,6 +5,7 @@ use super::view::View;
 use crate::cli::format::ago;
 use crate::cli::node::{is_set, text};
 use crate::json::Value;
+use crate::wallet::backend::WarningKind;
 
 impl View<'_> {
     /// `command` completes a command line for this node and wallet.
@@ -13,6 +14,7 @@ impl View<'_> {
         let able = members.iter().filter(|member| self.is_able(member)).count();
         let threshold = self.quorum.member("threshold").as_i64().unwrap_or(0);
         let verdict = match i64::try_from(able).is_ok_and(|able| able >= threshold) {
+            false if advice::has_warning(self, WarningKind::WalletFrozen) => "it is frozen",
             false if is_set(self.quorum, "behind") => "this node cannot sign with the others",
             true if self.refuses().is_some() || self.locked => "the others can sign, this node cannot",
             true => "it can sign",

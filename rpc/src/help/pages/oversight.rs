@@ -117,7 +117,7 @@ const AUDIT_ENTRY: &[Field] = &[
     string(
         "kind",
         "\"request\", \"signed\", \"approval\", \"policy\", \"blame\", \"shares\", \"fence\" (rollback detection) or \
-         \"suspension\".",
+         \"suspension\" (also freezes).",
     ),
     string("outcome", "What was decided or done."),
     string(

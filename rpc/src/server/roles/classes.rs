@@ -9,7 +9,7 @@ pub(super) enum Class {
     Read,
     /// Asks for signatures, or changes addresses, coins and labels. The members' policies still decide what is signed.
     Pay,
-    /// Answers requests.
+    /// Answers requests, or stops all signing.
     Approve,
     Administer,
 }
@@ -51,7 +51,7 @@ const CLASSES: [(Class, &str); 4] = [
          sendall sendmany sendpsbt sendrawtransaction sendtoaddress signmessage signrawtransactionwithwallet
          submitpackage walletcreatefundedpsbt walletprocesspsbt",
     ),
-    (Class::Approve, "approvesigning rejectsigning"),
+    (Class::Approve, "approvesigning freezewallet rejectsigning"),
     (
         Class::Administer,
         "echo echoipc echojson enumeratesigners getmemoryinfo getrpcinfo getzmqnotifications logging mockscheduler
@@ -77,7 +77,7 @@ const CLASSES: [(Class, &str); 4] = [
 
          addcosigner deleteshare listremotewallets refreshshares removecosigner repairshare resharequorum
          resumecosigner setsigningpolicy setupcosigner suspendcosigner verifysharebackup
-         recordpapershare recovershare replacemember",
+         recordpapershare recovershare replacemember unfreezewallet",
     ),
 ];
 

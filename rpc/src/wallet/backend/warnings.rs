@@ -1,6 +1,6 @@
 //! What a wallet's operators must know about.
 
-/// The types of warnings, the most urgent first.
+/// The types of warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WarningKind {
@@ -16,6 +16,14 @@ pub enum WarningKind {
     BackupUnverified,
     /// The members have changed since this member's paper share was made.
     PaperOutdated,
+    /// The wallet is frozen on this member.
+    WalletFrozen,
+    /// The wallet is frozen on another member, and not on this one.
+    MemberFrozen,
+    /// Another member has loosened its policy, or has scheduled that.
+    PolicyLoosened,
+    /// Another member runs a release that lacks some guarantees.
+    MemberOutdated,
 }
 
 impl WarningKind {
@@ -27,7 +35,14 @@ impl WarningKind {
         Self::BackupOutdated,
         Self::BackupUnverified,
         Self::PaperOutdated,
+        Self::WalletFrozen,
+        Self::MemberFrozen,
+        Self::PolicyLoosened,
+        Self::MemberOutdated,
     ];
+
+    /// The types that are also raised for a wallet that is not loaded.
+    pub const WHILE_UNLOADED: &[Self] = &[Self::WalletFrozen, Self::MemberFrozen, Self::PolicyLoosened];
 
     /// The name in RPC results and metrics.
     pub const fn as_str(self) -> &'static str {
@@ -39,6 +54,10 @@ impl WarningKind {
             Self::BackupOutdated => "backup_outdated",
             Self::BackupUnverified => "backup_unverified",
             Self::PaperOutdated => "paper_outdated",
+            Self::WalletFrozen => "wallet_frozen",
+            Self::MemberFrozen => "member_frozen",
+            Self::PolicyLoosened => "policy_loosened",
+            Self::MemberOutdated => "member_outdated",
         }
     }
 }
@@ -53,12 +72,14 @@ pub struct Warning {
     pub members: Vec<String>,
     /// The PeerId of the member that states it, unless that is this one. Such a statement is not verified.
     pub reported_by: Option<String>,
-    /// The operator's reason for a suspension, or the system's for a failed write.
+    /// The operator's reason for a suspension or freeze, the system's for a failed write, or what a policy loosens.
     pub reason: Option<String>,
+    /// Tells one member's freezes, or loosenings, apart.
+    pub id: Option<String>,
 }
 
 impl Warning {
     pub const fn new(kind: WarningKind, message: String) -> Self {
-        Self { kind, message, members: Vec::new(), reported_by: None, reason: None }
+        Self { kind, message, members: Vec::new(), reported_by: None, reason: None, id: None }
     }
 }

@@ -126,6 +126,8 @@ fn what_is_ours_is_marked_so() {
             "recordpapershare",
             "replacemember",
             "recovershare",
+            "freezewallet",
+            "unfreezewallet",
             "getsigningpolicy",
             "setsigningpolicy",
             "testsigningpolicy",

@@ -1,28 +1,35 @@
-//! Every member shows the warnings of a wallet: suspensions, departed members that can still sign, and failed disks.
+//! Every member shows the warnings of a wallet: suspensions, departed members, failed disks, looser policies, old releases.
 
 use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::protocol::replication;
+use keyless_cosigner::protocol::warnings::{LOOSENING_SHOWN_SECONDS, publish_loosening, recent_loosenings};
 use keyless_cosigner::share::warnings::reports;
+use keyless_cosigner::timeouts::MAINTENANCE_INTERVAL;
 use keyless_cosigner::wire::facts::Topic;
-use keyless_cosigner::wire::warnings::{DiskFailure, MAX_TEXT_CHARS, Report, SuspensionList};
+use keyless_cosigner::wire::warnings::{
+    DiskFailure, Loosening, MAX_CHANGES, MAX_LOOSENINGS, MAX_TEXT_CHARS, Report, SuspensionList,
+};
 use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, Wallets, Warning, WarningKind};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
 use keyless_sim::links;
+use keyless_wallet::chain_view::Chain;
+use tokio::time::sleep;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{Family, WalletDb};
 
 use crate::policy::enforcement::funded;
+use crate::rollback::detection::share_state;
 
-async fn shown(node: &Node, kind: WarningKind) -> Vec<Warning> {
+pub async fn shown(node: &Node, kind: WarningKind) -> Vec<Warning> {
     let Some(wallet) = node.manager.get("w") else { return Vec::new() };
     wallet.warnings().await.unwrap().into_iter().filter(|warning| warning.kind == kind).collect()
 }
 
-async fn appears(node: &Node, kind: WarningKind) -> Warning {
+pub async fn appears(node: &Node, kind: WarningKind) -> Warning {
     wait_for("the warning is shown", async || shown(node, kind).await.len() == 1).await;
     shown(node, kind).await.remove(0)
 }
@@ -33,7 +40,7 @@ async fn ends(nodes: &[Node], kind: WarningKind) {
     }
 }
 
-fn peer_id(node: &Node) -> String {
+pub fn peer_id(node: &Node) -> String {
     node.options.identity.peer_id().to_string()
 }
 
@@ -154,10 +161,10 @@ async fn departed_members_are_shown_on_new_and_repaired_members_until_the_coins_
 }
 
 /// A database that cannot create files, because its directory is elsewhere.
-struct FailedDisk(Arc<WalletDb>);
+pub struct FailedDisk(Arc<WalletDb>);
 
 impl FailedDisk {
-    fn of(node: &Node) -> Self {
+    pub fn of(node: &Node) -> Self {
         let db = Arc::clone(node.manager.core().unwrap().state_by_name("w").unwrap().db());
         db.write(Batch::new().delete(Family::Claims, "nothing"), Sync::No).unwrap();
         std::fs::rename(db.path(), db.path().with_extension("away")).unwrap();
@@ -165,7 +172,7 @@ impl FailedDisk {
         Self(db)
     }
 
-    fn mend(self) {
+    pub fn mend(self) {
         std::fs::rename(self.0.path().with_extension("away"), self.0.path()).unwrap();
     }
 }
@@ -214,5 +221,59 @@ async fn ban_that_the_disk_did_not_take_is_stored_after_the_recovery() {
     disk.mend();
     wait_for("the ban is stored", async || share_state.store().bans().unwrap().contains_key(&other)).await;
     drop(share_state);
+    cluster.shutdown().await;
+}
+
+/// Announces a loosening on the first member, and returns the versions that the second then shows.
+async fn announce(cluster: &Cluster, loosening: Option<Loosening>) -> Vec<u64> {
+    let core = cluster.nodes[0].manager.core().unwrap();
+    publish_loosening(core.publishing(), &share_state(cluster, 0), loosening.as_ref()).unwrap();
+    sleep(2 * MAINTENANCE_INTERVAL).await;
+    recent_loosenings(&share_state(cluster, 1), cluster.chain.now()).iter().map(|(_, shown)| shown.version).collect()
+}
+
+#[keyless_sim::test]
+async fn loosening_is_shown_for_a_week_and_withdrawn_only_while_scheduled() {
+    const WEEK: u64 = LOOSENING_SHOWN_SECONDS;
+    let cluster = Cluster::with_wallet(3).await;
+    let now = cluster.chain.now();
+    let at = |version, effective| Some(Loosening { version, effective, changes: vec!["No\ncap.".to_owned()] });
+    // The week starts on arrival, so neither an absence nor the author's clock hides it.
+    assert_eq!(announce(&cluster, at(1, now - 2 * WEEK)).await, [1]);
+    let warning = appears(&cluster.nodes[2], WarningKind::PolicyLoosened).await;
+    assert_eq!((warning.members, warning.reason.unwrap()), (vec![peer_id(&cluster.nodes[0])], r"No\x0acap.".into()));
+    assert_eq!(shown(&cluster.nodes[0], WarningKind::PolicyLoosened).await, []);
+    assert_eq!(announce(&cluster, None).await, [1]);
+    assert_eq!(announce(&cluster, at(2, now + WEEK)).await, [2, 1]);
+    assert_eq!(announce(&cluster, at(3, now + WEEK)).await, [3, 1]);
+    let count_after = |seconds| recent_loosenings(&share_state(&cluster, 1), now + seconds).len();
+    assert_eq!([WEEK - 1, WEEK + 3_600, 2 * WEEK].map(count_after), [2, 1, 0]);
+    assert_eq!(announce(&cluster, None).await, [1]);
+
+    // The longest texts push older entries out, and never make the report too large to be read.
+    let changes = vec!["\u{1f4b0}".repeat(2 * MAX_TEXT_CHARS); 2 * MAX_CHANGES];
+    for version in (4..).take(MAX_LOOSENINGS) {
+        let loosening = Loosening { version, effective: now, changes: changes.clone() };
+        assert_eq!(announce(&cluster, Some(loosening)).await[0], version);
+    }
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn outdated_member_is_named_until_it_returns_upgraded() {
+    const KIND: WarningKind = WarningKind::MemberOutdated;
+    let cluster = Cluster::with_wallet(3).await;
+    let old = cluster.nodes[2].options.identity.peer_id();
+    links::set_featureless(old, true);
+    let warning = appears(&cluster.nodes[0], KIND).await;
+    assert_eq!(warning.members, [old.to_string()]);
+    sleep(2 * MAINTENANCE_INTERVAL).await;
+    cluster.hub.detach(&old);
+    sleep(2 * MAINTENANCE_INTERVAL).await;
+    assert_eq!(cluster.nodes[0].manager.freeze("w", "theft").await.unwrap(), [warning.message]);
+    links::set_featureless(old, false);
+    cluster.hub.attach(&old);
+    ends(&cluster.nodes, KIND).await;
+    appears(&cluster.nodes[2], WarningKind::WalletFrozen).await;
     cluster.shutdown().await;
 }

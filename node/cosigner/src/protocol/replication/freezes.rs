@@ -1,0 +1,128 @@
+//! Applies the freezes in arriving facts, and passes them on.
+//!
+//! Facts are read here before they are stored, because the store refuses them while the disk is full or an unloaded wallet has a
+//! backlog.
+
+use tss_wallet::MemberId;
+use tss_wallet::audit::{Entry, Kind};
+use tss_wallet::text::escape_controls;
+
+use crate::context::parts::Publishing;
+use crate::error::state::StateError;
+use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
+use crate::protocol::rollback;
+use crate::schema::rows;
+use crate::share::epoch::EpochState;
+use crate::share::rosters;
+use crate::share::warnings::decode;
+use crate::wire::facts::{Fact, Topic};
+use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
+use crate::wire::refusal::peer_name;
+use crate::wire::warnings::Report;
+
+/// The stored facts with the present members' records.
+pub(super) fn stored(share_state: &EpochState) -> Vec<Fact> {
+    let facts = rows::or_warn(share_state.db(), share_state.facts().versions(Topic::WARNING, FreezeRecord::SUBJECT));
+    facts.into_iter().flatten().filter(|fact| share_state.index_of(&fact.author).is_some()).collect()
+}
+
+/// The maintenance tick: repeats a failed write, and applies facts that were stored before an upgrade or a reshare.
+pub(crate) fn maintain(cx: Publishing<'_>, share_state: &EpochState) {
+    apply(cx, share_state, &stored(share_state), |_| true);
+    commit_or_warn(cx, share_state);
+}
+
+/// Handles unverified facts of any topic.
+pub(super) fn on_facts(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact]) {
+    let before = share_state.freezes().record().obeyed;
+    apply(cx, share_state, facts, |fact| fact.has_valid_signature(&fact.id(&share_state.wallet())));
+    // An ignored freeze is stored at the next tick, so that a suspended member cannot force writes.
+    if share_state.freezes().record().obeyed != before {
+        commit_or_warn(cx, share_state);
+    }
+}
+
+fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authentic: impl Fn(&Fact) -> bool) {
+    let record_of = |member: MemberId| {
+        let is_record = |fact: &&Fact| {
+            fact.topic == Topic::WARNING && fact.subject == FreezeRecord::SUBJECT && fact.author == member
+        };
+        decode::<FreezeRecord>(facts.iter().rfind(is_record).filter(|fact| is_authentic(fact))?)
+    };
+    // This member's own record comes first: after a restore, it says which freezes were lifted here.
+    if let Some(own) = record_of(cx.me()) {
+        share_state.freezes().recover(own);
+    }
+    for (reporter, record) in share_state.others().filter_map(|member| Some((member, record_of(member)?))) {
+        let (known, mut suspended) = (share_state.freezes().record(), share_state.suspended());
+        suspended.remove(&cx.me());
+        for (author, obeyed) in record.obeyed {
+            if obeyed.freeze.number <= known.latest(&author)
+                || !concerns_this_member(share_state, &author, &obeyed)
+                || !obeyed.freeze.is_valid(&share_state.wallet(), &author)
+            {
+                continue;
+            }
+            if suspended.contains(&author) {
+                share_state.freezes().ignore(author, obeyed.freeze.number);
+            } else if !suspended.contains(&reporter) {
+                obey(cx, share_state, author, obeyed.freeze, reporter);
+            }
+        }
+    }
+}
+
+/// A freeze from before this member joined, or by a former member, counts only while it is in force on the reporter.
+fn concerns_this_member(share_state: &EpochState, author: &MemberId, reported: &ObeyedFreeze) -> bool {
+    if share_state.index_of(author).is_none() {
+        return !reported.is_lifted && share_state.facts().authors().contains(author);
+    }
+    let joined = || Some(rows::or_warn(share_state.db(), rosters::rosters(share_state.db()))?.first()?.0);
+    !reported.is_lifted || joined() <= Some(reported.freeze.epoch)
+}
+
+/// Puts a new freeze in force and logs it. The caller then calls [`commit`].
+pub(crate) fn obey(cx: Publishing<'_>, share_state: &EpochState, author: MemberId, freeze: Freeze, reporter: MemberId) {
+    let is_repeated = share_state.freezes().record().in_force().any(|(known, _)| *known == author);
+    let relay = if reporter == author { String::new() } else { format!(" (relayed by {})", peer_name(&reporter)) };
+    let detail = format!("{}{relay}", escape_controls(&freeze.reason));
+    if !share_state.freezes().obey(author, freeze) {
+        return;
+    }
+    let (wallet, entry) = (share_state.name(), audit_entry(cx.chain.now(), author, "freeze", detail));
+    let logged = if is_repeated && author != cx.me() {
+        share_state.enforcer().log_rate_limited(entry)
+    } else {
+        tracing::warn!(wallet, by = peer_name(&author), reason = entry.detail, "the wallet is frozen");
+        share_state.enforcer().log(&entry)
+    };
+    if let Err(error) = logged {
+        tracing::error!(wallet, %error, "a freeze is missing from the audit log");
+    }
+}
+
+pub(crate) fn audit_entry(time: u64, by: MemberId, outcome: &str, detail: String) -> Entry {
+    let (kind, member, outcome) = (Kind::Suspension, Some(by), outcome.to_owned());
+    Entry { time, kind, request: None, session: None, member, txid: None, outcome, detail }
+}
+
+/// Stores this member's record and publishes it. The other members get it even if this one cannot write.
+pub(crate) fn commit(cx: Publishing<'_>, share_state: &EpochState) -> Result<(), StateError> {
+    let record = share_state.freezes().record();
+    let stored = share_state.freezes().store();
+    if has_other_operators(cx.settings)
+        && own_report::<FreezeRecord>(cx.me(), share_state).unwrap_or_default() != record
+    {
+        rollback::announce(cx.peers, share_state);
+        if publish_report(cx, share_state, Some(&record)).is_err() {
+            send_unstored(cx, share_state, &record);
+        }
+    }
+    stored
+}
+
+fn commit_or_warn(cx: Publishing<'_>, share_state: &EpochState) {
+    if let Err(error) = commit(cx, share_state) {
+        tracing::warn!(wallet = share_state.name(), %error, "a freeze could not be stored; trying again later");
+    }
+}

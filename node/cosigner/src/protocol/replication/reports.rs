@@ -1,0 +1,58 @@
+//! Publishes this member's reports, the facts under [`Topic::WARNING`].
+
+use tss_wallet::MemberId;
+
+use crate::context::config::{Layout, Settings};
+use crate::context::parts::Publishing;
+use crate::error::facts::FactError;
+use crate::protocol::replication::{publish, push};
+use crate::schema::rows;
+use crate::share::epoch::EpochState;
+use crate::share::exchange::Outgoing;
+use crate::share::warnings::reports;
+use crate::wire::Blob;
+use crate::wire::facts::{Class, Fact, LogId, Topic};
+use crate::wire::warnings::Report;
+
+/// Embedded co-signers have one operator, and so nobody to tell.
+pub(crate) fn has_other_operators(settings: &Settings) -> bool {
+    !matches!(settings.layout, Layout::Embedded { .. })
+}
+
+pub(crate) fn own_report<T: Report>(me: MemberId, share_state: &EpochState) -> Option<T> {
+    reports(share_state.facts()).remove(&me)
+}
+
+/// `None` withdraws the report.
+pub(crate) fn publish_report<T: Report>(
+    cx: Publishing<'_>,
+    share_state: &EpochState,
+    report: Option<&T>,
+) -> Result<(), FactError> {
+    if !has_other_operators(cx.settings) {
+        return Ok(());
+    }
+    let value = report.map(|report| rows::encoded(share_state.db(), report)).transpose()?;
+    publish(cx, share_state, Topic::WARNING, T::SUBJECT, value)
+}
+
+/// Sends a report that this member cannot store. The same report gives the same fact. After the recovery, replication brings
+/// it back here.
+pub(crate) fn send_unstored<T: Report>(cx: Publishing<'_>, share_state: &EpochState, report: &T) {
+    if !has_other_operators(cx.settings) {
+        return;
+    }
+    let head = share_state.facts().head(&LogId { author: cx.me(), class: Class::Settings });
+    let fact = Fact {
+        author: cx.me(),
+        sequence: head.map_or(0, |head| head.latest.sequence).saturating_add(1),
+        clock: 1,
+        supersedes: Vec::new(),
+        time: 0,
+        topic: Topic::WARNING,
+        subject: T::SUBJECT.to_vec(),
+        value: rows::encode(report).ok(),
+        signature: Blob(Vec::new()),
+    };
+    push(cx.peers, share_state, &Outgoing::Facts(vec![fact.signed(&share_state.wallet(), cx.peers.identity())]));
+}

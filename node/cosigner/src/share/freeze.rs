@@ -1,0 +1,120 @@
+//! Whether a wallet is frozen on this member.
+//!
+//! The record has its own row, so no change to another member's facts lifts a freeze. A freeze takes effect even if the row
+//! cannot be written; lifting one does not.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId};
+
+use crate::error::state::StateError;
+use crate::schema::keys::FREEZES;
+use crate::schema::rows;
+use crate::share::enforcer::PolicyEnforcer;
+use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
+
+struct State {
+    current: FreezeRecord,
+    stored: FreezeRecord,
+}
+
+pub struct Freezes {
+    enforcer: Arc<PolicyEnforcer>,
+    state: Mutex<State>,
+    /// Follows the current record, so that signing takes no lock.
+    is_frozen: AtomicBool,
+}
+
+impl Freezes {
+    pub(crate) fn open(enforcer: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
+        let stored: FreezeRecord = rows::get(&enforcer.db, "the record of freezes", FREEZES)?.unwrap_or_default();
+        Ok(Self {
+            enforcer: Arc::clone(enforcer),
+            is_frozen: AtomicBool::new(stored.is_frozen()),
+            state: Mutex::new(State { current: stored.clone(), stored }),
+        })
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.is_frozen.load(Ordering::SeqCst)
+    }
+
+    pub fn record(&self) -> FreezeRecord {
+        self.state.lock().current.clone()
+    }
+
+    /// Changes the record in memory. [`Self::store`] makes the change durable.
+    fn change<T>(&self, change: impl FnOnce(&mut FreezeRecord) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state.current);
+        self.is_frozen.store(state.current.is_frozen(), Ordering::SeqCst);
+        result
+    }
+
+    /// Puts a freeze in force. Returns false if it, or a later one of its author, is already known.
+    pub(crate) fn obey(&self, author: MemberId, freeze: Freeze) -> bool {
+        self.change(|record| {
+            let is_new = freeze.number > record.latest(&author);
+            if is_new {
+                record.obeyed.insert(author, ObeyedFreeze { freeze, is_lifted: false });
+            }
+            is_new
+        })
+    }
+
+    /// Keeps an author's freezes up to this number from ever taking effect. One that is in force stays so.
+    pub(crate) fn ignore(&self, author: MemberId, number: u64) {
+        self.change(|record| {
+            let latest = record.ignored.entry(author).or_default();
+            *latest = number.max(*latest);
+        });
+    }
+
+    /// Merges a record that this member has published, and may have lost since in a restore.
+    pub(crate) fn recover(&self, published: FreezeRecord) {
+        published.ignored.into_iter().for_each(|(author, number)| self.ignore(author, number));
+        let order = |obeyed: &ObeyedFreeze| (obeyed.freeze.number, obeyed.is_lifted);
+        self.change(|record| {
+            for (author, obeyed) in published.obeyed {
+                if record.obeyed.get(&author).map(order) < Some(order(&obeyed)) {
+                    record.obeyed.insert(author, obeyed);
+                }
+            }
+        });
+    }
+
+    /// Durably lifts every freeze. Returns false if none was in force.
+    pub(crate) fn lift(&self) -> Result<bool, StateError> {
+        let mut state = self.state.lock();
+        let mut lifted = state.current.clone();
+        lifted.obeyed.values_mut().for_each(|obeyed| obeyed.is_lifted = true);
+        self.write(&mut state.stored, &lifted)?;
+        state.current = lifted;
+        Ok(self.is_frozen.swap(false, Ordering::SeqCst))
+    }
+
+    /// Makes the record durable, if it has changed.
+    pub(crate) fn store(&self) -> Result<(), StateError> {
+        let State { current, stored } = &mut *self.state.lock();
+        self.write(stored, current)
+    }
+
+    fn write(&self, stored: &mut FreezeRecord, record: &FreezeRecord) -> Result<(), StateError> {
+        if stored == record {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        batch.put(Family::Claims, FREEZES, rows::encoded(&self.enforcer.db, record)?);
+        if record.is_frozen() && !stored.is_frozen() {
+            // Rollback detection then stops a copy of the disk from before the freeze.
+            self.enforcer.write_counted(batch)?;
+        } else {
+            self.enforcer.db.write(&batch, Sync::Yes)?;
+        }
+        stored.clone_from(record);
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! `freezewallet` and `unfreezewallet`. They need only the share, locked or not, and no loaded wallet.
+
+use std::sync::Arc;
+
+use keyless_cosigner::protocol::freeze;
+use keyless_cosigner::protocol::warnings::outdated_members;
+use keyless_cosigner::wire::refusal::peer_name;
+use keyless_cosigner::{Cosigner, EpochState};
+
+use crate::database::DatabaseError;
+use crate::quorum::{Keys, Quorum};
+use crate::warnings;
+
+/// The members that this node's operator runs, its own first.
+fn local_members(keys: &Keys) -> Vec<(&Arc<Cosigner>, Arc<EpochState>)> {
+    let cosigners = match &keys.quorum {
+        Quorum::Embedded(embedded) => embedded.cores(),
+        Quorum::Network(cosigner) => std::slice::from_ref(cosigner),
+    };
+    cosigners.iter().filter_map(|cosigner| Some((cosigner, cosigner.state(&keys.share_state.wallet())?))).collect()
+}
+
+/// Freezes the wallet. Returns a warning for each member that may still sign.
+pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
+    let mut messages = Vec::new();
+    for (cosigner, share_state) in local_members(keys) {
+        if let Err(error) = freeze::freeze(cosigner.publishing(), &share_state, reason) {
+            messages.push(format!(
+                "The freeze is in force, but this node could not store it ({error}). Fix the disk before a restart."
+            ));
+        }
+    }
+    let Keys { quorum: Quorum::Network(cosigner), share_state } = keys else { return messages };
+    let unconfirmed = freeze::unconfirmed(cosigner.peers(), share_state).await;
+    let (outdated, suspending) =
+        (outdated_members(cosigner.peers(), share_state), share_state.suspended_by(&cosigner.me()));
+    for member in unconfirmed.iter().filter(|member| !outdated.contains(member)) {
+        let state = if suspending.contains(member) {
+            "has suspended this member, and ignores its freeze"
+        } else {
+            "has not confirmed the freeze, and can sign until it hears of it"
+        };
+        messages.push(format!("{} {state}. Ask its operator to run freezewallet.", peer_name(member)));
+    }
+    messages.extend(outdated.iter().map(|member| warnings::outdated(member).message));
+    if unconfirmed.len() >= usize::from(share_state.threshold()) {
+        messages.push("The members that have not confirmed the freeze are enough to sign a payment.".to_owned());
+    }
+    messages
+}
+
+/// Lifts the freeze on this node. Returns a warning for each member that is still frozen.
+pub(crate) fn unfreeze(keys: &Keys) -> Result<Vec<String>, DatabaseError> {
+    let mut was_frozen = false;
+    // This node's own member comes last, so the wallet still shows as frozen after a failure.
+    for (cosigner, share_state) in local_members(keys).into_iter().rev() {
+        was_frozen |= freeze::unfreeze(cosigner.publishing(), &share_state)?;
+    }
+    let unchanged = (!was_frozen).then(|| "The wallet was not frozen on this node.".to_owned());
+    Ok(unchanged.into_iter().chain(warnings::freezes(keys).into_iter().map(|warning| warning.message)).collect())
+}
