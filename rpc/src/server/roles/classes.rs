@@ -51,7 +51,7 @@ const CLASSES: [(Class, &str); 4] = [
          sendall sendmany sendpsbt sendrawtransaction sendtoaddress signmessage signrawtransactionwithwallet
          submitpackage walletcreatefundedpsbt walletprocesspsbt",
     ),
-    (Class::Approve, "approvesigning freezewallet rejectsigning"),
+    (Class::Approve, "approvesigning confirmlabel freezewallet rejectsigning"),
     (
         Class::Administer,
         "echo echoipc echojson enumeratesigners getmemoryinfo getrpcinfo getzmqnotifications logging mockscheduler
@@ -77,7 +77,7 @@ const CLASSES: [(Class, &str); 4] = [
 
          addcosigner deleteshare listremotewallets refreshshares removecosigner repairshare resharequorum
          resumecosigner setsigningpolicy setupcosigner suspendcosigner verifysharebackup
-         recordpapershare recovershare replacemember unfreezewallet",
+         recordpapershare recovershare replacemember unfreezewallet cancelpolicychange",
     ),
 ];
 
