@@ -148,7 +148,9 @@ impl Shared {
             if self.access.roles().limits(&ctx.user) {
                 roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
             }
-            self.dispatcher.call(method, params, ctx).await
+            let is_limited =
+                self.access.roles().limits(&ctx.user) || !self.access.may_call(&ctx.user, "approvesigning");
+            crate::caller::limited(is_limited, self.dispatcher.call(method, params, ctx)).await
         })
         .await
     }

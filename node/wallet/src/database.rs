@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use keyless_cosigner::error::facts::FactError;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::approvals::AnswerError;
 use tss_wallet::audit::AuditError;
@@ -24,6 +25,8 @@ pub enum DatabaseError {
     Approval(#[from] AnswerError),
     #[error("Error: {0}")]
     AuditLog(#[from] AuditError),
+    #[error("Error: {0}")]
+    Facts(#[from] FactError),
     #[error("Error: {0}")]
     Encoding(#[from] postcard::Error),
     #[error("Error: {path}: {error}")]

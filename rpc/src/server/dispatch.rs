@@ -79,6 +79,7 @@ impl Dispatcher {
             Some(MethodCallback::Async(callback)) => {
                 let params = Params::new(Some(&params)).into_owned();
                 let answer = callback(Id::Number(0), params, ConnectionId(0), usize::MAX, extensions);
+                let answer = crate::caller::limited(crate::caller::is_limited(), answer);
                 self.tasks.spawn(Causes::current().scope(answer)).await.map_err(|failure| {
                     error!(target: "rpc", method, %failure, "a method ended abnormally");
                     RpcError::internal("the call was interrupted")

@@ -165,6 +165,7 @@ fn warning_value(warning: Warning) -> Value {
         .with("members", Value::arr(warning.members))
         .with_opt("reported_by", warning.reported_by)
         .with_opt("reason", warning.reason)
+        .with_opt("id", warning.id)
 }
 
 fn quorum_value(name: &str, quorum: QuorumInfo, status: &QuorumStatus, label: impl Fn(&str) -> MemberLabel) -> Value {

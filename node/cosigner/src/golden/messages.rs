@@ -175,6 +175,7 @@ fn quorum_messages() {
         variants!(golden, "delegated", Delegated {
             "signed" => Signed(vec![blob(1)]),
             "failed" => Failed { reason: "why".into(), is_final: true },
+            "refused" => Refused { reason: "why".into(), is_final: true, refusals: vec![Refusal::KeyHeld] },
         });
         variants!(golden, "consent", Consent {
             "not-asked" => NotAsked,

@@ -13,8 +13,8 @@ use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
-use keyless_rpc::error::{Reason, RpcError};
-use keyless_rpc::wallet::backend::{ApprovalRequest, RemoteWallet, ShareChange};
+use keyless_rpc::error::{Reason, RpcError, code};
+use keyless_rpc::wallet::backend::{ApprovalRequest, RemoteWallet, ShareChange, Warning};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
     MemberLabel, Migrated, PendingApproval, Redealt, RestoreWallet, Result, SetupRequest, SetupState, SigningSession,
@@ -26,10 +26,11 @@ use zeroize::Zeroizing;
 use crate::manager::allowlist::AllowlistError;
 use crate::manager::repair::RepairError;
 use crate::manager::{WalletManager, core_files};
-use crate::membership;
+use crate::quorum::{Keys, Quorum};
 use crate::rpc::errors::reason_of_ending;
 use crate::rpc::handle::Handle;
 use crate::rpc::{blocking, changes, views};
+use crate::{freeze, membership, warnings};
 
 /// Runs work on the manager that may block, and converts its error.
 async fn run<T: Send + 'static, E: Into<RpcError>>(
@@ -38,6 +39,17 @@ async fn run<T: Send + 'static, E: Into<RpcError>>(
 ) -> Result<T> {
     let owned = manager.upgrade().ok_or_else(|| RpcError::internal("the node is stopping"))?;
     blocking(&manager.node.env, async move || work(&owned).await.map_err(Into::into)).await
+}
+
+/// The share of a wallet, loaded or not.
+fn share_of(manager: &WalletManager, name: &str) -> Result<Keys> {
+    if let Some(wallet) = manager.loaded(name) {
+        return Ok(wallet.quorum.signing_keys()?);
+    }
+    let held = manager.core().and_then(|core| {
+        Some(Keys { share_state: core.state_by_name(name)?, quorum: Quorum::Network(Arc::clone(core)) })
+    });
+    held.ok_or_else(|| RpcError::new(code::RPC_WALLET_NOT_FOUND, "Requested wallet does not exist or is not loaded"))
 }
 
 #[async_trait]
@@ -93,6 +105,26 @@ impl Wallets for WalletManager {
 
     fn get(&self, name: &str) -> Option<Arc<dyn WalletHandle>> {
         self.loaded(name).map(|wallet| Arc::new(Handle { wallet, node: self.node.clone() }) as Arc<dyn WalletHandle>)
+    }
+
+    fn unloaded_shares(&self) -> Vec<String> {
+        let states = self.core().map(|core| core.states()).unwrap_or_default();
+        states.iter().map(|state| state.name().to_owned()).filter(|name| self.loaded(name).is_none()).collect()
+    }
+
+    async fn share_warnings(&self, name: &str) -> Result<Vec<Warning>> {
+        let keys = share_of(self, name)?;
+        blocking(&self.node.env, async move || Ok(warnings::of_share(&keys))).await
+    }
+
+    async fn freeze(&self, name: &str, reason: &str) -> Result<Vec<String>> {
+        let (keys, reason) = (share_of(self, name)?, reason.to_owned());
+        blocking(&self.node.env, async move || Ok(freeze::freeze(&keys, &reason).await)).await
+    }
+
+    async fn unfreeze(&self, name: &str) -> Result<Vec<String>> {
+        let keys = share_of(self, name)?;
+        blocking(&self.node.env, async move || Ok(freeze::unfreeze(&keys)?)).await
     }
 
     async fn repair_share(&self, name: &str, lost: Option<&str>) -> Result<Redealt> {

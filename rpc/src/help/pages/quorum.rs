@@ -92,13 +92,19 @@ const WARNING: &[Field] = &[
         "type",
         "\"departed_members\" (former members can sign with their old shares, and the wallet has coins), \
          \"disk_unwritable\", \"member_suspended\", \"backup_failed\" (-backupdir), \"backup_outdated\", \
-         \"backup_unverified\" or \"paper_outdated\". Later releases may add types.",
+         \"backup_unverified\", \"paper_outdated\", \"wallet_frozen\" (on this member), \"member_frozen\" (on \
+         another), \"policy_loosened\" or \"member_outdated\". Later releases may add types.",
     ),
     string("message", "What is wrong and what to do, as in warnings."),
     strings("members", "The peer IDs of the members that it is about."),
     string("reported_by", "The peer ID of the member that states it, if that is another one. It is not verified.")
         .optional(),
-    string("reason", "The operator's reason for a suspension, or the system's for a failed write.").optional(),
+    string(
+        "reason",
+        "The operator's reason for a suspension or freeze, the system's for a failed write, or what a policy loosens.",
+    )
+    .optional(),
+    string("id", "Tells one member's freezes, or loosenings, apart.").optional(),
 ];
 
 const QUORUM: &[Field] = &[
