@@ -5,6 +5,7 @@
 
 tokio::task_local! {
     static USER: String;
+    static IS_LIMITED: bool;
 }
 
 /// Runs a call on behalf of a user.
@@ -15,4 +16,14 @@ pub fn scope<F: Future>(user: &str, call: F) -> impl Future<Output = F::Output> 
 /// The user of the current call. `None` outside a call.
 pub fn user() -> Option<String> {
     USER.try_with(String::clone).ok()
+}
+
+/// Runs a call with this answer to [`is_limited`].
+pub fn limited<F: Future>(is_limited: bool, call: F) -> impl Future<Output = F::Output> {
+    IS_LIMITED.scope(is_limited, call)
+}
+
+/// Whether the user is less than an administrator: has only other roles, or a whitelist without `approvesigning`.
+pub fn is_limited() -> bool {
+    IS_LIMITED.try_with(|is_limited| *is_limited).unwrap_or(false)
 }

@@ -21,7 +21,7 @@
 //! | `recipients`, `reviewed` | decoderecipients; reviewpsbt, sendpsbt |
 //! | `replacements` | what a transaction would replace, for payers and approvers |
 //! | `books` | the history, coins and address book by pages; notes; statements; labels in and out |
-//! | `loosening` | comparesigningpolicy |
+//! | `loosening` | comparesigningpolicy, cancelpolicychange |
 //! | `pruned` | importprunedfunds, removeprunedfunds |
 //! | `solving` | `solving_data` |
 //! | `signing`, `psbt` | raw transactions, PSBTs of both versions, messages |
@@ -31,6 +31,7 @@
 //! | `prose` | members' names in errors and other sentences |
 //! | `lifecycle` | refresh, reshare and repair; suspension of members |
 //! | `replacing` | replacemember, recovershare |
+//! | `freeze` | freezewallet, unfreezewallet |
 //! | `unavailable` | what this version does not do, said plainly |
 //! | `select`, `params`, `prefix` | which wallet; checks of arguments; IDs given by a prefix |
 //! | `ledger` | [`backend::Ledger`] for the real wallet |
@@ -46,6 +47,7 @@ mod coins;
 mod describe;
 mod descriptors;
 mod entries;
+mod freeze;
 mod groupings;
 mod history;
 mod importing;
@@ -86,6 +88,6 @@ mod tests;
 mod twin;
 
 pub use oversight::{announced, announced_request};
-pub use policy::{parse_policy_document, policy_text, restricted_policy_text};
+pub use policy::{full_policy_text, parse_policy_document, policy_text, restricted_policy_text};
 pub(crate) use prose::with_names;
 pub use table::METHODS;

@@ -7,6 +7,8 @@
 
 mod approvals;
 mod book;
+mod full;
+mod loosening;
 mod recipient;
 mod restrictions;
 mod rule;
@@ -16,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
+pub use full::FullPolicy;
 pub use recipient::{DestinationError, Recipient};
 pub use restrictions::{CrossScheme, Restrictions};
 pub use rule::{Action, Conditions, Destination, Hours, Rule};
@@ -145,7 +148,7 @@ pub struct Facts {
     pub tip_age_seconds: Option<u64>,
     /// Seconds since midnight, UTC.
     pub time_of_day: Option<u32>,
-    /// One of the coins that a transaction in this member's mempool spends without making these payments, whoever signed it.
+    /// One of the coins that a transaction in this member's mempool spends for other payments than these, whoever signed it.
     pub redirected: Option<OutPoint>,
 }
 
@@ -462,12 +465,18 @@ impl Policy {
     }
 }
 
-/// What a limit of one member is worth when f of n members follow no limit at all, threshold t: this many times itself.
-/// None where f alone reach the threshold.
-pub fn limit_factor(members: u8, threshold: u8, compromised: u8) -> Option<u32> {
+/// How many times its amount can leave under a limit that all members set alike, if f of n members ignore it: the numerator and
+/// denominator of (n − f) / (t − f). Every payment uses the limits of t − f honest members, and small payments can use up all of
+/// them. `None` if f members reach the threshold t alone.
+pub fn limit_ratio(members: u8, threshold: u8, compromised: u8) -> Option<(u32, u32)> {
     let honest = members.checked_sub(compromised)?;
     let needed = threshold.checked_sub(compromised).filter(|needed| *needed > 0)?;
-    Some(u32::from(honest / needed))
+    Some((honest.into(), needed.into()))
+}
+
+/// [`limit_ratio`], rounded up.
+pub fn limit_factor(members: u8, threshold: u8, compromised: u8) -> Option<u32> {
+    limit_ratio(members, threshold, compromised).map(|(honest, needed)| honest.div_ceil(needed))
 }
 
 #[cfg(test)]

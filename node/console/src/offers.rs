@@ -23,6 +23,7 @@ const PAGES: &[(&str, &str)] = &[
 /// The forms that roles other than administrator can use, by the path they post to, and the method that each needs.
 const FORMS: &[(&str, &str)] = &[
     ("/addresses", "setlabel"),
+    ("/addresses/confirm", "confirmlabel"),
     ("/approvals/approve", "approvesigning"),
     ("/approvals/reject", "rejectsigning"),
     ("/audit", "verifyauditlog"),
@@ -31,6 +32,7 @@ const FORMS: &[(&str, &str)] = &[
     ("/export/history", "exporthistory"),
     ("/export/import", "importlabels"),
     ("/export/labels", "exportlabels"),
+    ("/freeze", "freezewallet"),
     ("/policy/test", "walletcreatefundedpsbt"),
     ("/receive", "getnewaddress"),
     ("/send", "walletcreatefundedpsbt"),
@@ -57,7 +59,7 @@ impl Client {
     pub fn beyond_role(&self) -> CallError {
         let (user, roles) = (&self.user, self.node.limiting_roles(&self.user).unwrap_or_default());
         let message = format!("As {roles}, the user {user} may not do this. Ask the node's administrator.");
-        CallError { code: CallError::FORBIDDEN, message }
+        CallError::new(CallError::FORBIDDEN, message)
     }
 
     pub fn is_offered_page(&self, url: &str) -> bool {

@@ -7,6 +7,7 @@ mod coins;
 mod explorer;
 mod exports;
 mod faucet;
+mod freeze;
 mod members;
 mod overview;
 mod policy;
@@ -44,9 +45,12 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/ws", get(socket::upgrade))
         .route("/ws/wallet/{name}", get(socket::upgrade))
         .route("/", get(overview::show))
+        .route("/freeze", post(freeze::freeze))
+        .route("/unfreeze", post(freeze::unfreeze))
         .route("/wallet", get(wallet::show))
         .route("/wallet/transaction", get(transaction::show).post(transaction::draft))
         .route("/wallet/note", post(transaction::save_note))
+        .route("/addresses/confirm", post(address_book::confirm))
         .route("/addresses", get(address_book::show).post(address_book::act))
         .route("/coins", get(coins::show).post(coins::act))
         .route("/export", get(exports::show))
@@ -69,6 +73,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/policy", get(policy::show).post(policy::save))
         .route("/policy/template", post(policy::apply_template))
         .route("/policy/confirm", post(policy::change::confirm))
+        .route("/policy/cancel", post(policy::change::cancel))
         .route("/policy/rule", get(policy::rule::show).post(policy::rule::save))
         .route("/policy/limits", get(policy::limits::show).post(policy::limits::save))
         .route("/policy/test", post(policy::dry_run))

@@ -4,12 +4,14 @@
 pub mod address_lease;
 pub mod epoch_retry;
 mod epochs;
+pub mod freeze;
 pub mod gossip;
 pub mod idempotency;
 pub mod key_import;
 pub mod keygen;
 pub mod link_wait;
 mod operator;
+pub mod policy_change;
 pub mod replication;
 pub mod requests;
 pub mod reshare;

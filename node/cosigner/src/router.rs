@@ -17,7 +17,7 @@ use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::signing::{approver, delegate, finished};
 use crate::protocol::{
-    address_lease, idempotency, keygen, replication, reshare, rollback, status, suspension, warnings,
+    address_lease, idempotency, keygen, policy_change, replication, reshare, rollback, status, suspension, warnings,
 };
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
@@ -50,6 +50,7 @@ impl Router {
             return;
         };
         warnings::maintain(cx.publishing());
+        policy_change::maintain(cx.publishing());
         reshare::change::resume_all(cx.share_changes());
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
         replication::maintain(cx.replication(), compares);

@@ -13,8 +13,10 @@ use std::sync::Arc;
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
+use keyless_cosigner::schema::keys::SCHEDULED_POLICY;
 use keyless_cosigner::share::directory;
 use keyless_rpc::wallet::backend::BackupStatus;
+use tss_wallet::Family;
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::backup::last_backup::BackupStamp;
@@ -148,6 +150,8 @@ impl Backup {
                 }
             }
         }
+        // The operator may yet cancel a scheduled loosening, and a restore must not bring it back.
+        parts.iter_mut().for_each(|part| part.remove(Family::Claims, |key| key == SCHEDULED_POLICY));
         durable::replace(destination, &[&archive::encode(parts)?]).map_err(archive::io(destination))?;
         // The backup is valid even if it cannot be recorded on the wallet's own disk.
         if let Some(Err(error)) = stamp.map(|stamp| stamp.record(self.ledger.db())) {

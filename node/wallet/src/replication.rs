@@ -3,6 +3,7 @@
 //! The ledger queues its own changes, and the co-signer queues the facts that arrive. One task, which runs only while there is
 //! work, turns the first into facts and applies the second. Both queues are on disk.
 
+pub(crate) mod confirmations;
 mod labels;
 mod notes;
 mod proofs;

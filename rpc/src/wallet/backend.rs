@@ -21,13 +21,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bitcoin::{Address, Amount, BlockHash, Network, OutPoint, Psbt, Script, Transaction, Txid};
 
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 
 pub use changes::{
     ApprovalKind, ApprovalRequest, MemberChange, PendingApproval, QuorumStatus, RemoteMember, RemoteQuorum,
     RemoteWallet, ReplacementRequest, RequestAnswer, RequestCourse, RequestState, ShareChange,
 };
-pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyInfo, PolicyStatus};
+pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
@@ -205,6 +205,22 @@ pub trait Wallets: Send + Sync {
     async fn list_dir(&self) -> Result<Vec<WalletOnDisk>>;
     /// A loaded wallet. Which wallet a request without `/wallet/<name>` means is decided here in `rpc`, from `list`.
     fn get(&self, name: &str) -> Option<Arc<dyn WalletHandle>>;
+    /// The names of the wallets that are not loaded, but for which this node co-signs.
+    fn unloaded_shares(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// A wallet's warnings of the types in [`WarningKind::WHILE_UNLOADED`]. The wallet need not be loaded.
+    async fn share_warnings(&self, _name: &str) -> Result<Vec<Warning>> {
+        Ok(Vec::new())
+    }
+    /// Stops signing for a wallet, loaded or not, on every member that hears of it. Returns warnings.
+    async fn freeze(&self, _name: &str, _reason: &str) -> Result<Vec<String>> {
+        Err(RpcError::wallet(NO_FREEZES))
+    }
+    /// Lifts every freeze of a wallet on this member. Returns warnings.
+    async fn unfreeze(&self, _name: &str) -> Result<Vec<String>> {
+        Err(RpcError::wallet(NO_FREEZES))
+    }
     /// This member's share of a wallet, dealt anew by the others. The wallet is loaded afterwards. `lost`: the PeerId of the
     /// member whose place this node takes, with all that one had.
     async fn repair_share(&self, name: &str, lost: Option<&str>) -> Result<Redealt>;
@@ -219,6 +235,10 @@ pub trait Wallets: Send + Sync {
     /// The changes of shares of all wallets that wait or have waited for approval, oldest first.
     fn share_changes(&self) -> Vec<ShareChange> {
         Vec::new()
+    }
+    /// Why one of [`Self::share_changes`] has failed.
+    fn share_change_error_reason(&self, _id: &str) -> Option<Reason> {
+        None
     }
     /// Ends the wait of one of [`Self::share_changes`]. False if none of that id is under way.
     fn abort_share_change(&self, _id: &str) -> bool {
@@ -247,6 +267,10 @@ pub trait Wallets: Send + Sync {
     fn answer_join(&self, id: &str, rejection: Option<&str>) -> Result<bool>;
     /// Opens a backup of a member's share and puts nothing in force. −8 where there is no such file.
     async fn verify_backup(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck>;
+    /// [`Self::verify_backup`], and the [`Reason`] for which the backup is not valid, if one applies.
+    async fn judge_backup(&self, file: &Path, passphrase: Option<&str>) -> Result<(BackupCheck, Option<Reason>)> {
+        Ok((self.verify_backup(file, passphrase).await?, None))
+    }
     /// Leaves the quorum of a wallet and erases this member's share of it, with the wallet's directory; forced, it only
     /// erases. Gives where the audit log is kept, and warnings. −8 where the others are too few.
     async fn delete_share(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>)>;
@@ -289,6 +313,7 @@ pub trait Wallets: Send + Sync {
 }
 
 const NO_REVIEWED_PAYMENTS: &str = "Error: this wallet does not support sendpsbt";
+const NO_FREEZES: &str = "Error: this node cannot freeze wallets";
 const NO_SETUP_CODES: &str = "Error: this node does not support setup codes";
 
 // ---------------------------------------------------------------------------------------------------------------------
@@ -550,6 +575,10 @@ pub trait WalletHandle: Guarded {
     fn signing_sessions(&self) -> Vec<SigningSession>;
     /// The RPC error code of one of them that is a failed payment.
     fn payment_error_code(&self, _session: &str) -> Option<i32> {
+        None
+    }
+    /// The reason of such a payment's error.
+    fn payment_error_reason(&self, _session: &str) -> Option<Reason> {
         None
     }
     /// Ends one of them here. False if there is none of that id under way.

@@ -9,8 +9,8 @@ use bitcoin::Network;
 use bitcoin::psbt::Psbt;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{
-    Action, ApprovalRules, Conditions, CrossScheme, Destination, DestinationError, Hours, Limit, MAX_DESTINATIONS,
-    MAX_RULES, Policy, PolicyError, Recipient, Restrictions, Rule, limit_factor,
+    Action, ApprovalRules, Conditions, CrossScheme, Destination, DestinationError, FullPolicy, Hours, Limit,
+    MAX_DESTINATIONS, MAX_RULES, Policy, PolicyError, Recipient, Restrictions, Rule, limit_ratio,
 };
 
 use crate::amount;
@@ -22,8 +22,12 @@ use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{Payment, PolicyStatus, Result, WalletHandle};
+use super::manage::with_warnings;
 use super::params::{address_of, check_options, optional, require_members};
 use super::{psbt, select, signing};
+
+const SCHEDULED: &str = "This change loosens the policy, so it waits for loosening_delay. Only what \"policy\" shows is in \
+    force until then. To withdraw the rest, run cancelpolicychange";
 
 pub(super) const METHODS: &[Method] = &[
     Method::ours(
@@ -48,18 +52,20 @@ pub(super) const METHODS: &[Method] = &[
 
 async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    Ok(info_value(wallet.as_ref(), &wallet.policy_status()?))
+    info_value(wallet.as_ref())
 }
 
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::wallet(&ctx)?;
-    let (policy, restrictions) = given_policy(&ctx, wallet.as_ref(), &args).await?;
-    wallet.set_restricted_policy(policy, restrictions).await?;
-    Ok(info_value(wallet.as_ref(), &wallet.policy_status()?))
+    let policy = given_policy(&ctx, wallet.as_ref(), &args).await?;
+    wallet.change_policy(policy).await?;
+    let info = info_value(wallet.as_ref())?;
+    let warnings = Vec::from_iter(info.find("scheduled").map(|_| SCHEDULED.to_owned()));
+    Ok(with_warnings(info, &warnings))
 }
 
 /// The valid policy in the first argument.
-pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<(Policy, Restrictions)> {
+pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Args) -> Result<FullPolicy> {
     let network = ctx.wallets()?.network();
     let parsed = args.get(0).as_str().map(parse_policy_document).transpose()?;
     let document = parsed.as_ref().unwrap_or(args.get(0));
@@ -97,21 +103,31 @@ pub(super) fn payments_value(payments: &[Payment], network: Network) -> Value {
     }))
 }
 
-fn info_value(wallet: &dyn WalletHandle, status: &PolicyStatus) -> Value {
-    let info = &status.info;
-    let policy = info
-        .policy
-        .as_ref()
-        .map_or(Value::Null, |policy| write(policy, &status.restrictions, &|member| wallet.peerid_of(member)));
+/// The result of `getsigningpolicy`.
+pub(super) fn info_value(wallet: &dyn WalletHandle) -> RpcResult {
+    let (delay, status) = (wallet.policy_delay()?, wallet.policy_status()?);
+    let (info, peerid_of) = (&status.info, |member: &MemberId| wallet.peerid_of(member));
+    let in_force =
+        info.policy.clone().map(|policy| FullPolicy::new(policy, status.restrictions.clone(), delay.seconds));
+    let scheduled = delay.scheduled.zip(in_force.as_ref()).map(|((effective, next), in_force)| {
+        let loosens = Value::arr(in_force.loosenings(&next, &peerid_of));
+        Value::obj().with("effective", effective).with("loosens", loosens).with("policy", write(&next, &peerid_of))
+    });
     let worth = (0..info.members).map_while(|compromised| {
-        let factor = limit_factor(info.members, info.threshold, compromised)?;
+        let factor = rounded_up(limit_ratio(info.members, info.threshold, compromised)?);
         Some(Value::obj().with("compromised", compromised).with("factor", factor))
     });
-    Value::obj()
+    Ok(Value::obj()
         .with("version", info.version)
-        .with("policy", policy)
+        .with("policy", or_null(in_force.map(|in_force| write(&in_force, &peerid_of))))
         .with("limits_worth", Value::arr(worth))
-        .with_opt("limits_used", limits_used(status))
+        .with_opt("limits_used", limits_used(&status))
+        .with_opt("scheduled", scheduled))
+}
+
+/// A fraction with at most three decimals. It is an upper bound, so it is never rounded down.
+fn rounded_up((numerator, denominator): (u32, u32)) -> Value {
+    Value::Num((f64::from((numerator * 1_000).div_ceil(denominator)) / 1_000.0).to_string())
 }
 
 /// Every limit with its use: those at the top level, then those of the rules. `None` if there is no limit.
@@ -130,6 +146,8 @@ fn limits_used(status: &PolicyStatus) -> Option<Value> {
 // Reading
 
 const SECONDS: &str = "seconds";
+/// A delay binds its own correction, so this is the longest that a mistyped policy can keep a member from signing.
+const MAX_LOOSENING_DELAY_SECONDS: u64 = 30 * 24 * 60 * 60;
 
 /// Parses the text of a policy document as `setsigningpolicy` does, without checking its fields.
 ///
@@ -168,20 +186,19 @@ fn flag(object: &Value, name: &str, default: bool) -> Result<bool> {
 
 /// A policy that is within every limit. The scripts of its recipients, which take time, are not derived yet.
 struct Draft {
-    policy: Policy,
-    restrictions: Restrictions,
+    full: FullPolicy,
     /// For each rule.
     recipients: Vec<Option<Vec<Recipient>>>,
 }
 
 impl Draft {
-    fn derive(self) -> Result<(Policy, Restrictions)> {
-        let Self { mut policy, restrictions, recipients } = self;
-        for (number, (rule, recipients)) in policy.rules.iter_mut().zip(recipients).enumerate() {
+    fn derive(self) -> Result<FullPolicy> {
+        let Self { mut full, recipients } = self;
+        for (number, (rule, recipients)) in full.policy.rules.iter_mut().zip(recipients).enumerate() {
             let derived = recipients.map(|list| list.iter().map(Destination::derive).collect()).transpose();
             rule.conditions.recipients = derived.map_err(|error| at("rules", number, bad_recipient(error)))?;
         }
-        Ok((policy, restrictions))
+        Ok(full)
     }
 }
 
@@ -215,6 +232,7 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
         ("cross_scheme", Some("bool")),
         ("distinct_approver", Some("bool")),
         ("limits", Some("array")),
+        ("loosening_delay", Some("number")),
         ("max_fee", None),
         ("max_feerate", None),
         ("max_tip_age", Some("number")),
@@ -250,10 +268,19 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     let approvals =
         ApprovalRules { approvers: named.collect(), distinct_approver: flag(value, "distinct_approver", false)? };
     let cross_scheme = if flag(value, "cross_scheme", true)? { CrossScheme::Allowed } else { CrossScheme::Refused };
-    let restrictions = Restrictions { approvals, cross_scheme };
+    let full = FullPolicy::new(policy, Restrictions { approvals, cross_scheme }, loosening_delay(value)?);
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
-    Ok(Draft { policy, restrictions, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
+    Ok(Draft { full, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
+}
+
+fn loosening_delay(policy: &Value) -> Result<u64> {
+    let seconds: i64 = optional(policy, "loosening_delay", args::int_of)?.unwrap_or(0);
+    u64::try_from(seconds).ok().filter(|seconds| *seconds <= MAX_LOOSENING_DELAY_SECONDS).ok_or_else(|| {
+        RpcError::invalid_parameter(format!(
+            "Invalid policy: loosening_delay is between 0 and {MAX_LOOSENING_DELAY_SECONDS} seconds (30 days)"
+        ))
+    })
 }
 
 /// Reads a list; what is wrong with an item is told with its place.
@@ -371,12 +398,17 @@ pub fn restricted_policy_text(
     restrictions: &Restrictions,
     peerid_of: &dyn Fn(&MemberId) -> String,
 ) -> String {
-    write(policy, restrictions, peerid_of).compact()
+    full_policy_text(&FullPolicy::new(policy.clone(), restrictions.clone(), 0), peerid_of)
+}
+
+/// [`policy_text`] with restrictions and the loosening delay.
+pub fn full_policy_text(policy: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
+    write(policy, peerid_of).compact()
 }
 
 /// Restrictions appear only when they are in use, so that a member of an earlier release accepts any other policy.
-fn write(policy: &Policy, restrictions: &Restrictions, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
-    let Restrictions { approvals, cross_scheme } = restrictions;
+fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+    let (policy, Restrictions { approvals, cross_scheme }) = (&full.policy, &full.restrictions);
     let rule = |rule: &Rule| {
         let approvers = approvals.approvers.get(&rule.name).map(|list| Value::arr(list.iter().map(peerid_of)));
         rule_value(rule, peerid_of).with_opt("approvals", approvers)
@@ -393,6 +425,7 @@ fn write(policy: &Policy, restrictions: &Restrictions, peerid_of: &dyn Fn(&Membe
         .with("max_tip_age", or_null(policy.max_tip_age_seconds))
         .with_opt("cross_scheme", (*cross_scheme == CrossScheme::Refused).then_some(false))
         .with_opt("distinct_approver", approvals.distinct_approver.then_some(true))
+        .with_opt("loosening_delay", Some(full.loosening_delay_seconds).filter(|seconds| *seconds > 0))
         .with("rules", Value::arr(policy.rules.iter().map(rule)))
 }
 
@@ -432,7 +465,7 @@ mod tests {
         let with = |action: &str, approvals: Value| {
             draft(vec![Value::obj().with("name", "large").with("action", action).with("approvals", approvals)])
         };
-        let (policy, restrictions) = with("sign", Value::arr(["bob"])).unwrap().derive().unwrap();
+        let FullPolicy { policy, restrictions, .. } = with("sign", Value::arr(["bob"])).unwrap().derive().unwrap();
         let text = restricted_policy_text(&policy, &restrictions, &|_| "bob".to_owned());
         assert!(text.ends_with(r#"86400,"rules":[{"name":"large","action":"sign","approvals":["bob"]}]}"#), "{text}");
         for (action, approvals) in
@@ -450,11 +483,27 @@ mod tests {
             (r#"{"cross_scheme":true}"#, CrossScheme::Allowed, None),
             (r#"{"cross_scheme":false}"#, CrossScheme::Refused, Some(false)),
         ] {
-            let (policy, restrictions) = parse(text).unwrap().derive().unwrap();
-            assert_eq!(restrictions.cross_scheme, expected, "{text}");
-            assert_eq!(write(&policy, &restrictions, &ToString::to_string).member("cross_scheme").as_bool(), shown);
+            let full = parse(text).unwrap().derive().unwrap();
+            assert_eq!(full.restrictions.cross_scheme, expected, "{text}");
+            assert_eq!(write(&full, &ToString::to_string).member("cross_scheme").as_bool(), shown);
         }
         assert_eq!(parse(r#"{"cross_scheme":"false"}"#).err().unwrap().code, crate::code::RPC_TYPE_ERROR);
+    }
+
+    #[test]
+    fn the_loosening_delay_is_bounded_and_is_shown_only_if_set() {
+        let shown = |seconds: &str| {
+            let document = Value::obj().with("loosening_delay", Value::parse(seconds).unwrap());
+            let draft = read(&document, Network::Regtest, &|_| Ok(MemberId([0; 32]))).ok()?;
+            Some(write(&draft.full, &ToString::to_string).member("loosening_delay").as_i64())
+        };
+        assert_eq!(["0", "null", "2592000"].map(shown), [Some(None), Some(None), Some(Some(2_592_000))]);
+        assert_eq!(["-1", "2592001", "1.5", "true"].map(shown), [None; 4]);
+    }
+
+    #[test]
+    fn the_worth_of_a_limit_is_never_rounded_down() {
+        assert_eq!([(3, 2), (4, 3), (10, 1)].map(|ratio| rounded_up(ratio).compact()), ["1.5", "1.334", "10"]);
     }
 
     #[test]

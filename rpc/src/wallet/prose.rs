@@ -2,7 +2,6 @@
 //!
 //! Everything else keeps peer IDs. That includes the audit log, whose hashes cover its text.
 
-use crate::error::RpcError;
 use crate::json::Value;
 use crate::table::RpcResult;
 
@@ -15,7 +14,7 @@ fn prose_fields(method: &str) -> &'static [&'static str] {
         "listsigningsessions" => &["error"],
         "listpaymentrequests" | "listchangerequests" => &["reason"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
-        "comparesigningpolicy" => &["loosens"],
+        "comparesigningpolicy" | "getsigningpolicy" | "setsigningpolicy" => &["loosens"],
         "listpendingapprovals" => &["message"],
         _ => &[],
     }
@@ -23,7 +22,7 @@ fn prose_fields(method: &str) -> &'static [&'static str] {
 
 pub(crate) fn with_names(wallets: &dyn Wallets, method: &str, outcome: RpcResult) -> RpcResult {
     let describe = |text: &str| wallets.describe_members(text);
-    let mut result = outcome.map_err(|error| RpcError::new(error.code, describe(&error.message)))?;
+    let mut result = outcome.map_err(|error| error.reworded(describe(&error.message)))?;
     rewrite_result(&mut result, method, &describe);
     Ok(result)
 }

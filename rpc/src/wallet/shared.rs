@@ -18,6 +18,12 @@ const ADDRESS: Arg = Arg::req("address", Kind::Str).text();
 pub(super) const METHODS: &[Method] = &[
     Method::ours("getlabelinfo", &[ADDRESS], "Shows an address's label and which member set it.", local!(getlabelinfo)),
     Method::ours(
+        "confirmlabel",
+        &[ADDRESS, Arg::req("label", Kind::Str).text()],
+        "Confirms on this member that an address belongs to the recipient that its label names.",
+        local!(confirmlabel),
+    ),
+    Method::ours(
         "setreceiverequest",
         &[ADDRESS, Arg::opt("amount", Kind::Amount), Arg::opt("message", Kind::Str).text()],
         "Records what the payer of an address has been asked for.",
@@ -43,14 +49,31 @@ fn script_argument(ctx: &Ctx, args: &Args) -> Result<ScriptBuf> {
 /// An address's label with its origin. `None` if it has no label.
 pub(super) async fn label_value(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Value>> {
     let Some(text) = select::query(wallet, |ledger| ledger.label(script))? else { return Ok(None) };
-    let out = Value::obj().with("text", text);
-    let Some(shared) = wallet.shared().filter(|shared| shared.has_other_nodes()) else {
-        return Ok(Some(out.with("confirmed", true)));
+    let out = Value::obj().with("text", &text);
+    let Some(shared) = wallet.shared() else { return Ok(Some(out.with("confirmed", true))) };
+    let origin = if shared.has_other_nodes() { shared.label_origin(script).await? } else { None };
+    let (out, is_set_here) = match origin {
+        Some(origin) => (out.with("author", origin.author).with("time", origin.time), origin.confirmed),
+        None => (out, !shared.has_other_nodes()),
     };
-    Ok(Some(match shared.label_origin(script).await? {
-        Some(origin) => out.with("author", origin.author).with("time", origin.time).with("confirmed", origin.confirmed),
-        None => out.with("confirmed", false),
-    }))
+    Ok(Some(out.with("confirmed", shared.label_confirmation(script, &text)?.unwrap_or(is_set_here))))
+}
+
+async fn confirmlabel(ctx: Ctx, args: Args) -> RpcResult {
+    let wallet = select::wallet(&ctx)?;
+    let (script, label) = (script_argument(&ctx, &args)?, args.str(1)?);
+    if select::query(wallet.as_ref(), |ledger| ledger.label(&script))?.as_deref() != Some(label) {
+        let message = "The address does not have this label. It may have changed; check getlabelinfo";
+        return Err(RpcError::new(code::RPC_WALLET_INVALID_LABEL_NAME, message));
+    }
+    if let Some(shared) = wallet.shared()
+        && !shared.confirm_label(&script, label).await?
+    {
+        return Err(RpcError::wallet(
+            "You wrote this label, and the policy has distinct_approver. Ask another approver to confirm it",
+        ));
+    }
+    getlabelinfo(ctx, args).await
 }
 
 async fn getlabelinfo(ctx: Ctx, args: Args) -> RpcResult {

@@ -64,7 +64,7 @@ fn check_every_method(node: &Daemon) {
     }
     assert!(viewer.is_subset(&payer) && viewer.is_subset(&approver) && viewer.contains("listhistory"));
     assert_eq!(&payer - &viewer, &words(PAYING) & &methods);
-    assert_eq!(&approver - &viewer, words("approvesigning rejectsigning"));
+    assert_eq!(&approver - &viewer, words("approvesigning confirmlabel rejectsigning"));
     assert_eq!(administrator, methods);
     let output = node.cli(&built("keyless-cli"), ["-rpcuser=viewer", "-rpcpassword=bitcoin", "getnewaddress"]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("needs the role payer"), "{output:?}");
@@ -132,6 +132,11 @@ fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
         client(member, "administrator").call("setsigningpolicy", asks.clone());
     }
     check_every_method(second);
+    for (role, is_confirmed) in [("administrator", true), ("payer", false)] {
+        client(second, role).call("setlabel", json!([payee(7), role]));
+        assert_eq!(second.call("getlabelinfo", json!([payee(7)]))["confirmed"], is_confirmed, "{role}");
+    }
+    assert_eq!(client(second, "approver").call("confirmlabel", json!([payee(7), "payer"]))["confirmed"], true);
 
     let mut browser = Browser::start();
     let phone = &browser.open_on_phone(&format!("https://127.0.0.1:{port}/approvals"));
@@ -146,7 +151,7 @@ fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
     let console = certificate.client(port);
     check_every_page(&console, "viewer", "");
     check_every_page(&console, "payer", PAYING_FORMS);
-    check_every_page(&console, "approver", "/approvals/approve /approvals/reject");
+    check_every_page(&console, "approver", "/addresses/confirm /approvals/approve /approvals/reject");
     let id = pending(second)["id"].clone();
     assert_eq!(client(second, "payer").fail("approvesigning", json!([id])).code, FORBIDDEN);
 

@@ -32,6 +32,10 @@ fn assert_contains(now: &Value, recorded: &Value, path: &str) {
                 assert_contains(row, recorded, &format!("{path}[{number}]"));
             }
         }
+        // These releases rounded 3/2 down.
+        _ if path.ends_with(".limits_worth[0].factor") => {
+            assert_eq!((now, recorded), (&json!(1.5), &json!(1)), "{path}")
+        }
         _ => assert_eq!(now, recorded, "{path}"),
     }
 }

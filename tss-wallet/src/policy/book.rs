@@ -176,16 +176,12 @@ impl SpendBook {
         self.released.coins() - own + self.held_beside(facts).map(|(_, other)| other.inputs.len()).sum::<usize>()
     }
 
-    /// A coin of this spend that another request signed for other recipients. Change alone is for nobody, unless others can
-    /// still put outputs in its place.
+    /// A coin of this spend that another request signed for other recipients, which this spend would cancel or redirect. A
+    /// request that paid only change had no recipients, unless others can still put outputs in its place.
     pub(super) fn signed_for_others(&self, facts: &Facts, spend: &Spend) -> Option<OutPoint> {
         let (recipients, nobody) = (recipients_hash(&spend.recipients), recipients_hash(&[]));
-        let pays = |recipients: [u8; 32], is_loose: bool| is_loose || recipients != nobody;
-        if !pays(recipients, spend.is_loose) {
-            return None;
-        }
         self.rivals(facts, spend)
-            .filter(|other| other.recipients != recipients && pays(other.recipients, other.is_loose))
+            .filter(|other| other.recipients != recipients && (other.is_loose || other.recipients != nobody))
             .find_map(|other| spend.inputs.iter().find(|input| other.inputs.contains(input)).copied())
     }
 

@@ -9,6 +9,9 @@ use super::recipient::{DestinationError, Recipient};
 use super::{Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
 use crate::ids::MemberId;
 
+/// A fee up to this never keeps a rule from matching, so that small payments pass when fees are high.
+const ORDINARY_FEE: Amount = Amount::from_sat(100_000);
+
 /// What follows when a rule fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
@@ -97,7 +100,7 @@ pub struct Rule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fit {
     No,
-    /// The rule asks, and some of the payments go to its recipients.
+    /// The rule asks, and covers some of what the transaction spends.
     InPart,
     Whole,
 }
@@ -126,7 +129,11 @@ impl Rule {
             }
             Subject::Message => return Ok(Fit::No),
         };
-        let fit = recipients.as_ref().map_or(Fit::Whole, |list| Self::pays(action, list, spend));
+        let fit = match (recipients.as_ref().map_or(Fit::Whole, |list| Self::pays(action, list, spend)), action) {
+            (Fit::Whole, Action::Sign) if !self.covers_fee(spend) => Fit::No,
+            (Fit::Whole, Action::Ask) if !self.covers_fee(spend) => Fit::InPart,
+            (fit, _) => fit,
+        };
         if fit == Fit::No || max_amount.is_some_and(|most| spend.amount() > most) {
             return Ok(Fit::No);
         }
@@ -134,6 +141,20 @@ impl Rule {
             Some(limit) if book.total_with(facts, spend, limit)? > limit.amount => Ok(Fit::No),
             _ => Ok(fit),
         }
+    }
+
+    /// Whether the fee is incidental to the payments that the rule allows. Miners are on no allow-list, and must not get more
+    /// than a recipient could. An empty list is a rule about transactions without payments.
+    fn covers_fee(&self, spend: &Spend) -> bool {
+        let most = match (&self.conditions.recipients, self.conditions.max_amount) {
+            (Some(list), _) if self.action == Action::Sign && !list.is_empty() && spend.recipients.is_empty() => {
+                return false;
+            }
+            (Some(_), _) => spend.amount(),
+            (None, Some(most)) => most,
+            (None, None) => return true,
+        };
+        spend.most_fee().is_some_and(|fee| fee <= most.max(ORDINARY_FEE))
     }
 
     /// How far a spend goes to these. What is exposed may go to anybody.

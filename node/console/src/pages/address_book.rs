@@ -30,8 +30,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let book = page.rpc.call("listaddressbook", json!([options])).await?;
     Ok(html! {
         p.lead {
-            "All members share these names, and any of them can change one. Confirm another member's entry once you have \
-             checked the address yourself."
+            "All members share these names, and any of them can change one. An approver confirms a payer's or another \
+             member's entry after checking the address."
         }
         div #book { (card("Entries", html! {
             form.filters action=(PATH) role="search" {
@@ -61,17 +61,22 @@ async fn content(page: &Page) -> CallResult<Markup> {
 fn row(page: &Page, entry: &Value) -> Markup {
     let (text, label, is_recipient) = (entry["address"].text(), &entry["label"], entry["purpose"] == "send");
     let needs_check = is_recipient && !label["confirmed"].is_true();
+    let subject = html! { (hidden("address", text)) (hidden("name", label["text"].text())) };
     html! {
         tr id={ "entry-" (text) } {
             td { strong { bdi { (label["text"].text()) } } }
             td { (address(text)) }
             td { (authorship(page, label)) @if needs_check { " " (badge(Tone::Warn, "Not confirmed by you")) } }
-            td.right { (page.post(PATH, "inline", html! {
-                (hidden("address", text)) (hidden("name", label["text"].text()))
-                @if needs_check { button.small { "Confirm" } }
-                @if is_recipient { button.small name="action" value="pay" { "Pay" } }
-                button.small name="action" value="remove" data-confirm="Remove this name on every member?" { "Remove" }
-            })) }
+            td.right {
+                @if needs_check {
+                    (page.post("/addresses/confirm", "inline", html! { (subject) button.small { "Confirm" } })) " "
+                }
+                (page.post(PATH, "inline", html! {
+                    (subject)
+                    @if is_recipient { button.small name="action" value="pay" { "Pay" } }
+                    button.small name="action" value="remove" data-confirm="Remove this name on every member?" { "Remove" }
+                }))
+            }
         }
     }
 }
@@ -86,4 +91,9 @@ pub async fn act(page: Page) -> Response {
     };
     let result = page.rpc.call("setlabel", json!([page.form.get("address"), name])).await;
     page.finish(PATH, result.map(|result| Outcome::done(said, &result)))
+}
+
+pub async fn confirm(page: Page) -> Response {
+    let result = page.rpc.call("confirmlabel", json!([page.form.get("address"), page.form.verbatim("name")])).await;
+    page.finish(PATH, result.map(|result| Outcome::done("Saved as confirmed.", &result)))
 }

@@ -9,9 +9,9 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use self::change::{Current, propose, question};
+use self::change::{Current, propose, question, scheduled};
 use crate::json::Fields as _;
-use crate::markup::format::btc;
+use crate::markup::format::{btc, duration};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge, banner, card, card_with, empty, table};
 use crate::node::{CallError, CallResult};
@@ -35,6 +35,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own." }
         @if page.outcome.result["proposed"].is_string() { (question(page, &page.outcome.result)) }
+        @if current["scheduled"].is_object() { (scheduled(page, &current["scheduled"])) }
         (card_with("Rules in force", version, html! {
             (summary(page, &quorum, policy))
             @if may_change(page) {
@@ -138,6 +139,7 @@ fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
             dt { "Highest fee rate" }
             dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
             @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limits::describe(cap)) } }
+            @if let Some(seconds) = policy["loosening_delay"].as_i64() { dt { "Loosening delay" } dd { (duration(seconds)) } }
             dt { "Signature schemes" }
             dd { @if limits::is_on(policy, "cross_scheme") { "Either key may sign by either scheme" } @else { "Each key signs only by its own" } }
             @if policy["distinct_approver"].is_true() { dt { "Approver" } dd { "Not the user who asks" } }

@@ -1,4 +1,4 @@
-//! What the policy's forms write for `cross_scheme`.
+//! What the policy's forms write for `cross_scheme` and `loosening_delay`.
 
 use super::*;
 
@@ -36,4 +36,16 @@ async fn the_limits_form_shows_and_sets_cross_scheme() {
             assert_eq!(field_after(&fixture, &policy, ("/policy/limits", fields)).await, json!(expected));
         }
     }
+}
+
+#[tokio::test]
+async fn every_form_keeps_the_loosening_delay_and_the_limits_form_sets_it() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    let longer = ("/policy/limits", "version=0&delay_length=3&delay_unit=hours");
+    for (form, seconds) in [(TEMPLATE, 60), (NEW_RULE, 60), (("/policy/limits", "version=0"), 60), (longer, 10_800)] {
+        field_after(&fixture, &json!({"loosening_delay": 60, "rules": []}), form).await;
+        assert_eq!(fixture.node.policy.lock().clone().unwrap()["loosening_delay"], seconds, "{form:?}");
+    }
+    assert!(fixture.get(&login, "/policy/limits").await.between("name=\"delay_length\"", '>').contains("\"3\""));
 }

@@ -1,12 +1,12 @@
 //! The rows and facts of required approvals, and of the users behind a request.
 
 use keyless_golden::check;
-use tss_wallet::policy::{ApprovalRules, CrossScheme, Policy, Restrictions};
+use tss_wallet::policy::{ApprovalRules, CrossScheme, FullPolicy, Policy, Restrictions};
 
 use crate::golden::member;
 use crate::schema::approval::{Approval, Membership, Users};
-use crate::schema::keys::RESTRICTED_POLICY;
-use crate::schema::records::VersionedPolicy;
+use crate::schema::keys::{DELAYED_POLICY, RESTRICTED_POLICY, SCHEDULED_POLICY};
+use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
 use crate::wire::course::{ANSWERING_USER, ASKING_USER};
 
 #[test]
@@ -38,5 +38,19 @@ fn approval_settings_and_users_match_the_golden_bytes() {
         // Earlier releases read the same request, without a change of members.
         let (read, tail) = postcard::take_from_bytes::<Approval>(&row).unwrap();
         assert_eq!((read, postcard::from_bytes::<Membership>(tail).ok()), (plain, None));
+    });
+}
+
+#[test]
+fn delayed_and_scheduled_policies_match_the_golden_bytes() {
+    check("policy-delay", |golden| {
+        let approvals =
+            ApprovalRules { approvers: [("large".to_owned(), [member(1)].into())].into(), distinct_approver: false };
+        let restrictions = Restrictions { approvals, cross_scheme: CrossScheme::Refused };
+        let next = PolicyRow::new(3, FullPolicy::new(Policy::strict(), restrictions, 7_200));
+        golden.bytes("delayed-key", DELAYED_POLICY);
+        golden.value("delayed", &next);
+        golden.bytes("scheduled-key", SCHEDULED_POLICY);
+        golden.value("scheduled", &ScheduledPolicy { effective: 1_700_000_000, description: "text".to_owned(), next });
     });
 }

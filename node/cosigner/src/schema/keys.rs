@@ -39,11 +39,20 @@ pub const POLICY: &[u8] = b"policy";
 /// A policy with its restrictions. `POLICY` then has the same version and no policy, so that a release which would ignore them
 /// signs nothing.
 pub const RESTRICTED_POLICY: &[u8] = b"policy-with-approvals";
+/// A policy with a loosening delay. It takes the place of `RESTRICTED_POLICY`, for the same reason.
+pub const DELAYED_POLICY: &[u8] = b"policy-with-delay";
+/// A looser policy that waits for the delay.
+pub const SCHEDULED_POLICY: &[u8] = b"policy-scheduled";
+/// The version of the last policy that tightened the one before it.
+pub const POLICY_TIGHTENED: &[u8] = b"policy-tightened";
 pub const SPEND_PREFIX: &[u8] = b"spend/";
 pub const AUDIT_HEAD: &[u8] = b"audit-head";
 pub const APPROVAL_PREFIX: &[u8] = b"approval/";
 pub const ACCUSATION_PREFIX: &[u8] = b"blame/";
 pub const SUSPENDED_PREFIX: &[u8] = b"suspended/";
+pub const FREEZES: &[u8] = b"freezes";
+/// What this member has noticed about the others, for its warnings.
+pub const OBSERVED: &[u8] = b"observed";
 
 // Signing counters
 

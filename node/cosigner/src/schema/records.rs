@@ -3,7 +3,7 @@
 use bitcoin::{OutPoint, Txid};
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
-use tss_wallet::policy::{ApprovalRules, CrossScheme, Policy, Restrictions};
+use tss_wallet::policy::{ApprovalRules, CrossScheme, FullPolicy, Policy, Restrictions};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PaymentRecord {
@@ -32,6 +32,40 @@ impl VersionedPolicy {
         let cross_scheme = if rest.is_empty() { CrossScheme::default() } else { postcard::from_bytes(rest).ok()? };
         Some((policy, Restrictions { approvals, cross_scheme }))
     }
+}
+
+/// A policy with all its settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PolicyRow {
+    pub version: u64,
+    policy: Policy,
+    approvals: ApprovalRules,
+    cross_scheme: CrossScheme,
+    loosening_delay_seconds: u64,
+}
+
+impl PolicyRow {
+    pub fn new(version: u64, full: FullPolicy) -> Self {
+        let FullPolicy {
+            policy, restrictions: Restrictions { approvals, cross_scheme }, loosening_delay_seconds, ..
+        } = full;
+        Self { version, policy, approvals, cross_scheme, loosening_delay_seconds }
+    }
+
+    pub fn full(&self) -> FullPolicy {
+        let restrictions = Restrictions { approvals: self.approvals.clone(), cross_scheme: self.cross_scheme };
+        FullPolicy::new(self.policy.clone(), restrictions, self.loosening_delay_seconds)
+    }
+}
+
+/// A looser policy that waits for the delay of the one in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ScheduledPolicy {
+    /// Unix time.
+    pub effective: u64,
+    /// The policy as the audit log shows it.
+    pub description: String,
+    pub next: PolicyRow,
 }
 
 /// The dealers of one reshare ceremony.

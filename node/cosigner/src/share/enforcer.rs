@@ -11,6 +11,10 @@ pub mod decision;
 mod initial_policy;
 mod log_limits;
 pub mod participants;
+pub mod policy_change;
+mod policy_rows;
+#[cfg(test)]
+mod scratch;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -27,8 +31,8 @@ use tss_wallet::{Family, MemberId, WalletDb};
 use crate::env::{Instant, caller};
 use crate::error::state::{GuardError, StateError};
 use crate::schema::counter::OwnCounter;
-use crate::schema::keys::{AUDIT_HEAD, POLICY, RESTRICTED_POLICY, SPEND_PREFIX};
-use crate::schema::records::VersionedPolicy;
+use crate::schema::keys::{AUDIT_HEAD, SPEND_PREFIX};
+use crate::schema::records::{ScheduledPolicy, VersionedPolicy};
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
 use crate::share::enforcer::decision::check_still_allowed;
@@ -57,6 +61,8 @@ pub enum Decision {
 pub(crate) struct State {
     pub policy: VersionedPolicy,
     pub restrictions: Restrictions,
+    loosening_delay_seconds: u64,
+    scheduled: Option<ScheduledPolicy>,
     pub book: SpendBook,
     pub head: Head,
     pub approvals: Approvals,
@@ -75,6 +81,8 @@ pub(crate) struct State {
 pub struct PolicyEnforcer {
     pub(crate) db: Arc<WalletDb>,
     state: Mutex<State>,
+    /// Held for a whole change of the policy, which releases `state` between its steps.
+    changing_policy: Mutex<()>,
 }
 
 pub(crate) fn spend_key(request: &[u8; 32]) -> Vec<u8> {
@@ -91,17 +99,8 @@ impl PolicyEnforcer {
     /// Loads the stored state. An empty database yields the state of a new wallet.
     pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
         let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
-        let plain: VersionedPolicy = match db.get(Family::Claims, POLICY)? {
-            Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(GuardError::Policy))?,
-            None => initial_policy::establish(&db, network)?,
-        };
-        let stored = db.get(Family::Claims, RESTRICTED_POLICY)?;
-        let extended = stored.map(|stored| VersionedPolicy::read_restricted(&stored).ok_or(GuardError::Policy));
-        // After a downgrade, an earlier release may have set a newer policy.
-        let (policy, restrictions) = match extended.transpose().map_err(damaged)? {
-            Some(extended) if extended.0.version == plain.version => extended,
-            _ => (plain, Restrictions::default()),
-        };
+        let (policy, restrictions, loosening_delay_seconds) = policy_rows::read(&db, network)?;
+        let scheduled = policy_rows::read_scheduled(&db, policy.version)?;
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
             let request = key.strip_prefix(SPEND_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
@@ -132,6 +131,8 @@ impl PolicyEnforcer {
         let state = State {
             policy,
             restrictions,
+            loosening_delay_seconds,
+            scheduled,
             book,
             head,
             approvals,
@@ -141,7 +142,7 @@ impl PolicyEnforcer {
             refusals,
             awaiting,
         };
-        Ok(Self { db, state: Mutex::new(state) })
+        Ok(Self { db, state: Mutex::new(state), changing_policy: Mutex::default() })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -169,52 +170,14 @@ impl PolicyEnforcer {
         self.state().policy.policy.as_ref().is_some_and(|policy| policy.test_acceptance)
     }
 
+    /// Whether the policy has `distinct_approver`.
+    pub fn wants_distinct_approver(&self) -> bool {
+        self.state().restrictions.approvals.distinct_approver
+    }
+
     /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
     pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
         self.state().restrictions.cross_scheme.check(crossing).map_err(Refusal::Policy)
-    }
-
-    /// Durably sets the policy and returns its version.
-    pub fn set_policy(
-        &self,
-        policy: Policy,
-        restrictions: Restrictions,
-        description: &str,
-        now: u64,
-    ) -> Result<u64, StateError> {
-        let mut state = self.state();
-        let version = state.policy.version.saturating_add(1);
-        let detail = format!("version {version}: {description}");
-        let set = VersionedPolicy { version, policy: Some(policy) };
-        let entry = Entry {
-            time: now,
-            kind: audit::Kind::Policy,
-            request: None,
-            session: None,
-            member: None,
-            txid: None,
-            outcome: "set".to_owned(),
-            detail,
-        };
-        let mut batch = Batch::new();
-        let failed = |error| self.failed(error);
-        if restrictions.is_empty() {
-            batch.put(Family::Claims, POLICY, encode(&set).map_err(failed)?);
-            batch.delete(Family::Claims, RESTRICTED_POLICY);
-        } else {
-            batch.put(Family::Claims, POLICY, encode(&VersionedPolicy { version, policy: None }).map_err(failed)?);
-            batch.put(Family::Claims, RESTRICTED_POLICY, encode(&set.with(&restrictions)).map_err(failed)?);
-        }
-        let head = self.append_to(&mut batch, &state.head, &entry)?;
-        // Increment the signing counter, so that a rollback to an older policy is detectable.
-        self.write_counted_in(&mut state, batch)?;
-        state.head = head;
-        (state.policy, state.restrictions) = (set, restrictions);
-        // The policy is in force either way. The flush keeps it even if the write-ahead log is lost.
-        if let Err(error) = self.db.flush() {
-            tracing::warn!(%error, "the new policy is only in the write-ahead log");
-        }
-        Ok(state.policy.version)
     }
 
     /// Adds an entry to a batch. An entry for something that a local user has caused names that user.
@@ -239,18 +202,12 @@ impl PolicyEnforcer {
     }
 
     /// The final check before a partial signature is released, run for one request at a time. The current policy must
-    /// allow the request, given everything released in the meantime. An approval counts if it was valid when the
-    /// request was decided. The reservation becomes permanent and is durable on return.
+    /// allow the request, given everything released in the meantime.
+    /// The reservation becomes permanent and is durable on return.
     /// Returns whether there was one, and so all earlier writes are durable too.
-    pub fn release(
-        &self,
-        facts: &Facts,
-        who: &Participants,
-        decided: u64,
-        entry: Option<&Entry>,
-    ) -> Result<bool, Refusal> {
+    pub fn release(&self, facts: &Facts, who: &Participants, now: u64, entry: Option<&Entry>) -> Result<bool, Refusal> {
         let mut state = self.state();
-        check_still_allowed(&state, facts, who, decided)?;
+        check_still_allowed(&state, facts, who, now)?;
         let storage = |error: StateError| Refusal::Storage(error.to_string());
         let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
         drop(state);

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use bitcoin::secp256k1::PublicKey;
-use bitcoin::{Amount, ScriptBuf, Transaction};
+use bitcoin::{Amount, Script, ScriptBuf, Transaction};
 use tss_wallet::WalletId;
 use tss_wallet::keys::KeyRef;
-use tss_wallet::wallet::keychain::{Branch, ChainId, Keychains};
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId, Keychains};
 
 use crate::env::chain::Chain;
 use crate::share::epoch::EpochState;
@@ -16,6 +16,9 @@ use crate::wire::refusal::Refusal;
 /// How far an address index may exceed the highest lease known to this member. Other members may have granted more
 /// leases in the meantime.
 pub const LEASE_WINDOW: u32 = 1_000;
+
+/// How many of a chain's latest leased addresses are searched for a script. A co-signer has no index of scripts.
+const RECENT_ADDRESSES: usize = 1_000;
 
 /// The keys that were imported into a wallet.
 pub trait ImportedKeySet: Sync {
@@ -69,6 +72,25 @@ impl Own<'_> {
         derived.ok_or(Refusal::OtherScript(input))
     }
 
+    /// The first index of a chain that this member does not know to be leased.
+    fn mark(&self, chain: ChainId) -> u32 {
+        self.marks.iter().find(|(marked, _)| *marked == chain).map_or(0, |(_, mark)| *mark)
+    }
+
+    /// Whether a script is one of the latest leased change addresses.
+    pub(super) fn is_recent_change(&self, script: &Script) -> bool {
+        let address_type = match script {
+            _ if script.is_p2pkh() => AddressType::Legacy,
+            _ if script.is_p2sh() => AddressType::P2shSegwit,
+            _ if script.is_p2wpkh() => AddressType::Bech32,
+            _ if script.is_p2tr() => AddressType::Bech32m,
+            _ => return false,
+        };
+        let chain = ChainId::new(address_type, Branch::Change);
+        let recent = (0..self.mark(chain)).rev().take(RECENT_ADDRESSES);
+        recent.filter_map(|index| self.keys.derive_cached(KeyId { chain, index })).any(|key| key.script == *script)
+    }
+
     /// Separates payments from change. An output is change only if this member derives its script from a generated key on the
     /// internal branch, within the lease window. An imported key is never change: whoever imported it can still spend alone.
     pub(super) fn outputs(&self, tx: &Transaction, change: &[OutputKey]) -> Result<Outputs, Refusal> {
@@ -77,7 +99,7 @@ impl Own<'_> {
         for claim in change {
             let refused = || Refusal::NotChange(claim.output);
             let output = tx.output.get(claim.output as usize).ok_or_else(refused)?;
-            let mark = self.marks.iter().find(|(chain, _)| *chain == claim.key.chain).map_or(0, |(_, mark)| *mark);
+            let mark = self.mark(claim.key.chain);
             let in_window = claim.key.index < mark.saturating_add(LEASE_WINDOW);
             if claim.key.chain.branch != Branch::Change || !in_window {
                 return Err(refused());

@@ -16,6 +16,7 @@ use tss_wallet::sign::any_key::{AnyKeyItem, SignMethod};
 use tss_wallet::wallet::keychain::{AddressType, ChainId};
 use tss_wallet::wallet::psbt::is_final;
 
+use crate::validate::conflicts::change_scripts;
 use crate::validate::decode::decode;
 use crate::validate::dummy::{self, Slot};
 use crate::validate::keys::Outputs;
@@ -58,6 +59,8 @@ pub struct Checked {
     /// member.
     pub change: Amount,
     pub reach: Vec<(ChainId, u32)>,
+    /// The verified change scripts of this transaction and of those that it replaces.
+    pub change_scripts: HashSet<ScriptBuf>,
     /// The transaction with placeholder signatures of the right size.
     pub dummy: Option<Transaction>,
     /// Whether a script that is signed in has an absolute or relative timelock.
@@ -114,7 +117,7 @@ fn check_transaction(
     let signings = scripts::verify(own, psbt, &prevouts, inputs)?;
     let mut items = sighash::items(tx, &prevouts, &signings)?;
     let dummy = dummy::sign(psbt, &prevouts, &signings);
-    let Outputs { recipients, change, reach } = own.outputs(tx, change)?;
+    let Outputs { recipients, change: change_amount, reach } = own.outputs(tx, change)?;
     let txid = tx.compute_txid();
     let odd_sighashes = odd_sighashes(inputs);
     let coins: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
@@ -144,8 +147,9 @@ fn check_transaction(
         request: request_id(&own.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key),
         odd_sighashes,
         named: idempotency_key.map(|name| (name.to_owned(), txid)),
+        change_scripts: change_scripts(own, tx, change, &spend),
         spend: Some(spend),
-        change,
+        change: change_amount,
         reach,
         dummy: Some(dummy.transaction),
         has_timelock: signings.iter().any(|signing| matches!(signing.lock, Lock::Script { has_timelock: true, .. })),
@@ -177,6 +181,7 @@ fn check_message(own: Own<'_>, text: &str, key: KeyRef, compressed: bool) -> Res
         spend: None,
         change: Amount::ZERO,
         reach: Vec::new(),
+        change_scripts: HashSet::new(),
         dummy: None,
         has_timelock: false,
         crossing: None,

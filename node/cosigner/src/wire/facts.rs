@@ -33,6 +33,8 @@ impl Topic {
     /// The author vouches that the subject was a member.
     pub const FORMER_MEMBER: Self = Self(0x0a);
     pub const OUTPUT_NOTE: Self = Self(0x10);
+    /// The label that the author's approvers have confirmed. Only the author reads it.
+    pub const LABEL_CONFIRMATION: Self = Self(0x18);
     pub const TRANSACTION: Self = Self(0x41);
     pub const MERKLE_PROOF: Self = Self(0x42);
     /// The course of a payment request.

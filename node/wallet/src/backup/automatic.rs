@@ -1,6 +1,6 @@
-//! `-backupdir`: an encrypted backup after every change of shares or passphrase, read back before it counts.
+//! `-backupdir`: an encrypted backup whenever the last one is outdated, read back before it counts.
 //!
-//! A file's name follows from the share and its passphrase's salt, so the directory itself says whether a backup is due.
+//! A file's name follows from the share and its backup stamp, so the directory itself says whether a backup is due.
 
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -156,7 +156,7 @@ impl AutomaticBackup {
                 Some(passphrase) => copy.prove(Some(passphrase)).map(|_| true)?,
                 None => share_state.secret().opens_copy(&copy.store)?,
             };
-            let stamp = BackupStamp::of_store(&copy.store, copy.keys.epoch)?;
+            let stamp = BackupStamp::of_store(&copy.store, &copy.db, copy.keys.epoch)?;
             if last_backup::status(share_state).warning.is_some() {
                 stamp.record(share_state.db()).map_err(StateError::from)?;
             }
@@ -169,7 +169,7 @@ impl AutomaticBackup {
     }
 }
 
-/// The wallet, the member and the epoch, and a hash that differs for each sharing and each passphrase.
+/// The wallet, the member and the epoch, and a hash that differs for each sharing, passphrase and tightening of the policy.
 fn file_name(wallet: &str, keys: &Keys) -> Result<String, StateError> {
     let share_state = &keys.share_state;
     let wallet: String =

@@ -1,38 +1,44 @@
-//! Tracks this member's last backup, and warns if the shares or the passphrase have changed since.
+//! Tracks this member's last backup, and warns if the shares or the passphrase have changed since, or the policy was tightened.
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::share::enforcer::policy_change::last_tightening;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
 
-/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt.
+/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt, then
+/// the last tightening as eight big-endian bytes unless it is 0.
 const KEY: &[u8] = b"last-backup";
 /// The same for the last backup whose share has been unsealed and checked.
 const VERIFIED_KEY: &[u8] = b"verified-backup";
+/// The length of the salt in these rows, if they have one.
+const SALT_BYTES: usize = 16;
 
 /// The state that determines whether a backup is current.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct BackupStamp {
     epoch: Epoch,
     /// The salt of the share's passphrase, which is new for each passphrase. Empty without a passphrase.
     salt: Vec<u8>,
+    /// The version of the last policy that tightened the one before it.
+    tightening: u64,
 }
 
 impl BackupStamp {
     /// The stamp for a backup made now.
     pub(crate) fn of(share_state: &EpochState) -> Result<Self, StateError> {
-        Self::of_store(share_state.store(), share_state.epoch())
+        Self::of_store(share_state.store(), share_state.db(), share_state.epoch())
     }
 
     /// The stamp of a share in this store, which may be an unpacked backup's.
-    pub(crate) fn of_store(store: &ShareStore, epoch: Epoch) -> Result<Self, StateError> {
+    pub(crate) fn of_store(store: &ShareStore, db: &WalletDb, epoch: Epoch) -> Result<Self, StateError> {
         let salt = match store.protection()? {
             Protection::KeyFile => Vec::new(),
             Protection::Passphrase(params) => params.salt.to_vec(),
         };
-        Ok(Self { epoch, salt })
+        Ok(Self { epoch, salt, tightening: last_tightening(db)? })
     }
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
@@ -41,7 +47,18 @@ impl BackupStamp {
     }
 
     pub(super) fn value(&self) -> Vec<u8> {
-        [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat()
+        let mut value = [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat();
+        if self.tightening > 0 {
+            value.extend(self.tightening.to_be_bytes());
+        }
+        value
+    }
+
+    fn from_value(value: &[u8]) -> Option<Self> {
+        let (epoch, rest) = value.split_first_chunk()?;
+        let (salt, rest) = rest.split_at_checked(SALT_BYTES).unwrap_or((&[], rest));
+        let tightening = if rest.is_empty() { 0 } else { u64::from_be_bytes(rest.try_into().ok()?) };
+        Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec(), tightening })
     }
 
     /// Records that a backup with this stamp was verified, if it is the stamp of the share in use.
@@ -67,8 +84,7 @@ impl BackupStamp {
         let Some(value) = share_state.db().get(Family::Claims, KEY)? else { return Ok(None) };
         let damaged =
             || StateError::Damaged(share_state.dir().to_owned(), "the record of its last backup cannot be read");
-        let (epoch, salt) = value.split_first_chunk().ok_or_else(damaged)?;
-        Ok(Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec() }))
+        Self::from_value(&value).ok_or_else(damaged).map(Some)
     }
 }
 
@@ -81,6 +97,9 @@ pub(crate) fn status(share_state: &EpochState) -> BackupStatus {
         (Ok(None), _) => Some("No backup of this member's share is recorded".to_owned()),
         (Ok(Some(last)), Ok(now)) if last.epoch < now.epoch => {
             Some(format!("{OUTDATED}: it is of epoch {}, and the shares are of epoch {}", last.epoch, now.epoch))
+        }
+        (Ok(Some(last)), Ok(now)) if last.tightening < now.tightening => {
+            Some(format!("{OUTDATED}: the signing policy was tightened since, and a restore would undo that"))
         }
         (Ok(Some(last)), Ok(now)) => {
             (last.salt != now.salt).then(|| format!("{OUTDATED}: the passphrase was set or changed since"))
@@ -111,7 +130,16 @@ mod tests {
 
     #[test]
     fn the_row_is_pinned() {
-        let stamp = BackupStamp { epoch: Epoch(0x0102), salt: vec![7, 8] };
+        let stamp = BackupStamp { epoch: Epoch(0x0102), salt: vec![7, 8], tightening: 0 };
         assert_eq!(stamp.row(), (Family::Claims, b"last-backup".to_vec(), vec![0, 0, 1, 2, 7, 8]));
+        assert_eq!(BackupStamp { tightening: 0x0304, ..stamp }.value(), [0, 0, 1, 2, 7, 8, 0, 0, 0, 0, 0, 0, 3, 4]);
+    }
+
+    #[test]
+    fn the_row_reads_back_with_and_without_a_salt_and_a_tightening() {
+        for (salt_bytes, tightening) in [(0, 0), (0, 5), (SALT_BYTES, 0), (SALT_BYTES, 5)] {
+            let stamp = BackupStamp { epoch: Epoch(3), salt: vec![7; salt_bytes], tightening };
+            assert_eq!(BackupStamp::from_value(&stamp.value()), Some(stamp));
+        }
     }
 }

@@ -104,9 +104,14 @@ impl Part {
     /// Omits the previous epoch's share, which stays on disk until all members have the current one. Any t backups with
     /// that epoch's shares would yield the key, and a refresh is meant to make those shares worthless.
     pub(crate) fn remove_previous_epoch(&mut self) {
-        let number = Family::ALL.iter().position(|family| *family == Family::Share);
+        self.remove(Family::Share, ShareStore::is_previous);
+    }
+
+    /// Removes the rows whose keys match.
+    pub(crate) fn remove(&mut self, family: Family, matches: impl Fn(&[u8]) -> bool) {
+        let number = Family::ALL.iter().position(|other| *other == family);
         for (_, rows) in self.rows.iter_mut().filter(|(other, _)| Some(usize::from(*other)) == number) {
-            rows.retain(|(key, _)| !ShareStore::is_previous(key));
+            rows.retain(|(key, _)| !matches(key));
         }
     }
 

@@ -357,7 +357,8 @@ impl Restorer<'_> {
         } else {
             directory::set_unconfirmed(&share.db, true)
         };
-        let verified = || BackupStamp::of_store(&share.store, share.keys.epoch)?.record_verified_in(&share.db);
+        let verified =
+            || BackupStamp::of_store(&share.store, &share.db, share.keys.epoch)?.record_verified_in(&share.db);
         let marked = marked.and_then(|()| if identity.is_some() { verified() } else { Ok(()) });
         marked.and_then(|()| self.reseal(&share)).map_err(|error| unusable(dir, error))?;
         let (member, wallet, mut others) = (share.member, share.keys.wallet, share.keys.roster.members().to_vec());

@@ -31,6 +31,13 @@ pub enum VerifyError {
     Disk(ArchiveError),
 }
 
+/// The result of a check.
+pub(crate) struct Verdict {
+    pub check: BackupCheck,
+    /// The backup is intact, but of an earlier epoch.
+    pub is_outdated: bool,
+}
+
 /// Verifies backups.
 pub(crate) struct BackupVerifier<'a> {
     pub options: &'a WalletOptions,
@@ -41,7 +48,7 @@ pub(crate) struct BackupVerifier<'a> {
 
 impl BackupVerifier<'_> {
     /// `verifysharebackup`.
-    pub(crate) async fn verify(&self, file: &Path, passphrase: Option<&str>) -> Result<BackupCheck, VerifyError> {
+    pub(crate) async fn verify(&self, file: &Path, passphrase: Option<&str>) -> Result<Verdict, VerifyError> {
         if !file.is_file() {
             return Err(VerifyError::NoFile);
         }
@@ -55,7 +62,7 @@ impl BackupVerifier<'_> {
         }
     }
 
-    async fn check_unpacked(&self, dir: &Path, passphrase: Option<&str>) -> Result<BackupCheck, StoreError> {
+    async fn check_unpacked(&self, dir: &Path, passphrase: Option<&str>) -> Result<Verdict, StoreError> {
         let share = match UnpackedShare::open(dir) {
             Ok(share) => share,
             Err(UnpackedError::Store(error)) => return Err(error),
@@ -85,14 +92,18 @@ impl BackupVerifier<'_> {
         };
         let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());
         let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string()));
-        let reason = if reason.is_none() { staleness().await } else { reason };
+        let outdated = if reason.is_none() { staleness().await } else { None };
+        let (is_outdated, reason) = (outdated.is_some(), reason.or(outdated));
         if reason.is_none()
             && let Err(error) = self.record(&share)
         {
             tracing::warn!(wallet = name, %error, "the backup is valid, but that could not be recorded");
         }
         let peerid = Some(peer_name(&share.member));
-        Ok(BackupCheck { wallet: name, peerid, epoch: Some(u64::from(epoch.0)), reason })
+        Ok(Verdict {
+            check: BackupCheck { wallet: name, peerid, epoch: Some(u64::from(epoch.0)), reason },
+            is_outdated,
+        })
     }
 
     /// Records a valid backup for `getquoruminfo`, if it is of this member's own current share.
@@ -103,7 +114,7 @@ impl BackupVerifier<'_> {
             own.index_of(&share.member) == Some(own.me()) && own.public().statement() == share.keys.statement()
         };
         let Some(own) = own.filter(is_same) else { return Ok(()) };
-        BackupStamp::of_store(&share.store, share.keys.epoch)?.record_verified(&own)
+        BackupStamp::of_store(&share.store, &share.db, share.keys.epoch)?.record_verified(&own)
     }
 }
 
@@ -117,6 +128,6 @@ fn is_of_disk(error: &StoreError) -> bool {
     }
 }
 
-fn invalid(error: &dyn std::fmt::Display) -> BackupCheck {
-    BackupCheck { reason: Some(error.to_string()), ..BackupCheck::default() }
+fn invalid(error: &dyn std::fmt::Display) -> Verdict {
+    Verdict { check: BackupCheck { reason: Some(error.to_string()), ..BackupCheck::default() }, is_outdated: false }
 }

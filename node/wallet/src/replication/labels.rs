@@ -21,7 +21,7 @@ pub(crate) struct LabelSource {
     pub author: MemberId,
     /// By the author's clock, in seconds since 1970.
     pub time: u64,
-    /// This member's operator has set the same label.
+    /// The same label was set on this member. A record of `confirmations` overrides this.
     pub is_confirmed: bool,
 }
 

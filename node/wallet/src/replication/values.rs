@@ -27,6 +27,15 @@ pub(super) struct Label {
     pub relayed_from: Option<MemberId>,
 }
 
+/// The subject is the script.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LabelConfirmation {
+    /// The label that an approver or administrator has confirmed last.
+    pub confirmed: Option<String>,
+    /// The user who has changed the label last, unless that was an administrator.
+    pub writer: Option<String>,
+}
+
 /// The subject is the outpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CoinLock {
@@ -88,6 +97,14 @@ mod tests {
     use tss_wallet::wallet::requests::ReceiveRequest;
 
     use super::*;
+
+    #[test]
+    fn a_label_confirmation_matches_the_golden_bytes() {
+        keyless_golden::check("label-confirmation", |golden| {
+            golden.value("topic", &keyless_cosigner::wire::facts::Topic::LABEL_CONFIRMATION);
+            golden.value("value", &LabelConfirmation { confirmed: Some("a".to_owned()), writer: Some("b".to_owned()) });
+        });
+    }
 
     #[test]
     fn the_values_match_the_golden_bytes() {

@@ -11,11 +11,11 @@ use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyInfo, PolicyStatus,
-    RequestCourse, Result,
+    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyDelay, PolicyInfo,
+    PolicyStatus, RequestCourse, Result,
 };
 use tss_wallet::MemberId;
-use tss_wallet::policy::{Policy, Restrictions};
+use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
@@ -55,7 +55,21 @@ impl Guarded for Handle {
     }
 
     async fn set_restricted_policy(&self, policy: Policy, restrictions: Restrictions) -> Result<u64> {
-        self.run(async move |loaded| loaded.policy.set_policy(&policy, &restrictions)).await
+        self.change_policy(FullPolicy::new(policy, restrictions, 0)).await
+    }
+
+    async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {
+        self.run(async move |loaded| loaded.policy.set_policy(&policy)).await
+    }
+
+    fn policy_delay(&self) -> Result<PolicyDelay> {
+        let mut delay = PolicyDelay::default();
+        (delay.seconds, delay.scheduled) = self.wallet.quorum.signing_keys()?.share_state.enforcer().policy_delay();
+        Ok(delay)
+    }
+
+    async fn cancel_policy_change(&self) -> Result<bool> {
+        self.run(async |loaded| loaded.policy.cancel_change()).await
     }
 
     async fn test_signing_policy(&self, psbt: Psbt, coordinator: Option<MemberId>) -> Result<PolicyAnswer> {

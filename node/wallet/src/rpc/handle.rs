@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, Transaction, Txid};
+use keyless_rpc::caller;
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FeeChoice, FeeRate, FeeReason, Funded, Import, Imports,
@@ -22,6 +23,7 @@ use crate::database::DatabaseError;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::passphrase::PassphraseError;
 use crate::quorum::{Keys, Quorum};
+use crate::replication::confirmations::Confirmations;
 use crate::rpc::errors::abandon_error;
 use crate::rpc::{BoxFuture, blocking, views};
 use crate::{fees, imports, status, warnings};
@@ -109,7 +111,13 @@ impl WalletHandle for Handle {
 
     async fn new_address(&self, label: &str, address_type: AddressType) -> Result<Address> {
         let label = label.to_owned();
-        self.run(async move |loaded| loaded.pool.take_address(&label, address_type).await).await
+        let is_unconfirmed = caller::is_limited() && !label.is_empty();
+        let address = self.run(async move |loaded| loaded.pool.take_address(&label, address_type).await).await?;
+        if is_unconfirmed {
+            let script = address.script_pubkey();
+            self.run(async move |loaded| Confirmations(&loaded.replicator).note_new_address(&script)).await?;
+        }
+        Ok(address)
     }
 
     async fn change_address(&self, address_type: AddressType) -> Result<Address> {
@@ -123,8 +131,12 @@ impl WalletHandle for Handle {
 
     async fn set_label(&self, script: &Script, label: &str) -> Result<()> {
         let (script, label) = (script.to_owned(), label.to_owned());
-        self.run(async move |loaded| loaded.wallet().set_address_label(&script, &label).map_err(DatabaseError::from))
-            .await
+        let is_limited = caller::is_limited();
+        self.run(async move |loaded| {
+            let labels = Confirmations(&loaded.replicator);
+            if is_limited { labels.set_unconfirmed(&script, &label) } else { labels.set_confirmed(&script, &label) }
+        })
+        .await
     }
 
     async fn keypool_refill(&self, size: Option<u32>) -> Result<()> {

@@ -7,6 +7,7 @@ use keyless_rpc::wallet::backend::{LabelOrigin, NoteOrigin, Noted, ReceiveReques
 
 use crate::database::DatabaseError;
 use crate::replication::LabelSource;
+use crate::replication::confirmations::Confirmations;
 use crate::rpc::handle::Handle;
 
 #[async_trait]
@@ -31,6 +32,15 @@ impl SharedWallet for Handle {
             time,
             confirmed: is_confirmed,
         }))
+    }
+
+    fn label_confirmation(&self, script: &Script, label: &str) -> Result<Option<bool>> {
+        Ok(Confirmations(&self.wallet.replicator).of(script, label)?)
+    }
+
+    async fn confirm_label(&self, script: &Script, label: &str) -> Result<bool> {
+        let (script, label) = (script.to_owned(), label.to_owned());
+        self.run(async move |loaded| Confirmations(&loaded.replicator).confirm(&script, &label)).await
     }
 
     async fn note_origin(&self, subject: Noted) -> Result<Option<NoteOrigin>> {

@@ -47,7 +47,8 @@ pub(super) const POLICY: &[Field] = &[
         .default("true"),
     boolean(
         "resign",
-        "Let the rules decide when an already signed coin is to pay other recipients. If false, the operator is asked.",
+        "Let the rules decide when an already signed coin is to pay other recipients, or none. If false, the operator \
+         is asked.",
     )
     .default("false"),
     boolean("messages", "Let the rules decide on signmessage and BIP322 requests. If false, they are refused.")
@@ -69,6 +70,12 @@ pub(super) const POLICY: &[Field] = &[
     boolean("distinct_approver", "An approval does not count if it comes from the RPC user who made the request.")
         .default("false")
         .optional(),
+    number(
+        "loosening_delay",
+        "The seconds, up to 30 days, that any later loosening waits, including a shorter delay. Tightening is immediate.",
+    )
+    .default("0")
+    .optional(),
     list(
         "rules",
         "The first rule whose conditions all hold decides. If none does, the request is refused.",
@@ -77,16 +84,16 @@ pub(super) const POLICY: &[Field] = &[
     .default("[]"),
 ];
 
-const VERSION: Field = number("version", "How many times the policy was set; 0 for the initial one.");
-const LIMITS_WORTH: Field = list(
+pub(super) const VERSION: Field = number("version", "How many times the policy was set; 0 for the initial one.");
+pub(super) const LIMITS_WORTH: Field = list(
     "limits_worth",
     "How far a limit that all members set alike can be exceeded, because different sets of members can sign.",
     &[record(&[
         number("compromised", "A number of compromised members."),
-        number("factor", "The multiple of the limit that can then leave."),
+        number("factor", "The multiple of the limit that can then leave, rounded up to three decimals."),
     ])],
 );
-const LIMITS_USED: Field = list(
+pub(super) const LIMITS_USED: Field = list(
     "limits_used",
     "Each limit with its use, if there are limits: those at the top level, then those of the rules.",
     &[record(&[
@@ -96,6 +103,16 @@ const LIMITS_USED: Field = list(
         amount("used", "The BTC that this member has signed away in the window, fees included."),
         amount("remaining", "The BTC that the limit still allows."),
     ])],
+)
+.optional();
+const SCHEDULED: Field = object(
+    "scheduled",
+    "The change that waits for loosening_delay, if there is one.",
+    &[
+        number("effective", "When it takes effect (Unix time)."),
+        strings("loosens", "A sentence for each safeguard that it weakens."),
+        field("policy", Shape::Plain(Kind::Obj), "The policy that is in force from then on."),
+    ],
 )
 .optional();
 
@@ -108,13 +125,18 @@ pub(super) const PAGES: &[Page] = &[
             object("policy", "The policy, or null if none is set.", POLICY).or("null"),
             LIMITS_WORTH,
             LIMITS_USED,
+            SCHEDULED,
         ])]),
     page("setsigningpolicy")
         .details(&[
             "The new policy replaces the old one entirely. It applies to this member only; the others have their own.",
-            "A \"sign\" rule with recipients matches if every payment goes to one of them. A \"refuse\" rule matches \
-             if any payment does. An \"ask\" rule matches if every payment does, or if any does and a later rule \
+            "A \"sign\" rule with recipients matches if there is a payment and each goes to one of them. \
+             A \"refuse\" rule matches if any payment does. An \"ask\" rule matches if every payment does, or if any does and a later rule \
              would sign.",
+            "A rule with recipients allows no fee above the payments' total, and one with max_amount none above that \
+             amount. Both allow a fee of up to 0.001 BTC.",
+            "The other members are told of a loosening. If the policy in force has loosening_delay, the loosening is \
+             only scheduled. Any other policy that is set meanwhile cancels it.",
         ])
         .params(&[param(
             "policy",
@@ -130,6 +152,8 @@ pub(super) const PAGES: &[Page] = &[
             ),
             LIMITS_WORTH,
             LIMITS_USED,
+            SCHEDULED,
+            strings("warnings", "Says so if the change waits.").optional(),
         ])])
         .examples(&[
             r#"[{"rules":[{"name":"small","action":"sign","max_amount":0.01},{"name":"large","action":"ask"}]}]"#,

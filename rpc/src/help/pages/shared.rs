@@ -7,7 +7,10 @@ pub(super) const LABEL: &[Field] = &[
     string("text", "The label."),
     string("author", "The peer ID of the member that set it. Absent for a wallet of one node.").optional(),
     number("time", "When it was set, by that member's clock (Unix time).").optional(),
-    boolean("confirmed", "Whether this member's operator has set the same label."),
+    boolean(
+        "confirmed",
+        "Whether an approver of this member has confirmed the label, or an administrator has set it here.",
+    ),
 ];
 
 const OWN_ADDRESS: Param = param("address", "An address of this wallet.");
@@ -16,11 +19,25 @@ pub(super) const PAGES: &[Page] = &[
     page("getlabelinfo")
         .details(&[
             "Any member can label any address, so a label alone does not prove who the recipient is. To confirm \
-                    another member's label, check the address and give it the same label with setlabel.",
+                    a payer's or another member's label, check the address and run confirmlabel.",
         ])
         .params(&[param("address", "Any address. The call fails with error -11 if it has no label.")])
         .returns(&[record(LABEL)])
         .examples(&[r#"["<address>"]"#]),
+    page("confirmlabel")
+        .details(&[
+            "Check the address by another route first. Under the policy's distinct_approver, the user who wrote \
+                    the label cannot confirm it.",
+        ])
+        .params(&[
+            param("address", "A labelled address."),
+            param(
+                "label",
+                "The label that you have checked. The call fails with error -11 if the address has another.",
+            ),
+        ])
+        .returns(&[record(LABEL)])
+        .examples(&[r#"["<address>","Supplier"]"#]),
     page("setreceiverequest")
         .details(&["An address has at most one request. All members share it."])
         .params(&[

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bitcoin::{Amount, Psbt, Txid};
 use tss_wallet::MemberId;
-use tss_wallet::policy::{Policy, Restrictions};
+use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
 use super::{ApprovalRequest, Payment, PendingApproval, RequestCourse, Result};
 use crate::error::RpcError;
@@ -28,6 +28,16 @@ pub struct PolicyStatus {
     pub restrictions: Restrictions,
     /// What counts against a limit now, by the length of its window in seconds.
     pub used: BTreeMap<u64, Amount>,
+}
+
+/// The loosening delay of the policy in force.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PolicyDelay {
+    /// 0 if there is none.
+    pub seconds: u64,
+    /// The Unix time at which a looser policy takes effect, and that policy.
+    pub scheduled: Option<(u64, FullPolicy)>,
 }
 
 /// `testsigningpolicy`.
@@ -108,6 +118,22 @@ pub trait Guarded: Send + Sync {
             ));
         }
         self.set_signing_policy(policy).await
+    }
+    /// [`Self::set_restricted_policy`] with a loosening delay. Under a delay, each of these setters only schedules a loosening,
+    /// and gives the version in force.
+    async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {
+        if policy.loosening_delay_seconds > 0 {
+            return Err(RpcError::wallet("Error: this wallet does not support loosening_delay"));
+        }
+        self.set_restricted_policy(policy.policy, policy.restrictions).await
+    }
+    /// The loosening delay, and the change that waits for it.
+    fn policy_delay(&self) -> Result<PolicyDelay> {
+        Ok(PolicyDelay::default())
+    }
+    /// Cancels the scheduled change. Returns whether there was one.
+    async fn cancel_policy_change(&self) -> Result<bool> {
+        Ok(false)
     }
     /// [`Self::test_signing_policy`], and the other members whose approvals the request needs.
     async fn test_policy_with_approvals(

@@ -7,6 +7,7 @@ pub use tss_wallet::wallet::notes::Noted;
 pub use tss_wallet::wallet::requests::ReceiveRequest;
 
 use super::Result;
+use crate::error::RpcError;
 
 /// Who gave an address its label.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +16,7 @@ pub struct LabelOrigin {
     pub author: String,
     /// By that member's clock, in seconds since 1970.
     pub time: u64,
-    /// This node's operator has set the same label.
+    /// The same label was set on this node. [`SharedWallet::label_confirmation`] overrides this.
     pub confirmed: bool,
 }
 
@@ -38,6 +39,16 @@ pub trait SharedWallet: Send + Sync {
     async fn find_block(&self, hash: BlockHash) -> Result<Option<Block>>;
     /// `None` where no member is known to have set the address's label.
     async fn label_origin(&self, script: &Script) -> Result<Option<LabelOrigin>>;
+    /// Whether an approver or administrator of this node has confirmed this label. `None` if only administrators have labelled
+    /// the address here and no approver has confirmed it: the label's origin then decides.
+    fn label_confirmation(&self, _script: &Script, _label: &str) -> Result<Option<bool>> {
+        Ok(None)
+    }
+    /// Records that the caller has checked an address's label. Returns false, and records nothing, if the caller wrote the
+    /// label and the policy has `distinct_approver`.
+    async fn confirm_label(&self, _script: &Script, _label: &str) -> Result<bool> {
+        Err(RpcError::wallet("Error: this wallet keeps no confirmations of labels"))
+    }
     /// `None` where no member is known to have written the note.
     async fn note_origin(&self, subject: Noted) -> Result<Option<NoteOrigin>>;
     /// Sets notes on transactions that the wallet has, and on their outputs. An empty text removes a note.

@@ -96,7 +96,7 @@ fn a_signed_coin_goes_to_no_other_recipients_unless_allowed() {
 }
 
 #[test]
-fn change_alone_goes_to_nobody_unless_others_can_change_it() {
+fn a_cancellation_asks_but_a_coin_signed_only_for_change_is_free() {
     let to_change = |coin: u8, is_loose| Spend { recipients: Vec::new(), is_loose, ..spend(&[coin], 1, 1_000) };
     let paid = facts(2, spend(&[1], 2, 1_000));
     for (is_loose, asks) in [(false, false), (true, true)] {
@@ -105,7 +105,9 @@ fn change_alone_goes_to_nobody_unless_others_can_change_it() {
         assert_eq!(signs(&open(), &paid, &book), !asks, "after it, loose: {is_loose}");
         let mut book = SpendBook::default();
         reserve(&mut book, &paid);
-        assert_eq!(signs(&open(), &facts(3, to_change(1, is_loose)), &book), !asks, "before it, loose: {is_loose}");
+        let cancellation = facts(3, to_change(1, is_loose));
+        assert_eq!(doubt(&open(), &cancellation, &book), Denial::Resign(coin(1).to_string()));
+        assert!(signs(&Policy { resign: true, ..open() }, &cancellation, &book));
     }
 }
 

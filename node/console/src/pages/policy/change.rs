@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::json::Fields as _;
+use crate::markup::format::{duration, time};
 use crate::markup::{Tone, banner, card, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
@@ -60,13 +61,18 @@ fn without_exponents(value: &Value) -> Value {
 
 /// Sets a policy that loosens nothing. For any other, the outcome is the question whether to set it.
 pub async fn propose(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
-    let loosens = match page.rpc.call("comparesigningpolicy", json!([policy])).await {
+    let compared = match page.rpc.call("comparesigningpolicy", json!([policy])).await {
         Ok(compared) if compared["loosens"].items().is_empty() => return set(page, policy, version).await,
-        Ok(compared) => compared["loosens"].clone(),
-        Err(error) if error.code == CallError::FORBIDDEN => json!([format!("What it loosens is not known: {error}")]),
+        Ok(compared) => compared,
+        Err(error) if error.code == CallError::FORBIDDEN => {
+            json!({"loosens": [format!("What it loosens is not known: {error}")]})
+        }
         Err(error) => return Err(error),
     };
-    Ok(page.preview(json!({"wallet": page.rpc.wallet, "proposed": policy, "version": version, "loosens": loosens})))
+    Ok(page.preview(json!({
+        "wallet": page.rpc.wallet, "proposed": policy, "version": version, "loosens": compared["loosens"],
+        "delay": compared["delay"],
+    })))
 }
 
 pub fn question(page: &Page, proposal: &Value) -> Markup {
@@ -78,10 +84,29 @@ pub fn question(page: &Page, proposal: &Value) -> Markup {
     html! {
         div #loosens { (card("This change loosens the policy", html! {
             @for text in proposal["loosens"].items() { (banner(Tone::Warn, prose(page, text.text()))) }
-            p.muted { "Nothing has changed yet." }
+            p.muted {
+                "Nothing has changed yet."
+                @if let Some(seconds) = proposal["delay"].as_i64() { " The loosening will wait for " (duration(seconds)) "." }
+            }
             (page.post("/policy/confirm", "actions", answer))
         })) }
     }
+}
+
+/// The `scheduled` of `getsigningpolicy`.
+pub fn scheduled(page: &Page, change: &Value) -> Markup {
+    html! {
+        div #scheduled { (card("A looser policy is scheduled", html! {
+            @for text in change["loosens"].items() { (banner(Tone::Warn, prose(page, text.text()))) }
+            p { "It takes effect at " (time(change["effective"].int())) ". Saving any other change cancels it." }
+            (page.post("/policy/cancel", "actions", html! { button.danger { "Cancel the change" } }))
+        })) }
+    }
+}
+
+pub async fn cancel(page: Page) -> Response {
+    let cancelled = page.rpc.call("cancelpolicychange", json!([])).await;
+    page.finish("/policy", cancelled.map(|result| Outcome::done("The change is cancelled.", &result)))
 }
 
 pub async fn confirm(page: Page) -> Response {
@@ -97,5 +122,10 @@ pub async fn confirm(page: Page) -> Response {
 /// Sets a policy, unless the one in force is no longer `version`.
 async fn set(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
     Current::at(page, version).await?;
-    Ok(Outcome::done("The policy is in force.", &page.rpc.call("setsigningpolicy", json!([policy])).await?))
+    let result = page.rpc.call("setsigningpolicy", json!([policy])).await?;
+    Ok(if result["scheduled"].is_object() {
+        Outcome::done("The change is scheduled. Until then, the rules in force are those below.", &Value::Null)
+    } else {
+        Outcome::done("The policy is in force.", &result)
+    })
 }

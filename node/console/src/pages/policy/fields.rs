@@ -26,11 +26,14 @@ impl Initial {
     }
 
     pub fn set_limit(&mut self, prefix: &str, limit: &Value) {
-        let seconds = limit["seconds"].int();
+        self.set(&format!("{prefix}_amount"), &limit["amount"]);
+        self.set_duration(prefix, limit["seconds"].int());
+    }
+
+    pub fn set_duration(&mut self, prefix: &str, seconds: i64) {
         let Some((unit, length)) = UNITS.into_iter().find(|(_, length)| seconds > 0 && seconds % length == 0) else {
             return;
         };
-        self.set(&format!("{prefix}_amount"), &limit["amount"]);
         self.set(&format!("{prefix}_length"), &json!(seconds / length));
         self.set(&format!("{prefix}_unit"), &json!(unit));
     }
@@ -74,18 +77,32 @@ pub fn decimal_field(values: &Form, name: &str, label: &str, if_empty: &str) -> 
     html! { label { (label) input name=(name) inputmode="decimal" value=(values.get(name)) placeholder=(if_empty); } }
 }
 
-/// The amount and the window of one limit.
-pub fn limit_fields(values: &Form, prefix: &str) -> Markup {
+/// A whole number and its unit of time.
+pub fn duration_fields(values: &Form, prefix: &str, label: &str, default: &str) -> Markup {
     let (length, unit) = (format!("{prefix}_length"), format!("{prefix}_unit"));
     html! {
         div.pair {
+            label { (label) input name=(length) inputmode="numeric" value=(values.find(&length).unwrap_or(default)); }
+            label { "Unit" select name=(unit) {
+                @for (name, _) in UNITS { option value=(name) selected[values.get(&unit) == name] { (name) } }
+            } }
+        }
+    }
+}
+
+/// The seconds in [`duration_fields`]. `None` if they cannot be read.
+pub fn seconds(form: &Form, prefix: &str) -> Option<i64> {
+    let length = form.get(&format!("{prefix}_length")).parse::<u32>().ok()?;
+    let (_, seconds) = UNITS.into_iter().find(|(name, _)| form.get(&format!("{prefix}_unit")) == *name)?;
+    Some(i64::from(length) * seconds)
+}
+
+/// The amount and the window of one limit.
+pub fn limit_fields(values: &Form, prefix: &str) -> Markup {
+    html! {
+        div.pair {
             (decimal_field(values, &format!("{prefix}_amount"), "At most BTC", "No limit"))
-            div.pair {
-                label { "Within" input name=(length) inputmode="numeric" value=(values.find(&length).unwrap_or("1")); }
-                label { "Unit" select name=(unit) {
-                    @for (name, _) in UNITS { option value=(name) selected[values.get(&unit) == name] { (name) } }
-                } }
-            }
+            (duration_fields(values, prefix, "Within", "1"))
         }
     }
 }
@@ -93,12 +110,10 @@ pub fn limit_fields(values: &Form, prefix: &str) -> Markup {
 /// The limit in [`limit_fields`]. `None` if its amount is empty.
 pub fn limit(form: &Form, prefix: &str) -> CallResult<Option<Value>> {
     let Some(amount) = amount(form, &format!("{prefix}_amount"))? else { return Ok(None) };
-    let length = form.get(&format!("{prefix}_length")).parse::<u32>().ok().filter(|length| *length > 0);
-    let unit = UNITS.into_iter().find(|(name, _)| form.get(&format!("{prefix}_unit")) == *name);
-    let (length, (_, seconds)) = length.zip(unit).ok_or_else(|| {
+    let seconds = seconds(form, prefix).filter(|seconds| *seconds > 0).ok_or_else(|| {
         CallError::invalid(format!("Enter the time for the limit of {amount} BTC as a whole number above zero."))
     })?;
-    Ok(Some(json!({"amount": amount, "seconds": i64::from(length) * seconds})))
+    Ok(Some(json!({"amount": amount, "seconds": seconds})))
 }
 
 #[cfg(test)]

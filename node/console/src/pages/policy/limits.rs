@@ -5,11 +5,11 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::change::Current;
-use super::fields::{self, Initial, decimal_field, limit_fields};
+use super::fields::{self, Initial, decimal_field, duration_fields, limit_fields};
 use crate::json::Fields as _;
 use crate::markup::format::{btc, duration};
 use crate::markup::{Tone, badge, card, progress};
-use crate::node::CallResult;
+use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::view::layout;
@@ -79,6 +79,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         values.set_limit(&format!("limit{number}"), limit);
     }
     SWITCHES.iter().filter(|(name, _)| is_on(policy, name)).for_each(|(name, _)| values.set(name, &json!("on")));
+    values.set_duration("delay", policy["loosening_delay"].int());
     let values = values.or_typed(page);
     let form = html! {
         (current.version_field())
@@ -93,6 +94,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
         @for (name, text) in SWITCHES {
             label.choice { input type="checkbox" name=(name) checked[values.find(name).is_some()]; (text) }
         }
+        fieldset { legend { "Loosening delay" } (duration_fields(&values, "delay", "Wait for", "0")) }
+        p.muted { "Any later loosening waits this long, also a shorter delay. Tightening is immediate." }
         div.actions { button.primary { "Save limits" } a.button href=(page.url("/policy")) { "Cancel" } }
     };
     Ok(html! { div.narrow { (card("For every request", page.post(PATH, "stack", form))) } })
@@ -107,6 +110,10 @@ async fn apply(page: &Page) -> CallResult<Outcome> {
     current.policy["max_feerate"] = json!(fields::decimal(form, "max_feerate")?);
     for (name, _) in SWITCHES {
         current.policy[name] = json!(form.find(name).is_some());
+    }
+    if form.find("delay_length").is_some() {
+        let unreadable = || CallError::invalid("Enter the loosening delay as a whole number, or 0 for none.");
+        current.policy["loosening_delay"] = json!(fields::seconds(form, "delay").ok_or_else(unreadable)?);
     }
     current.propose(page).await
 }

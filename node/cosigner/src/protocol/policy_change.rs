@@ -1,0 +1,68 @@
+//! Connects changes of this member's policy to the clock and to the other members' warnings.
+//!
+//! A loosening's delay runs on the node's clock, so that operators can be told a time. The chain bounds that clock: a forged time
+//! signal shortens the delay of a synced node by a few hours at most.
+
+use bitcoin::Network;
+use tss_wallet::policy::FullPolicy;
+
+use crate::context::parts::Publishing;
+use crate::env::Chain;
+use crate::error::facts::FactError;
+use crate::error::state::StateError;
+use crate::protocol::rollback;
+use crate::protocol::warnings::publish_loosening;
+use crate::share::epoch::EpochState;
+
+/// How far the clock is believed beyond the time of the last block.
+const MAX_CLOCK_LEAD_SECONDS: u64 = 2 * 60 * 60;
+
+/// Applies or schedules the operator's new policy, and returns the version in force. `describe` writes a policy for the audit log.
+pub fn set(
+    cx: Publishing<'_>,
+    share_state: &EpochState,
+    policy: &FullPolicy,
+    describe: &dyn Fn(&FullPolicy) -> String,
+) -> Result<u64, FactError> {
+    let now = cx.chain.now().max(clock_bounds(cx.chain).0);
+    let changed = share_state
+        .enforcer()
+        .change_policy(policy, now, describe, &|loosening| publish_loosening(cx, share_state, loosening));
+    rollback::announce(cx.peers, share_state);
+    changed
+}
+
+/// Cancels the scheduled policy. Returns whether there was one.
+pub fn cancel(cx: Publishing<'_>, share_state: &EpochState) -> Result<bool, StateError> {
+    let cancelled = share_state
+        .enforcer()
+        .cancel_policy_change(cx.chain.now(), &|loosening| publish_loosening(cx, share_state, loosening));
+    rollback::announce(cx.peers, share_state);
+    cancelled
+}
+
+/// The maintenance tick: puts scheduled policies in force.
+pub(crate) fn maintain(cx: Publishing<'_>) {
+    for share_state in cx.shares.all() {
+        let wallet = share_state.name();
+        match share_state.enforcer().apply_scheduled_policy(|| cx.chain.now().min(clock_bounds(cx.chain).1)) {
+            Ok(None) => {}
+            Ok(Some(version)) => {
+                rollback::announce(cx.peers, &share_state);
+                tracing::warn!(wallet, version, "the scheduled signing policy is now in force");
+            }
+            Err(error) => {
+                tracing::warn!(wallet, %error, "the scheduled signing policy could not be stored; trying again")
+            }
+        }
+    }
+}
+
+/// The earliest and the latest time that the chain makes plausible. Regtest has blocks only on demand, and so no bounds.
+fn clock_bounds(chain: &dyn Chain) -> (u64, u64) {
+    if chain.network() == Network::Regtest {
+        return (0, u64::MAX);
+    }
+    let tip = chain.block_facts(&chain.tip().hash);
+    tip.map_or((0, 0), |tip| (tip.median_time.into(), u64::from(tip.time) + MAX_CLOCK_LEAD_SECONDS))
+}

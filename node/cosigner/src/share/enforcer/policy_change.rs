@@ -1,0 +1,168 @@
+//! Changes of the policy: a tightening applies at once, and a loosening is announced and waits for the policy's delay.
+//!
+//! A loosening is announced before it is stored, and cancelled before its announcement is withdrawn. A crash can therefore leave
+//! a warning about a loosening that does not happen, but no loosening without a warning.
+
+use tss_wallet::audit::{Entry, Kind};
+use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
+use tss_wallet::store::Batch;
+use tss_wallet::{Family, WalletDb};
+
+use crate::error::facts::FactError;
+use crate::error::state::StateError;
+use crate::schema::keys::{POLICY_TIGHTENED, SCHEDULED_POLICY};
+use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
+use crate::schema::rows::{self, encoded};
+use crate::share::enforcer::{PolicyEnforcer, State, policy_rows};
+use crate::wire::refusal::peer_name;
+use crate::wire::warnings::Loosening;
+
+/// Tells the other members of a loosening. `None` withdraws a scheduled one.
+pub(crate) type Announce<'a> = &'a dyn Fn(Option<&Loosening>) -> Result<(), FactError>;
+
+/// The version of the last policy that tightened the one before it, or 0. A backup from before it would restore a laxer policy.
+pub fn last_tightening(db: &WalletDb) -> Result<u64, StateError> {
+    Ok(rows::get(db, "the policy's last tightening", POLICY_TIGHTENED)?.unwrap_or(0))
+}
+
+fn in_force(state: &State) -> Option<FullPolicy> {
+    Some(FullPolicy::new(state.policy.policy.clone()?, state.restrictions.clone(), state.loosening_delay_seconds))
+}
+
+fn entry(time: u64, outcome: &str, detail: String) -> Entry {
+    let outcome = outcome.to_owned();
+    Entry { time, kind: Kind::Policy, request: None, session: None, member: None, txid: None, outcome, detail }
+}
+
+impl PolicyEnforcer {
+    /// The loosening delay in seconds, and the scheduled policy with the time at which it takes effect.
+    pub fn policy_delay(&self) -> (u64, Option<(u64, FullPolicy)>) {
+        let state = self.state();
+        (
+            state.loosening_delay_seconds,
+            state.scheduled.as_ref().map(|scheduled| (scheduled.effective, scheduled.next.full())),
+        )
+    }
+
+    /// Stores a policy without a delay or an announcement, to set up a test. Returns its version.
+    pub fn set_policy(
+        &self,
+        policy: Policy,
+        restrictions: Restrictions,
+        description: &str,
+        now: u64,
+    ) -> Result<u64, StateError> {
+        self.put_in_force(&FullPolicy::new(policy, restrictions, 0), description, now)
+    }
+
+    /// Applies or schedules the operator's new policy, and returns the version in force. It replaces a scheduled policy, which
+    /// would otherwise undo it later. `describe` writes a policy for the audit log.
+    pub(crate) fn change_policy(
+        &self,
+        new: &FullPolicy,
+        now: u64,
+        describe: &dyn Fn(&FullPolicy) -> String,
+        announce: Announce<'_>,
+    ) -> Result<u64, FactError> {
+        let _changing = self.changing_policy.lock();
+        let mut version = self.state().policy.version;
+        // A script that keeps applying its configuration must not restart the delay.
+        if self.policy_delay().1.is_some_and(|(_, scheduled)| scheduled == *new) {
+            return Ok(version);
+        }
+        self.unschedule(now, announce)?;
+        let old = in_force(&self.state());
+        // A member's first policy is part of its setup.
+        let changes = old.as_ref().map(|old| old.loosenings(new, &peer_name)).unwrap_or_default();
+        let Some(old) = old.filter(|_| !changes.is_empty()) else {
+            return Ok(self.put_in_force(new, &describe(new), now)?);
+        };
+        if old.loosening_delay_seconds == 0 {
+            announce(Some(&Loosening { version: version.saturating_add(1), effective: now, changes }))?;
+            return Ok(self.put_in_force(new, &describe(new), now)?);
+        }
+        let tightened = old.tightened_by(new);
+        if tightened != old {
+            version = self.put_in_force(&tightened, &describe(&tightened), now)?;
+        }
+        let next = PolicyRow::new(version.saturating_add(1), new.clone());
+        let effective = now.saturating_add(old.loosening_delay_seconds);
+        announce(Some(&Loosening { version: next.version, effective, changes }))?;
+        self.schedule(ScheduledPolicy { effective, description: describe(new), next }, now)?;
+        Ok(version)
+    }
+
+    /// Cancels the scheduled policy. Returns whether there was one.
+    pub(crate) fn cancel_policy_change(&self, now: u64, announce: Announce<'_>) -> Result<bool, StateError> {
+        let _changing = self.changing_policy.lock();
+        self.unschedule(now, announce)
+    }
+
+    /// Puts the scheduled policy in force if its time has come, and returns its version. `clock` is read only if there is one.
+    pub(crate) fn apply_scheduled_policy(&self, clock: impl FnOnce() -> u64) -> Result<Option<u64>, StateError> {
+        let _changing = self.changing_policy.lock();
+        let effective = self.state().scheduled.as_ref().map(|scheduled| scheduled.effective);
+        let Some(now) = effective.and_then(|effective| Some(clock()).filter(|now| *now >= effective)) else {
+            return Ok(None);
+        };
+        let due = self.state().scheduled.clone();
+        due.map(|due| self.put_in_force(&due.next.full(), &due.description, now)).transpose()
+    }
+
+    fn put_in_force(&self, new: &FullPolicy, description: &str, now: u64) -> Result<u64, StateError> {
+        let mut state = self.state();
+        let version = state.policy.version.saturating_add(1);
+        let mut batch = policy_rows::writes(&self.db, version, new)?;
+        if in_force(&state).is_some_and(|old| !new.loosenings(&old, &peer_name).is_empty()) {
+            batch.put(Family::Claims, POLICY_TIGHTENED, encoded(&self.db, &version)?);
+        }
+        self.write_policy(&mut state, batch, &entry(now, "set", format!("version {version}: {description}")))?;
+        state.policy = VersionedPolicy { version, policy: Some(new.policy.clone()) };
+        state.restrictions = new.restrictions.clone();
+        state.loosening_delay_seconds = new.loosening_delay_seconds;
+        state.scheduled = None;
+        Ok(version)
+    }
+
+    fn schedule(&self, scheduled: ScheduledPolicy, now: u64) -> Result<(), StateError> {
+        let (mut state, mut batch) = (self.state(), Batch::new());
+        batch.put(Family::Claims, SCHEDULED_POLICY, encoded(&self.db, &scheduled)?);
+        let detail = format!("for time {}: {}", scheduled.effective, scheduled.description);
+        self.write_policy(&mut state, batch, &entry(now, "scheduled", detail))?;
+        state.scheduled = Some(scheduled);
+        Ok(())
+    }
+
+    fn unschedule(&self, now: u64, announce: Announce<'_>) -> Result<bool, StateError> {
+        let (mut state, mut batch) = (self.state(), Batch::new());
+        let Some(effective) = state.scheduled.as_ref().map(|scheduled| scheduled.effective) else { return Ok(false) };
+        batch.delete(Family::Claims, SCHEDULED_POLICY);
+        self.write_policy(
+            &mut state,
+            batch,
+            &entry(now, "cancelled", format!("the change scheduled for time {effective}")),
+        )?;
+        state.scheduled = None;
+        drop(state);
+        // This failure must not hold up a tightening.
+        if let Err(error) = announce(None) {
+            tracing::warn!(%error, "the other members could not be told that the change of policy is cancelled");
+        }
+        Ok(true)
+    }
+
+    fn write_policy(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
+        let head = self.append_to(&mut batch, &state.head, entry)?;
+        // Increment the signing counter, so that a rollback to an older policy is detectable.
+        self.write_counted_in(state, batch)?;
+        state.head = head;
+        // The change holds either way. The flush keeps it even if the write-ahead log is lost.
+        if let Err(error) = self.db.flush() {
+            tracing::warn!(%error, "the change of policy is only in the write-ahead log");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! What a request would do to the payments in this node's mempool. For a member that did not sign a conflicting transaction, the
+//! mempool is the only evidence of it.
+
+use std::collections::{HashMap, HashSet};
+
+use bitcoin::{OutPoint, Script, ScriptBuf, Transaction};
+use tss_wallet::policy::Spend;
+use tss_wallet::wallet::spend::replacement::unsigned_txid;
+
+use crate::env::chain::Chain;
+use crate::validate::keys::Own;
+use crate::wire::OutputKey;
+
+/// The most outputs of conflicting transactions that one request makes this member search its change addresses for.
+const MAX_CHANGE_SEARCHES: usize = 8;
+
+/// Each mempool transaction that spends one of the coins, once, with the first such coin.
+fn conflicts<'a>(chain: &'a dyn Chain, spend: &'a Spend) -> impl Iterator<Item = (OutPoint, Transaction)> + 'a {
+    let mut seen = HashSet::new();
+    spend.inputs.iter().filter_map(move |coin| {
+        let conflict = if seen.contains(coin) { None } else { chain.mempool_spender(coin) }?;
+        seen.extend(conflict.input.iter().map(|input| input.previous_output));
+        Some((*coin, conflict))
+    })
+}
+
+/// The numbers and scripts of a transaction's outputs beyond the spend's payments. `None` if it lacks one of those payments.
+fn other_outputs<'a>(tx: &'a Transaction, spend: &Spend) -> Option<Vec<(u32, &'a Script)>> {
+    let mut unmatched: HashMap<_, usize> = HashMap::new();
+    for (script, amount) in &spend.recipients {
+        *unmatched.entry((script.as_script(), *amount)).or_default() += 1;
+    }
+    let mut others = Vec::new();
+    for (number, output) in (0..).zip(&tx.output) {
+        match unmatched.get_mut(&(output.script_pubkey.as_script(), output.value)) {
+            Some(left) if *left > 0 => *left -= 1,
+            _ => others.push((number, output.script_pubkey.as_script())),
+        }
+    }
+    unmatched.values().all(|left| *left == 0).then_some(others)
+}
+
+/// The scripts of a transaction's verified `change`, and those of the change of the transactions that it replaces.
+pub(super) fn change_scripts(
+    own: Own<'_>,
+    tx: &Transaction,
+    change: &[OutputKey],
+    spend: &Spend,
+) -> HashSet<ScriptBuf> {
+    let outputs = change.iter().filter_map(|claim| tx.output.get(claim.output as usize));
+    let mut scripts: HashSet<ScriptBuf> = outputs.map(|output| output.script_pubkey.clone()).collect();
+    let others = conflicts(own.chain, spend).flat_map(|(_, conflict)| {
+        Vec::from_iter(other_outputs(&conflict, spend).into_iter().flatten().map(|(_, script)| script.to_owned()))
+    });
+    let unknown = others.filter(|script| !scripts.contains(script)).take(MAX_CHANGE_SEARCHES);
+    // One output that is not change already makes the request more than a fee bump.
+    let found: Vec<ScriptBuf> = unknown.take_while(|script| own.is_recent_change(script)).collect();
+    scripts.extend(found);
+    scripts
+}
+
+/// Finds an input that a mempool transaction spends too, unless the request only bumps its fee: adds, changes and drops no
+/// payment, and evicts no transaction that spends its change. If the sighash types let others change what is signed, any
+/// conflicting input counts.
+pub(super) fn redirected(chain: &dyn Chain, spend: &Spend, change: &HashSet<ScriptBuf>) -> Option<OutPoint> {
+    let is_bumped = |conflict: &Transaction| {
+        let (txid, is_same) = (conflict.compute_txid(), unsigned_txid(conflict) == spend.txid);
+        let is_unspent_change = |(number, script): (u32, &Script)| {
+            change.contains(script) && chain.mempool_spender(&OutPoint::new(txid, number)).is_none()
+        };
+        is_same || other_outputs(conflict, spend).is_some_and(|others| others.into_iter().all(is_unspent_change))
+    };
+    // One payment cannot stand in for those of two transactions.
+    let is_merged = |position: usize| position > 0 && !spend.recipients.is_empty();
+    conflicts(chain, spend)
+        .enumerate()
+        .find(|(position, (_, conflict))| spend.is_loose || is_merged(*position) || !is_bumped(conflict))
+        .map(|(_, (coin, _))| coin)
+}

@@ -1,0 +1,87 @@
+//! Which label of an address this member's approvers have confirmed.
+//!
+//! A label that is set on this member counts as confirmed only if an administrator set it. So before any other user writes one,
+//! the address gets a record, which alone decides from then on. The record is a fact, so that a repaired member gets it back
+//! together with its labels.
+
+use bitcoin::Script;
+use keyless_cosigner::env::caller;
+use keyless_cosigner::protocol::replication::publish;
+use keyless_cosigner::wire::facts::Topic;
+
+use crate::database::DatabaseError;
+use crate::replication::Replicator;
+use crate::replication::values::{LabelConfirmation, decode};
+
+/// The labels of one wallet, as its users write and confirm them. A wallet without keys has no approvers, and keeps no records.
+pub(crate) struct Confirmations<'a>(pub &'a Replicator);
+
+impl Confirmations<'_> {
+    /// Whether this label is the confirmed one. `None` if the address has no record.
+    pub(crate) fn of(&self, script: &Script, label: &str) -> Result<Option<bool>, DatabaseError> {
+        Ok(self.read(script)?.map(|record| record.confirmed.as_deref() == Some(label)))
+    }
+
+    /// Sets a label for an administrator, which confirms it.
+    pub(crate) fn set_confirmed(&self, script: &Script, label: &str) -> Result<(), DatabaseError> {
+        if self.read(script)?.is_some() {
+            self.write(script, &LabelConfirmation { confirmed: Some(label.to_owned()), writer: None })?;
+        }
+        Ok(self.0.parts.ledger.lock().set_address_label(script, label)?)
+    }
+
+    /// Sets a label for any other user. The confirmed label stays what it was.
+    pub(crate) fn set_unconfirmed(&self, script: &Script, label: &str) -> Result<(), DatabaseError> {
+        let ledger = &self.0.parts.ledger;
+        let current = ledger.lock().address_book().label(script).map(str::to_owned);
+        let is_changed = current.as_deref() != Some(label);
+        let is_set_here =
+            self.0.member().is_none() || self.0.label_source(script).is_some_and(|source| source.is_confirmed);
+        // Read after the label: if a concurrent call has written that, its record is here.
+        let mut record = self
+            .read(script)?
+            .unwrap_or(LabelConfirmation { confirmed: current.filter(|_| is_set_here), writer: None });
+        if is_changed {
+            record.writer = caller::user();
+        }
+        self.write(script, &record)?;
+        Ok(ledger.lock().set_address_label(script, label)?)
+    }
+
+    /// Records that a user who is no administrator has labelled a new address.
+    pub(crate) fn note_new_address(&self, script: &Script) -> Result<(), DatabaseError> {
+        self.write(script, &LabelConfirmation { confirmed: None, writer: caller::user() })
+    }
+
+    /// Confirms a label for the current user. Returns false if `distinct_approver` bars that user.
+    pub(crate) fn confirm(&self, script: &Script, label: &str) -> Result<bool, DatabaseError> {
+        let writer = self.read(script)?.and_then(|record| record.writer);
+        let must_differ =
+            self.0.parts.quorum.keys().is_some_and(|keys| keys.share_state.enforcer().wants_distinct_approver());
+        if must_differ && writer.is_some() && writer == caller::user() {
+            return Ok(false);
+        }
+        self.write(script, &LabelConfirmation { confirmed: Some(label.to_owned()), writer })?;
+        Ok(true)
+    }
+
+    /// An unreadable record confirms nothing.
+    fn read(&self, script: &Script) -> Result<Option<LabelConfirmation>, DatabaseError> {
+        let Some(keys) = self.0.parts.quorum.keys() else { return Ok(None) };
+        let versions = keys.share_state.facts().versions(Topic::LABEL_CONFIRMATION, script.as_bytes())?;
+        let own = versions.iter().find(|fact| fact.author == keys.quorum.core().me());
+        Ok(own.map(|fact| decode(fact).unwrap_or_default()))
+    }
+
+    fn write(&self, script: &Script, record: &LabelConfirmation) -> Result<(), DatabaseError> {
+        let Some(keys) = self.0.parts.quorum.keys() else { return Ok(()) };
+        let value = Some(postcard::to_allocvec(record)?);
+        Ok(publish(
+            keys.quorum.core().publishing(),
+            &keys.share_state,
+            Topic::LABEL_CONFIRMATION,
+            script.as_bytes(),
+            value,
+        )?)
+    }
+}

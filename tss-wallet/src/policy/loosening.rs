@@ -1,0 +1,390 @@
+//! What a new policy allows that an old one does not.
+//!
+//! The comparison errs toward reporting. A rule is passed over only if one old rule provably allowed all that it does.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Action, ApprovalRules, Conditions, CrossScheme, FullPolicy, Hours, Limit, MAX_LIMITS, Policy, Restrictions, Rule,
+};
+use crate::ids::MemberId;
+use crate::wallet::spend::fees::{FeeRate, money};
+
+impl FullPolicy {
+    /// One sentence for each safeguard of this policy that `new` weakens.
+    pub fn loosenings(&self, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
+        [weakened_guards(self, new), widened_rules(self, new, peerid_of)].concat()
+    }
+
+    /// This policy with the changes of `new` that loosen nothing. Each top-level field is taken by itself. The rules are taken
+    /// together or not at all, because each depends on those before it.
+    #[must_use]
+    pub fn tightened_by(&self, new: &Self) -> Self {
+        let ruling = if widened_rules(self, new, &ToString::to_string).is_empty() { new } else { self };
+        let both = [&self.policy, &new.policy];
+        let policy = Policy {
+            max_fee: both.iter().filter_map(|policy| policy.max_fee).min(),
+            max_fee_rate_sat_kvb: both.iter().filter_map(|policy| policy.max_fee_rate_sat_kvb).min(),
+            limits: both_limits(&self.policy.limits, &new.policy.limits),
+            any_sighash: both.iter().all(|policy| policy.any_sighash),
+            unknown_prevouts: both.iter().all(|policy| policy.unknown_prevouts),
+            test_acceptance: both.iter().any(|policy| policy.test_acceptance),
+            resign: both.iter().all(|policy| policy.resign),
+            messages: both.iter().all(|policy| policy.messages),
+            max_tip_age_seconds: both.iter().filter_map(|policy| policy.max_tip_age_seconds).min(),
+            rules: ruling.policy.rules.clone(),
+        };
+        let approvals = ApprovalRules {
+            approvers: ruling.restrictions.approvals.approvers.clone(),
+            distinct_approver: [self, new].iter().any(|full| full.restrictions.approvals.distinct_approver),
+        };
+        let cross_scheme = match self.restrictions.cross_scheme {
+            CrossScheme::Allowed => new.restrictions.cross_scheme,
+            CrossScheme::Refused => CrossScheme::Refused,
+        };
+        let delay_seconds = self.loosening_delay_seconds.max(new.loosening_delay_seconds);
+        Self::new(policy, Restrictions { approvals, cross_scheme }, delay_seconds)
+    }
+}
+
+/// Limits that imply all old ones, and as many new ones as a policy has room for.
+fn both_limits(old: &[Limit], new: &[Limit]) -> Vec<Limit> {
+    let mut limits = old.to_vec();
+    for limit in new {
+        if !limits.iter().any(|kept| implies(kept, limit)) {
+            limits.retain(|kept| !implies(limit, kept));
+            limits.push(*limit);
+            limits.truncate(MAX_LIMITS);
+        }
+    }
+    limits
+}
+
+fn weakened_guards(
+    FullPolicy { policy: old, restrictions: old_restrictions, loosening_delay_seconds: old_delay }: &FullPolicy,
+    FullPolicy { policy: new, restrictions: new_restrictions, loosening_delay_seconds: new_delay }: &FullPolicy,
+) -> Vec<String> {
+    let Restrictions { approvals: old_approvals, cross_scheme: old_schemes } = old_restrictions;
+    let Restrictions { approvals: new_approvals, cross_scheme: new_schemes } = new_restrictions;
+    let mut found: Vec<String> = [
+        raised("The fee cap", old.max_fee, new.max_fee, |fee| format!("{} BTC", money(fee))),
+        raised("The fee rate cap", old.max_fee_rate_sat_kvb, new.max_fee_rate_sat_kvb, |rate| {
+            FeeRate(rate).to_string()
+        }),
+        raised("The limit on the age of the newest block", old.max_tip_age_seconds, new.max_tip_age_seconds, duration),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
+    for limit in old.limits.iter().filter(|limit| !new.limits.iter().any(|new| implies(new, limit))) {
+        found.push(match new.limits.iter().find(|new| new.window_seconds == limit.window_seconds) {
+            Some(new) => format!("The total limit rises from {} to {}.", limit_text(limit), limit_text(new)),
+            None => format!("The total limit of {} is removed.", limit_text(limit)),
+        });
+    }
+    let switches = [
+        (old.any_sighash, new.any_sighash, "Signatures that let others change a transaction become allowed."),
+        (old.unknown_prevouts, new.unknown_prevouts, "Coins that this node does not know become allowed."),
+        (!old.test_acceptance, !new.test_acceptance, "Transactions that the mempool would reject become allowed."),
+        (old.resign, new.resign, "A signed coin can be signed for other recipients without asking."),
+        (old.messages, new.messages, "Signing messages becomes allowed."),
+        (
+            *old_schemes == CrossScheme::Allowed,
+            *new_schemes == CrossScheme::Allowed,
+            "The taproot key can sign by ECDSA, and the ECDSA key in taproot scripts (cross_scheme).",
+        ),
+        (!old_approvals.distinct_approver, !new_approvals.distinct_approver, "Users can approve their own requests."),
+    ];
+    found.extend(switches.into_iter().filter(|(was, is, _)| *is && !was).map(|(.., text)| text.to_owned()));
+    if new_delay < old_delay {
+        found.push(match *new_delay {
+            0 => format!("The loosening delay of {} is removed.", duration(*old_delay)),
+            left => format!("The loosening delay falls from {} to {}.", duration(*old_delay), duration(left)),
+        });
+    }
+    found
+}
+
+fn widened_rules(old: &FullPolicy, new: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
+    let [old, new] = [old, new].map(|full| FullRule::all(&full.policy, &full.restrictions.approvals));
+    new.iter().enumerate().filter_map(|(at, rule)| widened(&old, new.split_at(at).0, rule, peerid_of)).collect()
+}
+
+fn raised<T: Ord + Copy>(name: &str, old: Option<T>, new: Option<T>, show: impl Fn(T) -> String) -> Option<String> {
+    match (old?, new) {
+        (old, None) => Some(format!("{name} of {} is removed.", show(old))),
+        (old, Some(new)) => (new > old).then(|| format!("{name} rises from {} to {}.", show(old), show(new))),
+    }
+}
+
+/// A rule with the members whose approvals it requires.
+struct FullRule<'a> {
+    rule: &'a Rule,
+    approvers: BTreeSet<MemberId>,
+}
+
+impl<'a> FullRule<'a> {
+    fn all(policy: &'a Policy, approvals: &ApprovalRules) -> Vec<Self> {
+        let full =
+            |rule: &'a Rule| Self { rule, approvers: approvals.approvers.get(&rule.name).cloned().unwrap_or_default() };
+        policy.rules.iter().map(full).collect()
+    }
+
+    /// Whether a request that matches this rule needs all that it would need under `other`.
+    fn is_as_strict_as(&self, other: &Self) -> bool {
+        match (self.rule.action, other.rule.action) {
+            (Action::Refuse, _) => true,
+            (_, Action::Refuse) | (Action::Sign, Action::Ask) => false,
+            _ => self.approvers.is_superset(&other.approvers),
+        }
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        // An empty list is about transactions without payments, which no other list signs.
+        let lists_nobody = |full: &Self| full.rule.conditions.recipients.as_ref().map(Vec::is_empty);
+        let signs_more =
+            other.rule.action == Action::Sign && (lists_nobody(self), lists_nobody(other)) == (Some(false), Some(true));
+        !signs_more && covers(&self.rule.conditions, &other.rule.conditions)
+    }
+
+    fn scope(&self, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
+        let (scope, names) = (scope(&self.rule.conditions), Vec::from_iter(self.approvers.iter().map(peerid_of)));
+        if names.is_empty() { scope } else { format!("{scope}, only with the approval of {}", names.join(" and ")) }
+    }
+}
+
+/// Describes a new rule, which follows the rules `earlier`, if it may allow more than the old rules did.
+fn widened(
+    old: &[FullRule<'_>],
+    earlier: &[FullRule<'_>],
+    new: &FullRule<'_>,
+    peerid_of: &dyn Fn(&MemberId) -> String,
+) -> Option<String> {
+    let verb = match new.rule.action {
+        Action::Refuse => return None,
+        Action::Ask => "lets you approve",
+        Action::Sign if new.approvers.is_empty() => "signs, without asking,",
+        Action::Sign => "signs",
+    };
+    let allows = format!("The rule \"{}\" {verb} {}.", new.rule.name, new.scope(peerid_of));
+    let is_kept = |stricter| earlier.iter().any(|kept| kept.is_as_strict_as(stricter) && kept.covers(stricter));
+    // The first old rule that fits decides, so a stricter one must not come before the one that allowed this.
+    for before in old {
+        if new.is_as_strict_as(before) {
+            if before.covers(new) {
+                return None;
+            }
+        } else if !is_kept(before) {
+            let did = match before.rule.action {
+                Action::Sign => "signs",
+                Action::Ask => "asks you about",
+                Action::Refuse => "refuses",
+            };
+            return Some(format!(
+                "{allows} So far, the rule \"{}\" {did} {}.",
+                before.rule.name,
+                before.scope(peerid_of)
+            ));
+        }
+    }
+    Some(format!("{allows} So far, no rule allows all of that."))
+}
+
+/// Whether `wide` holds for every request for which `narrow` holds.
+fn covers(wide: &Conditions, narrow: &Conditions) -> bool {
+    fn within<T>(wide: Option<&T>, narrow: Option<&T>, holds: impl Fn(&T, &T) -> bool) -> bool {
+        wide.is_none_or(|wide| narrow.is_some_and(|narrow| holds(wide, narrow)))
+    }
+    let Conditions { max_amount, recipients, coordinators, hours, limit } = wide;
+    within(max_amount.as_ref(), narrow.max_amount.as_ref(), |wide, narrow| narrow <= wide)
+        && within(recipients.as_ref(), narrow.recipients.as_ref(), |wide, narrow| {
+            narrow.iter().all(|to| wide.iter().any(|listed| listed.text == to.text))
+        })
+        && within(coordinators.as_ref(), narrow.coordinators.as_ref(), |wide, narrow| narrow.is_subset(wide))
+        && within(hours.as_ref(), narrow.hours.as_ref(), |wide, narrow| {
+            (0..24 * 60).all(|minute| includes(*wide, minute) || !includes(*narrow, minute))
+        })
+        && within(limit.as_ref(), narrow.limit.as_ref(), |wide, narrow| implies(narrow, wide))
+}
+
+fn includes(Hours { from_minute: from, to_minute: to }: Hours, minute: u16) -> bool {
+    if from < to { (from..to).contains(&minute) } else { !(to..from).contains(&minute) }
+}
+
+/// Whether spending within `strict` is always within `other`.
+fn implies(strict: &Limit, other: &Limit) -> bool {
+    strict.amount <= other.amount && strict.window_seconds >= other.window_seconds
+}
+
+fn scope(conditions: &Conditions) -> String {
+    let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+    let parts = [
+        Some(
+            conditions
+                .max_amount
+                .map_or("payments of any amount".to_owned(), |most| format!("payments of up to {} BTC", money(most))),
+        ),
+        Some(conditions.recipients.as_ref().map_or("to anyone".to_owned(), |list| {
+            let names: Vec<&str> = list.iter().map(|to| to.text.as_str()).collect();
+            if names.is_empty() { "to the wallet's own change".to_owned() } else { format!("to {}", names.join(", ")) }
+        })),
+        conditions.limit.as_ref().map(|limit| format!("within {}", limit_text(limit))),
+        conditions.hours.map(|hours| format!("from {} to {} UTC", clock(hours.from_minute), clock(hours.to_minute))),
+        conditions.coordinators.as_ref().map(|list| format!("when one of {} listed members asks", list.len())),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+fn limit_text(limit: &Limit) -> String {
+    format!("{} BTC in {}", money(limit.amount), duration(limit.window_seconds))
+}
+
+fn duration(seconds: u64) -> String {
+    let units = [(86_400, "day"), (3_600, "hour")];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, "second"));
+    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use bitcoin::{Amount, Network};
+
+    use super::*;
+    use crate::policy::Destination;
+
+    const SUPPLIER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
+
+    type Restricted = (Policy, Restrictions);
+
+    fn loosened_with(old: &Restricted, new: &Restricted, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
+        let [old, new] =
+            [old, new].map(|(policy, restrictions)| FullPolicy::new(policy.clone(), restrictions.clone(), 0));
+        old.loosenings(&new, peerid_of)
+    }
+
+    #[test]
+    fn only_a_shorter_delay_is_reported() {
+        let hours = |hours: u64| FullPolicy::new(Policy::strict(), Restrictions::default(), hours * 3_600);
+        let from_two = |new| hours(2).loosenings(&hours(new), &ToString::to_string).concat();
+        let (removed, falls) =
+            ("The loosening delay of 2 hours is removed.", "The loosening delay falls from 2 hours to 1 hour.");
+        assert_eq!([0, 1, 2, 3].map(from_two), [removed, falls, "", ""]);
+    }
+
+    #[test]
+    fn the_tightening_part_of_a_change_has_the_stricter_value_of_each_field() {
+        let lax = Policy { limits: vec![limit(3, 1)], ..Policy::default_of(Network::Regtest).unwrap() };
+        let lax = FullPolicy::new(lax, Restrictions::default(), 1);
+        let approvers = [("Ask".to_owned(), [MemberId([1; 32])].into())].into();
+        let approvals = ApprovalRules { approvers, distinct_approver: true };
+        let strict = Policy {
+            limits: vec![limit(2, 1)],
+            rules: vec![rule(Action::Ask, &Conditions::default())],
+            ..Policy::strict()
+        };
+        let strict = FullPolicy::new(strict, Restrictions { approvals, cross_scheme: CrossScheme::Refused }, 2);
+        assert_eq!(lax.tightened_by(&strict), strict);
+        assert_eq!(strict.tightened_by(&lax), strict);
+        assert_eq!(lax.tightened_by(&lax), lax);
+    }
+
+    #[test]
+    fn a_new_limit_never_displaces_an_old_one() {
+        assert_eq!(both_limits(&[limit(2, 1)], &[limit(3, 1), limit(5, 7)]), [limit(2, 1), limit(5, 7)]);
+        let full: Vec<Limit> = (1..).take(MAX_LIMITS).map(|size| limit(size, size)).collect();
+        assert_eq!(both_limits(&full, &[limit(100, 100)]), full);
+    }
+
+    fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
+        let [old, new] = [old, new].map(|policy| (policy.clone(), Restrictions::default()));
+        loosened_with(&old, &new, &ToString::to_string)
+    }
+
+    #[test]
+    fn dropping_an_approver_or_the_distinct_approver_is_reported() {
+        let needs = |members: &[u8], distinct_approver| {
+            let approvers = [("Sign".to_owned(), members.iter().map(|id| MemberId([*id; 32])).collect())].into();
+            let rules = vec![rule(Action::Sign, &Conditions::default())];
+            (Policy { rules, ..Policy::strict() }, Restrictions::from(ApprovalRules { approvers, distinct_approver }))
+        };
+        let from_both = |new| loosened_with(&needs(&[1, 2], true), &new, &|member| format!("m{}", member.0[0]));
+        assert_eq!(from_both(needs(&[1, 2, 3], true)), [""; 0]);
+        assert_eq!(from_both(needs(&[1, 2], false)), ["Users can approve their own requests."]);
+        let found = from_both(needs(&[1, 3], true));
+        assert!(found.len() == 1 && found[0].ends_with("only with the approval of m1 and m2."), "{found:?}");
+        assert_eq!(from_both(needs(&[], true)).len(), 1);
+    }
+
+    #[test]
+    fn only_switching_cross_scheme_on_is_reported() {
+        use CrossScheme::{Allowed, Refused};
+        let with = |cross_scheme| (Policy::strict(), Restrictions { cross_scheme, ..Restrictions::default() });
+        let changes = [(Refused, Allowed), (Refused, Refused), (Allowed, Refused), (Allowed, Allowed)];
+        let found = changes.map(|(old, new)| loosened_with(&with(old), &with(new), &ToString::to_string).len());
+        assert_eq!(found, [1, 0, 0, 0]);
+    }
+
+    fn rule(action: Action, conditions: &Conditions) -> Rule {
+        Rule { name: format!("{action:?}"), conditions: conditions.clone(), action }
+    }
+
+    fn limit(btc: u64, days: u64) -> Limit {
+        Limit { amount: Amount::from_int_btc(btc), window_seconds: days * 86_400 }
+    }
+
+    #[test]
+    fn every_weakened_guard_is_named() {
+        let old = Policy { limits: vec![limit(10, 7), limit(2, 1)], ..Policy::strict() };
+        assert_eq!(loosened(&old, &old), [""; 0]);
+        assert_eq!(loosened(&old, &Policy { limits: vec![limit(2, 7)], ..Policy::strict() }), [""; 0]);
+        let lax = Policy::default_of(Network::Regtest).unwrap();
+        let found = loosened(&old, &Policy { limits: vec![limit(3, 1)], rules: Vec::new(), ..lax });
+        let expected = [
+            "The fee cap rises from 0.10 BTC to 50.00 BTC.",
+            "The fee rate cap of 1000.000 sat/vB is removed.",
+            "The limit on the age of the newest block of 1 day is removed.",
+            "The total limit of 10.00 BTC in 7 days is removed.",
+            "The total limit rises from 2.00 BTC in 1 day to 3.00 BTC in 1 day.",
+        ];
+        assert_eq!(found[..5], expected);
+        assert_eq!(found.len(), 10);
+    }
+
+    #[test]
+    fn a_rule_is_reported_unless_an_old_rule_allowed_as_much() {
+        use Action::{Ask, Refuse, Sign};
+        let any = Conditions::default();
+        let up_to = |btc| Conditions { max_amount: Some(Amount::from_int_btc(btc)), ..any.clone() };
+        let during = |from: u16, to: u16| Conditions {
+            hours: Some(Hours { from_minute: from * 60, to_minute: to * 60 }),
+            ..any.clone()
+        };
+        let within = |btc, days| Conditions { limit: Some(limit(btc, days)), ..any.clone() };
+        let listed = Conditions {
+            recipients: Some(vec![Destination::parse(SUPPLIER, Network::Regtest).unwrap()]),
+            ..any.clone()
+        };
+        let nobody = Conditions { recipients: Some(Vec::new()), ..any.clone() };
+        let cases = [
+            (vec![rule(Sign, &listed)], vec![rule(Sign, &nobody)], 1),
+            (vec![rule(Sign, &listed)], vec![rule(Ask, &nobody)], 0),
+            (vec![rule(Sign, &nobody)], vec![rule(Sign, &nobody)], 0),
+            (vec![rule(Sign, &any)], vec![rule(Sign, &up_to(1)), rule(Ask, &any)], 0),
+            (vec![rule(Sign, &up_to(2))], vec![rule(Sign, &up_to(1))], 0),
+            (vec![rule(Sign, &up_to(1))], vec![rule(Sign, &up_to(2))], 1),
+            (vec![rule(Ask, &any)], vec![rule(Sign, &up_to(1)), rule(Ask, &any)], 1),
+            (vec![rule(Sign, &listed), rule(Refuse, &any)], vec![rule(Sign, &up_to(1)), rule(Ask, &any)], 2),
+            (vec![rule(Refuse, &listed), rule(Sign, &any)], vec![rule(Refuse, &listed), rule(Sign, &any)], 0),
+            (vec![rule(Refuse, &listed), rule(Sign, &any)], vec![rule(Sign, &any), rule(Refuse, &listed)], 1),
+            (vec![rule(Sign, &during(22, 6))], vec![rule(Sign, &during(23, 5))], 0),
+            (vec![rule(Sign, &during(22, 6))], vec![rule(Sign, &during(5, 23))], 1),
+            (vec![rule(Sign, &within(1, 7))], vec![rule(Sign, &within(1, 1))], 1),
+            (vec![], vec![rule(Ask, &any)], 1),
+        ];
+        for (old, new, count) in cases {
+            let [old, new] = [old, new].map(|rules| Policy { rules, ..Policy::strict() });
+            assert_eq!(loosened(&old, &new).len(), count, "{:?} to {:?}", old.rules, new.rules);
+        }
+    }
+}
