@@ -64,6 +64,7 @@ mod payments {
 
 mod policy {
     pub mod authorization;
+    pub mod controls;
     pub mod cross_scheme;
     pub mod dry_run;
     pub mod enforcement;
@@ -77,6 +78,7 @@ mod policy {
 
 mod replication {
     pub mod answers;
+    pub mod broadcast_gate;
     pub mod hostile;
     pub mod random_calls;
     pub mod shared_records;

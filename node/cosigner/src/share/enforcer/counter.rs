@@ -126,3 +126,6 @@ impl PolicyEnforcer {
         Ok(result)
     }
 }
+
+#[cfg(test)]
+mod tests;

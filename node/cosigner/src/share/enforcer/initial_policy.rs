@@ -25,3 +25,28 @@ pub(super) fn establish(db: &WalletDb, network: Network) -> Result<VersionedPoli
     }
     Ok(initial)
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::share::enforcer::scratch::Scratch;
+
+    #[test]
+    fn only_a_new_regtest_share_stores_a_policy_without_a_fee_cap() {
+        let released = Policy::default_of(Network::Regtest);
+        let uncapped = released.clone().map(|policy| Policy { max_fee: None, ..policy });
+        for (network, has_log, policy, is_stored) in [
+            (Network::Bitcoin, false, None, false),
+            (Network::Regtest, true, released, false),
+            (Network::Regtest, false, uncapped, true),
+        ] {
+            let (disk, expected) = (Scratch::new(), VersionedPolicy { version: 0, policy });
+            if has_log {
+                disk.put(AUDIT_HEAD, vec![1]);
+            }
+            assert_eq!(establish(&disk.db, network).unwrap(), expected);
+            assert_eq!(disk.get(POLICY), is_stored.then(|| encoded(&disk.db, &expected).unwrap()));
+        }
+    }
+}

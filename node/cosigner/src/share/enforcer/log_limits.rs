@@ -115,6 +115,29 @@ mod tests {
     }
 
     #[test]
+    fn allowed_and_repeated_requests_have_budgets_of_their_own() {
+        let (now, mut limits) = (Instant::now(), LogLimits::default());
+        for (decided, what) in
+            [(Decided::Allowed, "allowed requests"), (Decided::Repeated, "signatures of what was signed already")]
+        {
+            let mut admit = |seconds| {
+                let mut entry = entry(1, "pays");
+                limits.admit(decided, &mut entry, now + Duration::from_secs(seconds)).then_some(entry.detail)
+            };
+            assert!((0..2_048).all(|_| admit(0).as_deref() == Some("pays")));
+            assert_eq!(admit(0), None);
+            assert_eq!([admit(1), admit(1)], [Some(format!("pays; 1 {what} before it are not written down")), None]);
+        }
+    }
+
+    #[test]
+    fn the_same_refusal_in_another_session_is_a_repeat() {
+        let (now, mut limits) = (Instant::now(), LogLimits::default());
+        let in_session = |byte| Entry { session: Some(tss_wallet::SessionId([byte; 32])), ..entry(1, "locked") };
+        assert_eq!([1, 2].map(|byte| limits.admit(Decided::Refused, &mut in_session(byte), now)), [true, false]);
+    }
+
+    #[test]
     fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
         let (now, mut refusals) = (Instant::now(), LogLimits::default());
         let mut admit = |member: u8, seconds: u32| {

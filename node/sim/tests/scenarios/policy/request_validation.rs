@@ -520,11 +520,16 @@ fn redirecting_a_coin_spent_in_the_mempool_is_detected() {
     let redirected = |outputs: &[&TxOut], sighash| {
         let psbt = spending(&coins, outputs.iter().copied().cloned().collect());
         let inputs = [0, 1, 2].map(|input| InputKey { input, key, sighash });
-        facts::redirected(&member.chain, &member.check(&psbt, &inputs, &[]).unwrap().spend.unwrap())
+        facts::facts(&member.chain, tss_wallet::MemberId([1; 32]), &member.check(&psbt, &inputs, &[]).unwrap())
+            .redirected
     };
-    assert_eq!(redirected(&[&paid], 1), None, "a higher fee");
-    for outputs in [&[&other][..], &[&paid, &other], &[&paid, &paid], &[&burn_output(ONE * 2)]] {
+    assert_eq!(redirected(&[&burn_output(FEE), &paid], 1), None, "a higher fee");
+    for outputs in [&[&other][..], &[&paid], &[&paid, &other], &[&paid, &paid], &[&burn_output(ONE * 2)]] {
         assert_eq!(redirected(outputs, 1), Some(coins[1]), "{outputs:?}");
     }
-    assert_eq!(redirected(&[&paid], 2), Some(coins[1]), "whoever has these signatures chooses the outputs");
+    assert_eq!(
+        redirected(&[&paid, &burn_output(FEE)], 2),
+        Some(coins[1]),
+        "whoever has these signatures chooses the outputs"
+    );
 }
