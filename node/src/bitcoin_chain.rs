@@ -3,6 +3,7 @@
 //! Owns no state. Calls that fail because the node is stopping answer as an empty chain would: the network is closed
 //! before the kernel, so such answers reach no peer.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use bitcoin::block::Header;
@@ -16,6 +17,7 @@ use keyless_p2p::bitcoin::{
     BlockOutcome, BlockRef, Chain, HeaderInfo, HeaderRef, HeadersError, LowWorkStep, LowWorkSync, MempoolTx, Snapshot,
     TxRef,
 };
+use keyless_wallet::WalletManager;
 
 mod addresses;
 mod compact;
@@ -27,11 +29,12 @@ mod rules;
 #[derive(Debug, Clone)]
 pub struct KernelChain {
     kernel: Kernel,
+    wallets: Weak<WalletManager>,
 }
 
 impl KernelChain {
-    pub fn new(kernel: Kernel) -> Self {
-        Self { kernel }
+    pub fn new(kernel: Kernel, wallets: Weak<WalletManager>) -> Self {
+        Self { kernel, wallets }
     }
 }
 
@@ -260,7 +263,11 @@ impl Chain for KernelChain {
     }
 
     fn unbroadcast(&self) -> Vec<(Txid, Wtxid)> {
-        or_empty(self.kernel.unbroadcast())
+        let mut unbroadcast = or_empty(self.kernel.unbroadcast());
+        if let Some(wallets) = self.wallets.upgrade() {
+            unbroadcast.retain(|(txid, _)| wallets.may_announce(*txid));
+        }
+        unbroadcast
     }
 
     fn remove_unbroadcast(&self, txid: &Txid) {

@@ -42,12 +42,15 @@ pub struct KernelView {
     kernel: Kernel,
     args: Args,
     genesis: BlockHash,
+    /// In seconds since 1970. An entry from `mempool.dat` keeps its earlier time.
+    started: u64,
 }
 
 impl KernelView {
     pub fn new(kernel: Kernel, args: Args) -> Self {
         let genesis = bitcoin::constants::genesis_block(args.chain()).block_hash();
-        Self { kernel, args, genesis }
+        let started = u64::try_from(kernel.time()).unwrap_or(0);
+        Self { kernel, args, genesis, started }
     }
 }
 
@@ -177,6 +180,10 @@ impl ChainView for KernelView {
 
     fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
         std::sync::Arc::new(keyless_kernel::scripts::CoreScripts)
+    }
+
+    fn is_new_in_mempool(&self, txid: &Txid) -> bool {
+        or_empty(self.kernel.mempool_tx(txid)).is_some_and(|entry| entry.time >= self.started)
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {

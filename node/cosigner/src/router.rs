@@ -189,7 +189,7 @@ impl Router {
             Message::Delegate(referral) => delegate::on_request(cx.signing(), from, &header, *referral).await,
             Message::AskNonces { count, stock } => one_round::on_ask_nonces(cx.signer(), from, &header, count, stock),
             Message::Sent(transactions) => {
-                gossip::on_sent(cx.chain.as_ref(), &cx.shares, &cx.deferred, from, &header, &transactions)
+                gossip::on_sent(&cx.shares, &cx.host, &cx.deferred, from, &header, &transactions)
             }
             Message::Replicate(request) => replication::on_request(cx.replication(), from, &header, request),
             Message::AskGossip => gossip::on_ask(cx.gossip(), from, &header).await,

@@ -166,6 +166,10 @@ pub const FACT_PULL_INTERVAL: Duration = Duration::from_millis(50);
 pub const FACT_REPLY: Timeout = Timeout::new(3_000, 2);
 /// How long a pull waits for the page that a pull from another member is fetching.
 pub const FACT_TURN: Duration = Duration::from_secs(1);
+/// How long a member that has caught up with a quorum holds its broadcasts for a further member: one that is offline, and one that
+/// is connected but has not answered. Neither may hold them for ever.
+pub const OFFLINE_MEMBER_GRACE: Duration = Duration::from_secs(2);
+pub const SILENT_MEMBER_GRACE: Duration = Duration::from_secs(10);
 /// How long a client waits while the other members are asked for a transaction.
 pub const FACT_LOOKUP: Timeout = Timeout::new(2_000, 8);
 

@@ -270,7 +270,8 @@ impl Node {
     }
 
     fn start_network(&mut self, args: &Args, runtime: &Runtime, config: net::Config) -> Result<(), String> {
-        let chain = Arc::new(KernelChain::new(self.kernel.clone()));
+        let wallets = self.wallets.as_ref().map(Arc::downgrade).unwrap_or_default();
+        let chain = Arc::new(KernelChain::new(self.kernel.clone(), wallets));
         let _guard = runtime.enter();
         let on_any = config.binds.iter().any(|bind| bind.address.ip().is_unspecified());
         self.kernel.find_own_addresses(on_any).map_err(|error| error.to_string())?;

@@ -1,25 +1,35 @@
 //! Recording, submission and rebroadcast of a wallet's signed transactions.
 //!
-//! Owns the set of transactions that the mempool has not accepted yet, and the rebroadcast schedule.
+//! [`Broadcaster::broadcast`] serves a call. Every other submission goes through [`submit`], with a verdict of the [`gate`]. The
+//! ledger says which transactions are due. This module owns the rebroadcast schedule.
 
-use std::collections::BTreeSet;
+pub(crate) mod abandonment;
+pub(crate) mod evidence;
+pub(crate) mod gate;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::entropy;
+use keyless_cosigner::error::reject_code::RejectCode;
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::share::deferred::Awaited;
 use keyless_rpc::wallet::backend::SendNote;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 use tss_wallet::wallet::record::TxRecord;
 
+use crate::broadcast::evidence::MemberView;
+use crate::broadcast::gate::{Evidence, Initiator, Verdict};
 use crate::chain_sync::{ChainSync, SyncError};
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::gossip::Gossip;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
+use crate::quorum::{Keys, Quorum, QuorumAccess};
 
 /// Unconfirmed transactions are rebroadcast after this delay plus a random part of the spread.
 const REBROADCAST_AFTER_S: u64 = 12 * 60 * 60;
@@ -30,17 +40,43 @@ const REBROADCAST_SPREAD_S: u64 = 24 * 60 * 60;
 /// have included it.
 const REBROADCAST_MIN_AGE_S: u64 = 5 * 60;
 
+/// What became of a transaction that was offered through the gate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Offered {
+    Accepted,
+    Later(Awaited),
+    Refused,
+}
+
+/// Carries out a verdict of the gate.
+pub(crate) fn submit(chain: &dyn ChainView, tx: &Transaction, verdict: Verdict, relay: bool) -> Offered {
+    let submitted = match verdict {
+        Verdict::Send => chain.submit(tx, relay),
+        Verdict::MempoolOnly => chain.submit(tx, false),
+        Verdict::Wait => return Offered::Later(Awaited::Facts),
+        Verdict::Withdrawn(_) | Verdict::Settled => return Offered::Refused,
+    };
+    let Err(error) = submitted else { return Offered::Accepted };
+    tracing::debug!(txid = %tx.compute_txid(), %error, "the mempool did not accept a transaction");
+    if RejectCode::of(&error.0).may_pass_later() { Offered::Later(Awaited::Block) } else { Offered::Refused }
+}
+
 /// Gets one wallet's transactions into the mempool.
 pub(crate) struct Broadcaster {
     ledger: Arc<SharedLedger>,
+    quorum: Arc<QuorumAccess>,
     sync: Arc<ChainSync>,
     gossip: Arc<Gossip>,
     chain: Arc<dyn ChainView>,
     options: Arc<WalletOptions>,
     /// Notified when a payment reaches the mempool and its change becomes spendable.
     sent: Notify,
-    /// Sent transactions that are not in the mempool yet, for example because the local chain still lacks their inputs.
-    deferred: Mutex<BTreeSet<Txid>>,
+    /// The gate has made a due transaction wait until this member has caught up.
+    is_holding: AtomicBool,
+    /// See [`MemberView::is_adopting`].
+    is_adopting: AtomicBool,
+    /// The other members have been asked for news since the rebroadcast became due.
+    has_verified_contact: AtomicBool,
     /// Unix time of the next rebroadcast of unconfirmed transactions.
     next_rebroadcast: AtomicU64,
 }
@@ -48,6 +84,7 @@ pub(crate) struct Broadcaster {
 impl Broadcaster {
     pub(crate) fn new(
         ledger: Arc<SharedLedger>,
+        quorum: Arc<QuorumAccess>,
         sync: Arc<ChainSync>,
         gossip: Arc<Gossip>,
         chain: Arc<dyn ChainView>,
@@ -56,12 +93,15 @@ impl Broadcaster {
         let next_rebroadcast = AtomicU64::new(next_rebroadcast(chain.now()));
         Self {
             ledger,
+            quorum,
             sync,
             gossip,
             chain,
             options,
             sent: Notify::default(),
-            deferred: Mutex::default(),
+            is_holding: AtomicBool::new(false),
+            is_adopting: AtomicBool::new(true),
+            has_verified_contact: AtomicBool::new(false),
             next_rebroadcast,
         }
     }
@@ -71,16 +111,22 @@ impl Broadcaster {
         self.options.broadcast
     }
 
-    /// Has a recorded transaction submitted at the next block.
-    pub(crate) fn defer(&self, txid: Txid) {
-        self.deferred.lock().insert(txid);
+    /// Whether [`Self::submit_due`] must run once this member has caught up.
+    pub(crate) fn is_holding(&self) -> bool {
+        self.is_holding.load(Ordering::Acquire)
+    }
+
+    /// Tells the gate whether other members' transactions, which may be replacements, wait to enter the ledger. Call it with the
+    /// ledger locked.
+    pub(crate) fn set_adopting(&self, is_adopting: bool) {
+        self.is_adopting.store(is_adopting, Ordering::Release);
     }
 
     /// Whether any transaction is in the mempool, or would be submitted by [`Self::resubmit_after_load`].
     pub(crate) fn has_unconfirmed(&self) -> bool {
-        let is_pending =
-            |record: &TxRecord| record.in_mempool() || (self.options.broadcast && awaits_submission(record));
-        self.ledger.lock().ledger().unconfirmed().any(is_pending)
+        let wallet = self.ledger.lock();
+        let stands = |record: &TxRecord| record.is_inactive() && gate::withdrawal(&wallet, record.txid).is_none();
+        wallet.ledger().unconfirmed().any(|record| record.in_mempool() || (self.options.broadcast && stands(record)))
     }
 
     /// Returns when the next payment reaches the mempool.
@@ -88,7 +134,7 @@ impl Broadcaster {
         self.sent.notified().await;
     }
 
-    /// Records a signed transaction in the ledger, durably.
+    /// Records a signed transaction in the ledger, durably. This withdraws the transaction that the note says it replaces.
     pub(crate) fn record(&self, tx: &Transaction, note: LedgerNote) -> Result<Txid, DatabaseError> {
         let mut wallet = self.ledger.lock();
         let txid = wallet.commit_transaction(tx, note, self.chain.now())?;
@@ -96,8 +142,8 @@ impl Broadcaster {
         Ok(txid)
     }
 
-    /// Submits a recorded transaction to the mempool and relays it. A rejection is logged: the payment stands and is
-    /// retried at the next block.
+    /// Submits and relays a recorded transaction that a call has asked to send, which ends its abandonment. A rejection is logged:
+    /// the payment stands and is due at the next block.
     pub(crate) fn broadcast(&self, tx: &Transaction) {
         if !self.options.broadcast {
             return;
@@ -107,7 +153,7 @@ impl Broadcaster {
         let mut wallet = self.ledger.lock();
         match self.chain.submit(tx, true) {
             Ok(()) => {
-                if let Err(error) = self.sync.record_in_mempool(&mut wallet, tx) {
+                if let Err(error) = self.sync.record_sent(&mut wallet, tx) {
                     tracing::error!(wallet = self.ledger.name(), %error, "a sent transaction could not be recorded");
                 }
                 drop(wallet);
@@ -120,11 +166,6 @@ impl Broadcaster {
                     wallet = self.ledger.name(), %txid,
                     "CommitTransaction(): Transaction cannot be broadcast immediately, {error}"
                 );
-                // The parent transaction, made by another member, may not have arrived yet. Retry at the next block.
-                // As in Core, a postdated transaction waits for the user or for the periodic rebroadcast.
-                if !error.to_string().contains("non-final") {
-                    self.deferred.lock().insert(txid);
-                }
             }
         }
     }
@@ -138,47 +179,95 @@ impl Broadcaster {
         Ok(txid)
     }
 
-    /// Resubmits the wallet's unconfirmed transactions to the mempool after loading.
-    pub(crate) fn resubmit_after_load(&self) -> Result<(), SyncError> {
-        let waiting: Vec<Txid> = {
-            let wallet = self.ledger.lock();
-            wallet.ledger().unconfirmed().filter(|record| awaits_submission(record)).map(|record| record.txid).collect()
+    /// Asks the gate. `wallet` is the locked ledger.
+    pub(crate) fn verdict(&self, wallet: &Wallet, tx: &Transaction, initiator: Initiator) -> Verdict {
+        let Some(Keys { quorum: Quorum::Network(cosigner), share_state }) = self.quorum.keys() else {
+            return gate::decide(&Evidence::of(wallet), tx, initiator);
         };
-        self.deferred.lock().extend(waiting);
-        // Do not relay now; the periodic rebroadcast announces them to peers.
-        self.submit_deferred(false)
+        let is_adopting = self.is_adopting.load(Ordering::Acquire);
+        MemberView { cosigner: &cosigner, share: &share_state, wallet: Some(wallet), is_adopting }
+            .verdict(tx, initiator)
     }
 
-    /// Resubmits the transactions deferred until the chain has their inputs, parents first.
-    pub(crate) fn submit_deferred(&self, relay: bool) -> Result<(), SyncError> {
+    /// Offers a recorded transaction through the gate. It stays due until the mempool accepts it. The ledger is locked throughout,
+    /// so that no call can withdraw the transaction after the verdict.
+    pub(crate) fn offer_recorded(&self, wallet: &mut Wallet, txid: Txid, relay: bool) -> Result<Offered, SyncError> {
+        let Some(tx) = wallet.ledger().get(&txid).map(|record| Arc::clone(&record.tx)) else {
+            return Ok(Offered::Refused);
+        };
+        wallet.end_dormancy(&txid);
+        let offered = submit(self.chain.as_ref(), &tx, self.verdict(wallet, &tx, Initiator::ThisNode), relay);
+        match offered {
+            Offered::Accepted => self.sync.record_in_mempool(wallet, &tx)?,
+            Offered::Later(Awaited::Facts) => self.is_holding.store(true, Ordering::Release),
+            Offered::Later(Awaited::Block) | Offered::Refused => {}
+        }
+        Ok(offered)
+    }
+
+    /// Offers a transaction that another member has sent.
+    pub(crate) fn offer_relayed(&self, tx: &Transaction) -> Offered {
+        let wallet = self.ledger.lock();
+        let verdict = self.verdict(&wallet, tx, Initiator::Member);
+        // A call can withdraw only a recorded transaction. Any other is validated without blocking the wallet.
+        let _locked = wallet.ledger().get(&tx.compute_txid()).is_some().then_some(wallet);
+        submit(self.chain.as_ref(), tx, verdict, true)
+    }
+
+    /// Offers a recorded transaction through the gate: now, or once this member has caught up.
+    pub(crate) fn volunteer(&self, txid: Txid) {
+        if let Err(error) = self.offer_and_announce(|_, record| record.txid == txid, true) {
+            tracing::error!(wallet = self.ledger.name(), %txid, %error, "a sent transaction could not be recorded");
+        }
+    }
+
+    /// Resubmits the wallet's unconfirmed transactions to the mempool after loading.
+    pub(crate) fn resubmit_after_load(&self) -> Result<(), SyncError> {
+        // Do not relay now; the periodic rebroadcast announces them to peers.
+        self.offer_and_announce(|_, record| record.is_inactive(), false)
+    }
+
+    /// Submits the transactions that the mempool has yet to accept, for example because the local chain lacked their inputs.
+    pub(crate) fn submit_due(&self) -> Result<(), SyncError> {
+        self.is_holding.store(false, Ordering::Release);
+        self.offer_and_announce(|wallet, record| record.is_inactive() && !wallet.is_dormant(&record.txid), true)
+    }
+
+    /// The same at a new tip. The ledger is not searched for each block of the initial download.
+    pub(crate) fn submit_at_block(&self) -> Result<(), SyncError> {
+        if self.chain.is_initial_block_download() { Ok(()) } else { self.submit_due() }
+    }
+
+    fn offer_and_announce(&self, is_due: impl Fn(&Wallet, &TxRecord) -> bool, relay: bool) -> Result<(), SyncError> {
         if !self.options.broadcast {
             return Ok(());
         }
-        let ids = std::mem::take(&mut *self.deferred.lock());
-        if ids.is_empty() {
-            return Ok(());
-        }
-        let mut waiting: Vec<(u64, Arc<Transaction>)> = {
-            let wallet = self.ledger.lock();
-            let records =
-                ids.iter().filter_map(|txid| wallet.ledger().get(txid)).filter(|record| awaits_submission(record));
-            records.map(|record| (record.order, Arc::clone(&record.tx))).collect()
-        };
-        waiting.sort_by_key(|(order, _)| *order);
-        for (_, tx) in waiting {
-            match self.chain.submit(&tx, relay) {
-                Ok(()) => {
-                    self.sync.mempool_added(&tx)?;
-                    self.gossip.announce(&tx);
-                }
-                Err(error) => {
-                    let txid = tx.compute_txid();
-                    tracing::debug!(wallet = self.ledger.name(), %txid, %error, "not in the mempool yet");
-                    self.deferred.lock().insert(txid);
-                }
+        for tx in self.unconfirmed(is_due) {
+            if self.offer_recorded(&mut self.ledger.lock(), tx.compute_txid(), relay)? == Offered::Accepted {
+                self.sent.notify_waiters();
+                self.gossip.announce(&tx);
             }
         }
         Ok(())
+    }
+
+    /// The matching unconfirmed transactions, parents first.
+    fn unconfirmed(&self, matches: impl Fn(&Wallet, &TxRecord) -> bool) -> Vec<Arc<Transaction>> {
+        let wallet = self.ledger.lock();
+        wallet
+            .ledger()
+            .unconfirmed()
+            .filter(|record| matches(&wallet, record))
+            .map(|record| Arc::clone(&record.tx))
+            .collect()
+    }
+
+    /// The wallet's mempool transactions that pass the gate, parents first.
+    pub(crate) fn announceable(&self) -> Vec<Transaction> {
+        let passing = self.unconfirmed(|wallet, record| {
+            record.in_mempool() && self.verdict(wallet, &record.tx, Initiator::ThisNode) == Verdict::Send
+        });
+        passing.into_iter().map(Arc::unwrap_or_clone).collect()
     }
 
     /// Core's `MaybeResendWalletTxs`: rebroadcasts unconfirmed transactions every 12 to 36 hours.
@@ -190,19 +279,27 @@ impl Broadcaster {
         if !self.options.broadcast || self.chain.is_initial_block_download() {
             return;
         }
-        self.next_rebroadcast.store(next_rebroadcast(now), Ordering::Relaxed);
-        let unconfirmed: Vec<Transaction> = {
+        if let Some(Keys { quorum: Quorum::Network(cosigner), share_state }) = self.quorum.keys()
+            && !self.has_verified_contact.swap(true, Ordering::Relaxed)
+        {
+            // A machine that wakes from sleep finds the timer due before it finds its links dead.
+            return replication::verify_contact(cosigner.replication(), &share_state);
+        }
+        let tip = self.ledger.lock().tip();
+        let best_time = tip.and_then(|tip| self.chain.block_facts(&tip.hash)).map_or(0, |facts| u64::from(facts.time));
+        let mut sent = 0_usize;
+        for tx in self.unconfirmed(|_, record| record.time_received.saturating_add(REBROADCAST_MIN_AGE_S) <= best_time)
+        {
             let wallet = self.ledger.lock();
-            let best_time =
-                wallet.tip().and_then(|tip| self.chain.block_facts(&tip.hash)).map_or(0, |facts| u64::from(facts.time));
-            let open = wallet.ledger().unconfirmed().filter(|record| {
-                let unconfirmed = (record.in_mempool() && !record.tx.is_coinbase()) || awaits_submission(record);
-                let unconfirmed = unconfirmed && !wallet.is_withdrawn(&record.txid);
-                unconfirmed && record.time_received.saturating_add(REBROADCAST_MIN_AGE_S) <= best_time
-            });
-            open.map(|record| record.tx.as_ref().clone()).collect()
-        };
-        let sent = unconfirmed.iter().filter(|tx| self.chain.submit(tx, true).is_ok()).count();
+            match submit(self.chain.as_ref(), &tx, self.verdict(&wallet, &tx, Initiator::ThisNode), true) {
+                Offered::Accepted => sent += 1,
+                // The rebroadcast stays due.
+                Offered::Later(Awaited::Facts) => return,
+                Offered::Later(Awaited::Block) | Offered::Refused => {}
+            }
+        }
+        self.next_rebroadcast.store(next_rebroadcast(now), Ordering::Relaxed);
+        self.has_verified_contact.store(false, Ordering::Relaxed);
         if sent > 0 {
             tracing::info!(
                 "[{}] ResubmitWalletTransactions: resubmit {sent} unconfirmed transactions",
@@ -210,12 +307,6 @@ impl Broadcaster {
             );
         }
     }
-}
-
-/// Whether a transaction still awaits submission: it is in neither a block nor the mempool, and is not abandoned or a
-/// coinbase.
-fn awaits_submission(record: &TxRecord) -> bool {
-    record.is_inactive() && !record.is_abandoned() && !record.tx.is_coinbase()
 }
 
 /// Picks the time of the next rebroadcast. Used when the wallet is opened and after each rebroadcast.

@@ -88,7 +88,7 @@ impl ChainSync {
         match event {
             FeedEvent::BlockConnected { height, block } => self.connected(*height, block),
             FeedEvent::BlockDisconnected { height, hash } => self.disconnected(*height, hash),
-            FeedEvent::MempoolAdded { transaction } => self.mempool_added(transaction),
+            FeedEvent::MempoolAdded { transaction } => self.record_sent(&mut self.ledger.lock(), transaction),
             FeedEvent::MempoolRemoved { txid, reason } => self.mempool_removed(txid, reason),
             FeedEvent::ChainStateFlushed { best } => self.flushed(best),
             FeedEvent::TipChanged { .. } => Ok(()),
@@ -137,6 +137,20 @@ impl ChainSync {
 
     pub(crate) fn mempool_added(&self, transaction: &Transaction) -> Result<(), SyncError> {
         self.record_in_mempool(&mut self.ledger.lock(), transaction)
+    }
+
+    /// Records a transaction that has just entered the mempool. No member volunteers an abandoned one, so somebody has sent it on
+    /// purpose. As in Core, that ends the abandonment.
+    pub(crate) fn record_sent(&self, wallet: &mut Wallet, transaction: &Transaction) -> Result<(), SyncError> {
+        if wallet.is_shared() && wallet.ledger().concerns(transaction, wallet.keys()) {
+            let txid = transaction.compute_txid();
+            let is_abandoned =
+                wallet.is_withdrawn(&txid) || wallet.ledger().get(&txid).is_some_and(|record| record.is_abandoned());
+            if is_abandoned && self.chain.is_new_in_mempool(&txid) {
+                wallet.note_resent(txid)?;
+            }
+        }
+        self.record_in_mempool(wallet, transaction)
     }
 
     pub(crate) fn record_in_mempool(&self, wallet: &mut Wallet, transaction: &Transaction) -> Result<(), SyncError> {

@@ -64,6 +64,11 @@ pub trait ChainView: Chain {
 
     fn mempool(&self) -> Vec<MempoolEntry>;
 
+    /// Whether a transaction is in the mempool because it was sent since this node started, and not from `mempool.dat`.
+    fn is_new_in_mempool(&self, txid: &Txid) -> bool {
+        self.mempool_transaction(txid).is_some()
+    }
+
     fn mempool_ancestry(&self, txid: &Txid) -> Option<Ancestry>;
     fn has_mempool_descendants(&self, txid: &Txid) -> bool;
     /// For each coin on its own, the extra fee needed to bring its unconfirmed ancestors up to `rate`.

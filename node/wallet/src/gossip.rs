@@ -35,14 +35,6 @@ impl Gossip {
         }
     }
 
-    /// The wallet's mempool transactions, in order of arrival.
-    pub(crate) fn unconfirmed(&self) -> Vec<Transaction> {
-        let wallet = self.ledger.lock();
-        let records =
-            wallet.ledger().unconfirmed().filter(|record| record.in_mempool() && !wallet.is_withdrawn(&record.txid));
-        records.map(|record| record.tx.as_ref().clone()).collect()
-    }
-
     /// The labels of the receiving addresses.
     pub(crate) fn labels(&self) -> Vec<AddressLabel> {
         let wallet = self.ledger.lock();

@@ -74,8 +74,14 @@ impl LoadedWallet {
         let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));
         let pool =
             Arc::new(AddressPool::new(ledger.clone(), quorum.clone(), chain.clone(), options.clone(), env.clone()));
-        let broadcaster =
-            Arc::new(Broadcaster::new(ledger.clone(), sync.clone(), gossip.clone(), chain.clone(), options.clone()));
+        let broadcaster = Arc::new(Broadcaster::new(
+            ledger.clone(),
+            quorum.clone(),
+            sync.clone(),
+            gossip.clone(),
+            chain.clone(),
+            options.clone(),
+        ));
         let signer = Arc::new(Signer::new(ledger.clone(), quorum.clone(), chain.clone()));
         let payments = Payments::new(PaymentDependencies {
             ledger: ledger.clone(),
@@ -99,7 +105,7 @@ impl LoadedWallet {
             coverage: coverage.clone(),
             pool: pool.clone(),
             broadcaster: broadcaster.clone(),
-            chain: chain.clone(),
+            chain,
             env: env.clone(),
         });
         let backup = Arc::new(Backup::new(ledger.clone(), quorum.clone(), options, env.clone()));
@@ -110,7 +116,7 @@ impl LoadedWallet {
             importer: Arc::new(importer),
             payments: Arc::new(payments),
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
-            policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone(), chain),
+            policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone()),
             membership: Membership::new(ledger.clone(), quorum.clone()),
             automatic_backup: Arc::new(AutomaticBackup::new(backup.clone())),
             backup,
@@ -142,8 +148,9 @@ impl LoadedWallet {
     pub(crate) fn apply(&self, event: &Queued) {
         let result = match event {
             Queued::Event(FeedEvent::TipChanged { .. }) => {
+                let submitted = self.broadcaster.submit_at_block();
                 self.replicator.maintain();
-                self.broadcaster.submit_deferred(true)
+                submitted
             }
             event => self.sync.apply(event),
         };

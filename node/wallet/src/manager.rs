@@ -26,16 +26,20 @@ pub(crate) mod verify;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use bitcoin::Txid;
 use keyless_cosigner::env::{Environment, Task};
 use keyless_cosigner::protocol::{gossip, keygen};
 use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_p2p::cosigners::{self, Carrier};
 use keyless_rpc::wallet::backend::SetupRequest;
 use parking_lot::Mutex;
 use tss_wallet::wallet::Wallet;
 
+use crate::broadcast::evidence::MemberView;
+use crate::broadcast::gate::{Initiator, Verdict};
 use crate::chain_view::ChainView;
 use crate::disk::archive;
 use crate::disk::names::directories;
@@ -274,12 +278,33 @@ impl WalletManager {
         let _applying = self.registry.lock_events();
         if let (Queued::Event(FeedEvent::TipChanged { height }), Some(cosigner)) = (event, self.member.core()) {
             cosigner.carrier().set_height(*height);
-            gossip::retry_deferred(cosigner.chain().as_ref(), cosigner.deferred());
+            gossip::retry_at_block(cosigner.shares(), cosigner.host(), cosigner.deferred());
         }
         let wallets = self.registry.all();
         for wallet in wallets {
             wallet.apply(event);
         }
+    }
+
+    /// Whether the node may announce again a mempool transaction that no peer has fetched yet. Core keeps such transactions in its
+    /// unbroadcast set, across restarts too. Each wallet that knows the transaction asks the broadcast gate.
+    pub fn may_announce(&self, txid: Txid) -> bool {
+        let Some(tx) = self.node.chain.mempool_transaction(&txid) else { return true };
+        let mut verdicts = Vec::new();
+        for loaded in self.registry.all() {
+            let wallet = loaded.wallet();
+            if wallet.involves(&tx) {
+                verdicts.push(loaded.broadcaster.verdict(&wallet, &tx, Initiator::ThisNode));
+            }
+        }
+        if let Some(cosigner) = self.member.core() {
+            for share in cosigner.states().iter().filter(|share| self.registry.by_id(share.wallet()).is_none()) {
+                if !share.facts().versions(Topic::TRANSACTION, txid.as_ref()).is_ok_and(|facts| facts.is_empty()) {
+                    verdicts.push(MemberView::unloaded(cosigner, share).verdict(&tx, Initiator::ThisNode));
+                }
+            }
+        }
+        verdicts.iter().all(|verdict| *verdict == Verdict::Send)
     }
 
     /// The queue to which the node sends chain events.

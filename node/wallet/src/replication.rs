@@ -3,6 +3,7 @@
 //! The ledger queues its own changes, and the co-signer queues the facts that arrive. One task, which runs only while there is
 //! work, turns the first into facts and applies the second. Both queues are on disk.
 
+mod abandonment;
 pub(crate) mod confirmations;
 mod labels;
 mod notes;
@@ -20,7 +21,8 @@ use std::time::Duration;
 
 use bitcoin::{Block, BlockHash, Script, Transaction, Txid};
 use keyless_cosigner::env::{Environment, Instant, sleep};
-use keyless_cosigner::protocol::replication;
+use keyless_cosigner::protocol::{gossip, replication};
+use keyless_cosigner::share::exchange::Contact;
 use keyless_cosigner::wire::AddressLabel;
 use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::{Cosigner, EpochState};
@@ -33,13 +35,13 @@ use tss_wallet::wallet::notes::Noted;
 use tss_wallet::wallet::outbox::Origin;
 
 use crate::address_pool::AddressPool;
-use crate::broadcast::Broadcaster;
+use crate::broadcast::{Broadcaster, Offered};
 use crate::chain_sync::ChainSync;
 use crate::chain_sync::coverage::ScanCoverage;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum, QuorumAccess};
-use crate::replication::schedule::{Knowledge, MAX_SUBMISSION_WAIT, Schedule};
+use crate::replication::schedule::{Knowledge, Schedule};
 use crate::replication::step::{FollowUp, Result, Step};
 
 pub(crate) use self::labels::LabelSource;
@@ -53,6 +55,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CALLER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a client waits for a transaction whose facts have arrived to enter the ledger, as it may with the next block.
 const ADOPTION_WAIT: Duration = Duration::from_secs(3);
+/// How long calls wait after a load for the wallet's unconfirmed transactions to pass the broadcast gate.
+const RESUBMISSION_WAIT: Duration = Duration::from_secs(3);
 /// How long an unload waits for the task.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -113,12 +117,12 @@ impl Replicator {
         let ReplicationDependencies { ledger, sync, chain, broadcaster, .. } = &self.parts;
         let mut wallet = ledger.lock();
         let result = wallet.apply_shared(|wallet| {
-            let (chain, broadcasts) = (chain.as_ref(), broadcaster.is_enabled());
+            let chain = chain.as_ref();
             let (follow_up, touched) = (&mut follow_up, &mut touched);
             let mut step =
-                Step { cosigner: &cosigner, share: &share, chain, sync, broadcasts, wallet, follow_up, touched };
+                Step { cosigner: &cosigner, share: &share, chain, sync, broadcaster, wallet, follow_up, touched };
             topics::publish_changes(&mut step, Origin::User, usize::MAX)?;
-            work(&mut step)
+            work(&mut step).and_then(|value| offer_due(&mut step).map(|()| value))
         });
         ledger.notify(&wallet, &touched);
         Ok((result?, follow_up))
@@ -157,13 +161,27 @@ impl Replicator {
         }
     }
 
-    /// Wakes the task if it has failed, or if a postponed fact may apply now.
+    /// Wakes the task if it has failed, or if a postponed fact or a held broadcast may proceed now.
     pub(crate) fn maintain(self: &Arc<Self>) {
-        let Some((_, share)) = self.member() else { return };
+        let Some((cosigner, share)) = self.member() else { return };
         let has_failed = self.task.lock().has_failed;
-        if has_failed || self.has_retries(&share) {
+        if has_failed || self.has_retries(&share) || self.is_about_to_broadcast(&cosigner, &share) {
             self.wake();
         }
+    }
+
+    fn is_about_to_broadcast(&self, cosigner: &Cosigner, share: &EpochState) -> bool {
+        self.parts.broadcaster.is_holding() && replication::contact(cosigner.peers(), share) != Contact::Away
+    }
+
+    /// Tells the broadcast gate whether the ledger may still lack transactions whose facts have arrived.
+    fn report_adoptions(&self, step: &Step<'_>) {
+        let (schedule, facts) = (self.schedule.lock(), step.share.facts());
+        let has_retries = || {
+            schedule.has_learned(&Knowledge::of(step.wallet))
+                && facts.postponed().iter().any(|key| key.topic == Topic::TRANSACTION)
+        };
+        step.broadcaster.set_adopting(facts.has_unapplied() || schedule.is_adopting() || has_retries());
     }
 
     fn has_retries(&self, share: &EpochState) -> bool {
@@ -199,7 +217,7 @@ impl Replicator {
 
     /// Does one batch of each kind of work.
     fn work(&self) -> Result<Progress> {
-        let Some((_, share)) = self.member() else { return Ok(Progress::Finished) };
+        let Some((cosigner, share)) = self.member() else { return Ok(Progress::Finished) };
         let ReplicationDependencies { ledger, pool, coverage, broadcaster, .. } = &self.parts;
         // A fact about an address applies only once that address is derived.
         if share.facts().has_unapplied() || share.facts().has_postponed() {
@@ -210,6 +228,9 @@ impl Replicator {
             let retries =
                 self.schedule.lock().take_retries(BATCH, Knowledge::of(step.wallet), || share.facts().postponed());
             unapplied.keys.iter().chain(&retries).try_for_each(|key| topics::apply(step, key))?;
+            if !step.follow_up.to_adopt.is_empty() {
+                broadcaster.set_adopting(true);
+            }
             Ok(unapplied.keys.len() + retries.len())
         })?;
         if unapplied.keys.iter().any(|key| key.topic == Topic::TRANSACTION) {
@@ -218,43 +239,58 @@ impl Replicator {
         if share.facts().has_unapplied() {
             share.facts().mark_applied(unapplied)?;
         }
-        self.schedule.lock().queue_submissions(std::mem::take(&mut follow_up.to_submit));
+        self.schedule.lock().queue_adoptions(std::mem::take(&mut follow_up.to_adopt));
         self.prove(follow_up)?;
 
         let is_current = share.exchange().is_current() && !share.facts().has_unapplied();
         let (count, follow_up) = self.step(|step| {
-            let submissions = self.schedule.lock().take_submissions(BATCH, is_current);
-            submissions.iter().try_for_each(|txid| topics::adopt(step, *txid))?;
+            let adoptions = self.schedule.lock().take_adoptions(BATCH, is_current);
+            adoptions.iter().try_for_each(|txid| topics::adopt(step, *txid))?;
             let queued = step.wallet.unshared_count(Origin::Observed);
             let due = self.schedule.lock().due_observations(queued, share.me().get(), is_current);
             let published = topics::publish_changes(step, Origin::Observed, due.min(BATCH))?;
             self.schedule.lock().note_published(published);
-            Ok(submissions.len() + published)
+            self.report_adoptions(step);
+            Ok(adoptions.len() + published)
         })?;
         done += count;
-        if !follow_up.to_defer.is_empty() {
-            follow_up.to_defer.iter().for_each(|txid| broadcaster.defer(*txid));
-            // The block that they were waiting for may have arrived during the step.
-            broadcaster.submit_deferred(true)?;
-        }
         self.prove(follow_up)?;
 
-        let resubmission = *self.resubmission.lock();
-        let is_settled = is_current && done == 0 && !self.has_retries(&share);
-        if resubmission.is_some_and(|since| is_settled || since.elapsed() >= MAX_SUBMISSION_WAIT) {
-            let resubmitted = broadcaster.resubmit_after_load();
-            *self.resubmission.lock() = None;
-            resubmitted?;
-        }
+        self.release_broadcasts(&cosigner, &share, done == 0)?;
         if ledger.lock().due_rescan().is_some() {
             coverage.rescan_in_background();
         }
-        let is_waiting = self.schedule.lock().is_waiting() || self.is_resubmitting() || self.has_retries(&share);
+        let is_waiting = self.schedule.lock().is_waiting()
+            || self.is_resubmitting()
+            || self.has_retries(&share)
+            || self.is_about_to_broadcast(&cosigner, &share);
         Ok(match (done > 0 || share.facts().has_unapplied(), is_waiting) {
             (true, _) => Progress::Made,
             (false, true) => Progress::Waiting,
             (false, false) => Progress::Finished,
         })
+    }
+
+    /// Offers again what the broadcast gate has held until this member caught up.
+    fn release_broadcasts(&self, cosigner: &Cosigner, share: &EpochState, is_idle: bool) -> Result<()> {
+        let broadcaster = &self.parts.broadcaster;
+        let is_drained = is_idle && !share.facts().has_unapplied();
+        let is_current = || is_drained && replication::contact(cosigner.peers(), share) == Contact::Current;
+        let resubmission = *self.resubmission.lock();
+        if let Some(since) = resubmission {
+            // The limit frees the waiting calls. The gate holds the transactions beyond it.
+            if (is_current() && !self.has_retries(share)) || since.elapsed() >= RESUBMISSION_WAIT {
+                let resubmitted = broadcaster.resubmit_after_load();
+                *self.resubmission.lock() = None;
+                resubmitted?;
+            }
+        } else if broadcaster.is_holding() && is_current() {
+            broadcaster.submit_due()?;
+        }
+        if is_drained {
+            gossip::retry_after_facts(cosigner.gossip(), cosigner.deferred(), share);
+        }
+        Ok(())
     }
 
     /// Publishes the Merkle proofs that a step has found missing. Blocks are read without the ledger's lock.
@@ -273,7 +309,7 @@ impl Replicator {
 
     /// Waits until they are in the mempool, so that balances include their change.
     pub(crate) async fn await_resubmission(&self) {
-        wait_until(2 * MAX_SUBMISSION_WAIT, || !self.is_resubmitting() || self.parts.ledger.is_closed()).await;
+        wait_until(2 * RESUBMISSION_WAIT, || !self.is_resubmitting() || self.parts.ledger.is_closed()).await;
     }
 
     /// Publishes what users have changed, and waits for the task of a closed wallet to end.
@@ -336,6 +372,19 @@ impl Replicator {
         let (cosigner, share) = self.member()?;
         replication::find_block(cosigner.transport(), cosigner.shares(), &share, hash).await
     }
+}
+
+/// Offers what a step has made due before the ledger is unlocked, so that clients do not see a new payment outside the mempool.
+fn offer_due(step: &mut Step<'_>) -> Result<()> {
+    let mut due = std::mem::take(&mut step.follow_up.to_offer);
+    due.sort_by_key(|txid| step.wallet.ledger().get(txid).map(|record| record.order));
+    for txid in due {
+        if step.broadcaster.offer_recorded(step.wallet, txid, true)? == Offered::Accepted {
+            // Its entry into the mempool has been notified.
+            step.touched.remove(&txid);
+        }
+    }
+    Ok(())
 }
 
 enum Progress {

@@ -138,3 +138,39 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     assert_eq!(watching.call("getaddressinfo", json!([own]))["labels"], json!(["@Invoice 7"]));
     assert_eq!(watching.call("listlockunspent", json!([])), a.call("listlockunspent", json!([])));
 }
+
+#[test]
+fn an_abandonment_outlasts_a_saved_mempool_and_ends_when_the_payment_is_sent_by_hand() {
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static).conf("walletbroadcast=0").conf("keypool=20").started();
+    quorum.create_wallet("w");
+    let [a, b, c] = [0, 1, 2].map(|member| quorum.wallet(member, "w"));
+    mine(&quorum, 0, 1, &address(&a, "bech32"));
+    mine(&quorum, 0, 100, AWAY);
+    let txid = a.call("sendtoaddress", json!({"address": AWAY, "amount": 1, "fee_rate": 2}));
+    let paid = a.call("gettransaction", json!([txid]));
+    let is_abandoned =
+        |wallet: &RpcClient| wallet.call("gettransaction", json!([txid]))["details"][0]["abandoned"] == true;
+
+    // Only the third member's mempool gets the payment, a minute before its restart.
+    for wallet in [&a, &b, &c] {
+        wallet.call("setnetworkactive", json!([false]));
+    }
+    until_true("the third member has no peers", DEADLINE, || c.call("getconnectioncount", json!([])) == 0);
+    c.call("setmocktime", json!([paid["time"].as_u64().unwrap() - 60]));
+    c.call("sendrawtransaction", json!([paid["hex"]]));
+    quorum.members[2].stop();
+    a.call("abandontransaction", json!([txid]));
+    until_true("the second member follows", DEADLINE, || is_abandoned(&b));
+    quorum.members[2].start();
+    let c = quorum.wallet(2, "w");
+    until_true("mempool.dat is loaded", DEADLINE, || c.try_call("getmempoolentry", json!([txid])).is_ok());
+    assert!(!is_abandoned(&c));
+    c.call("setlabel", json!([AWAY, "restarted"]));
+    until_true("the third member's records arrive", DEADLINE, || {
+        a.try_call("getaddressesbylabel", json!(["restarted"])).is_ok()
+    });
+    assert!(is_abandoned(&a));
+
+    b.call("sendrawtransaction", json!([paid["hex"]]));
+    until_true("the abandonment ends on the first member", DEADLINE, || !is_abandoned(&a));
+}

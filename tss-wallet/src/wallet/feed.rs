@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use bdk_chain::BlockId;
+use bitcoin::absolute::LockTime;
 use bitcoin::{Block, OutPoint, ScriptBuf, Transaction, Txid};
 
 use super::Wallet;
@@ -16,7 +17,7 @@ use super::keychain::imported::ScriptId;
 use super::labels::Purpose;
 use super::ledger::Arrival;
 use super::outbox::{Change, Origin, notes_of};
-use super::record::{BlockPosition, TxState};
+use super::record::{BlockPosition, TxRecord, TxState};
 use super::storage::{Durability, StorageError, Write};
 
 /// Seconds a block's time may be before the wallet's birth and still be looked at.
@@ -122,6 +123,7 @@ impl Wallet {
             writes.extend(self.take_tx(tx, state, Arrival::Live { now }, &mut touched)?);
             self.ledger.unmark_conflicts_of(tx, height);
         }
+        self.ledger.dormant.extend(&touched);
         let parent = height.checked_sub(1).map(|height| BlockId { height, hash: block.header.prev_blockhash });
         self.ledger.set_tip(parent);
         // After a crash the node may still have this block as its tip. The wallet must then connect it again.
@@ -141,7 +143,7 @@ impl Wallet {
             return Ok(touched);
         }
         // A list of the mempool may be older than the last block.
-        if self.ledger.get(&tx.compute_txid()).is_some_and(super::record::TxRecord::is_confirmed) {
+        if self.ledger.get(&tx.compute_txid()).is_some_and(TxRecord::is_confirmed) {
             return Ok(touched);
         }
         let writes = self.take_tx(tx, TxState::InMempool, Arrival::Live { now }, &mut touched)?;
@@ -163,8 +165,9 @@ impl Wallet {
         }
         let txid = tx.compute_txid();
         let inactive = TxState::Inactive { abandoned: false };
-        if self.ledger.get(&txid).is_some_and(super::record::TxRecord::in_mempool) {
+        if self.ledger.get(&txid).is_some_and(TxRecord::in_mempool) {
             self.ledger.force_state(txid, inactive);
+            self.ledger.dormant.insert(txid);
             touched.insert(txid);
         }
         let mut writes = Vec::new();
@@ -176,7 +179,8 @@ impl Wallet {
         Ok(touched)
     }
 
-    /// A signed transaction of ours, before it goes to the mempool: on the disk when this returns.
+    /// A signed transaction of ours, before it goes to the mempool: on the disk when this returns. The same write marks the
+    /// transaction that it replaces.
     pub fn commit_transaction(&mut self, tx: &Transaction, note: SendNote, now: u64) -> Result<Txid, StorageError> {
         let txid = tx.compute_txid();
         let mut touched = Touched::new();
@@ -189,12 +193,23 @@ impl Wallet {
             record.comment = note.comment.or(record.comment.take());
             record.comment_to = note.comment_to.or(record.comment_to.take());
         });
+        let original = note.replaces.and_then(|original| Some((original, self.ledger.get(&original)?.replaced_by)));
+        if let Some((original, _)) = original {
+            self.ledger.edit(&original, |record| record.replaced_by = Some(txid));
+            writes.extend(self.share(Origin::User, Change::Replacement(original))?);
+        }
+        if self.is_postdated(tx, now) {
+            self.ledger.dormant.insert(txid);
+        }
         let notes = self.ledger.get(&txid).map(notes_of).into_iter().flatten();
-        for change in notes.chain([Change::Transaction(txid)]) {
+        for change in notes.filter(|change| *change != Change::Abandoned(txid)).chain([Change::Transaction(txid)]) {
             writes.extend(self.share(Origin::User, change)?);
         }
         if let Err(error) = self.store_changes(writes, Durability::Promise) {
             // Its sender is told that it was not sent: nothing may take it for a payment, or send it one day.
+            if let Some((original, replaced_by)) = original {
+                self.ledger.edit(&original, |record| record.replaced_by = replaced_by);
+            }
             if is_new {
                 self.ledger.remove(&txid);
                 self.restore_marks(before)?;
@@ -202,6 +217,25 @@ impl Wallet {
             return Err(error);
         }
         Ok(txid)
+    }
+
+    fn is_postdated(&self, tx: &Transaction, now: u64) -> bool {
+        tx.is_lock_time_enabled()
+            && match tx.lock_time {
+                LockTime::Blocks(height) => self.tip().is_some_and(|tip| height.to_consensus_u32() > tip.height),
+                LockTime::Seconds(time) => u64::from(time.to_consensus_u32()) >= now,
+            }
+    }
+
+    /// Whether a transaction waits for the periodic rebroadcast, as in Core, so that its owner has time to abandon it: since the
+    /// wallet was loaded it has dropped out of the mempool or the chain, was committed postdated, or was adopted from another node.
+    pub fn is_dormant(&self, txid: &Txid) -> bool {
+        self.ledger.dormant.contains(txid)
+    }
+
+    /// Makes a [dormant](Self::is_dormant) transaction due for submission.
+    pub fn end_dormancy(&mut self, txid: &Txid) {
+        self.ledger.dormant.remove(txid);
     }
 
     /// What a payment is about to change beside the ledger: locks of its coins, and scripts that nothing was spent from.
@@ -269,16 +303,22 @@ impl Wallet {
 
     pub(super) fn abandon_inactive(&mut self, txid: Txid) -> Result<(), StorageError> {
         let is_applying = self.is_applying();
+        let mut abandoned = BTreeSet::from([txid]);
         self.ledger.update_recursively(txid, |record| {
             let change = !record.is_block_conflicted() && !record.is_abandoned() && !record.is_confirmed();
             // Another node's mempool may have dropped a child that this node's has kept.
             let change = change && !(is_applying && record.in_mempool());
             if change {
                 record.state = TxState::Inactive { abandoned: true };
+                abandoned.insert(record.txid);
             }
             change
         });
-        let writes = Vec::from_iter(self.share(Origin::User, Change::Abandoned(txid))?);
+        // Each descendant is shared, because it stays abandoned when its parent is sent again.
+        let mut writes = Vec::new();
+        for txid in abandoned {
+            writes.extend(self.share(Origin::User, Change::Abandoned(txid))?);
+        }
         self.store_changes(writes, Durability::Promise)
     }
 
@@ -323,6 +363,9 @@ impl Wallet {
             writes.extend(self.mark_spent_scripts(tx)?);
         }
         let new = self.ledger.get(&tx.compute_txid()).is_none();
+        if !new && matches!(state, TxState::Confirmed(_)) {
+            writes.extend(self.share_resending(tx.compute_txid())?);
+        }
         let (txid, changed) = self.ledger.put(tx, state, arrival, &mut self.keys);
         if changed {
             touched.insert(txid);
@@ -339,7 +382,7 @@ impl Wallet {
                 }
             }
         }
-        if let Some(time) = self.ledger.get(&txid).map(super::record::TxRecord::time)
+        if let Some(time) = self.ledger.get(&txid).map(TxRecord::time)
             && time < self.meta.birth_time
         {
             self.meta.birth_time = time;

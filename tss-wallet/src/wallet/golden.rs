@@ -252,6 +252,7 @@ fn shared_ledger_rows() {
             "descriptor" => Descriptor("d".to_owned()),
             "receive-request" => ReceiveRequest(script()),
             "output-note" => OutputNote(outpoint()),
+            "resent" => Resent(outpoint().txid),
         });
     });
     wallet.write_notes(&[(super::notes::Noted::Output(outpoint()), "n".to_owned())]).unwrap();

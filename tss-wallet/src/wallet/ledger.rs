@@ -74,6 +74,8 @@ pub struct Ledger {
     is_ordered_by_chain: bool,
     /// Transactions whose coinbase has returned, until the wallet's owner has seen to them.
     reinstated: BTreeSet<Txid>,
+    /// See [`super::Wallet::is_dormant`].
+    pub(super) dormant: BTreeSet<Txid>,
     tip: Option<BlockId>,
     /// Transactions that share an input with another, which may have been removed since.
     contested: HashSet<Txid>,
@@ -349,6 +351,9 @@ impl Ledger {
         } else if was_orphaned && self.is_ordered_by_chain {
             self.reinstate_descendants(txid);
         }
+        if !matches!(state, TxState::Inactive { .. }) {
+            self.dormant.remove(&txid);
+        }
         if changed {
             self.dirty.insert(txid);
         }
@@ -472,6 +477,7 @@ impl Ledger {
                     .map(|record| record.txid),
             );
         }
+        self.dormant.extend(&losers);
         for loser in losers {
             self.update_recursively(loser, |record| match record.state {
                 TxState::BlockConflicted { height: at, .. } if at >= height => {

@@ -32,6 +32,8 @@ pub enum Change {
     Descriptor(String),
     ReceiveRequest(ScriptBuf),
     OutputNote(OutPoint),
+    /// An abandoned transaction has been sent again, or has confirmed.
+    Resent(Txid),
 }
 
 /// The changes that carry what a user has noted about a transaction.

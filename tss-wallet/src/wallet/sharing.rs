@@ -179,6 +179,36 @@ impl Wallet {
         self.abandon_inactive(txid).map(|()| true)
     }
 
+    /// Tells the other nodes that a transaction has been sent again, if it was abandoned. Call it before [`Self::mempool_added`].
+    pub fn note_resent(&mut self, txid: Txid) -> Result<(), StorageError> {
+        match self.share_resending(txid)? {
+            Some(write) => self.store_changes(vec![write], Durability::Promise),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn share_resending(&mut self, txid: Txid) -> Result<Option<Write>, StorageError> {
+        let Some(sharing) = &mut self.sharing else { return Ok(None) };
+        let was_abandoned = sharing.withdrawn.remove(&txid)
+            || self.ledger.get(&txid).is_some_and(|record| record.is_abandoned() && !record.tx.is_coinbase());
+        if was_abandoned { self.share(Origin::User, Change::Resent(txid)) } else { Ok(None) }
+    }
+
+    /// Follows another node on which an abandoned transaction was sent again. Returns true if the transaction's state changes.
+    /// It stays abandoned while a parent is.
+    pub fn follow_resending(&mut self, txid: Txid) -> Result<bool, StorageError> {
+        if let Some(sharing) = &mut self.sharing {
+            sharing.withdrawn.remove(&txid);
+        }
+        let record = self.ledger.get(&txid).filter(|record| record.is_abandoned() && !record.tx.is_coinbase());
+        let state = record.map(|record| self.ledger.state_of_newcomer(&record.tx));
+        let Some(state) = state.filter(|state| *state != TxState::Inactive { abandoned: true }) else {
+            return Ok(false);
+        };
+        self.ledger.force_state(txid, state);
+        self.store_changes(Vec::new(), Durability::Soon).map(|()| true)
+    }
+
     /// Whether another node has abandoned a transaction that is still in this node's mempool. It must not be relayed again.
     pub fn is_withdrawn(&self, txid: &Txid) -> bool {
         self.sharing.as_ref().is_some_and(|sharing| sharing.withdrawn.contains(txid))
@@ -202,6 +232,7 @@ impl Wallet {
         }
         let state = self.ledger.state_of_newcomer(tx);
         let writes = self.put_tx(tx, state, Arrival::Live { now }, &mut touched)?;
+        self.ledger.dormant.insert(tx.compute_txid());
         let parents = tx.input.iter().filter_map(|input| self.ledger.get(&input.previous_output.txid));
         let conflicts = parents.flat_map(|parent| &parent.mempool_conflicts).copied().collect();
         self.ledger.edit(&tx.compute_txid(), |record| record.mempool_conflicts = conflicts);

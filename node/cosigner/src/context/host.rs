@@ -10,6 +10,7 @@ use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::error::QuorumError;
 use crate::share::changes::Goal;
+use crate::share::deferred::Awaited;
 use crate::share::epoch::EpochState;
 use crate::wire::idempotency::PaymentClaim;
 use crate::wire::{AddressLabel, LeaseRange};
@@ -43,11 +44,17 @@ pub trait Host: Send + Sync + 'static {
     fn publish_transaction(&self, wallet: WalletId, txid: Txid);
     /// A block that this node has, in the active chain or not.
     fn block(&self, hash: &BlockHash) -> Option<Block>;
-    /// The transaction paid under an idempotency key, unless it was abandoned.
+    /// The transaction paid under an idempotency key, unless it was withdrawn.
     fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction>;
     /// The transaction of a wallet that spends a coin and may still confirm.
     fn spender(&self, wallet: WalletId, coin: &OutPoint) -> Option<Transaction>;
-    /// A wallet's transactions in the mempool, parents first.
+    /// A wallet's transactions that spend any of these coins, in every state, each with its confirmations.
+    fn spenders(&self, wallet: WalletId, coins: &[OutPoint]) -> Vec<(Arc<Transaction>, i64)>;
+    /// Offers another member's transaction to the mempool, through the broadcast gate. Returns what a retry must wait for.
+    fn offer(&self, share_state: &EpochState, transaction: &Transaction) -> Option<Awaited>;
+    /// Whether a transaction was replaced or abandoned, or descends from one that was.
+    fn is_withdrawn(&self, share_state: &EpochState, transaction: &Transaction) -> bool;
+    /// A wallet's transactions in the mempool that pass the broadcast gate, parents first.
     fn unconfirmed(&self, wallet: WalletId) -> Vec<Transaction>;
     /// The labels of a wallet's receiving addresses.
     fn labels(&self, wallet: WalletId) -> Vec<AddressLabel>;

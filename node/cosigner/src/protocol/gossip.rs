@@ -1,7 +1,7 @@
 //! Relays transactions between the members' mempools, and greets a member that has connected or opened a wallet.
 //!
-//! A relayed transaction is sent once, and the receiver's own mempool validates it. The lasting record of a wallet is
-//! [`crate::protocol::replication`]'s.
+//! A relayed transaction is sent once. The receiver's broadcast gate, behind [`Host::offer`](crate::context::host::Host::offer),
+//! decides whether it goes to the mempool. The lasting record of a wallet is [`crate::protocol::replication`]'s.
 
 pub mod payments;
 pub mod without_facts;
@@ -13,15 +13,16 @@ use tss_wallet::MemberId;
 
 use crate::context::config::Settings;
 use crate::context::host::HostSlot;
-use crate::context::parts::Gossip;
-use crate::env::Chain;
+use crate::context::parts::{Gossip, KeyLeases};
+use crate::env::{Chain, Instant, sleep};
 use crate::protocol::{address_lease, replication, rollback, suspension};
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
-use crate::share::deferred::DeferredTransactions;
+use crate::share::deferred::{Awaited, DeferredTransactions, Relayed};
 use crate::share::epoch::EpochState;
+use crate::share::exchange::Contact;
 use crate::share::registry::Shares;
-use crate::wire::facts::Topic;
+use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader};
 
@@ -84,46 +85,84 @@ fn send_state(settings: &Settings, peers: &Messenger, host: &HostSlot, share_sta
     without_facts::send_all(peers, host, share_state, member);
 }
 
-/// Submits transactions from another member to this node's mempool, which validates them like any others.
+/// Sends a member mempool transactions that it lacks, except withdrawn ones, which an earlier release would broadcast.
+pub(crate) fn pass_on(
+    peers: &Messenger,
+    host: &HostSlot,
+    share_state: &EpochState,
+    member: MemberId,
+    transactions: &[Transaction],
+) {
+    let Some(host) = host.get() else { return };
+    let standing = transactions.iter().filter(|transaction| !host.is_withdrawn(share_state, transaction));
+    let blobs: Vec<Blob> = standing.map(|transaction| Blob(serialize(transaction))).collect();
+    if !blobs.is_empty() {
+        peers.send(&peers.fresh_header(share_state.wallet(), share_state.epoch()), 0, member, &Message::Sent(blobs));
+    }
+}
+
+/// Offers transactions from another member to this node's mempool.
 pub fn on_sent(
-    chain: &dyn Chain,
     shares: &Shares,
+    host: &HostSlot,
     deferred: &Mutex<DeferredTransactions>,
     from: MemberId,
     header: &SessionHeader,
     transactions: &[Blob],
 ) {
-    let Some(share_state) = shares.of_member(&header.wallet, &from) else { return };
-    for transaction in transactions {
-        let Ok(transaction) = deserialize::<Transaction>(&transaction.0) else { return };
-        // The sender may not know yet that the transaction was abandoned.
-        let abandonments = share_state.facts().versions(Topic::ABANDONED, transaction.compute_txid().as_ref());
-        if abandonments.unwrap_or_default().is_empty() {
-            submit_or_defer(chain, deferred, from, transaction, true);
-        }
+    let transactions = transactions.iter().map_while(|transaction| deserialize(&transaction.0).ok());
+    let relayed = transactions.map(|transaction| Relayed { from, wallet: header.wallet, transaction });
+    // The facts may have been applied before the transaction was queued, and then nothing else would retry it.
+    if offer(shares, host, deferred, relayed)
+        && let Some(host) = host.get()
+    {
+        host.facts_received(header.wallet);
     }
 }
 
-pub(crate) fn submit_or_defer(
-    chain: &dyn Chain,
-    deferred: &Mutex<DeferredTransactions>,
-    from: MemberId,
-    transaction: Transaction,
-    is_new: bool,
-) {
-    let Err(error) = chain.submit(&transaction, true) else { return };
-    if is_new {
-        let txid = transaction.compute_txid();
-        tracing::info!(%from, %txid, %error, "the mempool did not accept a transaction relayed by another member");
+/// Offers the payment that another member reports under an idempotency key. The caller looks for it next, so a member that has
+/// just connected waits here until it has caught up.
+pub(crate) async fn on_lease_answer(cx: KeyLeases<'_>, share_state: &EpochState, from: MemberId, transaction: Blob) {
+    let (Some(host), Ok(transaction)) = (cx.host.get(), deserialize(&transaction.0)) else { return };
+    let deadline = Instant::now() + FACT_LOOKUP.over(cx.peers.round_trip(&[from]));
+    while let Some(awaited) = host.offer(share_state, &transaction) {
+        if awaited == Awaited::Block || Instant::now() >= deadline {
+            return cx.deferred.lock().keep(Relayed { from, wallet: share_state.wallet(), transaction }, awaited);
+        }
+        sleep(FACT_PUSH_INTERVAL).await;
     }
-    deferred.lock().keep(from, transaction, &error.0);
+}
+
+/// Returns true if a transaction waits for facts.
+fn offer(
+    shares: &Shares,
+    host: &HostSlot,
+    deferred: &Mutex<DeferredTransactions>,
+    all: impl IntoIterator<Item = Relayed>,
+) -> bool {
+    let mut awaits_facts = false;
+    for relayed in all {
+        if let Some(share_state) = shares.of_member(&relayed.wallet, &relayed.from)
+            && let Some(awaited) = host.get().and_then(|host| host.offer(&share_state, &relayed.transaction))
+        {
+            awaits_facts |= awaited == Awaited::Facts;
+            deferred.lock().keep(relayed, awaited);
+        }
+    }
+    awaits_facts
 }
 
 /// Retries the deferred transactions after the chain has grown, since the mempool may accept them now.
-pub fn retry_deferred(chain: &dyn Chain, deferred: &Mutex<DeferredTransactions>) {
-    let waiting = deferred.lock().take();
-    for (from, transaction) in waiting {
-        submit_or_defer(chain, deferred, from, transaction, false);
+pub fn retry_at_block(shares: &Shares, host: &HostSlot, deferred: &Mutex<DeferredTransactions>) {
+    let due = deferred.lock().take(|_, _| true);
+    offer(shares, host, deferred, due);
+}
+
+/// Retries the transactions that have waited for a wallet's facts.
+pub fn retry_after_facts(cx: Gossip<'_>, deferred: &Mutex<DeferredTransactions>, share_state: &EpochState) {
+    if replication::contact(cx.peers, share_state) != Contact::Away {
+        let due = deferred.lock().take(|wallet, awaited| wallet == share_state.wallet() && awaited == Awaited::Facts);
+        offer(cx.shares, cx.host, deferred, due);
     }
 }
 
@@ -137,13 +176,12 @@ pub fn refuse_spent(
     by: MemberId,
     inputs: &[OutPoint],
 ) -> Option<Refusal> {
-    let host = host.get()?;
+    let wallets = host.get()?;
     for (position, coin) in inputs.iter().enumerate() {
-        let Some(spender) = host.spender(share_state.wallet(), coin) else { continue };
+        let Some(spender) = wallets.spender(share_state.wallet(), coin) else { continue };
         // A transaction that has left the mempool may have been abandoned at the coordinator and must not be revived.
         if by != peers.me() && chain.mempool_transaction(&spender.compute_txid()).is_some() {
-            let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
-            peers.send(&header, 0, by, &Message::Sent(vec![Blob(serialize(&spender))]));
+            pass_on(peers, host, share_state, by, &[spender]);
         }
         // The number of inputs of a transaction fits in a `u32`.
         return Some(Refusal::CoinTaken(position as u32));

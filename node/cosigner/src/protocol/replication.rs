@@ -4,7 +4,9 @@
 //! a digest of all their facts, and a member with another digest pulls what it lacks, of any author.
 
 mod authors;
+pub(crate) mod freezes;
 mod pull;
+pub(crate) mod reports;
 
 use std::sync::Arc;
 
@@ -21,7 +23,7 @@ use crate::error::facts::FactError;
 use crate::protocol::gossip::payments;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::exchange::Outgoing;
+use crate::share::exchange::{Contact, Outgoing, Progress};
 use crate::share::facts::{Draft, FactKey, Precedence};
 use crate::share::registry::Shares;
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY};
@@ -43,6 +45,27 @@ fn replicas<'a>(peers: &'a Messenger, share_state: &'a EpochState) -> impl Itera
 fn sources(peers: &Messenger, share_state: &EpochState) -> Vec<MemberId> {
     let suspended = share_state.suspended();
     replicas(peers, share_state).filter(|member| !suspended.contains(member)).collect()
+}
+
+/// How far this member has caught up with the others.
+pub fn contact(peers: &Messenger, share_state: &EpochState) -> Contact {
+    let (exchange, suspended) = (share_state.exchange(), share_state.suspended());
+    let progress = |member: MemberId| match (peers.is_online(&member), peers.negotiated(&member).has(Feature::Facts)) {
+        (false, _) => Progress::Offline,
+        (true, true) => exchange.progress(member),
+        (true, false) => exchange.progress_without_facts(member),
+    };
+    let others: Vec<_> = share_state.others().filter(|member| !suspended.contains(member)).map(progress).collect();
+    Contact::of(share_state.threshold(), &others)
+}
+
+/// Pulls from every member, since a link may be dead without this member knowing yet. [`contact`] is current again once a quorum
+/// has answered.
+pub fn verify_contact(cx: Replication<'_>, share_state: &EpochState) {
+    for member in sources(cx.peers, share_state) {
+        share_state.exchange().request_pull(member);
+        pull::start(cx, share_state, member);
+    }
 }
 
 fn send(peers: &Messenger, share_state: &EpochState, member: MemberId, request: Request) {
@@ -94,6 +117,11 @@ fn announce(peers: &Messenger, share_state: &EpochState, member: MemberId, wants
 
 /// Starts an exchange with a member that has connected or opened the wallet.
 pub(crate) fn greet(settings: &Settings, peers: &Messenger, share_state: &EpochState, member: MemberId) {
+    // A freeze must not wait for a pull.
+    let records = freezes::stored(share_state);
+    if !records.is_empty() {
+        send(peers, share_state, member, Request::Push(records));
+    }
     if has_anything_to_share(settings, share_state) {
         announce(peers, share_state, member, true);
     }
@@ -116,12 +144,15 @@ pub(crate) fn maintain(cx: Replication<'_>, announces_all: bool) {
     for share_state in cx.shares.all().iter().filter(|share_state| has_anything_to_share(cx.settings, share_state)) {
         authors::vouch_for_former_members(cx.publishing(), share_state);
         let digest = share_state.facts().digest();
+        let sources = sources(cx.peers, share_state);
         for member in replicas(cx.peers, share_state) {
-            if share_state.exchange().note_announced(member, digest) || announces_all {
-                send(cx.peers, share_state, member, Request::Announce { digest, wants_answer: false });
+            // The greeting may have been lost, or have come before the member had the wallet.
+            let wants_answer = sources.contains(&member) && share_state.exchange().progress(member) == Progress::Silent;
+            if share_state.exchange().note_announced(member, digest) || announces_all || wants_answer {
+                send(cx.peers, share_state, member, Request::Announce { digest, wants_answer });
             }
         }
-        sources(cx.peers, share_state).into_iter().for_each(|member| pull::start(cx, share_state, member));
+        sources.into_iter().for_each(|member| pull::start(cx, share_state, member));
     }
 }
 
@@ -144,6 +175,9 @@ fn handle(
     from: MemberId,
     request: Request,
 ) -> Result<Option<Reply>, FactError> {
+    if let Request::Push(facts) = &request {
+        freezes::on_facts(cx.publishing(), share_state, facts);
+    }
     // A suspended member still gets this member's facts, so that its operator sees the suspension.
     let is_source = !share_state.suspended().contains(&from);
     match request {

@@ -1,53 +1,69 @@
-//! Other members' transactions that this node's mempool cannot accept yet because its chain is behind.
+//! Other members' transactions that cannot go to the mempool yet, because this member's chain or facts are behind.
 //!
 //! They are kept only in memory and not for long, with limits on number and size for each sender. The replicated
-//! facts bring back one that is lost here.
+//! facts bring back one that is lost here. Every retry passes the broadcast gate again.
 
 use std::collections::BTreeMap;
 
-use bitcoin::{Transaction, Txid};
-use tss_wallet::MemberId;
-
-use crate::error::reject_code::RejectCode;
+use bitcoin::Transaction;
+use tss_wallet::{MemberId, WalletId};
 
 /// The maximum number and total size of the transactions kept per sender.
 const MAX_PAYMENTS: usize = 1_000;
 const MAX_BYTES: usize = 2 << 20;
+
+/// What a deferred transaction waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Awaited {
+    Block,
+    Facts,
+}
+
+/// A transaction that a member has sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Relayed {
+    pub from: MemberId,
+    pub wallet: WalletId,
+    pub transaction: Transaction,
+}
 
 #[derive(Default)]
 pub struct DeferredTransactions(BTreeMap<MemberId, Payments>);
 
 #[derive(Default)]
 struct Payments {
-    all: BTreeMap<Txid, Transaction>,
+    /// In order of arrival, which puts parents first.
+    all: Vec<(Relayed, Awaited)>,
     bytes: usize,
 }
 
 impl DeferredTransactions {
-    /// Keeps a transaction if its rejection may be temporary and its sender is within its limits.
-    pub fn keep(&mut self, from: MemberId, transaction: Transaction, refusal: &str) {
-        if !RejectCode::of(refusal).may_pass_later() {
-            return;
-        }
-        let (txid, bytes) = (transaction.compute_txid(), transaction.total_size());
-        let Payments { all, bytes: sum } = self.0.entry(from).or_default();
+    /// Keeps a transaction if its sender is within its limits.
+    pub(crate) fn keep(&mut self, relayed: Relayed, awaited: Awaited) {
+        let bytes = relayed.transaction.total_size();
+        let Payments { all, bytes: sum } = self.0.entry(relayed.from).or_default();
         let fits = all.len() < MAX_PAYMENTS && sum.saturating_add(bytes) <= MAX_BYTES;
-        if fits && !all.contains_key(&txid) {
+        if fits && all.iter().all(|(kept, _)| *kept != relayed) {
             *sum += bytes;
-            all.insert(txid, transaction);
+            all.push((relayed, awaited));
         }
     }
 
-    /// Removes and returns all transactions with their senders, to be retried.
-    pub fn take(&mut self) -> Vec<(MemberId, Transaction)> {
-        let of_each = std::mem::take(&mut self.0).into_iter();
-        of_each.flat_map(|(from, payments)| payments.all.into_values().map(move |payment| (from, payment))).collect()
+    /// Removes and returns the transactions that are to be retried.
+    pub(crate) fn take(&mut self, is_due: impl Fn(WalletId, Awaited) -> bool) -> Vec<Relayed> {
+        let mut due = Vec::new();
+        for Payments { all, bytes } in self.0.values_mut() {
+            for (relayed, _) in all.extract_if(.., |(relayed, awaited)| is_due(relayed.wallet, *awaited)) {
+                *bytes -= relayed.transaction.total_size();
+                due.push(relayed);
+            }
+        }
+        due
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use bitcoin::absolute::LockTime;
     use bitcoin::transaction::Version;
     use bitcoin::{Amount, ScriptBuf, TxOut};
@@ -56,41 +72,40 @@ mod tests {
 
     const LIAR: MemberId = MemberId([2; 32]);
     const HONEST: MemberId = MemberId([3; 32]);
-    const MISSING: &str = "bad-txns-inputs-missingorspent";
 
-    fn transaction(number: u32, bytes: usize) -> Transaction {
+    fn relayed(from: MemberId, number: u32, bytes: usize) -> Relayed {
         let script_pubkey = ScriptBuf::from_bytes(vec![0x6a; bytes]);
-        Transaction {
+        let transaction = Transaction {
             version: Version::TWO,
             lock_time: LockTime::from_consensus(number),
             input: Vec::new(),
             output: vec![TxOut { value: Amount::ZERO, script_pubkey }],
-        }
+        };
+        Relayed { from, wallet: WalletId([1; 32]), transaction }
     }
 
     #[test]
-    fn only_what_time_may_cure_is_kept_and_not_without_end() {
+    fn a_limited_number_is_kept_once_each_and_in_order_until_due() {
         let mut deferred = DeferredTransactions::default();
-        deferred.keep(LIAR, transaction(1, 0), "insufficient fee, rejecting replacement");
-        assert!(deferred.take().is_empty());
-        for number in 0..2_000 {
-            deferred.keep(LIAR, transaction(number, 0), MISSING);
+        for number in 0..4_000 {
+            deferred.keep(relayed(LIAR, number / 2, 0), Awaited::Block);
         }
-        assert_eq!(deferred.take().len(), MAX_PAYMENTS);
-        assert!(deferred.take().is_empty());
+        assert!(deferred.take(|_, awaited| awaited == Awaited::Facts).is_empty());
+        let expected: Vec<_> = (0..).take(MAX_PAYMENTS).map(|number| relayed(LIAR, number, 0)).collect();
+        assert_eq!(deferred.take(|_, _| true), expected);
+        assert!(deferred.take(|_, _| true).is_empty());
     }
 
     #[test]
     fn large_payments_of_one_sender_take_no_more_than_its_bytes_and_nothing_of_another() {
         let mut deferred = DeferredTransactions::default();
-        for number in 0..100 {
-            deferred.keep(LIAR, transaction(number, 200_000), MISSING);
+        for _ in 0..2 {
+            for number in 0..100 {
+                deferred.keep(relayed(LIAR, number, 200_000), Awaited::Block);
+            }
+            deferred.keep(relayed(HONEST, 0, 200_000), Awaited::Block);
+            let kept = deferred.take(|_, _| true);
+            assert_eq!([LIAR, HONEST].map(|member| kept.iter().filter(|kept| kept.from == member).count()), [10, 1]);
         }
-        deferred.keep(LIAR, transaction(0, 200_000), MISSING);
-        deferred.keep(HONEST, transaction(0, 200_000), MISSING);
-        let kept = deferred.take();
-        let of = |member| kept.iter().filter(move |(from, _)| *from == member).map(|(_, payment)| payment.total_size());
-        assert!(of(LIAR).sum::<usize>() <= MAX_BYTES && of(LIAR).count() == 10);
-        assert_eq!(of(HONEST).count(), 1);
     }
 }

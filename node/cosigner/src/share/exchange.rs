@@ -1,5 +1,7 @@
 //! The progress of one wallet's exchange of facts with the other members. It is held in memory only.
 
+mod contact;
+
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
@@ -11,6 +13,9 @@ use crate::share::facts::size_of_fact;
 use crate::wire::facts::{Fact, LogId, Position};
 use crate::wire::replication::{Digest, PAGE_BYTES};
 
+pub use self::contact::Contact;
+pub(crate) use self::contact::Progress;
+
 /// How often clients may make this member ask the others about a transaction or a block: burst size and refill per second.
 const LOOKUP_BURST: u32 = 200;
 const LOOKUPS_PER_SECOND: u32 = 20;
@@ -19,7 +24,12 @@ const LOOKUPS_PER_SECOND: u32 = 20;
 struct Peer {
     /// The digest that was last sent to the member.
     announced: Option<Digest>,
+    /// When this member first had all of the other's facts, over the present connection.
+    caught_up_at: Option<Instant>,
+    without_facts_since: Option<Instant>,
     is_pulling: bool,
+    /// The running pull began over an earlier connection.
+    is_pull_stale: bool,
     /// The member may have facts that no finished pull has covered.
     needs_pull: bool,
     /// For each log, the position up to which this member has everything that the other has.
@@ -35,7 +45,6 @@ struct State {
     unsent: Vec<Fact>,
     unsent_bytes: usize,
     is_pushing: bool,
-    has_caught_up: bool,
     lookups: Option<Bucket>,
 }
 
@@ -97,18 +106,42 @@ impl Exchange {
     }
 
     pub(crate) fn end_pull(&self, member: MemberId, has_succeeded: bool) {
-        self.peer(member, |peer| (peer.is_pulling, peer.needs_pull) = (false, peer.needs_pull || !has_succeeded));
+        self.peer(member, |peer| {
+            let is_stale = std::mem::take(&mut peer.is_pull_stale);
+            (peer.is_pulling, peer.needs_pull) = (false, peer.needs_pull || !has_succeeded);
+            if has_succeeded && !is_stale {
+                peer.caught_up_at.get_or_insert_with(Instant::now);
+            }
+        });
     }
 
-    /// Records that this member has every fact of another one. Returns true the first time.
-    pub(crate) fn note_caught_up(&self) -> bool {
-        !std::mem::replace(&mut self.state.lock().has_caught_up, true)
+    /// Records that this member has every fact of another one. Returns true the first time since that member connected.
+    pub(crate) fn note_caught_up(&self, member: MemberId) -> bool {
+        self.peer(member, |peer| {
+            let is_first = peer.caught_up_at.is_none();
+            peer.caught_up_at.get_or_insert_with(Instant::now);
+            is_first
+        })
     }
 
-    /// Whether this member has caught up with another since it opened the share, and is not pulling now.
+    /// Whether this member has caught up with another that is still connected, and is not pulling now.
     pub fn is_current(&self) -> bool {
-        let state = self.state.lock();
-        state.has_caught_up && !state.peers.values().any(|peer| peer.is_pulling)
+        let peers = &self.state.lock().peers;
+        peers.values().any(|peer| peer.caught_up_at.is_some()) && !peers.values().any(|peer| peer.is_pulling)
+    }
+
+    /// The progress with a connected member.
+    pub(crate) fn progress(&self, member: MemberId) -> Progress {
+        self.peer(member, |peer| {
+            let has_news = peer.is_pulling || peer.needs_pull;
+            peer.caught_up_at.map_or(Progress::Silent, |at| Progress::Heard { age: at.elapsed(), has_news })
+        })
+    }
+
+    /// The progress with a connected member of a release without facts, which has none to tell.
+    pub(crate) fn progress_without_facts(&self, member: MemberId) -> Progress {
+        let since = self.peer(member, |peer| *peer.without_facts_since.get_or_insert_with(Instant::now));
+        Progress::Heard { age: since.elapsed(), has_news: false }
     }
 
     pub(crate) fn reconciled(&self, member: MemberId, log: &LogId) -> Option<Position> {
@@ -129,7 +162,9 @@ impl Exchange {
 
     /// Forgets what a disconnected member has and was told. It may come back with another disk.
     pub(crate) fn forget(&self, member: MemberId) {
-        self.peer(member, |peer| *peer = Peer { is_pulling: peer.is_pulling, ..Peer::default() });
+        self.peer(member, |peer| {
+            *peer = Peer { is_pulling: peer.is_pulling, is_pull_stale: peer.is_pulling, ..Peer::default() }
+        });
     }
 
     /// Rate-limits the questions that clients cause, so that they cannot use up the requests that payments need.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
+use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::share::changes::Goal;
+use keyless_cosigner::share::deferred::Awaited;
 use keyless_cosigner::share::joins;
 use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
@@ -12,10 +14,14 @@ use keyless_cosigner::{EpochState, Host, QuorumError};
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
+use crate::broadcast::evidence::MemberView;
+use crate::broadcast::gate::{Initiator, Verdict};
+use crate::broadcast::{self, Offered};
 use crate::disk::names;
 use crate::imports::record;
 use crate::manager::WalletManager;
 use crate::payments::idempotent::find_claimed;
+use crate::payments::versions;
 use crate::quorum::{Keys, Quorum};
 use bitcoin::secp256k1::PublicKey;
 use tss_wallet::keys::ImportRecord;
@@ -109,15 +115,46 @@ impl Host for WalletManager {
     }
 
     fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction> {
-        find_claimed(&self.registry.by_id(wallet)?.ledger, claim).map(|(_, current)| current)
+        let loaded = self.registry.by_id(wallet)?;
+        let (_, current) = find_claimed(&loaded.ledger, claim)?;
+        (!self.is_withdrawn(&loaded.keys()?.share_state, &current)).then_some(current)
+    }
+
+    fn offer(&self, share_state: &EpochState, transaction: &Transaction) -> Option<Awaited> {
+        let offered = if let Some(loaded) = self.registry.by_id(share_state.wallet()) {
+            loaded.broadcaster.offer_relayed(transaction)
+        } else {
+            let Some(cosigner) = self.member.core() else { return Some(Awaited::Facts) };
+            let verdict = MemberView::unloaded(cosigner, share_state).verdict(transaction, Initiator::Member);
+            broadcast::submit(self.node.chain.as_ref(), transaction, verdict, true)
+        };
+        match offered {
+            Offered::Later(awaited) => Some(awaited),
+            Offered::Accepted | Offered::Refused => None,
+        }
+    }
+
+    fn is_withdrawn(&self, share_state: &EpochState, transaction: &Transaction) -> bool {
+        let verdict = match (self.registry.by_id(share_state.wallet()), self.member.core()) {
+            (Some(loaded), _) => loaded.broadcaster.verdict(&loaded.wallet(), transaction, Initiator::Member),
+            (None, Some(cosigner)) => {
+                MemberView::unloaded(cosigner, share_state).verdict(transaction, Initiator::Member)
+            }
+            (None, None) => Verdict::Wait,
+        };
+        matches!(verdict, Verdict::Withdrawn(_))
     }
 
     fn spender(&self, wallet: WalletId, coin: &OutPoint) -> Option<Transaction> {
         self.registry.by_id(wallet)?.ledger.spender(coin)
     }
 
+    fn spenders(&self, wallet: WalletId, coins: &[OutPoint]) -> Vec<(Arc<Transaction>, i64)> {
+        self.registry.by_id(wallet).map(|loaded| versions::spenders(&loaded.wallet(), coins)).unwrap_or_default()
+    }
+
     fn unconfirmed(&self, wallet: WalletId) -> Vec<Transaction> {
-        self.registry.by_id(wallet).map(|loaded| loaded.gossip.unconfirmed()).unwrap_or_default()
+        self.registry.by_id(wallet).map(|loaded| loaded.broadcaster.announceable()).unwrap_or_default()
     }
 
     fn labels(&self, wallet: WalletId) -> Vec<AddressLabel> {
@@ -133,6 +170,10 @@ impl Host for WalletManager {
     fn facts_received(&self, wallet: WalletId) {
         if let Some(loaded) = self.registry.by_id(wallet) {
             loaded.replicator.wake();
+        } else if let Some(cosigner) = self.member.core()
+            && let Some(share_state) = cosigner.state(&wallet)
+        {
+            gossip::retry_after_facts(cosigner.gossip(), cosigner.deferred(), &share_state);
         }
     }
 

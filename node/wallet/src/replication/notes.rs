@@ -1,20 +1,18 @@
-//! What users note about transactions, as facts: comments, notes on outputs, replacements and abandonment.
+//! What users note about transactions, as facts: comments, notes on outputs and replacements.
 
 use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::{OutPoint, Txid};
-use keyless_cosigner::share::facts::{FactKey, Precedence};
+use keyless_cosigner::share::facts::FactKey;
 use keyless_cosigner::wire::facts::{Fact, Topic};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote;
 use tss_wallet::wallet::notes::Noted;
 use tss_wallet::wallet::outbox::Origin;
 
-use crate::replication::step::{Outcome, Result, Step};
+use crate::broadcast::abandonment::Abandonment;
+use crate::replication::abandonment;
+use crate::replication::step::{Outcome, Result, Step, key_of};
 use crate::replication::values::{Notes, decode};
-
-pub(super) fn key_of(topic: Topic, txid: Txid) -> FactKey {
-    FactKey::new(topic, AsRef::<[u8]>::as_ref(&txid))
-}
 
 pub(super) fn publish_notes(step: &Step<'_>, txid: Txid, origin: Origin) -> Result<()> {
     let Some(record) = step.wallet.ledger().get(&txid) else { return Ok(()) };
@@ -30,15 +28,6 @@ pub(super) fn publish_replacement(step: &Step<'_>, txid: Txid, origin: Origin) -
     step.publish_change(key_of(Topic::REPLACEMENT, txid), Some(&replacement), origin)
 }
 
-pub(super) fn publish_abandonment(step: &Step<'_>, txid: Txid, origin: Origin) -> Result<()> {
-    step.publish_change(key_of(Topic::ABANDONED, txid), Some(&()), origin)
-}
-
-/// Whether any member has abandoned a transaction. That cannot be taken back, except by the transaction's confirmation.
-pub(super) fn is_abandoned(step: &Step<'_>, txid: Txid) -> Result<bool> {
-    Ok(!step.versions(&key_of(Topic::ABANDONED, txid))?.is_empty())
-}
-
 /// Whether two wallet transactions spend a common coin, as a payment and its replacement do. `None` if one is unknown.
 fn conflict(wallet: &Wallet, one: Txid, other: Txid) -> Option<bool> {
     let ledger = wallet.ledger();
@@ -49,9 +38,8 @@ fn conflict(wallet: &Wallet, one: Txid, other: Txid) -> Option<bool> {
 pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     let notes = step.versions(&key_of(Topic::NOTES, txid))?;
     let replacements = step.versions(&key_of(Topic::REPLACEMENT, txid))?;
-    let abandonments = step.versions(&key_of(Topic::ABANDONED, txid))?;
-    let is_abandoned = !abandonments.is_empty();
     let Some(record) = step.wallet.ledger().get(&txid) else {
+        let is_abandoned = abandonment::state(step, txid)? == Abandonment::InForce;
         return Ok(Outcome::postponed_if(is_abandoned || !notes.is_empty() || !replacements.is_empty()));
     };
     let mut is_incomplete = false;
@@ -70,13 +58,7 @@ pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     let replaced_by =
         if replacements.is_empty() { record.replaced_by } else { replacements.iter().filter_map(decode).find(is_link) };
     step.wallet.set_notes(&txid, note, replaced_by)?;
-    if is_abandoned && step.wallet.follow_abandonment(txid)? {
-        step.touched.insert(txid);
-    }
-    // A new member may get this member's copy of the transaction long before the log of the member that abandoned it.
-    if is_abandoned && abandonments.iter().all(|fact| fact.author != step.cosigner.me()) {
-        step.publish(key_of(Topic::ABANDONED, txid), Some(&()), Precedence::Default)?;
-    }
+    abandonment::apply(step, txid)?;
     Ok(Outcome::postponed_if(is_incomplete))
 }
 

@@ -15,8 +15,8 @@ use tss_wallet::wallet::keychain::ChainId;
 const OBSERVATION_DELAY: Duration = Duration::from_millis(200);
 /// How long observations wait for this member to catch up with the others, which may have published them already.
 const MAX_OBSERVATION_WAIT: Duration = Duration::from_secs(60);
-/// How long a transaction waits for the same before it goes to the mempool. Another member may have abandoned it.
-pub(super) const MAX_SUBMISSION_WAIT: Duration = Duration::from_secs(3);
+/// How long a transaction waits for the same before it enters the ledger. The broadcast gate has no such limit.
+const MAX_ADOPTION_WAIT: Duration = Duration::from_secs(3);
 /// The pause after a pass over the postponed facts: at least, and as a multiple of the pass. A member that fills its quota with
 /// facts that never apply can then take only a tenth of a core.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -47,8 +47,8 @@ impl Knowledge {
 pub(super) struct Schedule {
     /// Since when the oldest observations have waited, and how many there were then.
     observations: Option<(Instant, usize)>,
-    submissions: VecDeque<Txid>,
-    submissions_since: Option<Instant>,
+    adoptions: VecDeque<Txid>,
+    adoptions_since: Option<Instant>,
     /// The rest of the present pass over the postponed facts, and its start.
     retries: Vec<FactKey>,
     retries_since: Option<Instant>,
@@ -73,16 +73,15 @@ impl Schedule {
         }
     }
 
-    pub fn queue_submissions(&mut self, txids: Vec<Txid>) {
-        self.submissions.extend(txids);
-        self.submissions_since =
-            (!self.submissions.is_empty()).then(|| self.submissions_since.unwrap_or_else(Instant::now));
+    pub fn queue_adoptions(&mut self, txids: Vec<Txid>) {
+        self.adoptions.extend(txids);
+        self.adoptions_since = (!self.adoptions.is_empty()).then(|| self.adoptions_since.unwrap_or_else(Instant::now));
     }
 
-    pub fn take_submissions(&mut self, count: usize, is_current: bool) -> Vec<Txid> {
-        let is_due = is_current || self.submissions_since.is_some_and(|since| since.elapsed() >= MAX_SUBMISSION_WAIT);
-        let due = self.submissions.drain(..if is_due { count.min(self.submissions.len()) } else { 0 }).collect();
-        self.queue_submissions(Vec::new());
+    pub fn take_adoptions(&mut self, count: usize, is_current: bool) -> Vec<Txid> {
+        let is_due = is_current || self.adoptions_since.is_some_and(|since| since.elapsed() >= MAX_ADOPTION_WAIT);
+        let due = self.adoptions.drain(..if is_due { count.min(self.adoptions.len()) } else { 0 }).collect();
+        self.queue_adoptions(Vec::new());
         due
     }
 
@@ -108,8 +107,7 @@ impl Schedule {
             if let Some(since) = self.retries_since.take() {
                 self.next_retry = Some(now + MIN_RETRY_PAUSE.max((now - since) * RETRY_PAUSE_FACTOR));
             }
-            if self.has_learned(&knowledge) && self.submissions.is_empty() && self.next_retry.is_none_or(|at| at <= now)
-            {
+            if self.has_learned(&knowledge) && self.adoptions.is_empty() && self.next_retry.is_none_or(|at| at <= now) {
                 (self.retries, self.retried_with) = (postponed(), Some(knowledge));
                 self.retries_since = (!self.retries.is_empty()).then_some(now);
             }
@@ -117,8 +115,13 @@ impl Schedule {
         self.retries.split_off(self.retries.len().saturating_sub(count))
     }
 
-    /// Whether observations or submissions are waiting for their time.
+    /// Whether transactions wait to enter the ledger, or may do so in the rest of the present pass.
+    pub fn is_adopting(&self) -> bool {
+        !self.adoptions.is_empty() || !self.retries.is_empty()
+    }
+
+    /// Whether observations or adoptions are waiting for their time.
     pub fn is_waiting(&self) -> bool {
-        self.observations.is_some() || !self.submissions.is_empty()
+        self.observations.is_some() || !self.adoptions.is_empty()
     }
 }

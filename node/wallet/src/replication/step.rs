@@ -7,7 +7,7 @@ use bitcoin::{BlockHash, Txid};
 use keyless_cosigner::error::facts::FactError;
 use keyless_cosigner::protocol::replication::publish_draft;
 use keyless_cosigner::share::facts::{Draft, FactKey, Precedence};
-use keyless_cosigner::wire::facts::Fact;
+use keyless_cosigner::wire::facts::{Fact, Topic};
 use keyless_cosigner::{Cosigner, EpochState};
 use serde::Serialize;
 use tss_wallet::wallet::Wallet;
@@ -15,6 +15,7 @@ use tss_wallet::wallet::feed::Touched;
 use tss_wallet::wallet::outbox::Origin;
 use tss_wallet::wallet::storage::StorageError;
 
+use crate::broadcast::Broadcaster;
 use crate::chain_sync::{ChainSync, SyncError};
 use crate::chain_view::ChainView;
 
@@ -33,6 +34,11 @@ pub enum ReplicationError {
 
 pub(super) type Result<T> = std::result::Result<T, ReplicationError>;
 
+/// The key of the facts on a transaction.
+pub(super) fn key_of(topic: Topic, txid: Txid) -> FactKey {
+    FactKey::new(topic, AsRef::<[u8]>::as_ref(&txid))
+}
+
 /// What became of the facts on one subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -50,12 +56,12 @@ impl Outcome {
 /// What a step leaves to be done without the ledger's lock, or later.
 #[derive(Default)]
 pub(super) struct FollowUp {
-    /// Other members' transactions to offer to the mempool, once the facts that could forbid it have arrived.
-    pub to_submit: Vec<Txid>,
+    /// Other members' transactions to take into the ledger.
+    pub to_adopt: Vec<Txid>,
     /// Blocks with wallet transactions that no Merkle proof covers.
     pub to_prove: BTreeSet<BlockHash>,
-    /// Payments that a longer chain may let into the mempool.
-    pub to_defer: Vec<Txid>,
+    /// Recorded transactions that have become due, to offer through the broadcast gate when the step ends.
+    pub to_offer: Vec<Txid>,
 }
 
 pub(super) struct Step<'a> {
@@ -63,8 +69,7 @@ pub(super) struct Step<'a> {
     pub share: &'a EpochState,
     pub chain: &'a dyn ChainView,
     pub sync: &'a ChainSync,
-    /// `-walletbroadcast`.
-    pub broadcasts: bool,
+    pub broadcaster: &'a Broadcaster,
     pub wallet: &'a mut Wallet,
     pub follow_up: &'a mut FollowUp,
     /// Transactions that have arrived or changed their state.

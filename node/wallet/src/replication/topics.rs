@@ -6,8 +6,8 @@ use keyless_cosigner::share::facts::FactKey;
 use keyless_cosigner::wire::facts::Topic;
 use tss_wallet::wallet::outbox::{Change, Origin};
 
-use crate::replication::step::{Outcome, Result, Step};
-use crate::replication::{labels, notes, proofs, settings, transactions};
+use crate::replication::step::{Outcome, Result, Step, key_of};
+use crate::replication::{abandonment, labels, notes, proofs, settings, transactions};
 
 /// Publishes the oldest changes in the ledger's outbox, and removes them from it. Returns their number.
 pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize) -> Result<usize> {
@@ -23,7 +23,8 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
             Change::Notes(txid) => notes::publish_notes(step, *txid, origin)?,
             Change::OutputNote(output) => notes::publish_output_note(step, *output, origin)?,
             Change::Replacement(txid) => notes::publish_replacement(step, *txid, origin)?,
-            Change::Abandoned(txid) => notes::publish_abandonment(step, *txid, origin)?,
+            Change::Abandoned(txid) => abandonment::publish(step, *txid, origin)?,
+            Change::Resent(txid) => abandonment::publish_end(step, *txid)?,
             Change::Transaction(txid) => txids.push(*txid),
             _ => {}
         }
@@ -31,7 +32,8 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
     // Last, because publishing a transaction also applies the facts about it, which must include the notes above.
     txids.dedup();
     txids.iter().try_for_each(|txid| transactions::publish(step, *txid, origin))?;
-    step.follow_up.to_defer.extend(txids.iter().filter(|txid| step.wallet.take_reinstated(txid)));
+    let reinstated = txids.iter().filter(|txid| step.wallet.take_reinstated(txid) && step.broadcaster.is_enabled());
+    step.follow_up.to_offer.extend(reinstated);
     proofs::find_unproven(step, &txids)?;
     if !changes.is_empty() {
         step.wallet.mark_shared(origin, changes.len())?;
@@ -59,7 +61,7 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<()> {
 /// Takes another member's unconfirmed transaction into the ledger, if there is evidence for it.
 pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<()> {
     let outcome = transactions::adopt(step, txid)?;
-    record(step, &notes::key_of(Topic::TRANSACTION, txid), outcome)
+    record(step, &key_of(Topic::TRANSACTION, txid), outcome)
 }
 
 fn record(step: &Step<'_>, key: &FactKey, outcome: Outcome) -> Result<()> {

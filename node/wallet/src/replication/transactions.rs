@@ -5,7 +5,6 @@
 
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Transaction, Txid};
-use keyless_cosigner::share::deferred::may_pass_later;
 use keyless_cosigner::share::facts::Precedence;
 use keyless_cosigner::wire::Blob;
 use keyless_cosigner::wire::facts::Topic;
@@ -15,8 +14,10 @@ use tss_wallet::wallet::ledger::order::{MAX_ORDER, height_of};
 use tss_wallet::wallet::outbox::Origin;
 use tss_wallet::wallet::sharing::Sighting;
 
-use crate::replication::notes::{self, key_of};
-use crate::replication::step::{Outcome, Result, Step};
+use crate::broadcast::gate::Initiator;
+use crate::broadcast::{self, Offered};
+use crate::replication::notes;
+use crate::replication::step::{Outcome, Result, Step, key_of};
 use crate::replication::values::{Place, Role, SharedTransaction, decode};
 
 /// A transaction of this size without witnesses could pose as an inner node of a Merkle tree.
@@ -71,7 +72,7 @@ pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result
     // Another author's copy may lack valid witnesses.
     let needs_bytes = own.is_none() && !reports.iter().any(|report| report.tx == *record.tx);
     if claim.is_some() || needs_witness || needs_bytes {
-        let is_about_to_broadcast = origin == Origin::User && step.broadcasts && record.is_live();
+        let is_about_to_broadcast = origin == Origin::User && step.broadcaster.is_enabled() && record.is_live();
         let shared = SharedTransaction {
             bytes: Blob(serialize(record.tx.as_ref())),
             place: claim.or(own.and_then(|own| own.place)),
@@ -92,21 +93,25 @@ pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     if step.wallet.ledger().get(&txid).is_none() {
         let reports = reports(step, txid)?;
         if reports.iter().any(|report| report.shared.is_unconfirmed && step.wallet.involves(&report.tx)) {
-            step.follow_up.to_submit.push(txid);
+            step.follow_up.to_adopt.push(txid);
         }
         return Ok(Outcome::postponed_if(!reports.is_empty()));
     }
     publish(step, txid, Origin::Observed).map(|()| Outcome::Applied)
 }
 
-/// Takes an unconfirmed transaction into the ledger, through the mempool if possible.
+/// Takes an unconfirmed transaction into the ledger. A payment of the wallet is recorded before it is offered to the mempool, so
+/// that the broadcast gate sees it beside its replacements. For any other transaction, the mempool is the best evidence.
 pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     let reports = reports(step, txid)?;
-    if step.wallet.ledger().get(&txid).is_none() {
-        submit(step, txid, &reports)?;
-    }
-    if step.wallet.ledger().get(&txid).is_none() {
-        adopt_inactive(step, txid, &reports)?;
+    if !record_from_mempool(step, txid)? {
+        let signed = reports.iter().find(|report| is_signed_by_wallet(step, &report.tx));
+        let relayed = || reports.iter().filter(|report| report.shared.is_relayed);
+        let is_accepted = signed.is_none() && relayed().any(|report| offer(step, &report.tx) == Offered::Accepted);
+        if !(is_accepted && record_from_mempool(step, txid)?) {
+            adopt_inactive(step, txid, &reports, signed)?;
+            step.follow_up.to_offer.extend(relayed().next().map(|_| txid));
+        }
     }
     if step.wallet.ledger().get(&txid).is_none() {
         return Ok(Outcome::postponed_if(!reports.is_empty()));
@@ -114,25 +119,21 @@ pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     publish(step, txid, Origin::Observed).map(|()| Outcome::Applied)
 }
 
-fn submit(step: &mut Step<'_>, txid: Txid, reports: &[Report]) -> Result<()> {
-    let is_replaced = !step.versions(&key_of(Topic::REPLACEMENT, txid))?.is_empty();
-    if step.chain.mempool_transaction(&txid).is_none() && !is_replaced && !notes::is_abandoned(step, txid)? {
-        for report in reports.iter().filter(|report| report.shared.is_relayed) {
-            match step.chain.submit(&report.tx, true) {
-                Ok(()) => break,
-                Err(refusal) if may_pass_later(&refusal.0) => step.follow_up.to_defer.push(txid),
-                Err(_) => {}
-            }
-        }
-    }
-    if let Some(tx) = step.chain.mempool_transaction(&txid) {
-        step.sync.record_in_mempool(step.wallet, &tx)?;
-    }
-    Ok(())
+fn offer(step: &Step<'_>, tx: &Transaction) -> Offered {
+    broadcast::submit(step.chain, tx, step.broadcaster.verdict(step.wallet, tx, Initiator::Member), true)
 }
 
-fn adopt_inactive(step: &mut Step<'_>, txid: Txid, reports: &[Report]) -> Result<()> {
-    let signed = reports.iter().find(|report| is_signed_by_wallet(step, &report.tx));
+/// Returns whether the ledger has the transaction.
+fn record_from_mempool(step: &mut Step<'_>, txid: Txid) -> Result<bool> {
+    if step.wallet.ledger().get(&txid).is_none()
+        && let Some(tx) = step.chain.mempool_transaction(&txid)
+    {
+        step.sync.record_in_mempool(step.wallet, &tx)?;
+    }
+    Ok(step.wallet.ledger().get(&txid).is_some())
+}
+
+fn adopt_inactive(step: &mut Step<'_>, txid: Txid, reports: &[Report], signed: Option<&Report>) -> Result<()> {
     let height = shared_place(reports, false).map_or(0, |place| height_of(place.order));
     let tip = step.wallet.tip().map_or(0, |tip| tip.height);
     // A member whose chain is behind will most likely find a deposit in a block.

@@ -40,8 +40,11 @@ impl Ledger {
             let unconfirmed = (first, Txid::all_zeros())..(first | (IN_BLOCK << NUMBER_SHIFT), Txid::all_zeros());
             let latest = self.records.by_order().range(unconfirmed).next_back().map(|(order, _)| *order);
             let parents = tx.input.iter().filter_map(|input| Some(self.get(&input.previous_output.txid)?.order));
+            // A replacement follows its original, also on a node whose chain is shorter than the payer's was.
+            let rivals =
+                tx.input.iter().flat_map(|input| self.spenders(input.previous_output)).map(|rival| rival.order);
             let following = |order: u64| ((order >> NUMBER_SHIFT) + 1) << NUMBER_SHIFT;
-            parents.chain(latest).map(following).fold(first, u64::max)
+            parents.chain(rivals).chain(latest).map(following).fold(first, u64::max)
         };
         let [low, high, ..] = txid.to_byte_array();
         (place | u64::from(u16::from_le_bytes([low, high]))).min(MAX_ORDER)

@@ -13,6 +13,7 @@ use crate::context::parts::{Replication, Transport};
 use crate::env::sleep;
 use crate::error::facts::FactError;
 use crate::protocol::replication::authors::is_author;
+use crate::protocol::replication::freezes;
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::SessionKind;
@@ -61,7 +62,8 @@ pub(super) fn on_digest(cx: Replication<'_>, share_state: &EpochState, member: M
     for head in share_state.facts().heads() {
         share_state.exchange().note_reconciled(member, head.log, head.latest);
     }
-    if let Some(host) = cx.host.get().filter(|_| share_state.exchange().note_caught_up()) {
+    let is_first = cx.peers.is_online(&member) && share_state.exchange().note_caught_up(member);
+    if let Some(host) = cx.host.get().filter(|_| is_first) {
         host.facts_received(share_state.wallet());
     }
 }
@@ -81,7 +83,6 @@ pub(super) fn start(cx: Replication<'_>, share_state: &EpochState, member: Membe
             if !has_succeeded {
                 return;
             }
-            exchange.note_caught_up();
             cx.host.get().iter().for_each(|host| host.facts_received(wallet));
             if !exchange.begin_pull(member) {
                 return;
@@ -153,7 +154,8 @@ impl Pull<'_> {
             return Err(PullError::Interrupted);
         };
         // Settings come first: they say which transactions were abandoned, and who the former members are.
-        heads.sort_by_key(|head| (head.log.class, head.log.author));
+        // This member's own lead them: after a restore, they say which freezes it had lifted.
+        heads.sort_by_key(|head| (head.log.class, head.log.author != self.cx.me(), head.log.author));
         heads.dedup_by_key(|head| head.log);
         loop {
             let (count, mut unknown) = (heads.len(), Vec::new());
@@ -226,6 +228,7 @@ impl Pull<'_> {
         if !is_advancing || page.facts.iter().any(|fact| fact.log() != range.log) {
             return Err(PullError::Interrupted);
         }
+        freezes::on_facts(self.cx.publishing(), &share_state, &page.facts);
         merge(self.cx.host, &share_state, &page.facts)?;
         Ok((range, page.resume_after))
     }

@@ -1,0 +1,59 @@
+//! Collects the gate's evidence on a member of a networked quorum, whether its wallet is loaded or not.
+
+use std::cell::Cell;
+
+use bitcoin::{Transaction, Txid};
+use keyless_cosigner::error::facts::FactError;
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::wire::facts::Topic;
+use keyless_cosigner::{Cosigner, EpochState};
+use tss_wallet::wallet::Wallet;
+
+use crate::broadcast::abandonment::Abandonment;
+use crate::broadcast::gate::{self, Evidence, Initiator, Verdict, Withdrawal};
+
+pub(crate) struct MemberView<'a> {
+    pub cosigner: &'a Cosigner,
+    pub share: &'a EpochState,
+    pub wallet: Option<&'a Wallet>,
+    /// Other members' transactions wait to enter the ledger.
+    pub is_adopting: bool,
+}
+
+impl<'a> MemberView<'a> {
+    pub fn unloaded(cosigner: &'a Cosigner, share: &'a EpochState) -> Self {
+        Self { cosigner, share, wallet: None, is_adopting: false }
+    }
+
+    pub fn verdict(&self, tx: &Transaction, initiator: Initiator) -> Verdict {
+        let is_unreadable = Cell::new(false);
+        let reported = |txid| {
+            self.reported(txid).unwrap_or_else(|error| {
+                tracing::warn!(wallet = self.share.name(), %txid, %error, "a broadcast waits because the shared records could not be read");
+                is_unreadable.set(true);
+                Vec::new()
+            })
+        };
+        let evidence = Evidence {
+            wallet: self.wallet,
+            reported: &reported,
+            mempool: &|txid| self.cosigner.chain().mempool_transaction(&txid),
+            // Read before the backlog: a pull stores its facts before it counts as finished.
+            contact: replication::contact(self.cosigner.peers(), self.share),
+            has_backlog: self.is_adopting || self.share.facts().has_unapplied(),
+        };
+        let verdict = gate::decide(&evidence, tx, initiator);
+        if is_unreadable.get() { Verdict::Wait } else { verdict }
+    }
+
+    fn reported(&self, txid: Txid) -> Result<Vec<Withdrawal>, FactError> {
+        let versions = |topic| self.share.facts().versions(topic, txid.as_ref());
+        let is_abandoned = Abandonment::of(&self.share.wallet(), &versions(Topic::ABANDONED)?) == Abandonment::InForce;
+        let replacements =
+            versions(Topic::REPLACEMENT)?.into_iter().filter_map(|fact| postcard::from_bytes(&fact.value?).ok());
+        Ok(replacements
+            .map(|by| Withdrawal::Replaced { by })
+            .chain(is_abandoned.then_some(Withdrawal::Abandoned))
+            .collect())
+    }
+}
