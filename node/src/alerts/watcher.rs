@@ -211,7 +211,10 @@ impl Watcher {
         let end = (format!("end {id} {coordinator}"), state, time_in(row, "ended"), Kind::RequestEnded, None);
         for (subject, state, time, kind, answer) in answers.chain([end]).collect::<Vec<_>>() {
             let entry = entry(format!("{state} {time}"), Value::Null);
-            if time >= oldest && self.webhooks.announced.get(&subject).is_none_or(|known| known.state != entry.state) {
+            // The ledger can show a payment before its asker reports when it was made.
+            let is_same =
+                |known: &Entry| known.state == entry.state || (state == "paid" && known.state.starts_with(state));
+            if time >= oldest && !self.webhooks.announced.get(&subject).is_some_and(is_same) {
                 let data =
                     row.clone().with_opt("answer", answer.cloned()).with_opt("replaces", self.replaces(row).await);
                 self.announce(subject, entry, kind, wallet, data);

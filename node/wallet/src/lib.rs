@@ -32,7 +32,8 @@
 //! | `payments` | funding, sends, idempotent and background payments, fee bumps |
 //! | `backup` | backups, `-backupdir`, watch-only exports, and the records of the last backup and paper |
 //! | `passphrase` | encryption of the share and the relock timer |
-//! | `policy` | the signing policy, approvals and the audit log |
+//! | `policy` | the signing policy and the audit log |
+//! | `approvals` | the operator's answers to requests |
 //! | `membership` | refresh, reshare and suspension |
 //! | `warnings` | the list of a wallet's warnings |
 //! | `freeze` | the emergency stop |
@@ -44,6 +45,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
 mod address_pool;
+mod approvals;
 mod backup;
 mod broadcast;
 mod chain_sync;

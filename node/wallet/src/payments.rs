@@ -1,29 +1,31 @@
 //! The payments of one loaded wallet: sends, idempotent and background payments, fee bumps and unsigned drafts.
 //!
-//! [`Payments`] is the entry point. It owns the [`Payer`], which carries out each attempt, and through it the coin
-//! reservations, the partially signed payments, the payments that wait for approval and the table of background payments.
+//! [`Payments`] is the entry point. Each call gets a record in the [`PaymentTable`], and the [`Payer`] carries it out.
 
-pub(crate) mod background;
+mod abort;
+mod attempts;
 pub(crate) mod bump;
 mod coin_wait;
 pub(crate) mod error;
 pub(crate) mod funding;
 pub(crate) mod idempotent;
 mod mempool;
-mod partially_signed;
 mod payer;
 pub(crate) mod replaceable;
 mod reservation;
 mod resume;
+mod retry;
 mod reviewed;
-mod waiting;
+mod stored;
+pub(crate) mod table;
+pub(crate) mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bitcoin::hex::FromHex;
 use bitcoin::{Transaction, Txid};
-use keyless_cosigner::env::{Environment, caller, entropy};
-use keyless_rpc::error::RpcError;
+use keyless_cosigner::env::{Environment, caller};
 use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, Reviewed, SendNote, Sent, SpendRequest};
 use tss_wallet::SessionId;
 
@@ -31,18 +33,18 @@ use crate::address_pool::AddressPool;
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::ChainSync;
 use crate::chain_view::ChainView;
+use crate::database::DatabaseError;
+use crate::failure::Failure;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
-use crate::payments::background::{BackgroundError, BackgroundPayments, Begun};
 use crate::payments::bump::{BumpError, FeeBumper};
-use crate::payments::error::PaymentError;
+use crate::payments::error::{BackgroundError, PaymentError};
 use crate::payments::funding::Funder;
 use crate::payments::idempotent::{IdempotentPayment, SendError};
-use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::payer::Payer;
 use crate::payments::reservation::release_stale;
-use crate::payments::waiting::WaitingPayments;
-use crate::payments::waiting::row::{KeyedCall, WaitingPayment};
+use crate::payments::stored::Call;
+use crate::payments::table::{Active, Begun, Entry, PaymentTable};
 use crate::quorum::{QuorumAccess, WithStaleNote};
 use crate::signer::Signer;
 
@@ -70,18 +72,9 @@ pub(crate) struct Payments {
 impl Payments {
     pub(crate) fn new(dependencies: PaymentDependencies) -> Self {
         let PaymentDependencies { ledger, quorum, sync, pool, signer, broadcaster, chain, options, env } = dependencies;
-        let background = Arc::new(BackgroundPayments::new(ledger.clone(), quorum.clone(), chain.clone()));
         let payer = Payer {
             funder: Funder::new(ledger.clone(), pool.clone(), chain.clone(), options.clone()),
-            waiting: WaitingPayments::new(
-                ledger.clone(),
-                quorum.clone(),
-                chain.clone(),
-                background.clone(),
-                broadcaster.clone(),
-            ),
-            background,
-            partially_signed: PartiallySignedPayments::new(ledger.clone(), chain.clone()),
+            table: Arc::new(PaymentTable::new(ledger.clone(), quorum.clone(), chain.clone())),
             in_progress: Arc::default(),
             ledger,
             quorum,
@@ -95,19 +88,19 @@ impl Payments {
 
     /// Restores the stored payment state. Must run before the first payment.
     pub(crate) fn load(&self) -> Result<(), BackgroundError> {
-        self.payer.partially_signed.load()?;
+        self.payer.table.load()?;
         release_stale(&self.payer.ledger)?;
-        resume::load(&self.payer)
+        Ok(resume::reserve_coins(&self.payer)?)
     }
 
     /// Goes on with the payments that waited for approval when the wallet was closed.
     pub(crate) fn resume_in_background(self: &Arc<Self>) {
-        for payment in self.payer.waiting.calls.unpaid() {
+        for (payment, stored) in self.payer.table.resumed() {
             let Ok(in_progress) = self.payer.begin_payment() else { return };
             let this = Arc::clone(self);
             self.env.spawn(async move || {
-                caller::scope(payment.origin.user.clone(), resume::run(&this.payer, &this.sync, &payment)).await;
-                drop((this, in_progress));
+                caller::scope(payment.call.user.clone(), resume::run(&this.payer, &this.sync, &payment, &stored)).await;
+                drop((payment, this, in_progress));
             });
         }
     }
@@ -117,8 +110,29 @@ impl Payments {
         self.payer.drain(timeout).await;
     }
 
-    pub(crate) fn background(&self) -> &BackgroundPayments {
-        &self.payer.background
+    /// The payments of `listsigningsessions`, oldest first.
+    pub(crate) fn listed(&self) -> Vec<Entry> {
+        self.payer.table.settle();
+        self.payer.table.select(|entry| entry.payment.is_listed)
+    }
+
+    /// The error of a listed payment that has failed.
+    pub(crate) fn failure(&self, session: &str) -> Option<Failure> {
+        let id = parse_id(session)?;
+        self.payer.table.select(|entry| entry.payment.id == id).first()?.result()?.err()
+    }
+
+    /// Aborts this wallet's session, payment or request with the given id. Returns false if nothing matches.
+    pub(crate) fn abort(&self, id: &str) -> Result<bool, DatabaseError> {
+        self.payer
+            .quorum
+            .keys()
+            .zip(parse_id(id))
+            .map_or(Ok(false), |(keys, id)| abort::abort(&self.payer.table, &keys, id))
+    }
+
+    pub(crate) fn may_pay_twice(&self, tx: &Transaction) -> bool {
+        self.payer.may_pay_twice(tx)
     }
 
     /// Selects coins and change for a payment without signing it.
@@ -130,24 +144,31 @@ impl Payments {
 
     /// Funds, signs, records and broadcasts a payment.
     pub(crate) async fn send(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent, WithStaleNote<SendError>> {
-        let sent = self.send_request(request, note).await?;
+        let payment = self.payer.table.begin(call_of(request, note));
+        let sent = self.send_request(&payment, request, note).await?;
+        payment.finish(Ok(sent.txid));
         self.pool.refill_in_background();
         Ok(sent)
     }
 
-    async fn send_request(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent, WithStaleNote<SendError>> {
+    async fn send_request(
+        &self,
+        payment: &Active,
+        request: &SpendRequest,
+        note: &SendNote,
+    ) -> Result<Sent, WithStaleNote<SendError>> {
         let Self { payer, sync, .. } = self;
-        if let Some(txid) =
-            resume::join(payer, request, note).await.map_err(|error| payer.quorum.note_if_stale(error))?
-        {
+        payer.table.settle();
+        let retried = retry::join(&payer.table, &payer.quorum, payment, payer.chain.now()).await;
+        if let Some(txid) = retried.map_err(|error| payer.quorum.note_if_stale(SendError::Payment(error.into())))? {
             return Ok(Sent { txid, fee_reason: FeeReason::None });
         }
         let sent = match note.idempotency_key.as_deref().zip(payer.quorum.keys()) {
             Some((key, keys)) => {
                 let (ledger, max_fee) = (&payer.ledger, payer.options.max_tx_fee);
-                IdempotentPayment { ledger, sync, payer, keys: &keys, request, key, max_fee }.send(note).await
+                IdempotentPayment { ledger, sync, payer, keys: &keys, request, key, max_fee }.send(payment, note).await
             }
-            None => payer.send_with(request, note, &[]).await.map_err(SendError::from),
+            None => payer.send_with(payment, request, note, &[]).await.map_err(SendError::from),
         };
         sent.map_err(|error| payer.quorum.note_if_stale(error))
     }
@@ -158,10 +179,8 @@ impl Payments {
         request: SpendRequest,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
-        let recipients = request.recipients.iter().map(|recipient| (&recipient.script, recipient.amount));
-        let call = note.idempotency_key.as_deref().map(|key| KeyedCall::new(key, recipients));
-        self.in_background(note, call, async move |this: &Self, note: &SendNote| {
-            this.send_request(&request, note).await.map(|sent| sent.txid).map_err(RpcError::from)
+        self.in_background(call_of(&request, &note), async move |this: &Self, payment: &Active| {
+            this.send_request(payment, &request, &note).await.map(|sent| sent.txid).map_err(Failure::from)
         })
     }
 
@@ -171,7 +190,10 @@ impl Payments {
         reviewed: &Reviewed,
         note: &SendNote,
     ) -> Result<Txid, WithStaleNote<BumpError>> {
-        reviewed::send(&self.payer, reviewed, note).await.map_err(|error| self.payer.quorum.note_if_stale(error))
+        let payment = self.payer.table.begin(call_with_coins(reviewed.ask_others));
+        reviewed::send(&self.payer, &payment, reviewed, note)
+            .await
+            .map_err(|error| self.payer.quorum.note_if_stale(error))
     }
 
     /// [`Self::send_reviewed`] as a background payment. Returns its session id.
@@ -180,54 +202,65 @@ impl Payments {
         reviewed: Reviewed,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
-        self.in_background(note, None, async move |this: &Self, note: &SendNote| {
-            this.send_reviewed(&reviewed, note).await.map_err(RpcError::from)
+        self.in_background(call_with_coins(reviewed.ask_others), async move |this: &Self, payment: &Active| {
+            let sent = reviewed::send(&this.payer, payment, &reviewed, &note).await;
+            sent.map_err(|error| this.payer.quorum.note_if_stale(error).into())
         })
     }
 
     fn in_background(
         self: &Arc<Self>,
-        note: SendNote,
-        call: Option<KeyedCall>,
-        pay: impl AsyncFnOnce(&Self, &SendNote) -> Result<Txid, RpcError> + Send + 'static,
+        call: Call,
+        pay: impl AsyncFnOnce(&Self, &Active) -> Result<Txid, Failure> + Send + 'static,
     ) -> Result<String, BackgroundError> {
         let in_progress = self.payer.begin_payment()?;
-        let id = SessionId(entropy::bytes());
-        let note = SendNote { session: Some(id), ..note };
-        let id = id.to_string();
-        if let Begun::Repeated(running) = self.background().begin(&id, call)? {
-            return Ok(running);
-        }
-        let (this, session, user) = (Arc::clone(self), id.clone(), caller::user());
+        let payment = match self.payer.table.begin_background(Call { is_background: true, ..call })? {
+            Begun::New(payment) => payment,
+            Begun::Repeated(running) => return Ok(running.to_string()),
+        };
+        let (this, session) = (Arc::clone(self), payment.id);
         self.env.spawn(async move || {
-            let outcome = caller::scope(user, pay(&this, &note)).await;
+            let result = caller::scope(payment.call.user.clone(), pay(&this, &payment)).await;
             let wallet = this.payer.ledger.name();
-            // A payment that is still stored was interrupted, and goes on when the wallet is loaded again.
-            if outcome.is_err() && note.session.is_some_and(|id| WaitingPayment::exists(this.payer.ledger.db(), &id)) {
-                return;
+            match &result {
+                Ok(txid) => tracing::info!(wallet, %session, %txid, "payment made"),
+                Err(_) if payment.state().is_waiting() => tracing::info!(wallet, %session, "payment interrupted"),
+                Err(failure) => tracing::warn!(wallet, %session, error = failure.message, "payment failed"),
             }
-            match &outcome {
-                Ok(txid) => tracing::info!(wallet, session, %txid, "payment made"),
-                Err(error) => tracing::warn!(wallet, session, error = error.message, "payment failed"),
-            }
-            this.background().finish(&session, outcome);
-            drop(in_progress);
+            payment.finish(result);
+            drop((payment, in_progress));
             this.pool.refill_in_background();
         });
-        Ok(id)
+        Ok(session.to_string())
     }
 
     /// Signs and sends, unchanged, a transaction that spends this wallet's coins.
     pub(crate) async fn send_built(&self, tx: &Transaction) -> Result<Txid, WithStaleNote<PaymentError>> {
-        self.payer.send_built(tx).await.map_err(|error| self.payer.quorum.note_if_stale(error))
+        let payment = self.payer.table.begin(call_with_coins(false));
+        self.payer.send_built(&payment, tx).await.map_err(|error| self.payer.quorum.note_if_stale(error))
     }
 
     /// Replaces a payment with one that pays a higher fee, or only drafts the replacement.
     pub(crate) async fn bump(&self, request: &BumpRequest, as_draft: bool) -> Result<Bumped, WithStaleNote<BumpError>> {
-        let payer = &self.payer;
-        let bumper = FeeBumper { ledger: &payer.ledger, chain: payer.chain.as_ref(), options: &payer.options, payer };
+        let (payer, payment) = (&self.payer, &self.payer.table.begin(call_with_coins(false)));
+        let bumper =
+            FeeBumper { ledger: &payer.ledger, chain: payer.chain.as_ref(), options: &payer.options, payer, payment };
         let bumped = bumper.bump(request, as_draft).await.map_err(|error| payer.quorum.note_if_stale(error))?;
         self.pool.refill_in_background();
         Ok(bumped)
     }
+}
+
+fn call_of(request: &SpendRequest, note: &SendNote) -> Call {
+    let recipients = request.recipients.iter().map(|to| (to.script.clone(), to.amount, to.subtract_fee)).collect();
+    Call { user: caller::user(), recipients, idempotency_key: note.idempotency_key.clone(), ..Call::default() }
+}
+
+/// A call whose coins are given: a sweep, a reviewed transaction or a replacement.
+fn call_with_coins(is_delegated: bool) -> Call {
+    Call { user: caller::user(), is_delegated, ..Call::default() }
+}
+
+fn parse_id(text: &str) -> Option<SessionId> {
+    <[u8; 32]>::from_hex(text).ok().map(SessionId)
 }

@@ -9,18 +9,19 @@ use bitcoin::{Network, Psbt};
 
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::{RpcError, code};
+use crate::error::{Reason, RpcError, code};
 use crate::json::Value;
 use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{
-    ApprovalRequest, Blame, MemberChange, PendingApproval, RequestAnswer, RequestCourse, WalletHandle,
+    ApprovalRequest, Blame, EarlierAnswer, MemberChange, PaymentOutcome, PaymentRecord, PaymentVersion,
+    PendingApproval, RequestAnswer, WalletHandle,
 };
 use super::manage::with_warnings;
 use super::params::address_of;
 use super::policy::payments_value;
-use super::{audit, prefix, select};
+use super::{audit, prefix, replacements, select};
 
 const NO_SUCH_REQUEST: &str = "no such request is waiting for an approval";
 const DEFAULT_ENTRIES: u64 = 100;
@@ -114,8 +115,12 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let rows = Value::arr(pending(&ctx)?.into_iter().map(|row| {
-        let replaces = super::replacements::of_request(&ctx, &row, network);
-        pending_value(row, network).with_opt("replaces", replaces)
+        let Some(wallet) = row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) else {
+            return pending_value(row, network);
+        };
+        let warnings = wallet.approval_warnings(&row.approval.id);
+        let replaces = replacements::of_request(wallet.as_ref(), &row, warnings.may_pay_twice, network);
+        with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), warnings.earlier_answers)
     }));
     super::shared::with_labels(&ctx, rows).await
 }
@@ -145,12 +150,12 @@ async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> RpcResult {
     if ctx.wallets()?.answer_join(&id, rejection)? {
         return answered(&[]);
     }
-    let mut unknown = RpcError::invalid_address_or_key(NO_SUCH_REQUEST);
+    let mut unknown = RpcError::invalid_address_or_key(NO_SUCH_REQUEST).because(Reason::UnknownRequest);
     for wallet in covered(ctx)?.iter().filter(|wallet| name.as_ref().is_none_or(|name| name == wallet.name())) {
         match wallet.answer_approval(&id, rejection).await {
             // A wallet that knows how the request has ended has the better message.
             Err(error) if error.code == unknown.code => {
-                if error.message != NO_SUCH_REQUEST {
+                if error.reason() != Some(Reason::UnknownRequest) {
                     unknown = error;
                 }
             }
@@ -247,19 +252,35 @@ async fn courses(ctx: &Ctx, args: &Args, of_changes: bool) -> RpcResult {
     wallets.sort_by(|one, other| one.name().cmp(other.name()));
     let mut rows = Vec::new();
     for wallet in &wallets {
-        let courses = wallet.request_courses(of_changes, count.saturating_add(skip), 0).await?;
+        let latest = count.saturating_add(skip);
+        let courses = if of_changes {
+            wallet.request_courses(true, latest, 0).await?.into_iter().map(PaymentRecord::from).collect()
+        } else {
+            wallet.payment_records(latest, 0).await?
+        };
         rows.extend(courses.into_iter().map(|course| (wallet.name(), course)));
     }
-    rows.sort_by_key(|(_, course)| course.asked);
+    rows.sort_by_key(|(_, record)| record.course.asked);
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     let shown = rows.into_iter().rev().skip(number(skip)).take(number(count)).rev();
     Ok(Value::arr(shown.map(|(wallet, course)| course_value(wallet, course, network))))
 }
 
-fn course_value(wallet: &str, course: RequestCourse, network: Network) -> Value {
-    let answer = |answer: RequestAnswer| {
-        let out = Value::obj().with("member", answer.member).with("approved", answer.rejection.is_none());
-        out.with_opt("user", answer.user).with_opt("reason", answer.rejection).with("time", answer.time)
+fn answer_value(answer: RequestAnswer) -> Value {
+    let out = Value::obj().with("member", answer.member).with("approved", answer.rejection.is_none());
+    out.with_opt("user", answer.user).with_opt("reason", answer.rejection).with("time", answer.time)
+}
+
+fn with_earlier_answers(out: Value, earlier: Vec<EarlierAnswer>) -> Value {
+    let row = |earlier: EarlierAnswer| answer_value(earlier.answer).with("request", earlier.request);
+    out.with_opt("earlier_answers", (!earlier.is_empty()).then(|| Value::arr(earlier.into_iter().map(row))))
+}
+
+fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value {
+    let PaymentRecord { course, earlier_answers, outcome, versions } = record;
+    let version = |version: PaymentVersion| {
+        let out = Value::obj().with("txid", version.txid).with("effect", replacements::effect_name(version.effect));
+        out.with("status", version.status.as_str())
     };
     let out = Value::obj().with("wallet", wallet).with("id", course.id).with("coordinator", course.coordinator);
     let out = match course.txid {
@@ -268,7 +289,7 @@ fn course_value(wallet: &str, course: RequestCourse, network: Network) -> Value 
             .with("txid", txid)
             .with("payments", payments_value(&course.payments, network))
             .with("fee", or_null(course.fee))
-            .with("answers", Value::arr(course.answers.into_iter().map(answer))),
+            .with("answers", Value::arr(course.answers.into_iter().map(answer_value))),
         None => {
             let (threshold, members) = course.quorum.unzip();
             out.with("kind", course.kind.as_str())
@@ -276,7 +297,10 @@ fn course_value(wallet: &str, course: RequestCourse, network: Network) -> Value 
                 .with_opt("members", members.map(Value::arr))
         }
     };
-    out.with("state", course.state.as_str())
+    with_earlier_answers(out, earlier_answers)
+        .with("state", course.state.as_str())
+        .with_opt("outcome", outcome.map(PaymentOutcome::as_str))
+        .with_opt("versions", outcome.map(|_| Value::arr(versions.into_iter().map(version))))
         .with_opt("reason", course.reason)
         .with("waiting_for", Value::arr(course.waiting_for))
         .with("asked", course.asked)

@@ -15,7 +15,7 @@ fn prose_fields(method: &str) -> &'static [&'static str] {
         "listpaymentrequests" | "listchangerequests" => &["reason"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
         "comparesigningpolicy" | "getsigningpolicy" | "setsigningpolicy" => &["loosens"],
-        "listpendingapprovals" => &["message"],
+        "listpendingapprovals" => &["message", "rule"],
         _ => &[],
     }
 }

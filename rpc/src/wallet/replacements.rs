@@ -7,10 +7,9 @@ use bitcoin::consensus::deserialize;
 use bitcoin::{Amount, Network, Psbt, Transaction, TxOut, Txid};
 use tss_wallet::wallet::spend::replacement::{Effect, unsigned_txid};
 
-use crate::backend::Ctx;
 use crate::json::Value;
 
-use super::backend::{ApprovalRequest, Ledger, Payment, WalletTx};
+use super::backend::{ApprovalRequest, Ledger, Payment, WalletHandle, WalletTx};
 use super::policy::payments_value;
 use super::{entries, select};
 
@@ -42,10 +41,14 @@ pub(super) fn payments_of(ledger: &dyn Ledger, tx: &Transaction) -> Vec<Payment>
     paid.map(|output| Payment { script: output.script_pubkey.clone(), amount: output.value }).collect()
 }
 
-fn effect(old: &[Payment], new: &[Payment]) -> &'static str {
+fn effect(old: &[Payment], new: &[Payment]) -> Effect {
     let [old, new] =
         [old, new].map(|payments| payments.iter().map(|paid| (paid.script.as_script(), paid.amount)).collect());
-    match Effect::of(old, new) {
+    Effect::of(old, new)
+}
+
+pub(super) const fn effect_name(effect: Effect) -> &'static str {
+    match effect {
         Effect::FeeBump => "feebump",
         Effect::Cancellation => "cancellation",
         Effect::Different => "different",
@@ -58,6 +61,7 @@ pub(super) fn describe(
     originals: &[WalletTx],
     payments: &[Payment],
     fee: Option<Amount>,
+    may_pay_twice: bool,
     network: Network,
 ) -> Option<Value> {
     if originals.is_empty() {
@@ -72,7 +76,8 @@ pub(super) fn describe(
     let old_fee: Option<Amount> = originals.iter().map(fee_of).sum();
     let out = Value::obj()
         .with("txids", Value::arr(originals.iter().map(WalletTx::txid)))
-        .with("effect", effect(&old_payments, payments))
+        .with("effect", effect_name(if may_pay_twice { Effect::Different } else { effect(&old_payments, payments) }))
+        .with_opt("may_pay_twice", may_pay_twice.then_some(true))
         .with("confirmed", originals.iter().any(|old| old.confirmations > 0))
         .with("payments", payments_value(&old_payments, network))
         .with_opt("fee", old_fee);
@@ -80,15 +85,19 @@ pub(super) fn describe(
 }
 
 /// The `replaces` field of a request in `listpendingapprovals`.
-pub(super) fn of_request(ctx: &Ctx, request: &ApprovalRequest, network: Network) -> Option<Value> {
+pub(super) fn of_request(
+    wallet: &dyn WalletHandle,
+    request: &ApprovalRequest,
+    may_pay_twice: bool,
+    network: Network,
+) -> Option<Value> {
     let approval = &request.approval;
     let tx = match Psbt::deserialize(&approval.transaction) {
         Ok(psbt) => psbt.unsigned_tx,
         Err(_) => deserialize(&approval.transaction).ok()?,
     };
-    let wallet = ctx.wallets().ok()?.get(request.wallet.as_deref()?)?;
     let describe = |ledger: &dyn Ledger| {
-        describe(ledger, &spenders(ledger, &tx).others, &approval.payments, approval.fee, network)
+        describe(ledger, &spenders(ledger, &tx).others, &approval.payments, approval.fee, may_pay_twice, network)
     };
-    select::query(wallet.as_ref(), describe).ok()?
+    select::query(wallet, describe).ok()?
 }

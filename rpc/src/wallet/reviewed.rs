@@ -90,6 +90,7 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let Draft { tx, review, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
     let Review { coins, fee, vsize, .. } = review;
+    let may_pay_twice = !spenders.others.is_empty() && wallet.may_pay_twice(&tx);
     select::query(wallet.as_ref(), |ledger| {
         let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| {
             let row = Value::obj().with("txid", outpoint.txid).with("vout", outpoint.vout).with("amount", coin.value);
@@ -108,7 +109,10 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
             .with("vsize", vsize)
             .with("locktime", if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 })
             .with_opt("sent", spenders.itself.as_ref().map(|sent| sent.txid()))
-            .with_opt("replaces", replacements::describe(ledger, &spenders.others, &payments, Some(fee), network))
+            .with_opt(
+                "replaces",
+                replacements::describe(ledger, &spenders.others, &payments, Some(fee), may_pay_twice, network),
+            )
     })
 }
 

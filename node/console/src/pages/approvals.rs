@@ -50,6 +50,11 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                 span.muted { "Asked " (relative_time(request["asked"].int())) }
             }
             (replacement::notice(wallet, &request["replaces"]))
+            @if !request["earlier_answers"].items().is_empty() {
+                (banner(Tone::Warn, html! {
+                    strong { "This payment was rejected before." } (history::answers(page, &request["earlier_answers"]))
+                }))
+            }
             @for payment in request["payments"].items() {
                 div {
                     p.value { (btc(payment["amount"].amount())) }
@@ -72,7 +77,7 @@ fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
                     ". Whoever has that signature can change the transaction afterwards."
                 }))
             }
-            @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, course)) }
+            @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, &course["answers"])) }
             dl {
                 dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) (asker.map(history::user).unwrap_or_default()) }
                 @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }

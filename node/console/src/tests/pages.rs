@@ -35,14 +35,15 @@ async fn a_replacement_of_a_confirmed_payment_can_only_be_rejected() {
 #[tokio::test]
 async fn a_paid_request_follows_its_transaction() {
     let fixture = Fixture::start(Network::Regtest).await;
-    fixture.answer("listpaymentrequests", json!([{"wallet": "w", "txid": "02", "state": "paid"}]));
-    for (rows, state) in [
-        (json!([]), "Paid"),
-        (json!([{"status": "unconfirmed"}]), "Paid"),
-        (json!([{"status": "cancelled", "replaced_by_txid": "03"}]), "Cancelled"),
-        (json!([{"status": "replaced", "replaced_by_txid": "03"}]), "Replaced"),
+    for (outcome, current, state) in [
+        (None, "02", "Paid"),
+        (Some("pending"), "02", "Paid"),
+        (Some("cancelled"), "03", "Cancelled"),
+        (Some("replaced"), "03", "Replaced"),
     ] {
-        fixture.answer("listhistory", json!({"transactions": rows}));
+        let versions = json!([{"txid": current, "status": "pending"}]);
+        let row = json!({"wallet": "w", "txid": "02", "state": "paid", "outcome": outcome, "versions": versions});
+        fixture.answer("listpaymentrequests", json!([row]));
         let content = fixture.content("admin", "/approvals").await;
         assert!(content.contains(state), "{content}");
         assert_eq!([content.contains("Paid"), !content.contains("txid=03")], [state == "Paid"; 2], "{content}");

@@ -35,6 +35,9 @@ pub fn notice(wallet: Option<&str>, replaces: &Value) -> Markup {
         _ if replaces["confirmed"].is_true() => {
             (Tone::Bad, "A confirmed transaction has spent the same coins, so this one can never confirm.")
         }
+        _ if replaces["may_pay_twice"].is_true() => {
+            (Tone::Bad, "Another version of this payment spends other coins, so the recipient may be paid twice.")
+        }
         "feebump" => (Tone::Plain, "This changes only the fee of an earlier transaction. Nobody is paid twice."),
         "cancellation" => (Tone::Warn, "This cancels a payment. Its coins return to the wallet."),
         _ => (Tone::Bad, "This replaces a payment, and its recipients or amounts are different."),

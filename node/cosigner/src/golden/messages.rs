@@ -41,7 +41,7 @@ fn signed_approval() -> SignedApproval {
 fn referral() -> Box<Referral> {
     let SignRequest { subject, idempotency_key, coins, approval_seconds, .. } = sign_request();
     let provenance =
-        Provenance { user: Some("ann".into()), origin: Some(member(1)), approvals: vec![signed_approval()] };
+        Provenance { user: Some("ann".into()), origin: Some(member(1)), approvals: vec![signed_approval()], repeat: 0 };
     Box::new(Referral { subject, idempotency_key, coins, approval_seconds, provenance })
 }
 

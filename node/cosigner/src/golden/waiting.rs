@@ -1,16 +1,21 @@
 //! The files of what waits for approval, and the facts about the course of a request.
 
-use bitcoin::Amount;
+use bitcoin::{Amount, OutPoint};
 use keyless_golden::check;
+use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, Roster, SessionId, Split};
 
 use crate::golden::{member, public_keys, txid};
-use crate::schema::approval::{Answer, Approval};
+use crate::schema::approval::{Answer, Approval, Concern};
 use crate::share::changes::stored::{StoredChange, StoredProgress};
 use crate::share::changes::wait::StoredWait;
 use crate::share::changes::{Creation, Goal};
 use crate::share::journal;
-use crate::wire::course::{ANSWER, Ask, BlockingCall, CALL, CHANGE, Ending, Matter, OperatorAnswer, PAYMENT};
+use crate::wire::approval::repeated_id;
+use crate::wire::course::{
+    ANSWER, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OperatorAnswer, PAYMENT,
+    VERSION, Version,
+};
 
 const NOW: u64 = 1_700_000_000;
 
@@ -42,6 +47,7 @@ fn the_journals_match_the_golden_bytes() {
             ("waiting", StoredProgress::Waiting(wait)),
             ("done", StoredProgress::Done { keys, dealers, warnings, joined: true, at: NOW + 2, reported: false }),
             ("failed", StoredProgress::Failed("reason".to_owned())),
+            ("stopped", StoredProgress::Stopped(Ending::Expired)),
         ] {
             let change = StoredChange {
                 id: SessionId([7; 32]),
@@ -66,7 +72,22 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
         let recipients = vec![(vec![2; 3].into(), Amount::from_sat(3))];
         let matter = Matter::Payment { txid: txid(1), recipients, fee: Some(Amount::from_sat(4)) };
         let (operators, ending) = (vec![member(2)], Some(Ending::Paid(txid(5))));
-        golden.value("ask", &Ask { matter, asked: NOW, expires: NOW + 1, is_stored: true, operators, ending });
+        let ask = Ask { matter, asked: NOW, expires: NOW + 1, is_stored: true, operators, ending };
+        golden.value("ask", &ask);
+        let inputs = vec![OutPoint::new(txid(6), 7)];
+        let detailed =
+            DetailedAsk { ask: ask.clone(), details: AskDetails { is_released: true, inputs: inputs.clone() } };
+        golden.value("detailed-ask", &detailed);
+        // Each release reads the other's form.
+        assert_eq!(postcard::from_bytes::<Ask>(&postcard::to_allocvec(&detailed).unwrap()).unwrap(), ask);
+        let released: DetailedAsk = postcard::from_bytes(&postcard::to_allocvec(&ask).unwrap()).unwrap();
+        assert_eq!(released, DetailedAsk { ask, details: AskDetails::default() });
+        golden.bytes("record-prefixes", &[KEY, VERSION].concat());
+        golden.value(
+            "version",
+            &Version { inputs, recipients: vec![(vec![2; 3].into(), Amount::from_sat(3))], is_loose: true },
+        );
+        golden.bytes("repeated-id", &repeated_id(&[1; 32], 2));
         let (refresh, reshare) = (Matter::Refresh(Epoch(6)), Matter::Reshare(Epoch(7), roster()));
         golden.value("changes", &[refresh, reshare, Matter::Repair, Matter::Import([8; 32])]);
         let [rejected, refused, failed] =
@@ -75,4 +96,15 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
         golden.value("answer", &OperatorAnswer { rejection: Some("why".to_owned()) });
         golden.value("call", &BlockingCall { request: [9; 32], is_cut_off: true, until: NOW });
     });
+}
+
+#[test]
+fn an_approval_with_concerns_matches_the_golden_bytes() {
+    let rejected = Concern::Rejected { request: [3; 32], reason: "why".to_owned() };
+    let concerns =
+        vec![Concern::Policy(Denial::ManyCoins(4)), rejected, Concern::PaysTwice, Concern::TakenOver(member(1))];
+    let approval = Approval { concerns: Some(concerns), ..Approval::new(member(2), "rule", NOW, 60) };
+    let row = approval.to_row().unwrap();
+    check("approval-concerns", |golden| golden.bytes("row", &row));
+    assert_eq!(Approval::from_row(&row), Some(approval));
 }

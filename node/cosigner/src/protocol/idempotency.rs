@@ -144,6 +144,8 @@ pub struct KeyLease<'a> {
     claims: BTreeMap<MemberId, PaymentClaim>,
     /// The coins that each member knows of from gossiped records for the key.
     heard_of: BTreeMap<MemberId, Vec<OutPoint>>,
+    /// Another payment held the key while this one asked for it.
+    was_queued: bool,
 }
 
 /// Leases an idempotency key from t members. While another payment under the key is in progress, waits up to the
@@ -159,7 +161,16 @@ pub async fn lease<'a>(
     let seconds = u32::try_from((approval + cx.settings.signing_timeout).as_secs()).unwrap_or(u32::MAX);
     let request = KeyRequest { name: digest(name), token: cx.peers.fresh_session(), seconds };
     let (asked, answered, claims, heard_of) = Default::default();
-    let mut lease = KeyLease { cx, share_state: Arc::clone(share_state), request, asked, answered, claims, heard_of };
+    let mut lease = KeyLease {
+        cx,
+        share_state: Arc::clone(share_state),
+        request,
+        asked,
+        answered,
+        claims,
+        heard_of,
+        was_queued: false,
+    };
     let needed = usize::from(share_state.threshold());
     link_wait::for_threshold(cx.links(), share_state).await;
     let started = Instant::now();
@@ -176,6 +187,7 @@ pub async fn lease<'a>(
         }
         // Two coordinators may each hold the key on some members, so release it and back off for a random time.
         lease.release();
+        lease.was_queued = true;
         let pause = Duration::from_millis(entropy::rng().gen_range(LOOK_AGAIN_MS));
         sleep(pause * (1 + looks / 4).min(MAX_LOOK_AGAIN_TIMES)).await;
     }
@@ -183,6 +195,11 @@ pub async fn lease<'a>(
 }
 
 impl KeyLease<'_> {
+    /// Whether this payment had to wait for another under the same key.
+    pub const fn was_queued(&self) -> bool {
+        self.was_queued
+    }
+
     /// The transactions that members report as signed under the key.
     pub fn claims(&self) -> &BTreeMap<MemberId, PaymentClaim> {
         &self.claims
@@ -220,6 +237,7 @@ impl KeyLease<'_> {
     /// Waits until no member reports another holder of the key, or until such a holder would be preempted. Fails if the
     /// payment is cancelled.
     pub async fn wait_until_free(&mut self, is_over: &dyn Fn() -> bool) -> Result<(), QuorumError> {
+        self.was_queued = true;
         let started = Instant::now();
         while !is_over() {
             let round = self.ask_once().await?;
@@ -273,7 +291,7 @@ impl KeyLease<'_> {
                     round.granted += usize::from(!answer.held);
                     round.asks |= answer.asks;
                     if let Some(transaction) = answer.transaction {
-                        gossip::on_sent(cx.chain, cx.shares, cx.deferred, from, channel.header(), &[transaction]);
+                        gossip::on_lease_answer(cx, share_state, from, transaction).await;
                     }
                     self.claims.extend(answer.known.map(|claim| (from, claim)));
                     self.heard_of.insert(from, answer.heard_of);

@@ -8,7 +8,7 @@ use tss_wallet::roster::MAX_MEMBERS;
 use crate::context::parts::Replication;
 use crate::error::state::StateError;
 use crate::protocol::reshare::running;
-use crate::protocol::{replication, rollback, warnings};
+use crate::protocol::{replication, requests, rollback, warnings};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
@@ -37,6 +37,9 @@ pub fn suspend(
         outcome: if reason.is_some() { "suspend" } else { "resume" }.to_owned(),
         detail: reason.unwrap_or_default().to_owned(),
     })?;
+    if reason.is_some() {
+        requests::revoke_approvals(cx.publishing(), share_state, &member)?;
+    }
     share_state.enforcer().sync()?;
     rollback::announce(cx.peers, share_state);
     warnings::publish_suspensions(cx.publishing(), share_state);

@@ -1,11 +1,15 @@
 //! The stored form of a request that waits for the operator's approval.
 
-use bitcoin::Txid;
+use bitcoin::consensus::deserialize;
+use bitcoin::{Amount, Psbt, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
+use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, Roster};
 
 use crate::error::state::GuardError;
 use crate::schema::rows::encode;
+use crate::wire::course::Version;
+use crate::wire::refusal::peer_name;
 
 /// How long an approval request stays open. Less than bitcoin-cli's timeout of 900 s.
 pub const OPEN_SECONDS: u64 = 850;
@@ -102,6 +106,30 @@ impl Users {
     }
 }
 
+/// A reason to ask the operator other than a rule. An approval covers only the concerns that were shown with it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Concern {
+    #[error("{0}")]
+    Policy(Denial),
+    #[error("an operator has rejected this payment{}", if .reason.is_empty() { String::new() } else { format!(": {}", .reason) })]
+    Rejected { request: [u8; 32], reason: String },
+    #[error("it does not conflict with every version of this payment, so the recipient may be paid twice")]
+    PaysTwice,
+    #[error("{} asked for it first, and has withdrawn it or is suspended", peer_name(.0))]
+    TakenOver(MemberId),
+}
+
+impl Concern {
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            // The count changes as attempts start and end.
+            (Self::Policy(Denial::Often(coin, _)), Self::Policy(Denial::Often(other, _))) => coin == other,
+            (Self::Rejected { request, .. }, Self::Rejected { request: other, .. }) => request == other,
+            _ => self == other,
+        }
+    }
+}
+
 /// An approval request and, once given, its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
@@ -131,6 +159,9 @@ pub struct Approval {
     /// Stored likewise, for a request without `membership`.
     #[serde(skip)]
     pub users: Users,
+    /// Stored after `users`. `None` in the rows of earlier releases, which name their concerns only in `rule`.
+    #[serde(skip)]
+    pub concerns: Option<Vec<Concern>>,
 }
 
 impl Approval {
@@ -153,12 +184,45 @@ impl Approval {
             answer: None,
             membership: None,
             users: Users::default(),
+            concerns: None,
         }
+    }
+
+    /// Whether the operator was shown this concern.
+    pub(crate) fn shows(&self, concern: &Concern) -> bool {
+        match (&self.concerns, concern) {
+            (Some(shown), _) => shown.iter().any(|shown| shown.is_same(concern)),
+            (None, Concern::Policy(Denial::Often(coin, _))) => self.rule.contains(&format!("signed for {coin} ")),
+            (None, _) => self.rule.contains(&concern.to_string()),
+        }
+    }
+
+    /// Adds the concerns of another request for the same transaction.
+    pub(crate) fn cover(&mut self, other: &Self) {
+        let new = Vec::from_iter(other.concerns.iter().flatten().filter(|concern| !self.shows(concern)).cloned());
+        if let Some(concerns) = &mut self.concerns {
+            concerns.extend(new);
+        }
+    }
+
+    pub fn recipients(&self) -> Vec<(ScriptBuf, Amount)> {
+        self.payments.iter().map(|paid| (paid.script.clone().into(), Amount::from_sat(paid.sat))).collect()
+    }
+
+    /// The transaction as a version of its payment, if the request is for one.
+    pub fn version(&self) -> Option<Version> {
+        let (tx, is_loose) = match Psbt::deserialize(&self.transaction) {
+            Ok(psbt) => (psbt.unsigned_tx, true),
+            Err(_) => (deserialize(&self.transaction).ok()?, false),
+        };
+        let inputs = tx.input.iter().map(|input| input.previous_output).collect();
+        Some(Version { inputs, recipients: self.recipients(), is_loose })
     }
 
     pub(crate) fn to_row(&self) -> Result<Vec<u8>, GuardError> {
         match &self.membership {
             Some(membership) => encode(&(self, membership)),
+            None if self.concerns.is_some() => encode(&(self, USERS_TAG, &self.users, &self.concerns)),
             None if self.users != Users::default() => encode(&(self, USERS_TAG, &self.users)),
             None => encode(self),
         }
@@ -167,7 +231,9 @@ impl Approval {
     pub(crate) fn from_row(row: &[u8]) -> Option<Self> {
         let (approval, tail) = postcard::take_from_bytes(row).ok()?;
         if let Some(users) = tail.strip_prefix(&[USERS_TAG]) {
-            return Some(Self { users: postcard::from_bytes(users).ok()?, ..approval });
+            let (users, rest) = postcard::take_from_bytes(users).ok()?;
+            let concerns = if rest.is_empty() { None } else { postcard::from_bytes(rest).ok()? };
+            return Some(Self { users, concerns, ..approval });
         }
         Some(Self { membership: postcard::from_bytes(tail).ok(), ..approval })
     }

@@ -8,7 +8,6 @@ pub(crate) mod latest;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tss_wallet::policy::Denial;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, WalletDb};
@@ -26,7 +25,7 @@ pub const MAX_OPEN_PER_ASKER: usize = 64;
 pub const MAX_OPEN: usize = MAX_MEMBERS * MAX_OPEN_PER_ASKER;
 
 /// How long an answered request is retained after it expires.
-const KEEP_SECONDS: u64 = 24 * 60 * 60;
+pub(crate) const KEEP_SECONDS: u64 = 24 * 60 * 60;
 
 /// The state of an approval request after it was submitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,18 +132,6 @@ impl Approvals {
         }
     }
 
-    /// The operator's answer to a request that the policy referred for approval. An approval counts only if the request
-    /// showed the operator this concern: the coin may have been signed for in other transactions since.
-    pub fn answer_to(&self, request: &[u8; 32], doubt: Option<&Denial>, now: u64) -> Option<Result<(), String>> {
-        let is_named = |row: &Approval| match doubt {
-            None => true,
-            // Ignore the count, which changes as attempts start and end.
-            Some(Denial::Often(coin, _)) => row.rule.contains(&format!("signed for {coin} ")),
-            Some(doubt) => row.rule.contains(&doubt.to_string()),
-        };
-        self.answer(request, now).filter(|answer| answer.is_err() || self.all.get(request).is_some_and(is_named))
-    }
-
     /// Opens an approval request, or keeps the one already open. Returns `None` if the quota is exhausted.
     pub fn ask(
         &mut self,
@@ -156,6 +143,7 @@ impl Approvals {
         // Carry over the concerns already approved, so that each new concern does not reopen the earlier ones.
         if let Some(agreed) = self.all.get(&request).filter(|_| self.answer(&request, now) == Some(Ok(()))) {
             ask.rule = format!("{}; agreed before: {}", ask.rule, agreed.rule);
+            ask.cover(agreed);
         }
         let mut askers = self.last_asked.remove(&request).map(|last_asked| last_asked.askers).unwrap_or_default();
         askers.insert(ask.coordinator);

@@ -15,10 +15,11 @@ use serde::{Deserialize, Serialize};
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
 use zeroize::Zeroizing;
 
+use crate::lifecycle::{Event, State};
 use crate::share::changes::stored::StoredChange;
 use crate::share::changes::wait::Wait;
 use crate::share::journal::{Journal, JournalFile};
-use crate::wire::course::Ask;
+use crate::wire::course::{Ask, Ending};
 
 /// The most finished changes that stay listed, and the most of them that are still listed after a restart.
 const MAX_FINISHED: usize = 256;
@@ -132,7 +133,7 @@ pub enum Progress {
         at: u64,
         reported: bool,
     },
-    Failed(String),
+    Stopped(Ending),
 }
 
 #[derive(Debug, Clone)]
@@ -154,6 +155,39 @@ pub struct Change {
 impl Change {
     pub const fn is_waiting(&self) -> bool {
         matches!(self.progress, Progress::Waiting(_))
+    }
+
+    /// Its place in the life cycle that it shares with payments.
+    pub fn state(&self) -> State {
+        match &self.progress {
+            Progress::Waiting(_) => State::Waiting { expires: self.expires, is_released: false },
+            Progress::Done { .. } => State::Ended(Ending::Done),
+            Progress::Stopped(ending) => State::Ended(ending.clone()),
+        }
+    }
+
+    pub fn ending(&self) -> Option<Ending> {
+        self.state().ending().cloned()
+    }
+
+    /// Returns whether the event has stopped the change.
+    fn apply(&mut self, event: Event) -> bool {
+        let mut state = self.state();
+        let (true, Some(ending)) = (state.apply(event), state.ending()) else { return false };
+        tracing::warn!(wallet = self.name, change = %self.id, why = explain(ending), "a change of shares no longer waits for approval");
+        self.progress = Progress::Stopped(ending.clone());
+        true
+    }
+}
+
+/// Why a change has stopped, for its operator.
+pub fn explain(ending: &Ending) -> String {
+    match ending {
+        Ending::Expired => "it was not approved within a day. Repeat the command to ask again".to_owned(),
+        Ending::Aborted => "it was aborted by the operator".to_owned(),
+        Ending::Rejected(by) => format!("it was rejected by {by}"),
+        Ending::Failed(why) => why.clone(),
+        other => other.to_string(),
     }
 }
 
@@ -226,7 +260,7 @@ impl Changes {
                     }
                     return other.id;
                 }
-                other.progress = Progress::Failed(SUPERSEDED.to_owned());
+                other.apply(Event::End(Ending::Failed(SUPERSEDED.to_owned())));
             }
             let finished = rows.iter().filter(|row| !row.is_waiting()).count();
             if let Some(oldest) = rows.iter().position(|row| !row.is_waiting()).filter(|_| finished >= MAX_FINISHED) {
@@ -246,18 +280,18 @@ impl Changes {
     pub(crate) fn update_wait<T>(&self, id: &SessionId, update: impl FnOnce(&mut Wait) -> T) -> Option<T> {
         self.update(id, |change| match &mut change.progress {
             Progress::Waiting(wait) => Some(update(wait)),
-            Progress::Done { .. } | Progress::Failed(_) => None,
+            Progress::Done { .. } | Progress::Stopped(_) => None,
         })?
     }
 
-    /// Ends a change that is waiting. Returns false if it is not.
-    pub fn fail(&self, id: &SessionId, why: &str) -> bool {
-        self.edit(|rows| {
-            let Some(change) = rows.iter_mut().find(|row| row.id == *id && row.is_waiting()) else { return false };
-            tracing::warn!(wallet = change.name, change = %id, why, "a change of shares no longer waits for approval");
-            change.progress = Progress::Failed(why.to_owned());
-            true
-        })
+    /// Returns whether the event has stopped the change.
+    pub(crate) fn apply(&self, id: &SessionId, event: Event) -> bool {
+        self.update(id, |change| change.apply(event)) == Some(true)
+    }
+
+    /// Ends a change that is waiting.
+    pub(crate) fn fail(&self, id: &SessionId, why: &str) {
+        self.apply(id, Event::End(Ending::Failed(why.to_owned())));
     }
 
     /// Ends all waiting changes of a wallet.

@@ -1,5 +1,6 @@
 //! Signed approvals, and the messages that collect them or delegate a payment (ADR 31). All need `Feature::SignedApprovals`.
 
+use bitcoin::hashes::{Hash, sha256};
 use serde::{Deserialize, Deserializer, Serialize};
 use tss_wallet::identity::{SIGNATURE_BYTES, verify};
 use tss_wallet::roster::MAX_MEMBERS;
@@ -7,6 +8,7 @@ use tss_wallet::text::escape_controls;
 use tss_wallet::{MemberId, SigningIdentity, WalletId};
 
 use crate::wire::blob::{Blob, at_most, few};
+use crate::wire::refusal::Refusal;
 use crate::wire::{CoinChoice, Subject};
 
 const SIGNATURE_DOMAIN: &[u8] = b"keyless/approval/v1";
@@ -71,6 +73,17 @@ pub struct Provenance {
     pub origin: Option<MemberId>,
     #[serde(deserialize_with = "approvals")]
     pub approvals: Vec<SignedApproval>,
+    /// How many requests for the same transaction were withdrawn before. It travels in a field of its own.
+    #[serde(skip)]
+    pub repeat: u32,
+}
+
+/// The id of a request that repeats withdrawn ones. Answers are bound to the id, so none carries over.
+pub fn repeated_id(first: &[u8; 32], repeat: u32) -> [u8; 32] {
+    if repeat == 0 {
+        return *first;
+    }
+    sha256::Hash::hash(&[b"keyless/repeat/v1".as_slice(), first, &repeat.to_be_bytes()].concat()).to_byte_array()
 }
 
 fn optional_user<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
@@ -101,6 +114,13 @@ pub enum Delegated {
         reason: String,
         /// Repeating the request would not help.
         is_final: bool,
+    },
+    /// `Failed` with the refusals behind it, for a member with `Feature::Withdrawals`.
+    Refused {
+        reason: String,
+        is_final: bool,
+        #[serde(deserialize_with = "few")]
+        refusals: Vec<Refusal>,
     },
 }
 

@@ -2,11 +2,11 @@
 //!
 //! All have the topic `REQUEST`. A subject is a prefix and an id.
 
-use bitcoin::{Amount, ScriptBuf, Txid};
-use serde::{Deserialize, Serialize};
+use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use serde::{Deserialize, Deserializer, Serialize};
 use tss_wallet::{Epoch, MemberId, Roster};
 
-/// An [`Ask`] for a transaction, by request id.
+/// A [`DetailedAsk`] for a transaction, by request id.
 pub const PAYMENT: &[u8] = b"p/";
 /// An [`Ask`] for a change of shares, by the id of the change.
 pub const CHANGE: &[u8] = b"c/";
@@ -18,7 +18,13 @@ pub const CALL: &[u8] = b"k/";
 pub const ASKING_USER: &[u8] = b"u/";
 /// The name of the author's user who answered it, by request id.
 pub const ANSWERING_USER: &[u8] = b"v/";
+/// The id of the author's latest request under an idempotency key, by the key's digest.
+pub const KEY: &[u8] = b"i/";
+/// A [`Version`] that the author's operator has approved, by request id.
+pub const VERSION: &[u8] = b"s/";
 
+/// The most coins that [`AskDetails`] lists.
+pub const MAX_INPUTS: usize = 16;
 /// The most recipients that an [`Ask`] lists.
 pub const MAX_RECIPIENTS: usize = 100;
 /// The most characters of a reason that are published or shown.
@@ -73,6 +79,36 @@ pub struct Ask {
     /// The members whose operators it has waited for.
     pub operators: Vec<MemberId>,
     pub ending: Option<Ending>,
+}
+
+/// What lets other members follow a payment in their own ledgers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskDetails {
+    /// Other members may complete the transaction without the author.
+    pub is_released: bool,
+    pub inputs: Vec<OutPoint>,
+}
+
+/// Members of 0.2.0 write no details, and ignore them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DetailedAsk {
+    pub ask: Ask,
+    #[serde(deserialize_with = "default_if_absent")]
+    pub details: AskDetails,
+}
+
+/// For a last field that earlier releases do not write. postcard reports a field beyond the end as an error.
+pub fn default_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(rest: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(rest).unwrap_or_default())
+}
+
+/// One version of a payment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    pub inputs: Vec<OutPoint>,
+    pub recipients: Vec<(ScriptBuf, Amount)>,
+    /// Its sighash types let others change it, so a common coin is no conflict.
+    pub is_loose: bool,
 }
 
 /// What the author's operator has answered.

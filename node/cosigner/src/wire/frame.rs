@@ -140,14 +140,23 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
             if *mode == EcdsaMode::V2 {
                 body = extension::append_field(body, extension::ECDSA_V2, Blob(Vec::new()))?;
             }
-            Ok(body)
+            with_repeat(body, provenance)
         }
+        Message::AskApproval(referral) | Message::Delegate(referral) => with_repeat(body, &referral.provenance),
         Message::Reshare(proposal) if proposal.imports != ProposedImports::default() => {
             let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
             extension::append_field(body, extension::IMPORTED_KEYS, Blob(value))
         }
         _ => Ok(body),
     }
+}
+
+fn with_repeat(body: Vec<u8>, provenance: &Provenance) -> Result<Vec<u8>, WireError> {
+    if provenance.repeat == 0 {
+        return Ok(body);
+    }
+    let value = postcard::to_allocvec(&provenance.repeat).map_err(|_| WireError::Body)?;
+    extension::append_field(body, extension::REPEAT, Blob(value))
 }
 
 /// The message in the body of an envelope.
@@ -159,6 +168,12 @@ pub fn decode(body: &[u8]) -> Result<Message, WireError> {
             (Message::Sign(request), extension::ECDSA_V2) => request.mode = EcdsaMode::V2,
             (Message::Sign(request), extension::PROVENANCE) => {
                 request.provenance = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+            }
+            (Message::Sign(request), extension::REPEAT) => {
+                request.provenance.repeat = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+            }
+            (Message::AskApproval(referral) | Message::Delegate(referral), extension::REPEAT) => {
+                referral.provenance.repeat = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }
             (Message::Reshare(proposal), extension::IMPORTED_KEYS) => {
                 proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;

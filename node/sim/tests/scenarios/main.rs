@@ -17,6 +17,8 @@ mod admission {
 
 mod approvals {
     pub mod delegation;
+    pub mod fee_bumps;
+    pub mod gate;
     pub mod lost_disk;
     pub mod pending_payments;
     pub mod required;
@@ -24,6 +26,7 @@ mod approvals {
     pub mod resumed_payments;
     pub mod users;
     pub mod waiting_changes;
+    pub mod withdrawals;
 }
 
 mod backup {
@@ -124,6 +127,7 @@ mod signing {
 mod support {
     pub mod epoch_switch_faults;
     pub mod log_capture;
+    pub mod office;
     pub mod scripted_member;
 }
 

@@ -38,7 +38,7 @@ use crate::manager::last_version;
 use crate::manager::member::LocalMember;
 use crate::manager::registry::{NameReservation, NameReserved, Registry};
 use crate::manager::startup_list::StartupList;
-use crate::payments::background::BackgroundError;
+use crate::payments::error::BackgroundError;
 use crate::quorum::{Keys, Quorum};
 use crate::replication::ReplicationError;
 

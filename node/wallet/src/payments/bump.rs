@@ -21,6 +21,7 @@ use crate::payments::funding::{FundingError, draft};
 use crate::payments::payer::Payer;
 use crate::payments::replaceable::{NotReplaceable, ensure_replaceable, outputs_of};
 use crate::payments::reservation::CoinReservation;
+use crate::payments::table::Active;
 
 /// Minimum fee rate increase of a replacement, in sat/kvB: Core's `WALLET_INCREMENTAL_RELAY_FEE`.
 const WALLET_INCREMENT: FeeRate = FeeRate(5_000);
@@ -72,6 +73,11 @@ pub enum BumpError {
     AboveMaximum { total: Amount, max_fee: Amount },
     #[error("Missing solving data for estimating transaction size")]
     Unsolvable,
+    #[error(
+        "Error: the replacement does not conflict with every signed version of this payment, so the recipient could be paid \
+         twice. Keep all coins of the transaction that it replaces"
+    )]
+    MayPayTwice,
     #[error(transparent)]
     NotReplaceable(#[from] NotReplaceable),
     #[error(transparent)]
@@ -101,6 +107,7 @@ pub(crate) struct FeeBumper<'a> {
     pub chain: &'a dyn ChainView,
     pub options: &'a WalletOptions,
     pub payer: &'a Payer,
+    pub payment: &'a Active,
 }
 
 impl FeeBumper<'_> {
@@ -120,15 +127,15 @@ impl FeeBumper<'_> {
         }
         let _reservation = self.reserve_outputs(request.txid, &original)?;
         // The replacement deliberately spends the original's inputs.
-        let paid = self.payer.pay(&params, &original.note, Terms::default(), Purpose::Replacement).await?;
+        let paid =
+            self.payer.pay(self.payment, &params, &original.note, Terms::default(), Purpose::Replacement).await?;
         let replacement = paid.tx.compute_txid();
-        let mut errors = Vec::new();
-        if !self.ledger.lock().mark_replaced(request.txid, replacement).map_err(DatabaseError::from)? {
-            errors.push(
-                "Created new bumpfee transaction but could not mark the original transaction as replaced".to_owned(),
-            );
-        }
-        Ok(Bumped { replacement: Replacement::Sent(replacement), old_fee: original.fee, fee: paid.fee, errors })
+        Ok(Bumped {
+            replacement: Replacement::Sent(replacement),
+            old_fee: original.fee,
+            fee: paid.fee,
+            errors: Vec::new(),
+        })
     }
 
     /// Has the quorum sign a replacement that the caller has drafted.
@@ -141,11 +148,13 @@ impl FeeBumper<'_> {
     ) -> Result<Txid, BumpError> {
         let original = self.original(txid, None, false)?;
         self.check_increment(&original, tx)?;
+        let is_kept = |old: &TxIn| tx.input.iter().any(|new| new.previous_output == old.previous_output);
+        if !original.tx.input.iter().all(is_kept) && self.payer.may_pay_twice(tx) {
+            return Err(BumpError::MayPayTwice);
+        }
         let _reservation = self.reserve_outputs(txid, &original)?;
         let note = SendNote { comment: comment.or(original.note.comment), ..original.note };
-        let replacement = self.payer.send_unchanged(tx, &note, terms).await?;
-        self.ledger.lock().mark_replaced(txid, replacement).map_err(DatabaseError::from)?;
-        Ok(replacement)
+        Ok(self.payer.send_unchanged(self.payment, tx, &note, terms).await?)
     }
 
     /// Checks that a drafted replacement pays the original's fee and its own relay, at a higher rate.

@@ -3,6 +3,7 @@
 use bitcoin::OutPoint;
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::MissingList;
+use keyless_cosigner::lifecycle::State;
 use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use tss_wallet::wallet::ClaimError;
@@ -10,9 +11,10 @@ use tss_wallet::wallet::signing::SignatureError;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
+use crate::failure::Failure;
 use crate::payments::funding::FundingError;
 use crate::payments::replaceable::NotReplaceable;
-use crate::quorum::reports_refusal;
+use crate::quorum::NoKeysError;
 use crate::signer::SigningError;
 
 /// The kind of request that is being funded. Core reports the same funding error differently for each.
@@ -67,7 +69,7 @@ pub enum WaitError {
     HalfSigned(Box<PaymentError>),
     /// The error that the payment ended with.
     #[error("{0}")]
-    Failed(String),
+    Failed(Failure),
 }
 
 /// Why a payment was not made.
@@ -103,7 +105,35 @@ pub enum PaymentError {
     Database(#[from] DatabaseError),
 }
 
+/// Why a background payment could not be started, or its status not stored.
+#[derive(Debug, thiserror::Error)]
+pub enum BackgroundError {
+    #[error("Error: too many payments are under way. Try again when some have ended (listsigningsessions)")]
+    TooMany,
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+impl From<QuorumError> for PaymentError {
+    fn from(error: QuorumError) -> Self {
+        SigningError::Quorum(error).into()
+    }
+}
+
 impl PaymentError {
+    /// Adds a warning if the payment's state shows that other members may still complete it.
+    pub(crate) fn after(self, state: &State) -> Self {
+        if state.is_released() && !self.may_still_complete() {
+            WaitError::HalfSigned(Box::new(self)).into()
+        } else {
+            self
+        }
+    }
+
     pub(crate) fn funding(purpose: Purpose, error: FundingError) -> Self {
         match error {
             FundingError::Database(error) => Self::Database(error),
@@ -132,6 +162,6 @@ impl PaymentError {
 
     /// Whether a required member has leased the idempotency key to another coordinator.
     pub(crate) fn is_key_leased_elsewhere(&self) -> bool {
-        matches!(self, Self::Signing(SigningError::Quorum(error)) if reports_refusal(error, &Refusal::KeyHeld))
+        matches!(self, Self::Signing(SigningError::Quorum(error)) if error.refusals().contains(&Refusal::KeyHeld))
     }
 }

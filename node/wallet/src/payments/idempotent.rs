@@ -18,23 +18,31 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
+use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::idempotency::{self, KeyLease};
+use keyless_cosigner::protocol::requests::record::{self, Record};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::wire::idempotency::{PaymentClaim, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use tss_wallet::wallet::Wallet;
-use tss_wallet::wallet::ledger::Ledger;
 use tss_wallet::wallet::record::TxRecord;
 
+use crate::broadcast::gate::withdrawal;
 use crate::chain_sync::ChainSync;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
-use crate::payments::error::PaymentError;
+use crate::payments::attempts::POLL_INTERVAL;
+use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::payer::Payer;
+use crate::payments::table::Active;
+use crate::payments::versions;
 use crate::quorum::Keys;
 
 /// Maximum number of attempts while members report other payments under the same idempotency key.
 const MAX_ATTEMPTS: u32 = 3;
+
+/// How long word of how a request has ended may lag behind the release of its key.
+const ENDING_LAG: Duration = Duration::from_secs(3);
 
 /// Why a send request, with or without an idempotency key, was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -96,14 +104,15 @@ pub(crate) struct IdempotentPayment<'a> {
 
 impl IdempotentPayment<'_> {
     /// Makes the payment for an idempotency key, or returns the one already made.
-    pub(crate) async fn send(&self, note: &SendNote) -> Result<Sent, SendError> {
+    pub(crate) async fn send(&self, payment: &Active, note: &SendNote) -> Result<Sent, SendError> {
         let already_paid = |txid| Ok(Sent { txid, fee_reason: FeeReason::None });
         if let Some(txid) = self.own_payment()? {
             return already_paid(txid);
         }
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let cosigner = self.keys.quorum.core();
-        let must_stop = || self.payer.background.must_stop(note.session);
+        let must_stop = || payment.must_stop();
+        let before_call = self.requests();
         let mut lease =
             idempotency::lease(cosigner.key_leases(), &self.keys.share_state, self.key, approval, &must_stop).await?;
         let mut attempts = 0;
@@ -111,12 +120,15 @@ impl IdempotentPayment<'_> {
             if let Some(txid) = self.find_payment(&lease).await? {
                 return already_paid(txid);
             }
+            if lease.was_queued() {
+                self.check_not_withdrawn(&before_call).await.map_err(PaymentError::from)?;
+            }
             let gossiped = self.gossiped_coins(&lease).await?;
             let before = lease.claims().clone();
-            match self.payer.send_with(self.request, note, &self.conflicting_coins(&lease, &gossiped)?).await {
+            match self.payer.send_with(payment, self.request, note, &self.conflicting_coins(&lease, &gossiped)?).await {
                 Ok(sent) => return Ok(sent),
                 Err(error) => {
-                    attempts += 1;
+                    attempts = if payment.state().ending().is_some() { MAX_ATTEMPTS } else { attempts + 1 };
                     // A required member has leased the key to another coordinator, which holds too few leases to pay.
                     // Wait for that lease to end.
                     if attempts < MAX_ATTEMPTS && error.is_key_leased_elsewhere() {
@@ -131,6 +143,32 @@ impl IdempotentPayment<'_> {
                     }
                 }
             }
+        }
+    }
+
+    /// Each member's latest request under the key that has waited for an operator.
+    fn requests(&self) -> Vec<Record> {
+        let (share_state, now) = (&self.keys.share_state, self.payer.chain.now());
+        record::under_key(share_state, self.key).into_iter().map(|record| record.at(share_state, now)).collect()
+    }
+
+    /// A retry that was queued behind a request shares its rejection, abort or expiry.
+    async fn check_not_withdrawn(&self, before_call: &[Record]) -> Result<(), WaitError> {
+        let was_over = |record: &Record| {
+            before_call
+                .iter()
+                .any(|old| (old.id, old.asked) == (record.id, record.asked) && old.state.ending().is_some())
+        };
+        let began = Instant::now();
+        loop {
+            let ahead = Vec::from_iter(self.requests().into_iter().filter(|record| !was_over(record)));
+            if let Some(ending) = ahead.iter().find_map(|record| record.state.withdrawal()) {
+                return Err(WaitError::Ended(ending.clone()));
+            }
+            if began.elapsed() >= ENDING_LAG || !ahead.iter().any(|record| record.state.is_waiting()) {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -180,7 +218,7 @@ impl IdempotentPayment<'_> {
             .flat_map(|coin| ledger.spenders(coin))
             .filter(|record| ledger.is_from_me(&record.tx, wallet.keys()))
             .filter(|record| pays(&record.tx, self.request, self.max_fee))
-            .find_map(|record| current_version(ledger, record))
+            .find_map(|record| current_version(wallet, record))
             .map(|record| record.txid)
     }
 
@@ -293,7 +331,7 @@ pub(crate) fn find_claimed(ledger: &SharedLedger, claim: &PaymentClaim) -> Optio
     let spenders = claim.inputs.iter().flat_map(|input| wallet.ledger().spenders(*input));
     let mut matching = spenders.filter(|record| unsigned_txid(&record.tx) == claim.txid);
     matching.find_map(|record| {
-        let current = current_version(wallet.ledger(), record)?;
+        let current = current_version(&wallet, record)?;
         Some((record.tx.as_ref().clone(), current.tx.as_ref().clone()))
     })
 }
@@ -313,21 +351,10 @@ fn pays(tx: &Transaction, request: &SpendRequest, max_fee: Amount) -> bool {
 
 /// Follows a transaction's replacements and returns the version that currently spends its coins. Returns `None` if
 /// every version is abandoned or can no longer confirm.
-fn current_version<'a>(ledger: &'a Ledger, record: &'a TxRecord) -> Option<&'a TxRecord> {
-    // Two members may have replaced one version at once, and a member can claim links that form a cycle.
-    let mut versions = vec![record];
-    let mut next = 0;
-    while let Some(version) = versions.get(next).copied() {
-        let rivals = ledger.conflicts(version).into_iter().filter_map(|txid| ledger.get(&txid));
-        for rival in
-            rivals.filter(|rival| version.replaced_by == Some(rival.txid) || rival.replaces == Some(version.txid))
-        {
-            if versions.iter().all(|known| known.txid != rival.txid) {
-                versions.push(rival);
-            }
-        }
-        next += 1;
-    }
+fn current_version<'a>(wallet: &'a Wallet, record: &'a TxRecord) -> Option<&'a TxRecord> {
+    let versions = versions::linked(wallet.ledger(), record, |old, new| {
+        old.replaced_by == Some(new.txid) || new.replaces == Some(old.txid)
+    });
     let possible = versions.into_iter().filter(|record| !record.is_abandoned() && !record.is_block_conflicted());
-    possible.min_by_key(|record| record.is_mempool_conflicted())
+    possible.min_by_key(|record| (record.is_mempool_conflicted(), withdrawal(wallet, record.txid).is_some()))
 }

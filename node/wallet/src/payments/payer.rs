@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::env::{Instant, entropy, sleep};
+use keyless_cosigner::protocol::requests::versions::may_pay_twice;
 use keyless_cosigner::protocol::signing::coordinator::{FOR_APPROVAL, Terms};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::session::table::SessionInfo;
@@ -25,18 +26,21 @@ use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
 use tss_wallet::wallet::spend::{CoinPartition, Draft, PresetInput, SpendParams};
 
 use crate::broadcast::Broadcaster;
+use crate::broadcast::gate::withdrawal;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
-use crate::payments::background::BackgroundPayments;
+use crate::payments::attempts::Attempts;
 use crate::payments::coin_wait::CoinWait;
 use crate::payments::error::{PaymentError, Purpose};
 use crate::payments::funding::{Funder, FundingError, draft, draft_preferring};
-use crate::payments::partially_signed::PartiallySignedPayments;
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::reservation::CoinReservation;
-use crate::payments::waiting::{Unsigned, WaitingPayments};
+use crate::payments::retry;
+use crate::payments::stored::Unsigned;
+use crate::payments::table::{Active, PaymentTable};
+use crate::payments::versions::version_of;
 use crate::quorum::QuorumAccess;
 use crate::signer::Signer;
 
@@ -67,9 +71,7 @@ pub(crate) struct Payer {
     pub signer: Arc<Signer>,
     pub broadcaster: Arc<Broadcaster>,
     pub funder: Funder,
-    pub background: Arc<BackgroundPayments>,
-    pub waiting: WaitingPayments,
-    pub partially_signed: PartiallySignedPayments,
+    pub table: Arc<PaymentTable>,
     /// Each payment in progress holds a clone, so the reference count tracks them.
     pub in_progress: Arc<()>,
 }
@@ -135,6 +137,7 @@ impl Payer {
     /// Makes a payment whose inputs include the `required` coins.
     pub(crate) async fn send_with(
         &self,
+        payment: &Active,
         request: &SpendRequest,
         note: &SendNote,
         required: &[OutPoint],
@@ -143,7 +146,7 @@ impl Payer {
             self.funder.spend_params(request, required).map_err(|error| PaymentError::funding(Purpose::Send, error))?;
         let ledger_note =
             LedgerNote { comment: note.comment.clone(), comment_to: note.comment_to.clone(), ..LedgerNote::default() };
-        let paid = self.pay_with_free_coins(&params, &ledger_note, note).await?;
+        let paid = self.pay_with_free_coins(payment, &params, &ledger_note, note).await?;
         Ok(Sent { txid: paid.tx.compute_txid(), fee_reason: chosen.reason })
     }
 
@@ -175,6 +178,7 @@ impl Payer {
     /// are insufficient, waits for local and remote payments in progress.
     async fn pay_with_free_coins(
         &self,
+        payment: &Active,
         params: &SpendParams,
         ledger_note: &LedgerNote,
         note: &SendNote,
@@ -190,9 +194,9 @@ impl Payer {
             loop {
                 let began = Instant::now();
                 let last_draw = selections >= MAX_SELECTIONS;
-                let (coins, payment) = (CoinChoice::Wallet, note.session);
-                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, payment, ..Terms::default() };
-                let result = self.pay(params, ledger_note, terms, Purpose::Send).await;
+                let coins = CoinChoice::Wallet;
+                let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, ..Terms::default() };
+                let result = self.pay(payment, params, ledger_note, terms, Purpose::Send).await;
                 let coin = result.as_ref().err().and_then(PaymentError::contested_coin);
                 if coin.is_some() {
                     self.funder.note_collision();
@@ -208,7 +212,9 @@ impl Payer {
                     Some(coin) if is_preset(params, &coin) && self.ledger.spender(&coin).is_some() => return result,
                     Some(coin) if selections < MAX_SELECTIONS => {
                         selections += 1;
-                        if is_preset(params, &coin) || self.partially_signed.has_input(params, &coin) {
+                        if is_preset(params, &coin)
+                            || retry::unsettled_inputs(&self.table, &payment.call).concat().contains(&coin)
+                        {
                             sleep(jitter(RETRY_DELAY) + backoff(began.elapsed())).await;
                         } else if let Err(error) = self.ledger.lock().claim(&[coin], contested.id) {
                             let wallet = self.ledger.name();
@@ -233,32 +239,25 @@ impl Payer {
     /// is reported.
     pub(crate) async fn pay(
         &self,
+        payment: &Active,
         params: &SpendParams,
         note: &LedgerNote,
         terms: Terms<'_>,
         purpose: Purpose,
     ) -> Result<Paid, PaymentError> {
         let _in_progress = self.begin_payment()?;
-        if self.background.must_stop(terms.payment) {
+        if payment.must_stop() {
             return Err(PaymentError::Aborted);
         }
         let reservation = CoinReservation::new(&self.ledger);
-        let drafted =
-            self.funder.with_change(params, || self.draft_and_reserve(params, reservation.id, terms.coins)).await;
+        let drafted = self
+            .funder
+            .with_change(params, || self.draft_and_reserve(payment, params, reservation.id, terms.coins))
+            .await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
-        let unsigned = Unsigned { tx: &draft.tx, coins: &coins, recipients: &params.recipients, note };
-        let sign = async || self.sign_or_wait(unsigned, items.as_deref(), terms).await;
-        // A payment with an idempotency key or with caller-chosen coins already conflicts with its earlier attempts.
-        let result = if terms.coins == CoinChoice::Caller || terms.idempotency_key.is_some() {
-            sign().await
-        } else {
-            self.partially_signed.track(params, draft.outpoints(), sign).await
-        };
-        // Broadcast before releasing the coins, so that a payment waiting for them finds the change.
-        if let Ok(tx) = &result {
-            self.broadcaster.broadcast(tx);
-        }
+        // It is sent before the coins are released, so that a payment waiting for them finds the change.
+        let result = self.sign_or_wait(payment, &self.unsigned(&draft.tx, coins, note), items.as_deref(), terms).await;
         if let (Err(failure), Some(change)) = (&result, &draft.change)
             && !failure.may_still_complete()
             && let Err(error) = self.ledger.lock().return_change_address(change)
@@ -276,6 +275,7 @@ impl Payer {
 
     fn draft_and_reserve(
         &self,
+        payment: &Active,
         params: &SpendParams,
         reservation: ClaimId,
         coins: CoinChoice,
@@ -286,7 +286,8 @@ impl Payer {
         // A fee bump is not a new payment and need not conflict with partially signed ones.
         if params.add_inputs && coins == CoinChoice::Wallet {
             let preset = |outpoint| PresetInput { outpoint, sequence: None, weight: None, prevout: None };
-            let conflicting = self.partially_signed.conflicting_coins(&wallet, &params)?;
+            let conflicting =
+                retry::conflicting_coins(&wallet, &params, retry::unsettled_inputs(&self.table, &payment.call))?;
             if !conflicting.is_empty() {
                 params.to_mut().inputs.extend(conflicting.into_iter().map(preset));
             }
@@ -309,14 +310,15 @@ impl Payer {
 
     /// Signs and sends, unchanged, a transaction that spends this wallet's coins. None of the coins may be in use by
     /// another payment.
-    pub(crate) async fn send_built(&self, tx: &Transaction) -> Result<Txid, PaymentError> {
+    pub(crate) async fn send_built(&self, payment: &Active, tx: &Transaction) -> Result<Txid, PaymentError> {
         let terms = Terms { coins: CoinChoice::Wallet, last_draw: true, ..Terms::default() };
-        self.send_unchanged(tx, &LedgerNote::default(), terms).await
+        self.send_unchanged(payment, tx, &LedgerNote::default(), terms).await
     }
 
     /// [`Self::send_built`] with a note. The payment that the note replaces may spend the same coins.
     pub(crate) async fn send_unchanged(
         &self,
+        payment: &Active,
         tx: &Transaction,
         note: &LedgerNote,
         terms: Terms<'_>,
@@ -339,43 +341,59 @@ impl Payer {
             both
         };
         let deadline = Instant::now() + self.options.signing_timeout;
-        let signed = loop {
-            let unsigned = Unsigned { tx, coins: &coins, recipients: &[], note };
-            let result = self.sign_or_wait(unsigned, items.as_deref(), terms).await;
+        let unsigned = self.unsigned(tx, coins, note);
+        loop {
+            let result = self.sign_or_wait(payment, &unsigned, items.as_deref(), terms).await;
             match result.as_ref().err().and_then(PaymentError::contested_coin) {
                 // The other payment that uses the coin will soon finish or have to release it.
                 Some(coin) if Instant::now() < deadline && self.ledger.spender(&coin).is_none() => {
                     sleep(jitter(RETRY_DELAY)).await;
                 }
-                _ => break result?,
+                _ => return Ok(result?.compute_txid()),
             }
-        };
-        self.broadcaster.broadcast(&signed);
-        Ok(signed.compute_txid())
+        }
     }
 
-    /// Signs and records a payment, and stores it if it has to wait for an operator.
+    /// Whether a draft overlaps a payment, and could confirm beside one of its versions.
+    pub(crate) fn may_pay_twice(&self, tx: &Transaction) -> bool {
+        let version = version_of(&self.ledger.lock(), tx);
+        self.quorum
+            .keys()
+            .is_some_and(|keys| may_pay_twice(keys.quorum.core().signer(), &keys.share_state, None, &version))
+    }
+
+    fn unsigned(&self, tx: &Transaction, coins: Vec<TxOut>, note: &LedgerNote) -> Unsigned {
+        let LedgerNote { comment, comment_to, replaces } = note.clone();
+        let revives = replaces.is_some_and(|original| withdrawal(&self.ledger.lock(), original).is_some());
+        Unsigned { tx: tx.clone(), coins, comment, comment_to, replaces, revives }
+    }
+
+    pub(crate) fn attempts<'a>(&'a self, payment: &'a Active, unsigned: &'a Unsigned) -> Attempts<'a> {
+        let Self { ledger, quorum, chain, broadcaster, .. } = self;
+        Attempts { ledger, quorum, chain: chain.as_ref(), broadcaster, payment, unsigned }
+    }
+
+    /// Signs, records and sends a payment, for which it may have to wait.
     async fn sign_or_wait(
         &self,
-        unsigned: Unsigned<'_>,
+        payment: &Active,
+        unsigned: &Unsigned,
         items: Option<&[SigningItem]>,
         terms: Terms<'_>,
     ) -> Result<Transaction, PaymentError> {
-        let Unsigned { tx, coins, note, .. } = unsigned;
-        let attempt = async |terms: Terms<'_>| self.sign_and_commit(tx, coins.to_vec(), items, note, terms).await;
-        self.waiting.sign(unsigned, terms, attempt).await
+        let attempt = async |terms: Terms<'_>| self.sign_and_send(unsigned, items, terms).await;
+        self.attempts(payment, unsigned).begin(terms, attempt).await
     }
 
     /// `items` is set if all inputs belong to generated keys.
-    pub(crate) async fn sign_and_commit(
+    pub(crate) async fn sign_and_send(
         &self,
-        tx: &Transaction,
-        coins: Vec<TxOut>,
+        unsigned: &Unsigned,
         items: Option<&[SigningItem]>,
-        note: &LedgerNote,
         terms: Terms<'_>,
     ) -> Result<Transaction, PaymentError> {
-        let coins: Vec<_> = coins.into_iter().map(Some).collect();
+        let (tx, note) = (&unsigned.tx, unsigned.note());
+        let coins: Vec<_> = unsigned.coins.iter().cloned().map(Some).collect();
         let tx = if let Some(items) = items {
             let mut signed = tx.clone();
             apply_signatures(&mut signed, items, &self.signer.sign_items(tx, &coins, items, terms).await?)?;
@@ -393,7 +411,8 @@ impl Payer {
                 .map_or(Ok(()), |record| ensure_replaceable(self.chain.as_ref(), &wallet, record))?;
         }
         // A write that failed may still have reached the disk, and other members know the transaction.
-        self.broadcaster.record(&tx, note.clone()).map_err(PaymentError::NotRecorded)?;
+        self.broadcaster.record(&tx, note).map_err(PaymentError::NotRecorded)?;
+        self.broadcaster.broadcast(&tx);
         Ok(tx)
     }
 }

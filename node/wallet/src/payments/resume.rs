@@ -2,77 +2,64 @@
 
 use std::time::Duration;
 
-use bitcoin::{OutPoint, Transaction, Txid};
+use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::protocol::idempotency;
 use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
-use keyless_cosigner::protocol::{idempotency, requests};
-use keyless_cosigner::schema::approval::OPEN_SECONDS;
 use keyless_cosigner::wire::CoinChoice;
-use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest};
+use keyless_rpc::wallet::backend::{Recipient, SpendRequest};
 use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::SighashChoice;
 
 use crate::chain_sync::ChainSync;
 use crate::database::DatabaseError;
-use crate::payments::background::BackgroundError;
+use crate::payments::attempts::POLL_INTERVAL;
 use crate::payments::error::{PaymentError, WaitError};
-use crate::payments::idempotent::{IdempotentPayment, SendError};
+use crate::payments::idempotent::IdempotentPayment;
 use crate::payments::payer::Payer;
-use crate::payments::waiting::calls::Retried;
-use crate::payments::waiting::row::WaitingPayment;
-use crate::payments::waiting::{POLL_INTERVAL, quorum_error};
+use crate::payments::replaceable::outputs_of;
+use crate::payments::stored::{StoredPayment, Unsigned};
+use crate::payments::table::{Active, Entry};
+use crate::quorum::{Keys, Quorum};
 use crate::signer::SigningError;
 
-/// Reserves the coins of the stored payments again and lists the payments. Must run before the first payment.
-pub(crate) fn load(payer: &Payer) -> Result<(), BackgroundError> {
-    let Some(keys) = payer.quorum.keys() else { return Ok(()) };
-    payer.waiting.calls.load(WaitingPayment::all(payer.ledger.db())?);
-    let payments = payer.waiting.calls.unpaid();
-    for payment in &payments {
+/// How long an attempt waits to hear what this member has missed. Members of early releases never tell it.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reserves the coins of the stored payments again. Must run before the first payment.
+pub(crate) fn reserve_coins(payer: &Payer) -> Result<(), DatabaseError> {
+    for Entry { payment, .. } in payer.table.select(|entry| entry.payment.state.is_waiting()) {
         let mut wallet = payer.ledger.lock();
         // As in `bumpfee`, no other payment may spend the outputs of a transaction that is being replaced.
-        let original = payment.replaces.and_then(|txid| wallet.ledger().get(&txid));
-        let outputs = original
-            .into_iter()
-            .flat_map(|record| (0..).zip(&record.tx.output).map(|(vout, _)| OutPoint { txid: record.txid, vout }));
-        let coins: Vec<OutPoint> = payment.inputs().chain(outputs).collect();
-        match wallet.claim(&coins, ClaimId(payment.session.0)) {
+        let original = payment.request.and_then(|(_, unsigned)| wallet.ledger().get(&unsigned.replaces?));
+        let outputs = original.into_iter().flat_map(|record| outputs_of(record.txid, &record.tx));
+        let coins: Vec<OutPoint> = payment.inputs.into_iter().chain(outputs).collect();
+        match wallet.claim(&coins, ClaimId(payment.id.0)) {
             // Two payments that spend the same coin cannot both be made.
             Ok(()) | Err(ClaimError::Claimed(_)) => {}
-            Err(ClaimError::Storage(error)) => return Err(DatabaseError::from(error).into()),
+            Err(ClaimError::Storage(error)) => return Err(error.into()),
         }
     }
-    payer.background.load(&payments)?;
-    let stored = Vec::from_iter(payments.iter().map(|payment| payment.request));
-    requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, &stored);
     Ok(())
 }
 
-/// Pursues one stored payment to its end, or until the wallet is closed again.
-pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &WaitingPayment) {
-    let (wallet, session) = (payer.ledger.name(), payment.session);
+/// Drives one stored payment to its end, or until the wallet is closed again.
+pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &Active, stored: &StoredPayment) {
+    let Some(((_, unsigned), expires)) = stored.request.as_ref().zip(stored.retry_until) else { return };
+    let (wallet, session) = (payer.ledger.name(), payment.id);
     tracing::info!(wallet, %session, "resuming a payment that was waiting for approval");
-    let coins = if payment.replaces.is_some() { CoinChoice::Caller } else { CoinChoice::Wallet };
-    let delegation = if payment.origin.is_delegated { Delegation::ToOthers } else { Delegation::None };
     let terms = Terms {
-        idempotency_key: payment.idempotency_key.as_deref(),
-        coins,
+        idempotency_key: payment.call.idempotency_key.as_deref(),
+        coins: if unsigned.replaces.is_some() { CoinChoice::Caller } else { CoinChoice::Wallet },
         last_draw: true,
-        delegation,
+        delegation: if payment.call.is_delegated { Delegation::ToOthers } else { Delegation::None },
         ..Terms::default()
     };
-    let pursue = payer.waiting.resume(payment, terms, async |terms| attempt(payer, sync, payment, terms).await);
-    match payer.partially_signed.take_over(payment.inputs().collect(), pursue).await {
-        Ok(tx) => {
-            let txid = tx.compute_txid();
-            tracing::info!(wallet, %session, %txid, "payment made");
-            payer.broadcaster.broadcast(&tx);
-            if let Some(Err(error)) = payment.replaces.map(|original| payer.ledger.lock().mark_replaced(original, txid))
-            {
-                tracing::warn!(wallet, %txid, %error, "the original of a fee bump is not marked as replaced");
-            }
-        }
+    let deadline = Instant::now() + Duration::from_secs(expires.saturating_sub(payer.chain.now()));
+    let attempt = async |terms: Terms<'_>| attempt(payer, sync, payment, unsigned, terms).await;
+    match payer.attempts(payment, unsigned).repeat(None, deadline, terms, attempt).await {
+        Ok(tx) => tracing::info!(wallet, %session, txid = %tx.compute_txid(), "payment made"),
         Err(PaymentError::Waiting(WaitError::Interrupted { .. })) => return,
         Err(error) => tracing::warn!(wallet, %session, %error, "payment failed"),
     }
@@ -81,66 +68,47 @@ pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &WaitingPaymen
     }
 }
 
+/// Whether the ledger shows what the other members know.
+fn has_caught_up(Keys { share_state, quorum }: &Keys) -> bool {
+    matches!(quorum, Quorum::Embedded(_))
+        || (share_state.exchange().is_current() && !share_state.facts().has_unapplied())
+}
+
 async fn attempt(
     payer: &Payer,
     sync: &ChainSync,
-    payment: &WaitingPayment,
+    payment: &Active,
+    unsigned: &Unsigned,
     terms: Terms<'_>,
 ) -> Result<Transaction, PaymentError> {
+    let keys = || payer.quorum.signing_keys().map_err(SigningError::from);
+    let began = Instant::now();
+    while !has_caught_up(&keys()?) && began.elapsed() < CATCH_UP_TIMEOUT && !payment.must_stop() {
+        sleep(POLL_INTERVAL).await;
+    }
     let sign = async || {
-        let items = payer.ledger.lock().signing_items(&payment.tx, SighashChoice::DEFAULT);
-        payer.sign_and_commit(&payment.tx, payment.coins.clone(), items.as_deref(), &payment.note(), terms).await
+        let items = payer.ledger.lock().signing_items(&unsigned.tx, SighashChoice::DEFAULT);
+        payer.sign_and_send(unsigned, items.as_deref(), terms).await
     };
     let Some(key) = terms.idempotency_key else { return sign().await };
     // The caller may have retried on another member while this one was down.
-    let keys = payer.quorum.signing_keys().map_err(SigningError::from)?;
-    let (approval, must_stop) =
-        (Duration::from_secs(terms.approval_seconds), || payer.background.must_stop(terms.payment));
-    let lease = idempotency::lease(keys.quorum.core().key_leases(), &keys.share_state, key, approval, &must_stop).await;
-    let lease = lease.map_err(quorum_error)?;
+    let (keys, approval) = (keys()?, Duration::from_secs(terms.approval_seconds));
+    let lease =
+        idempotency::lease(keys.quorum.core().key_leases(), &keys.share_state, key, approval, &|| payment.must_stop())
+            .await?;
     let recipient = |(script, amount, subtract_fee)| Recipient { script, amount, subtract_fee };
     let request = SpendRequest {
-        recipients: payment.recipients.iter().cloned().map(recipient).collect(),
+        recipients: payment.call.recipients.iter().cloned().map(recipient).collect(),
         ..SpendRequest::default()
     };
     let (ledger, max_fee) = (&payer.ledger, payer.options.max_tx_fee);
     let under_key = IdempotentPayment { ledger, sync, payer, keys: &keys, request: &request, key, max_fee };
-    let made = async || {
-        let txid = under_key.find_payment(&lease).await.map_err(|error| WaitError::Failed(error.to_string()))?;
-        Ok::<_, WaitError>(txid.and_then(|txid| Some(ledger.lock().ledger().get(&txid)?.tx.as_ref().clone())))
-    };
-    if let Some(tx) = made().await? {
+    let txid = under_key.find_payment(&lease).await.map_err(|error| WaitError::Failed(error.into()))?;
+    if let Some(tx) = txid.and_then(|txid| Some(ledger.lock().ledger().get(&txid)?.tx.as_ref().clone())) {
         return Ok(tx);
     }
-    match payment.inputs().find(|coin| ledger.spender(coin).is_some()) {
+    match unsigned.inputs().find(|coin| ledger.spender(coin).is_some()) {
         Some(coin) => Err(PaymentError::CoinSpent(coin)),
         None => sign().await,
     }
-}
-
-/// If a call retries one that was cut off, waits for that payment. Returns its txid if the call has no idempotency key; one
-/// with a key finds the payment as any retry does.
-pub(crate) async fn join(payer: &Payer, request: &SpendRequest, note: &SendNote) -> Result<Option<Txid>, SendError> {
-    let key = note.idempotency_key.as_deref();
-    let session = match payer.waiting.calls.find(request, key).map_err(PaymentError::from)? {
-        None => return Ok(None),
-        Some(Retried::Paid(txid)) => return Ok(Some(txid)),
-        Some(Retried::Waiting(session)) => session,
-    };
-    let deadline = Instant::now() + Duration::from_secs(OPEN_SECONDS);
-    let error = loop {
-        let is_waiting = payer.waiting.calls.is_unpaid(&session);
-        match payer.background.outcome(session).filter(|_| !is_waiting) {
-            Some(Ok(txid)) => {
-                payer.waiting.calls.delivered(&session);
-                return Ok(key.is_none().then_some(txid));
-            }
-            Some(Err(error)) => break WaitError::Failed(error),
-            None if payer.background.must_stop(note.session) || (!note.detached && Instant::now() >= deadline) => {
-                break WaitError::StillWaiting { session };
-            }
-            None => sleep(POLL_INTERVAL).await,
-        }
-    };
-    Err(PaymentError::from(error).into())
 }

@@ -1,16 +1,12 @@
 //! Builds the RPC views of approval requests, waiting changes of shares and other nodes' wallets.
 
-use bitcoin::hex::DisplayHex;
-use keyless_cosigner::protocol::requests::{self, Published};
+use keyless_cosigner::Cosigner;
 use keyless_cosigner::protocol::reshare::remote;
 use keyless_cosigner::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
-use keyless_cosigner::share::changes::{Change, Progress};
-use keyless_cosigner::wire::course::{Ask, Ending, Matter, OperatorAnswer};
-use keyless_cosigner::{Cosigner, EpochState};
+use keyless_cosigner::share::changes::{Change, Progress, explain};
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::{
-    ApprovalKind, ApprovalRequest, MemberChange, Payment, RemoteMember, RemoteQuorum, RemoteWallet, RequestAnswer,
-    RequestCourse, RequestState, ShareChange, SigningSession,
+    ApprovalKind, ApprovalRequest, MemberChange, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange, SigningSession,
 };
 use tss_wallet::{MemberId, PublicKeys};
 
@@ -50,64 +46,6 @@ pub fn approval_request(
     ApprovalRequest { wallet, kind, change: membership.map(change), ..plain }
 }
 
-/// One entry of `listpaymentrequests` or `listchangerequests`.
-pub(crate) fn request_course(share_state: &EpochState, ask: Published<Ask>) -> RequestCourse {
-    let Published { id, author, time, value: Ask { matter, asked, expires, mut operators, ending, .. } } = ask;
-    let answers = requests::answers(share_state, &id);
-    operators.retain(|member| ending.is_none() && answers.iter().all(|answer| answer.author != *member));
-    let answer = |answer: Published<OperatorAnswer>| RequestAnswer {
-        member: peer_id(&answer.author),
-        user: requests::answering_user(share_state, &id, &answer.author),
-        time: answer.time,
-        rejection: answer.value.rejection,
-    };
-    let mut course = RequestCourse {
-        id: id.to_lower_hex_string(),
-        kind: ApprovalKind::Transaction,
-        coordinator: peer_id(&author),
-        user: requests::asking_user(share_state, &id, &author),
-        state: RequestState::Waiting,
-        reason: None,
-        txid: None,
-        payments: Vec::new(),
-        fee: None,
-        quorum: None,
-        waiting_for: operators.iter().map(peer_id).collect(),
-        answers: answers.into_iter().map(answer).collect(),
-        asked,
-        expires,
-        ended: ending.as_ref().map(|_| time),
-    };
-    match matter {
-        Matter::Payment { txid, recipients, fee } => {
-            course.payments = recipients.into_iter().map(|(script, amount)| Payment { script, amount }).collect();
-            (course.txid, course.fee) = (Some(txid), fee);
-        }
-        Matter::Reshare(_, roster) => {
-            course.kind = ApprovalKind::Reshare;
-            course.quorum = Some((roster.threshold().into(), roster.members().iter().map(peer_id).collect()));
-        }
-        Matter::Refresh(_) => course.kind = ApprovalKind::Refresh,
-        Matter::Repair => course.kind = ApprovalKind::Repair,
-        Matter::Import(_) => course.kind = ApprovalKind::Import,
-    }
-    (course.state, course.reason) = match ending {
-        None => (RequestState::Waiting, None),
-        Some(Ending::Paid(txid)) => {
-            course.txid = Some(txid);
-            (RequestState::Paid, None)
-        }
-        Some(Ending::Done) if course.txid.is_some() => (RequestState::Signed, None),
-        Some(Ending::Done) => (RequestState::Done, None),
-        Some(Ending::Rejected(reason)) => (RequestState::Rejected, Some(reason)),
-        Some(Ending::Refused(reason)) => (RequestState::Refused, Some(reason)),
-        Some(Ending::Expired) => (RequestState::Expired, None),
-        Some(Ending::Aborted) => (RequestState::Aborted, None),
-        Some(Ending::Failed(reason)) => (RequestState::Failed, Some(reason)),
-    };
-    course
-}
-
 /// The rows of kind "change" of `listsigningsessions`.
 pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
     let view = |change: Change| {
@@ -128,8 +66,8 @@ pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
                 session.signers = result.dealers.iter().map(peer_id).collect();
                 ("done", result.warnings)
             }
-            Progress::Failed(error) => {
-                session.error = Some(error);
+            Progress::Stopped(ending) => {
+                session.error = Some(explain(&ending));
                 ("failed", Vec::new())
             }
         };

@@ -1,8 +1,8 @@
 //! The RPC interface to a wallet's signing policy, approvals, audit log and blame records.
 
 use async_trait::async_trait;
-use bitcoin::Psbt;
-use bitcoin::hex::DisplayHex;
+use bitcoin::hex::{DisplayHex, FromHex};
+use bitcoin::{Psbt, Transaction};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::schema::approval::Answer;
@@ -11,23 +11,39 @@ use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PendingApproval, PolicyAnswer, PolicyDelay, PolicyInfo,
-    PolicyStatus, RequestCourse, Result,
+    ApprovalRequest, ApprovalWarnings, AuditCheck, AuditEntry, Blame, Guarded, PaymentRecord, PendingApproval,
+    PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus, RequestCourse, Result,
 };
 use tss_wallet::MemberId;
 use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
+use crate::approvals;
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
-use crate::quorum::parse_member;
-use crate::rpc::changes::{approval_request, request_course};
+use crate::quorum::{NoKeysError, parse_member};
+use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
+use crate::rpc::requests::{approval_warnings, payment_record};
 
 /// The last `count` rows before the last `skip`.
 fn page<T>(mut rows: Vec<T>, count: u64, skip: u64) -> Vec<T> {
     let before = |end: usize, number: u64| end.saturating_sub(usize::try_from(number).unwrap_or(usize::MAX));
     let end = before(rows.len(), skip);
     rows.drain(before(end, count)..end).collect()
+}
+
+async fn records(handle: &Handle, of_changes: bool, count: u64, skip: u64) -> Result<Vec<PaymentRecord>> {
+    let now = handle.node.chain.now();
+    handle
+        .run(async move |loaded| {
+            let share_state = loaded.quorum.signing_keys()?.share_state;
+            let all = requests::record::list(&share_state, of_changes, now);
+            let shown = page(Vec::from_iter(0..all.len()), count, skip).into_iter();
+            Ok::<_, NoKeysError>(
+                shown.map(|position| payment_record(&loaded.ledger, &share_state, &all, position)).collect(),
+            )
+        })
+        .await
 }
 
 fn policy_info(share_state: &EpochState, set: VersionedPolicy) -> PolicyInfo {
@@ -103,19 +119,28 @@ impl Guarded for Handle {
     }
 
     async fn request_courses(&self, of_changes: bool, count: u64, skip: u64) -> Result<Vec<RequestCourse>> {
-        let now = self.node.chain.now();
-        self.run(async move |loaded| {
-            let share_state = loaded.quorum.signing_keys()?.share_state;
-            let all = page(requests::list(&share_state, of_changes, now), count, skip);
-            Ok::<_, RpcError>(all.into_iter().map(|ask| request_course(&share_state, ask)).collect())
-        })
-        .await
+        Ok(records(self, of_changes, count, skip).await?.into_iter().map(|record| record.course).collect())
+    }
+
+    async fn payment_records(&self, count: u64, skip: u64) -> Result<Vec<PaymentRecord>> {
+        records(self, false, count, skip).await
+    }
+
+    fn approval_warnings(&self, id: &str) -> ApprovalWarnings {
+        let request = self.wallet.keys().zip(<[u8; 32]>::from_hex(id).ok());
+        request
+            .and_then(|(keys, request)| approval_warnings(&keys, &request, self.node.chain.now()))
+            .unwrap_or_default()
+    }
+
+    fn may_pay_twice(&self, tx: &Transaction) -> bool {
+        self.wallet.payments.may_pay_twice(tx)
     }
 
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>> {
         let id = id.to_owned();
         let answer = rejection.map_or(Answer::Approved, |reason| Answer::Rejected(reason.to_owned()));
-        self.run(async move |loaded| loaded.policy.answer(&id, &answer)).await
+        self.run(async move |loaded| approvals::answer(&loaded.quorum, &id, &answer)).await
     }
 
     async fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>> {

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, ScriptBuf};
+use keyless_cosigner::lifecycle::State;
 use keyless_cosigner::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::session::table::SessionInfo;
 use keyless_cosigner::wire::refusal::peer_name;
@@ -16,7 +17,8 @@ use keyless_rpc::wallet::backend::{
 use tss_wallet::MemberId;
 
 use crate::chain_view::ChainView;
-use crate::payments::background::{BackgroundPayment, BackgroundPayments};
+use crate::payments::Payments;
+use crate::payments::table::Entry;
 use crate::quorum::{Keys, Quorum};
 use crate::status::has_share;
 
@@ -164,24 +166,25 @@ fn microseconds(duration: Duration) -> u64 {
 
 /// Lists background payments as sessions. Signers and awaited members come from each payment's current signing
 /// session.
-pub(crate) fn background_payments(keys: Option<Keys>, payments: &BackgroundPayments) -> Vec<SigningSession> {
+pub(crate) fn background_payments(keys: Option<Keys>, payments: &Payments) -> Vec<SigningSession> {
     let me = keys.as_ref().map(|keys| peer_name(&keys.quorum.core().me())).unwrap_or_default();
     let open = keys.map(|keys| keys.quorum.core().sessions()).unwrap_or_default();
     let names = |members: &[MemberId]| members.iter().map(peer_name).collect();
-    let view = |row: &BackgroundPayment| {
-        let mut current = open.iter().filter(|session| session.payment.is_some_and(|id| id.to_string() == row.id));
+    let view = |row: &Entry| {
+        let mut current = open.iter().filter(|session| row.is_active && session.payment == Some(row.payment.id));
         let Some(current) = current.next_back() else { return payment_view(row, &me) };
         let (signers, waiting_for) = (names(&current.signers), names(&current.waiting_for));
         SigningSession { signers, waiting_for, txid: current.txid, ..payment_view(row, &me) }
     };
-    payments.list().iter().map(view).collect()
+    payments.listed().iter().map(view).collect()
 }
 
-fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
+fn payment_view(row: &Entry, coordinator: &str) -> SigningSession {
+    let (result, row) = (row.result(), &row.payment);
     SigningSession {
-        id: row.id.clone(),
+        id: row.id.to_string(),
         kind: "payment".to_owned(),
-        state: match &row.outcome {
+        state: match &result {
             None => "under way",
             Some(Ok(_)) => "done",
             Some(Err(_)) => "failed",
@@ -189,11 +192,14 @@ fn payment_view(row: &BackgroundPayment, coordinator: &str) -> SigningSession {
         .to_owned(),
         coordinator: coordinator.to_owned(),
         signers: Vec::new(),
-        txid: row.outcome.as_ref().and_then(|end| end.as_ref().ok()).copied(),
+        txid: result.as_ref().and_then(|end| end.as_ref().ok()).copied(),
         started: row.started,
-        expires: row.expires.unwrap_or(row.started.saturating_add(OPEN_SECONDS_UNATTENDED)),
+        expires: match row.state {
+            State::Waiting { expires, .. } => expires,
+            _ => row.started.saturating_add(OPEN_SECONDS_UNATTENDED),
+        },
         waiting_for: Vec::new(),
-        error: row.outcome.as_ref().and_then(|end| end.as_ref().err()).cloned(),
+        error: result.and_then(Result::err).map(|failure| failure.message),
     }
 }
 

@@ -72,6 +72,10 @@ fn payment(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
         facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
     }
     facts.extend(super::replaced::facts(request.member("replaces")));
+    facts.extend(items(request.member("earlier_answers")).iter().map(|answer| {
+        let (member, reason) = (members.short(text(answer, "member")), text(answer, "reason"));
+        ("WARNING", format!("{member} has rejected this payment before: \"{}\"", reason.escape_debug()))
+    }));
     let fee = request.member("fee");
     facts.push(("Fee", if fee.is_null() { "UNKNOWN; it could be any amount".to_owned() } else { btc(fee) }));
     facts.push(("Change", format!("{} back to this wallet", btc(request.member("change")))));

@@ -11,6 +11,7 @@ pub fn facts(replaces: &Value) -> Vec<(&'static str, String)> {
     }
     let effect = match text(replaces, "effect") {
         _ if replaces.member("confirmed").as_bool() == Some(true) => "already confirmed, so reject this request",
+        _ if replaces.member("may_pay_twice").as_bool() == Some(true) => "WARNING: the recipient may be paid TWICE",
         "feebump" => "the same payments with another fee; nobody is paid twice",
         "cancellation" => "this cancels it",
         _ => "WARNING: the recipients or amounts DIFFER",

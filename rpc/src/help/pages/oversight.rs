@@ -14,6 +14,20 @@ const PAGING: &[Param] = &[
     param("skip", "How many of the newest entries to skip.").default("0"),
 ];
 
+const EARLIER_ANSWERS: Field = list(
+    "earlier_answers",
+    "The rejections of recent requests for the same payment.",
+    &[record(&[
+        string("member", "The member's peer ID."),
+        boolean("approved", "Always false."),
+        string("user", "The RPC user who answered there.").optional(),
+        string("reason", "The operator's reason."),
+        number("time", "When the operator answered (Unix time)."),
+        hex("request", "The ID of that request."),
+    ])],
+)
+.optional();
+
 const PENDING: &[Field] = &[
     string("wallet", "The wallet's name.").optional(),
     hex("id", "The ID to pass to approvesigning or rejectsigning."),
@@ -48,6 +62,7 @@ const PENDING: &[Field] = &[
     PROVEN_CHANGE,
     amount("fee", "The fee in BTC, if known.").or("null"),
     reviewed::REPLACES,
+    EARLIER_ANSWERS,
     strings("agreed", "The members that have already agreed, as the coordinator claims."),
     string("rule", "The policy rule, or other reason, that requires approval."),
     number("asked", "When the request began to wait (Unix time)."),
@@ -84,11 +99,29 @@ const PAYMENT_REQUEST: &[Field] = &[
             number("time", "When the operator answered (Unix time)."),
         ])],
     ),
+    EARLIER_ANSWERS,
     string(
         "state",
         "\"waiting\", \"paid\", \"signed\" (the signatures went to the caller), \"rejected\" (by an operator), \
-         \"refused\" (by a policy), \"expired\", \"aborted\" or \"failed\".",
+         \"refused\" (by a policy), \"expired\", \"aborted\", \"failed\" or \"partially_signed\" (stopped, but other \
+         members may still complete the transaction).",
     ),
+    string(
+        "outcome",
+        "If paid, according to this node: \"pending\" or \"confirmed\" (itself or a fee bump), \"cancelled\" (a \
+         cancellation has confirmed), \"replaced\", \"abandoned\" or \"conflicted\".",
+    )
+    .optional(),
+    list(
+        "versions",
+        "If paid: the transaction and all that compete for its coins, oldest first.",
+        &[record(&[
+            hex("txid", "The transaction's ID."),
+            string("effect", "\"feebump\" (the same payments), \"cancellation\" (no payments) or \"different\"."),
+            string("status", "\"pending\", \"confirmed\", \"replaced\", \"abandoned\" or \"conflicted\"."),
+        ])],
+    )
+    .optional(),
     REASON,
     AWAITED,
     ASKED,

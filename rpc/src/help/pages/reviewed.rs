@@ -15,6 +15,11 @@ pub(super) const REPLACES: Field = object(
     &[
         hexes("txids", "Those transactions."),
         string("effect", "\"feebump\" (the same payments), \"cancellation\" (no payments) or \"different\"."),
+        boolean(
+            "may_pay_twice",
+            "Present if it does not conflict with every version of that payment. The effect is then \"different\".",
+        )
+        .optional(),
         boolean("confirmed", "Whether one of them has confirmed, so that this transaction cannot."),
         list("payments", "Their outputs other than change.", OUTPUT),
         amount("fee", "Their fee in BTC, if known.").optional(),

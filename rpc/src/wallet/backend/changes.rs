@@ -109,6 +109,8 @@ pub enum RequestState {
     Expired,
     Aborted,
     Failed,
+    /// It was stopped, but other members may still complete the transaction.
+    PartiallySigned,
 }
 
 impl RequestState {
@@ -123,6 +125,7 @@ impl RequestState {
             Self::Expired => "expired",
             Self::Aborted => "aborted",
             Self::Failed => "failed",
+            Self::PartiallySigned => "partially_signed",
         }
     }
 }

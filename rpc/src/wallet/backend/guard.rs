@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use bitcoin::{Amount, Psbt, Txid};
+use bitcoin::{Amount, Psbt, Transaction, Txid};
 use tss_wallet::MemberId;
 use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
+use super::payments::{ApprovalWarnings, PaymentRecord};
 use super::{ApprovalRequest, Payment, PendingApproval, RequestCourse, Result};
 use crate::error::RpcError;
 
@@ -151,6 +152,18 @@ pub trait Guarded: Send + Sync {
     /// The latest `count` requests but `skip` of all members, oldest first: for payments, or for changes of shares.
     async fn request_courses(&self, _of_changes: bool, _count: u64, _skip: u64) -> Result<Vec<RequestCourse>> {
         Ok(Vec::new())
+    }
+    /// The requests for payments, with their versions and outcomes.
+    async fn payment_records(&self, count: u64, skip: u64) -> Result<Vec<PaymentRecord>> {
+        Ok(self.request_courses(false, count, skip).await?.into_iter().map(PaymentRecord::from).collect())
+    }
+    /// What the payment's record says against approving the request with this id.
+    fn approval_warnings(&self, _id: &str) -> ApprovalWarnings {
+        ApprovalWarnings::default()
+    }
+    /// Whether a draft overlaps a payment, but does not conflict with every version of it.
+    fn may_pay_twice(&self, _tx: &Transaction) -> bool {
+        false
     }
     /// The operator's answer: `Some` is a rejection with its reason. Gives warnings. −5 where nothing of this id waits.
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>>;

@@ -1,7 +1,5 @@
 //! The recent requests of all members: who asked, who answered what, and how each ended.
 
-use std::time::Duration;
-
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -9,13 +7,10 @@ use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, capitalized, count, relative_time};
 use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
-use crate::view::history::counts_toward_balance;
 use crate::view::member::{chip, prose};
 
 /// How many requests of each kind are shown.
 const RECENT: usize = 25;
-/// `listhistory` waits for a wallet that is catching up with the chain, and approvals must not.
-const HISTORY_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The newest comes first. Empty if there is no wallet, or the user may not list them.
 pub async fn load(page: &Page) -> Vec<Value> {
@@ -26,20 +21,7 @@ pub async fn load(page: &Page) -> Vec<Value> {
     }
     courses.sort_by_key(|course| course["asked"].int());
     courses.reverse();
-    let _ = tokio::time::timeout(HISTORY_PATIENCE, follow_payments(page, &mut courses)).await;
     courses
-}
-
-/// A request ends as paid when its transaction is sent. If that can no longer confirm, its status becomes the state.
-async fn follow_payments(page: &Page, courses: &mut [Value]) {
-    for course in courses.iter_mut().filter(|course| course["state"] == "paid") {
-        let wallet = page.rpc.for_wallet(course["wallet"].as_str());
-        let found = wallet.call("listhistory", json!([{"txid": course["txid"]}])).await.unwrap_or_default();
-        if let Some(row) = found["transactions"].items().first().filter(|row| !counts_toward_balance(row)) {
-            course["state"] = row["status"].clone();
-            course["replaced_by_txid"] = row["replaced_by_txid"].clone();
-        }
-    }
 }
 
 pub fn table(page: &Page, courses: &[Value]) -> Markup {
@@ -48,7 +30,7 @@ pub fn table(page: &Page, courses: &[Value]) -> Markup {
             tr {
                 td { (subject(course)) @if page.wallets.len() > 1 { p.muted { bdi { (course["wallet"].text()) } } } }
                 td { (chip(page, course["coordinator"].text())) (user(course)) p.muted { (relative_time(course["asked"].int())) } }
-                td { (state(page, course)) (answers(page, course)) }
+                td { (state(page, course)) (answers(page, &course["answers"])) }
             }
         }
     };
@@ -75,18 +57,20 @@ fn subject(course: &Value) -> Markup {
 }
 
 fn state(page: &Page, course: &Value) -> Markup {
-    let state = course["state"].text();
+    let stands = |status: &str| matches!(status, "pending" | "confirmed");
+    let state = course["outcome"].as_str().filter(|outcome| !stands(outcome)).unwrap_or(course["state"].text());
+    let current = course["versions"].items().iter().rfind(|version| stands(version["status"].text()));
     let tone = match state {
         "paid" | "signed" | "done" => Tone::Good,
-        "waiting" => Tone::Warn,
+        "waiting" | "partially_signed" => Tone::Warn,
         "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" => Tone::Plain,
         _ => Tone::Bad,
     };
     // The answers of a rejected payment already say why.
     let reason = course["reason"].as_str().filter(|_| state != "rejected" || course["answers"].items().is_empty());
     html! {
-        (badge(tone, &capitalized(state)))
-        @if let Some(txid) = course["replaced_by_txid"].as_str() {
+        (badge(tone, &capitalized(&state.replace('_', " "))))
+        @if let Some(txid) = current.map(|version| version["txid"].text()).filter(|txid| course["txid"] != *txid) {
             @let link = url("/wallet/transaction", course["wallet"].as_str(), &[("txid", txid)]);
             p.muted { "by " a href=(link) { (abbreviated(txid)) } }
         }
@@ -102,9 +86,9 @@ pub fn user(row: &Value) -> Markup {
     html! { @if let Some(name) = row["user"].as_str().filter(|name| *name != "__cookie__") { " user " bdi { (name) } } }
 }
 
-pub fn answers(page: &Page, course: &Value) -> Markup {
+pub fn answers(page: &Page, answers: &Value) -> Markup {
     html! {
-        @for answer in course["answers"].items() {
+        @for answer in answers.items() {
             p {
                 (chip(page, answer["member"].text())) (user(answer))
                 @if answer["approved"].is_true() { " approved" } @else { " " strong { "rejected" } }

@@ -16,6 +16,7 @@ use crate::context::parts::{ShareChanges, Tracking};
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Instant, sleep};
 use crate::error::QuorumError;
+use crate::lifecycle::Event;
 use crate::protocol::requests;
 use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::request::{Done, Request, has_suspended_holder};
@@ -32,9 +33,6 @@ use crate::wire::course::{Ask, Ending, Matter};
 
 const OVERTAKEN: &str = "another change of shares came first, and approvals do not carry over. Check getquoruminfo, and \
                          repeat the command if it is still needed";
-const EXPIRED: &str = "it was not approved within a day. Repeat the command to ask again";
-const ABORTED: &str = "it was aborted by the operator";
-const REJECTED: &str = "it was rejected by ";
 const NO_SHARE: &str = "this node no longer holds a share of the wallet";
 const NO_PASSPHRASE: &str =
     "The share has no passphrase, because passphrases are not stored. Set one with encryptwallet";
@@ -258,11 +256,7 @@ fn still_waiting(cx: Tracking<'_>, id: &SessionId) -> Option<Change> {
     let own = share_of(cx.shares, &change);
     if own.as_ref().map(|own| (own.wallet(), own.epoch())) == change.base || (own.is_some() && change.goal.is_import())
     {
-        if cx.chain.now() < change.expires {
-            return Some(change);
-        }
-        cx.changes.fail(id, EXPIRED);
-        return None;
+        return (!cx.changes.apply(id, Event::Clock(cx.chain.now()))).then_some(change);
     }
     // The epoch may be that of an attempt whose end this member missed, or of the same change by another coordinator.
     let achieves = |own: &Arc<EpochState>| match &change.goal {
@@ -285,7 +279,7 @@ fn still_waiting(cx: Tracking<'_>, id: &SessionId) -> Option<Change> {
                 false,
             );
         }
-        None => drop(cx.changes.fail(id, why)),
+        None => cx.changes.fail(id, why),
     }
     None
 }
@@ -307,7 +301,7 @@ fn take_result(cx: Tracking<'_>, id: &SessionId) -> Option<Completed> {
     let age = cx.chain.now().saturating_sub(at);
     let is_first = |change: &mut Change| match &mut change.progress {
         Progress::Done { reported, .. } => !std::mem::replace(reported, true),
-        Progress::Waiting(_) | Progress::Failed(_) => false,
+        Progress::Waiting(_) | Progress::Stopped(_) => false,
     };
     if !in_force || age >= OPEN_SECONDS_UNATTENDED || !cx.changes.update(id, is_first)? {
         return None;
@@ -359,10 +353,10 @@ async fn resume(cx: ShareChanges<'_>, id: &SessionId) {
     if still_waiting(cx.tracking(), id).is_none() {
         return;
     }
-    let why = match cx.changes.update_wait(id, |wait| wait.on_poll(cx.me(), &replies, Instant::now())) {
+    let ending = match cx.changes.update_wait(id, |wait| wait.on_poll(cx.me(), &replies, Instant::now())) {
         None | Some(Step::Wait) => return,
-        Some(Step::Rejected(member)) => format!("{REJECTED}{member}"),
-        Some(Step::Outdated) => OVERTAKEN.to_owned(),
+        Some(Step::Rejected(member)) => Ending::Rejected(member.to_string()),
+        Some(Step::Outdated) => Ending::Failed(OVERTAKEN.to_owned()),
         Some(Step::Attempt) => {
             match attempt(cx, &change.name, share_of(cx.shares, &change).as_ref(), &change.goal).await {
                 Ok(result) => return finish(cx.chain, cx.shares, cx.changes, id, result, false),
@@ -377,12 +371,12 @@ async fn resume(cx: ShareChanges<'_>, id: &SessionId) {
                             "an attempt at a change of shares failed; the change keeps waiting"
                         );
                     }
-                    error.to_string()
+                    Ending::Failed(error.to_string())
                 }
             }
         }
     };
-    cx.changes.fail(id, &why);
+    cx.changes.apply(id, Event::End(ending));
 }
 
 /// Tells the other members of each change that is new to them or has got further.
@@ -412,27 +406,18 @@ fn course(change: &Change) -> Option<Ask> {
         Goal::Import { request, .. } => Matter::Import(*request),
         Goal::Create(_) => return None,
     };
-    let mut operators = Vec::new();
-    let ending = match &change.progress {
-        Progress::Waiting(wait) => {
-            operators.extend(wait.waiting_for());
-            None
-        }
-        Progress::Done { .. } => Some(Ending::Done),
-        Progress::Failed(why) => Some(match (why.as_str(), why.strip_prefix(REJECTED)) {
-            (EXPIRED, _) => Ending::Expired,
-            (ABORTED, _) => Ending::Aborted,
-            (_, Some(by)) => Ending::Rejected(by.to_owned()),
-            _ => Ending::Failed(why.clone()),
-        }),
+    let operators = match &change.progress {
+        Progress::Waiting(wait) => wait.waiting_for().iter().copied().collect(),
+        Progress::Done { .. } | Progress::Stopped(_) => Vec::new(),
     };
+    let ending = change.ending();
     Some(Ask { matter, asked: change.started, expires: change.expires, is_stored: true, operators, ending })
 }
 
 /// Ends a waiting change at the operator's request, and the ceremony that this member may be running for it. Returns false
 /// if no such change is waiting.
 pub fn abort(cx: Tracking<'_>, id: &SessionId) -> bool {
-    let is_aborted = cx.changes.fail(id, ABORTED);
+    let is_aborted = cx.changes.apply(id, Event::End(Ending::Aborted));
     publish_all(cx);
     let wallet = cx.changes.get(id).and_then(|change| change.base).map(|(wallet, _)| wallet);
     if is_aborted && cx.locks.try_lock(LockKey::Change(*id)).is_none() {

@@ -4,17 +4,16 @@
 use tss_wallet::MemberId;
 
 use crate::context::parts::Signer;
-use crate::env::{Chain, Environment};
+use crate::env::Chain;
 use crate::protocol::signing::attempt::LEAST_OPEN_SECONDS;
-use crate::protocol::signing::authorize;
+use crate::protocol::signing::{authorize, gate};
 use crate::schema::approval::Approval;
 use crate::session::admission::limits::Limits;
-use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::{Requester, approval_request, entry};
-use crate::wire::approval::{Referral, SignedApproval};
+use crate::wire::approval::{Referral, SignedApproval, repeated_id};
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, SessionHeader};
 
@@ -26,7 +25,7 @@ const FOR_A_DELEGATION: &str = "the member that asks does not sign this itself, 
 pub(crate) fn on_ask(cx: Signer<'_>, from: MemberId, header: &SessionHeader, referral: &Referral) {
     let approval = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet).and_then(|share_state| {
         let (asking, checked) = check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
-        approve(cx.chain, cx.env, cx.peers, &share_state, &asking, &checked)
+        approve(cx, &share_state, &asking, &checked)
     });
     cx.peers.send(header, 0, from, &approval.map_or_else(Message::Refuse, Message::Approval));
 }
@@ -65,25 +64,24 @@ pub(super) fn check(
         approval_seconds: u64::from(referral.approval_seconds).max(LEAST_OPEN_SECONDS),
         provenance: referral.provenance.clone(),
     };
-    Ok((asking, checked))
+    Ok((asking, Checked { request: repeated_id(&checked.request, referral.provenance.repeat), ..checked }))
 }
 
 /// This member's signed approval, once its operator has given it. Opens the approval request if there is none.
 pub(super) fn approve(
-    chain: &dyn Chain,
-    env: &Environment,
-    peers: &Messenger,
+    cx: Signer<'_>,
     share_state: &EpochState,
     asking: &Requester,
     checked: &Checked,
 ) -> Result<SignedApproval, Refusal> {
-    let logged = entry(chain, asking, checked);
+    let Signer { chain, env, peers, .. } = cx;
+    let (logged, facts) = (entry(chain, asking, checked), facts::facts(chain, asking.coordinator, checked));
     let schemes = share_state.enforcer().check_schemes(checked.crossing);
-    schemes.inspect_err(|refusal| authorize::refused(share_state, logged.clone(), refusal))?;
+    let passed = schemes.and_then(|()| gate::pass(cx, share_state, asking, checked, &facts));
+    let mut who = passed.inspect_err(|refusal| authorize::refused(share_state, logged.clone(), refusal))?;
+    gate::note_second_payment(cx, share_state, checked, &mut who);
     let why = if asking.provenance.origin.is_some() { FOR_A_DELEGATION } else { FOR_A_POLICY };
     let question = Approval { rule: why.to_owned(), ..approval_request(chain, share_state, asking, checked) };
-    let who = authorize::participants(peers, share_state, asking, &checked.request, chain.now());
-    let facts = facts::facts(chain, asking.coordinator, checked);
     let answer = share_state.enforcer().approval_for(&facts, &who, logged, question);
     match answer.map_err(|error| Refusal::Storage(error.to_string()))? {
         Ok(given) => Ok(SignedApproval::new(

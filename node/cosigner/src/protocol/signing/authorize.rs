@@ -4,7 +4,6 @@
 //! Owns no state; the policy enforcer persists the decisions. Used by the coordinator for its own share, by every
 //! participant, and by the dry run, which writes nothing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::{Transaction, Txid};
@@ -20,23 +19,21 @@ use crate::env::chain::PoolMark;
 use crate::env::{Chain, Environment, Task};
 use crate::error::QuorumError;
 use crate::error::state::StateError;
-use crate::protocol::signing::{attempt, finished};
-use crate::protocol::{address_lease, idempotency, requests, rollback};
+use crate::protocol::signing::tracker::next_repeat;
+use crate::protocol::signing::{attempt, finished, gate};
+use crate::protocol::{address_lease, idempotency, rollback};
 use crate::session::messenger::Messenger;
 use crate::session::table::Sessions;
-use crate::share::enforcer::participants::Participants;
 use crate::share::enforcer::{Decision, PolicyEnforcer};
 use crate::share::epoch::EpochState;
 use crate::share::leases::MAX_REPORTED;
-use crate::share::registry::Shares;
 use crate::share::report::{self, audit};
 use crate::validate::facts::facts;
 use crate::validate::mempool::{acceptable, objection};
 use crate::validate::request::Checked;
 use crate::validate::summary::{Requester, approval_request, entry};
-use crate::wire::approval::SignedApproval;
+use crate::wire::approval::{Provenance, repeated_id};
 use crate::wire::refusal::Refusal;
-use crate::wire::version::Feature;
 
 /// An authorized request and the facts behind the decision. Dropping it frees its policy reservation, unless a partial
 /// signature was released.
@@ -71,49 +68,6 @@ async fn ready(cx: Transport<'_>, share_state: &EpochState, checked: &Checked) -
     if share_state.enforcer().wants_acceptance() { acceptable(cx.chain, checked).await } else { Ok(None) }
 }
 
-/// The approvals that count at `now`, one for each member: validly signed for this request, by a member of the roster that is not
-/// suspended here and is not known to have rejected the request since.
-pub(super) fn valid_approvals(
-    share_state: &EpochState,
-    approvals: &[SignedApproval],
-    request: &[u8; 32],
-    now: u64,
-) -> Vec<SignedApproval> {
-    if approvals.is_empty() {
-        return Vec::new();
-    }
-    let mut eligible = eligible(share_state);
-    for answer in requests::answers(share_state, request).iter().filter(|answer| answer.value.rejection.is_some()) {
-        eligible.remove(&answer.author);
-    }
-    let valid = approvals.iter().filter(|approval| approval.is_valid(&share_state.wallet(), request, now));
-    valid.filter(|approval| eligible.remove(&approval.member)).cloned().collect()
-}
-
-fn eligible(share_state: &EpochState) -> BTreeSet<MemberId> {
-    let suspended = share_state.suspended();
-    share_state.members().iter().filter(|member| !suspended.contains(member)).copied().collect()
-}
-
-/// Who is behind a request, with the approvals that count at `now`.
-pub(super) fn participants(
-    peers: &Messenger,
-    share_state: &EpochState,
-    asking: &Requester,
-    request: &[u8; 32],
-    now: u64,
-) -> Participants {
-    let Requester { coordinator, provenance, .. } = asking;
-    let approvals = valid_approvals(share_state, &provenance.approvals, request, now);
-    Participants {
-        user: provenance.user.clone(),
-        eligible: eligible(share_state),
-        approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
-        can_collect: *coordinator == peers.me() || peers.negotiated(coordinator).has(Feature::SignedApprovals),
-        ..Participants::new(peers.me(), provenance.origin.unwrap_or(*coordinator))
-    }
-}
-
 /// Authorizes or refuses a request. The outcome goes to the audit log; an authorization is durable once the policy
 /// enforcer has synced to disk.
 pub async fn decide(
@@ -123,16 +77,11 @@ pub async fn decide(
     checked: &Checked,
 ) -> Result<Allowed, Refusal> {
     let entry = entry(cx.chain, asking, checked);
-    let acceptable_at = match ready(cx.transport(), share_state, checked).await {
-        Ok(mark) => mark,
-        Err(refusal) => {
-            refused(share_state, entry, &refusal);
-            return Err(refusal);
-        }
-    };
+    let log = |refusal: &Refusal| refused(share_state, entry.clone(), refusal);
+    let acceptable_at = ready(cx.transport(), share_state, checked).await.inspect_err(log)?;
     let facts = facts(cx.chain, asking.coordinator, checked);
+    let who = gate::pass(cx, share_state, asking, checked, &facts).inspect_err(log)?;
     let question = approval_request(cx.chain, share_state, asking, checked);
-    let who = participants(cx.peers, share_state, asking, &checked.request, entry.time);
     match share_state.enforcer().decide(&facts, &who, entry.clone(), question) {
         Ok(decision @ (Decision::Sign { .. } | Decision::Repeated)) => {
             let guard = Arc::clone(share_state.enforcer());
@@ -190,7 +139,7 @@ pub async fn release(
     checked: &Checked,
 ) -> Result<(), Refusal> {
     let released = match watch_change(cx.host, share_state, allowed, checked) {
-        Ok(()) => check_before_release(cx.chain, cx.peers, cx.shares, share_state, allowed, checked).await,
+        Ok(()) => check_before_release(cx, share_state, allowed, checked).await,
         refused => refused,
     };
     match &released {
@@ -226,18 +175,12 @@ fn release_entry(decision: &Entry, logged: bool, time: u64) -> Entry {
 }
 
 async fn check_before_release(
-    chain: &dyn Chain,
-    peers: &Messenger,
-    shares: &Shares,
+    cx: Signer<'_>,
     share_state: &EpochState,
     allowed: &Allowed,
     checked: &Checked,
 ) -> Result<(), Refusal> {
-    // The operator may have suspended a member since the session began.
-    let (suspended, coordinator) = (share_state.suspended(), allowed.facts.coordinator);
-    if let Some(member) = [peers.me(), coordinator].iter().find(|member| suspended.contains(member)) {
-        return Err(Refusal::Suspended(crate::wire::refusal::peer_name(member)));
-    }
+    let (Signer { chain, peers, shares, .. }, coordinator) = (cx, allowed.facts.coordinator);
     // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked. For other
     // coordinators, check the current share: it may belong to another epoch, in which the coordinator is not a member.
     if coordinator != peers.me() {
@@ -255,8 +198,9 @@ async fn check_before_release(
     idempotency::check_consistent(share_state, checked)?;
     let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, chain.now()));
     let enforcer = share_state.enforcer();
-    let who = participants(peers, share_state, &allowed.asking, &checked.request, allowed.entry.time);
-    let is_synced = enforcer.release(&facts(chain, coordinator, checked), &who, allowed.entry.time, entry.as_ref())?;
+    let facts = facts(chain, coordinator, checked);
+    let who = gate::pass(cx, share_state, &allowed.asking, checked, &facts)?;
+    let is_synced = enforcer.release(&facts, &who, chain.now(), entry.as_ref())?;
     // Sync once, as the policy's reservation requires anyway. If the decision was not logged, the entry just written is
     // its only record and must be synced too.
     let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
@@ -309,7 +253,7 @@ pub(crate) fn refused(share_state: &EpochState, entry: Entry, refusal: &Refusal)
 /// Dry run that writes nothing. Returns the policy's verdict and the other members whose approvals it needs, or the
 /// refusal from a check that precedes the policy.
 pub async fn dry_run(
-    cx: Transport<'_>,
+    cx: Signer<'_>,
     share_state: &EpochState,
     coordinator: MemberId,
     checked: &Checked,
@@ -319,9 +263,19 @@ pub async fn dry_run(
         .ok_or_else(|| Refusal::NoMember(crate::wire::refusal::peer_name(&coordinator)))?;
     attempt::ready_share(share_state, &[cx.me(), coordinator])?;
     attempt::bans_beside(share_state, &[party], &checked.items)?;
-    ready(cx, share_state, checked).await?;
-    let who = Participants { eligible: eligible(share_state), ..Participants::new(cx.me(), coordinator) };
+    ready(cx.transport(), share_state, checked).await?;
+    // Judge it as the new request that sending it would make.
+    let repeat = next_repeat(cx.chain, cx.peers, share_state, &checked.request).unwrap_or(0);
+    let checked = &Checked { request: repeated_id(&checked.request, repeat), ..checked.clone() };
+    let asking = Requester {
+        coordinator,
+        session: None,
+        agreed: Vec::new(),
+        approval_seconds: 0,
+        provenance: Provenance::default(),
+    };
     let (enforcer, facts) = (share_state.enforcer(), facts(cx.chain, coordinator, checked));
+    let who = gate::pass(cx, share_state, &asking, checked, &facts)?;
     Ok((enforcer.dry_run(&facts, &who, cx.chain.now()), enforcer.lacking_approvals(&facts, &who)))
 }
 

@@ -6,25 +6,22 @@
 
 use std::collections::HashSet;
 
-use bitcoin::consensus::encode::serialize;
 use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::MemberId;
 
 use crate::context::config::{Layout, Settings};
 use crate::context::host::HostSlot;
+use crate::context::parts::Signer;
 use crate::env::Chain;
-use crate::session::messenger::Messenger;
+use crate::protocol::gossip;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
 use crate::validate::request::Checked;
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message};
 
 /// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
 pub(crate) fn reserve(
-    chain: &dyn Chain,
-    settings: &Settings,
-    peers: &Messenger,
+    Signer { chain, settings, peers, host, .. }: Signer<'_>,
     share_state: &EpochState,
     coordinator: MemberId,
     txid: Txid,
@@ -32,8 +29,7 @@ pub(crate) fn reserve(
 ) -> Result<ReservedCoins, Refusal> {
     if let Some((input, rival)) = mempool_rival(chain, settings, checked) {
         if coordinator != peers.me() {
-            let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
-            peers.send(&header, 0, coordinator, &Message::Sent(vec![Blob(serialize(&rival))]));
+            gossip::pass_on(peers, host, share_state, coordinator, &[rival]);
         }
         return Err(Refusal::CoinTaken(input));
     }

@@ -41,7 +41,7 @@ use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
-use crate::protocol::signing::course::{Course, Keeper};
+use crate::protocol::signing::tracker::{Owner, Tracker};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
 use crate::session::messenger::ExpectedBytes;
@@ -52,7 +52,7 @@ use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, SIGNING_ROUND_TRIPS, SM
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
-use crate::wire::approval::{Provenance, SignedApproval};
+use crate::wire::approval::{Provenance, SignedApproval, repeated_id};
 use crate::wire::refusal::Refusal;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
@@ -72,10 +72,10 @@ pub struct Terms<'a> {
     pub last_draw: bool,
     /// How long to wait for operator approval, if any is needed.
     pub approval_seconds: u64,
-    /// The id by which a background payment is tracked.
+    /// The id by which the wallet's payment is tracked.
     pub payment: Option<SessionId>,
-    /// Stores the payment if it has to wait for an operator.
-    pub keeper: Option<&'a dyn Keeper>,
+    /// Holds the payment's state, and stores it if it has to wait for an operator.
+    pub owner: Option<&'a dyn Owner>,
     pub delegation: Delegation<'a>,
 }
 
@@ -88,7 +88,7 @@ impl Default for Terms<'_> {
             last_draw: false,
             approval_seconds,
             payment: None,
-            keeper: None,
+            owner: None,
             delegation: Delegation::None,
         }
     }
@@ -102,9 +102,9 @@ pub async fn sign(
     terms: Terms<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
     let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
-    let course = Course::new(cx, share_state, terms.keeper);
-    let result = coordinate(cx, share_state, subject, terms, &waited, &released, &course).await;
-    course.end(result.as_ref().err());
+    let tracker = Tracker::new(cx, share_state, terms.owner);
+    let result = coordinate(cx, share_state, subject, terms, &waited, &released, &tracker).await;
+    tracker.end(result.as_ref().err(), released.get());
     let what = match &result {
         Ok(_) => "signed",
         // The caller selects other coins.
@@ -125,7 +125,7 @@ async fn coordinate(
     terms: Terms<'_>,
     waited: &Cell<Duration>,
     released: &Cell<bool>,
-    course: &Course<'_>,
+    tracker: &Tracker<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
     if let Some(refusal) = share_state.own_refusal(&cx.me()) {
         return Err(QuorumError::OwnRefusal(refusal));
@@ -149,14 +149,12 @@ async fn coordinate(
             );
             QuorumError::OwnRefusal(refusal)
         })?;
-        let approvals = match terms.delegation {
-            // The member that has made the request publishes its course.
-            Delegation::From(provenance) => provenance.approvals.as_slice(),
-            Delegation::None | Delegation::ToOthers => {
-                course.begin(&checked, terms.approval_seconds);
-                &[]
-            }
+        let (approvals, repeat) = match terms.delegation {
+            // The member that has made the request publishes its state.
+            Delegation::From(provenance) => (provenance.approvals.as_slice(), provenance.repeat),
+            Delegation::None | Delegation::ToOthers => (&[][..], tracker.begin(&checked, terms.approval_seconds)?),
         };
+        let checked = Checked { request: repeated_id(&checked.request, repeat), ..checked };
         let began = Instant::now();
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
@@ -185,7 +183,9 @@ async fn coordinate(
                 waited,
                 released,
                 other_epoch,
-                course,
+                tracker,
+                repeat,
+                is_last_chunk: number + 1 == count,
             };
             request.run().await
         })
@@ -251,7 +251,10 @@ struct Request<'a> {
     /// it. No other transaction may be signed in its place.
     released: &'a Cell<bool>,
     other_epoch: &'a OtherEpoch,
-    course: &'a Course<'a>,
+    tracker: &'a Tracker<'a>,
+    /// `Provenance::repeat`.
+    repeat: u32,
+    is_last_chunk: bool,
 }
 
 impl Request<'_> {
@@ -394,7 +397,7 @@ impl Request<'_> {
             Delegation::From(provenance) => (provenance.user.clone(), provenance.origin),
         };
         Requester {
-            provenance: Provenance { user, origin, approvals: self.approvals.borrow().clone() },
+            provenance: Provenance { user, origin, approvals: self.approvals.borrow().clone(), repeat: self.repeat },
             coordinator: self.cx.me(),
             session,
             agreed: self.agreed.borrow().iter().copied().collect(),

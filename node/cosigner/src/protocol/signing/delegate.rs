@@ -9,11 +9,12 @@ use tss_wallet::{MemberId, Signature};
 use crate::context::locks::LockKey;
 use crate::context::parts::Signing;
 use crate::protocol::signing::coordinator::{self, Delegation, Terms};
-use crate::protocol::signing::course::final_ending;
-use crate::protocol::signing::{approver, authorize};
+use crate::protocol::signing::endings::final_ending;
+use crate::protocol::signing::{approver, gate};
 use crate::wire::approval::{Delegated, Referral};
 use crate::wire::course::Ending;
 use crate::wire::refusal::Refusal;
+use crate::wire::version::Feature;
 use crate::wire::{Blob, Message, SessionHeader};
 
 pub(crate) async fn on_request(cx: Signing<'_>, from: MemberId, header: &SessionHeader, mut referral: Referral) {
@@ -31,10 +32,10 @@ async fn coordinate(
     let share_state = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet)?;
     let _one_at_a_time = cx.locks.try_lock(LockKey::DelegatedBy(from)).ok_or(Refusal::Busy)?;
     let (asking, checked) = approver::check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
-    let own = approver::approve(cx.chain, cx.env, cx.peers, &share_state, &asking, &checked)?;
+    let own = approver::approve(cx.signer(), &share_state, &asking, &checked)?;
     let (mut provenance, now) = (asking.provenance, cx.chain.now());
     provenance.approvals.retain(|approval| approval.member != own.member);
-    provenance.approvals = authorize::valid_approvals(&share_state, &provenance.approvals, &checked.request, now);
+    provenance.approvals = gate::valid_approvals(&share_state, &provenance.approvals, (&checked.request, from), now);
     provenance.approvals.push(own);
     let terms = Terms {
         idempotency_key: referral.idempotency_key.as_deref(),
@@ -50,7 +51,11 @@ async fn coordinate(
         Err(error) => {
             let is_final =
                 !matches!(final_ending(&share_state, &error), None | Some(Ending::Expired | Ending::Aborted));
-            Delegated::Failed { reason: error.to_string(), is_final }
+            if cx.peers.negotiated(&from).has(Feature::Withdrawals) {
+                Delegated::Refused { reason: error.to_string(), is_final, refusals: error.refusals() }
+            } else {
+                Delegated::Failed { reason: error.to_string(), is_final }
+            }
         }
     })
 }

@@ -34,6 +34,7 @@ use crate::timeouts::{
 use crate::validate::facts;
 use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
+use crate::wire::approval::repeated_id;
 use crate::wire::refusal::Refusal;
 use crate::wire::{CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
 
@@ -109,6 +110,7 @@ async fn take_part(
         let _turn = turn.lock();
         request::check(facts::own(cx.chain, share_state, &marks), &request.subject, key)?
     };
+    let checked = Checked { request: repeated_id(&checked.request, request.provenance.repeat), ..checked };
     let (items, kind) = (checked.items.clone(), session_kind(&checked));
     if modes == EcdsaModes::V2Only && request.mode != EcdsaMode::V2 && needs_ecdsa(&items) {
         return Err(Refusal::OtherVersion(PROTOCOL_VERSION));
@@ -125,7 +127,7 @@ async fn take_part(
             {
                 return Err(refusal);
             }
-            Some(collision::reserve(cx.chain, cx.settings, cx.peers, share_state, from, txid, &checked)?)
+            Some(collision::reserve(cx, share_state, from, txid, &checked)?)
         }
         _ => None,
     };

@@ -9,6 +9,7 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
 use crate::env::Instant;
 use crate::share::changes::wait::{StoredWait, Wait};
 use crate::share::changes::{Change, Completed, Goal, Progress};
+use crate::wire::course::Ending;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StoredChange {
@@ -24,8 +25,27 @@ pub(crate) struct StoredChange {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum StoredProgress {
     Waiting(StoredWait),
-    Done { keys: Box<PublicKeys>, dealers: Vec<MemberId>, warnings: Vec<String>, joined: bool, at: u64, reported: bool },
+    Done {
+        keys: Box<PublicKeys>,
+        dealers: Vec<MemberId>,
+        warnings: Vec<String>,
+        joined: bool,
+        at: u64,
+        reported: bool,
+    },
+    /// 0.2.0 stores every ending as this text.
     Failed(String),
+    Stopped(Ending),
+}
+
+/// The ending for a text that 0.2.0 has stored.
+fn released_ending(why: String) -> Ending {
+    match (why.as_str(), why.strip_prefix("it was rejected by ")) {
+        ("it was not approved within a day. Repeat the command to ask again", _) => Ending::Expired,
+        ("it was aborted by the operator", _) => Ending::Aborted,
+        (_, Some(by)) => Ending::Rejected(by.to_owned()),
+        _ => Ending::Failed(why),
+    }
 }
 
 impl From<&Change> for StoredChange {
@@ -43,7 +63,7 @@ impl From<&Change> for StoredChange {
                     reported,
                 }
             }
-            Progress::Failed(why) => StoredProgress::Failed(why),
+            Progress::Stopped(ending) => StoredProgress::Stopped(ending),
         };
         Self { id, name, goal, base, started, expires, progress }
     }
@@ -58,7 +78,8 @@ impl From<StoredChange> for Change {
                 let result = Completed { keys: keys.into(), dealers, warnings, joined, took: Duration::ZERO };
                 Progress::Done { result, at, reported }
             }
-            StoredProgress::Failed(why) => Progress::Failed(why),
+            StoredProgress::Failed(why) => Progress::Stopped(released_ending(why)),
+            StoredProgress::Stopped(ending) => Progress::Stopped(ending),
         };
         Self { id, name, goal, base, started, expires, progress, published: None }
     }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use bitcoin::Txid;
+use bitcoin::{OutPoint, Txid};
 use tss_wallet::audit::{self, Entry};
+use tss_wallet::policy::Reservation;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
 use crate::env::caller;
 use crate::error::state::StateError;
 use crate::schema::approval::{Answer, Approval, OPEN_SECONDS, Users};
-use crate::share::approvals::{AnswerError, Asked, OperatorReply, row_key};
+use crate::share::approvals::{AnswerError, Asked, KEEP_SECONDS, OperatorReply, row_key};
 use crate::share::enforcer::{PolicyEnforcer, State};
 use crate::wire::consent::Consent;
 
@@ -64,10 +65,36 @@ impl PolicyEnforcer {
     }
 
     /// A request, answered or not, with the members that have submitted it since this node started.
-    pub(crate) fn approval(&self, request: &[u8; 32]) -> Option<(Approval, BTreeSet<MemberId>)> {
+    pub fn approval(&self, request: &[u8; 32]) -> Option<(Approval, BTreeSet<MemberId>)> {
         let approvals = &self.state().approvals;
         let askers = approvals.last_asked.get(request).map(|last_asked| last_asked.askers.clone());
         Some((approvals.all.get(request)?.clone(), askers.unwrap_or_default()))
+    }
+
+    /// The requests for signatures that match, answered or not, unless they expired more than a day ago.
+    pub(crate) fn recent_questions(&self, now: u64, matches: impl Fn(&Approval) -> bool) -> Vec<([u8; 32], Approval)> {
+        let is_recent = |row: &Approval| row.expires.saturating_add(KEEP_SECONDS) > now;
+        let state = self.state();
+        let rows = state.approvals.all.iter().filter(|(_, row)| row.txid.is_some() || row.signer.is_some());
+        rows.filter(|(_, row)| is_recent(row) && matches(row)).map(|(request, row)| (*request, row.clone())).collect()
+    }
+
+    /// What this member has signed with any of these coins, as far as its policy remembers, apart from one request.
+    pub(crate) fn signed_spends(&self, coins: &BTreeSet<OutPoint>, except: Option<&[u8; 32]>) -> Vec<Reservation> {
+        let state = self.state();
+        let mut seen = Vec::from_iter(except.and_then(|request| state.book.get(request)));
+        let skipped = seen.len();
+        for signed in coins.iter().flat_map(|coin| state.book.released_for(coin)) {
+            if !seen.iter().any(|known| std::ptr::eq(*known, signed)) {
+                seen.push(signed);
+            }
+        }
+        seen.into_iter().skip(skipped).cloned().collect()
+    }
+
+    /// The current user, if the policy needs distinct approvers and the user is among those who approved on other members.
+    pub fn repeated_approver(&self, others: &BTreeSet<String>) -> Option<String> {
+        caller::user().filter(|user| others.contains(user) && self.state().restrictions.approvals.distinct_approver)
     }
 
     /// Durably forgets the operator's rejection, so that the same request would be put to the operator again. Returns false
@@ -153,7 +180,9 @@ impl PolicyEnforcer {
         let mut state = self.state();
         let known = state.approvals.all.get(request).filter(|known| known.answer == answered.answer);
         let rule = known.map_or_else(|| answered.rule.clone(), |known| format!("{}; {}", known.rule, answered.rule));
-        self.store_answer(&mut state, request, &Approval { rule, ..answered.clone() }, now)
+        let mut adopted = Approval { rule, ..answered.clone() };
+        known.iter().for_each(|known| adopted.cover(known));
+        self.store_answer(&mut state, request, &adopted, now)
     }
 
     pub(crate) fn store_answer(

@@ -13,7 +13,7 @@ use tss_wallet::store::{Batch, Sync};
 
 use crate::env::Instant;
 use crate::error::state::StateError;
-use crate::schema::approval::Approval;
+use crate::schema::approval::{Approval, Concern};
 use crate::schema::keys::OWN_COUNTER;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Asked, MAX_OPEN};
@@ -35,14 +35,12 @@ impl PolicyEnforcer {
     /// Evaluates the current policy and any operator answer without writing anything.
     pub fn dry_run(&self, facts: &Facts, who: &Participants, now: u64) -> Verdict {
         let state = self.state();
-        match evaluate(&state, facts, who).0 {
-            Verdict::Ask { rule, why } => match answer_to(&state, facts, who, why.as_ref(), now) {
-                Some(Ok(())) => Verdict::Sign { rule },
-                Some(Err(reason)) => Verdict::Refuse(Denial::Rejected(reason)),
-                None => Verdict::Ask { rule, why },
-            },
-            verdict => verdict,
-        }
+        with_answer(&state, facts, who, evaluate(&state, facts, who).0, now).0
+    }
+
+    /// Whether the policy puts a request to the operator.
+    pub(crate) fn asks_operator(&self, facts: &Facts, who: &Participants) -> bool {
+        matches!(evaluate(&self.state(), facts, who).0, Verdict::Ask { .. })
     }
 
     /// The other members whose approvals a request needs and does not have.
@@ -108,23 +106,22 @@ impl PolicyEnforcer {
         entry: &mut Entry,
         mut ask: Approval,
     ) -> Result<Decision, StateError> {
-        let refuse = |denial: Denial| (Decision::Refuse(denial.clone()), denial.to_string());
-        let (decision, reason) = match verdict {
-            Verdict::Sign { rule } => (SIGN, format!("rule \"{rule}\"")),
-            Verdict::Refuse(denial) => refuse(denial),
-            Verdict::Ask { rule, why } => match answer_to(state, facts, who, why.as_ref(), entry.time) {
-                Some(Ok(())) => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
-                Some(Err(reason)) => refuse(Denial::Rejected(reason)),
-                None => {
-                    ask.rule = why.map_or_else(|| rule.clone(), |why| format!("{rule}: {why}"));
-                    ask.users.asked = Vec::from_iter(who.user_on(&who.me).map(str::to_owned));
-                    let reason = format!("rule \"{}\"", ask.rule);
-                    match state.approvals.ask(batch, facts.request, ask).map_err(|error| self.failed(error))? {
-                        Some(asked) => (Decision::Wait(asked), reason),
-                        None => (Decision::Crowded, Refusal::TooManyApprovals.to_string()),
-                    }
+        let (decision, reason) = match with_answer(state, facts, who, verdict, entry.time) {
+            (Verdict::Sign { rule }, false) => (SIGN, format!("rule \"{rule}\"")),
+            (Verdict::Sign { rule }, true) => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
+            (Verdict::Refuse(denial), _) => (Decision::Refuse(denial.clone()), denial.to_string()),
+            (Verdict::Ask { rule, why }, _) => {
+                let concerns = concerns_of(who, why);
+                let shown = Vec::from_iter(concerns.iter().map(Concern::to_string)).join("; ");
+                ask.rule = if shown.is_empty() { rule } else { format!("{rule}: {shown}") };
+                ask.concerns = Some(concerns);
+                ask.users.asked = Vec::from_iter(who.user_on(&who.me).map(str::to_owned));
+                let reason = format!("rule \"{}\"", ask.rule);
+                match state.approvals.ask(batch, facts.request, ask).map_err(|error| self.failed(error))? {
+                    Some(asked) => (Decision::Wait(asked), reason),
+                    None => (Decision::Crowded, Refusal::TooManyApprovals.to_string()),
                 }
-            },
+            }
         };
         add_reason(entry, &reason);
         Ok(decision)
@@ -204,50 +201,61 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
             (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
         };
     }
-    let verdict = match (verdict, required.remove(&who.me)) {
+    let needs_operator = required.remove(&who.me) || who.origin != facts.coordinator || !who.concerns.is_empty();
+    let verdict = match (verdict, needs_operator) {
         (Verdict::Refuse(denial), _) => return refuse(denial),
         (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
         (verdict, _) => verdict,
     };
-    match required.iter().find_map(|member| who.obstacle(&state.restrictions.approvals, member)) {
+    match required.iter().find_map(|member| who.obstacle(&state.restrictions.approvals, member, &required)) {
         Some(denial) => refuse(denial),
         None => (verdict, required),
     }
 }
 
-/// The operator's answer. An approval by a user who has asked for the request is no answer if the policy says so: the user may
-/// have asked, or the policy may have changed, after the approval.
-fn answer_to(
-    state: &State,
-    facts: &Facts,
-    who: &Participants,
-    doubt: Option<&Denial>,
-    now: u64,
-) -> Option<Result<(), String>> {
-    let answer = state.approvals.answer_to(&facts.request, doubt, now)?;
-    let users = &state.approvals.all.get(&facts.request)?.users;
-    let has_asked = |user: &String| users.asked.contains(user) || who.user_on(&who.me) == Some(user.as_str());
-    let is_void = state.restrictions.approvals.distinct_approver && users.answered.as_ref().is_some_and(has_asked);
-    (answer.is_err() || !is_void).then_some(answer)
+fn concerns_of(who: &Participants, doubt: Option<Denial>) -> Vec<Concern> {
+    doubt.map(Concern::Policy).into_iter().chain(who.concerns.iter().cloned()).collect()
 }
 
-/// Checks that the current policy still allows releasing a partial signature for a request allowed at time `decided`.
-pub(super) fn check_still_allowed(
-    state: &State,
-    facts: &Facts,
-    who: &Participants,
-    decided: u64,
-) -> Result<(), Refusal> {
+/// A verdict after the operator's answer, and whether an approval has changed it. A rejection overrides every verdict.
+fn with_answer(state: &State, facts: &Facts, who: &Participants, verdict: Verdict, now: u64) -> (Verdict, bool) {
+    match (state.approvals.answer(&facts.request, now), verdict) {
+        (Some(Err(reason)), _) => (Verdict::Refuse(Denial::Rejected(reason)), false),
+        (Some(Ok(())), Verdict::Ask { rule, why }) if approval_counts(state, facts, who, why.clone()) => {
+            (Verdict::Sign { rule }, true)
+        }
+        (_, verdict) => (verdict, false),
+    }
+}
+
+/// An approval counts if the operator was shown every concern, and is a distinct approver where the policy needs one. Both can
+/// change after the approval.
+fn approval_counts(state: &State, facts: &Facts, who: &Participants, doubt: Option<Denial>) -> bool {
+    state.approvals.all.get(&facts.request).is_some_and(|row| {
+        // Rejecting a duplicate does not take back the approval of the payment that it duplicates.
+        let is_covered = |concern: &Concern| matches!(concern, Concern::Rejected { .. }) || row.shows(concern);
+        let has_another_part = |user: &String| {
+            row.users.asked.contains(user) || who.user_on(&who.me) == Some(user) || who.has_approved_elsewhere(user)
+        };
+        let is_void =
+            state.restrictions.approvals.distinct_approver && row.users.answered.as_ref().is_some_and(has_another_part);
+        !is_void && concerns_of(who, doubt).iter().all(is_covered)
+    })
+}
+
+/// Checks that the policy and the answers allow releasing a partial signature at `now`.
+pub(super) fn check_still_allowed(state: &State, facts: &Facts, who: &Participants, now: u64) -> Result<(), Refusal> {
     let (verdict, required) = evaluate(state, facts, who);
-    let allowed = match verdict {
-        Verdict::Sign { .. } => Ok(()),
-        Verdict::Refuse(denial) => Err(denial),
-        Verdict::Ask { why, .. } => match answer_to(state, facts, who, why.as_ref(), decided) {
-            Some(answer) => answer.map_err(Denial::Rejected),
-            None => Err(why.unwrap_or(Denial::NoRule)),
-        },
-    };
-    allowed.map_err(Refusal::Policy)?;
+    match with_answer(state, facts, who, verdict, now).0 {
+        Verdict::Sign { .. } => {}
+        Verdict::Refuse(denial) | Verdict::Ask { why: Some(denial), .. } => return Err(Refusal::Policy(denial)),
+        // The request has waited before, and its next attempt asks again.
+        Verdict::Ask { .. } if state.approvals.all.contains_key(&facts.request) => return Err(Refusal::NeedsApproval),
+        Verdict::Ask { .. } => return Err(Refusal::Policy(Denial::NoRule)),
+    }
     let lacking = who.lacking(&required);
     if lacking.is_empty() { Ok(()) } else { Err(Refusal::AwaitsApproval(lacking)) }
 }
+
+#[cfg(test)]
+mod tests;

@@ -82,7 +82,7 @@ async fn a_coordinator_refuses_every_crossing_script_before_it_asks_anybody_and_
             let error = sign(&cluster, &subject).await.unwrap_err();
             assert!(matches!(&error, QuorumError::OwnRefusal(why) if *why == refusal(0)), "{case:?}: {error:?}");
             let checked = check(facts::own(core.chain().as_ref(), &state, &[]), &subject, None).unwrap();
-            assert_eq!(authorize::dry_run(core.transport(), &state, core.me(), &checked).await, Err(refusal(0)));
+            assert_eq!(authorize::dry_run(core.signer(), &state, core.me(), &checked).await, Err(refusal(0)));
         }
     }
     // The crossing input is in the second session of the request.

@@ -9,8 +9,8 @@ use tss_wallet::MemberId;
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
-use crate::protocol::signing::course::is_out;
-use crate::protocol::signing::{approver, authorize};
+use crate::protocol::signing::endings::is_out;
+use crate::protocol::signing::{approver, gate};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::timeouts::SIGNING_SILENCE;
@@ -58,7 +58,8 @@ impl Request<'_> {
         };
         let mut all: Vec<_> = self.approvals.take().into_iter().filter(stands).collect();
         all.extend(replies.values().flatten().cloned());
-        let valid = authorize::valid_approvals(self.share_state, &all, &self.checked.request, self.cx.chain.now());
+        let request = (&self.checked.request, gate::origin_of(&self.asking(None)));
+        let valid = gate::valid_approvals(self.share_state, &all, request, self.cx.chain.now());
         let has_approved = |member: &MemberId| valid.iter().any(|approval| approval.member == *member);
         let lacking = replies.into_iter().filter(|(member, _)| !has_approved(member));
         let lacking = lacking
@@ -77,7 +78,7 @@ impl Request<'_> {
         let (mut replies, mut asked) = (Replies::new(), Vec::new());
         for &member in members {
             let reply = if member == cx.me() {
-                let own = approver::approve(cx.chain, cx.env, cx.peers, share_state, &self.asking(None), &self.checked);
+                let own = approver::approve(cx.signer(), share_state, &self.asking(None), &self.checked);
                 own.map_err(|refusal| Missing::refused(member, &refusal))
             } else if share_state.suspended().contains(&member) {
                 Err(Missing { member, why: Absence::Suspended })

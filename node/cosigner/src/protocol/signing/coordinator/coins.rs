@@ -23,15 +23,7 @@ impl Request<'_> {
     /// Reserves the coins at this member, if the wallet selected them.
     pub(super) fn reserve_coins(&self) -> Result<Option<ReservedCoins>, QuorumError> {
         let (CoinChoice::Wallet, Some(txid)) = (self.terms.coins, self.checked.txid) else { return Ok(None) };
-        let reserved = collision::reserve(
-            self.cx.chain,
-            self.cx.settings,
-            self.cx.peers,
-            self.share_state,
-            self.cx.me(),
-            txid,
-            &self.checked,
-        );
+        let reserved = collision::reserve(self.cx.signer(), self.share_state, self.cx.me(), txid, &self.checked);
         reserved.map(Some).map_err(|refusal| self.own_refusal(refusal))
     }
 
@@ -101,9 +93,11 @@ impl Request<'_> {
             collision::release(self.share_state, self.cx.me(), &self.checked)
                 .map_err(|refusal| self.own_refusal(refusal))?;
         }
+        self.tracker.check_open()?;
         authorize::release(self.cx.signer(), self.share_state, allowed, &self.checked)
             .await
-            .map_err(QuorumError::OwnRefusal)
+            .map_err(QuorumError::OwnRefusal)?;
+        if self.is_last_chunk { self.tracker.release() } else { Ok(()) }
     }
 
     /// Returns the error that ends the request when a member reports a coin as taken, so that other coins can be

@@ -34,6 +34,7 @@ impl Request<'_> {
         if others.len() < needed {
             return Err(QuorumError::EveryMemberSigns);
         }
+        self.check_standing()?;
         let mut logged = entry(self.cx.chain, &self.asking(None), &self.checked);
         logged.set_outcome("delegate");
         self.share_state.enforcer().log_rate_limited(logged)?;
@@ -59,7 +60,9 @@ impl Request<'_> {
         let approvers: Vec<MemberId> = self.approvals.borrow().iter().map(|approval| approval.member).collect();
         for member in approvers.into_iter().filter(|member| self.cx.peers.is_online(member)) {
             let channel = self.open_channel(vec![member]).await?;
+            self.check_standing()?;
             // The delegate gets the whole transaction's signatures, whatever it reports.
+            self.tracker.release()?;
             self.released.set(true);
             let deadline = channel.now() + 2 * self.time + self.transfer_limit();
             let mut gather = Gather::send(&channel, &Message::Delegate(Box::new(self.referral()))).showing("signing");
@@ -88,6 +91,9 @@ impl Request<'_> {
             }
             Message::Delegated(Delegated::Failed { reason, is_final }) => {
                 Err(Absence::failed_as_delegate(&reason, is_final))
+            }
+            Message::Delegated(Delegated::Refused { reason, is_final, refusals }) => {
+                Err(Absence::relayed(&reason, is_final, refusals))
             }
             Message::Refuse(refusal) => Err(Missing::refused(member, &refusal).why),
             _ => Err(Absence::Silent),

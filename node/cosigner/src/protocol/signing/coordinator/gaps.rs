@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::future::pending;
 
-use bitcoin::consensus::encode::serialize;
 use keyless_p2p::cosigners::peer_id_of;
 use tokio::sync::SemaphorePermit;
 use tss_wallet::MemberId;
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, QuorumError};
+use crate::protocol::gossip;
 use crate::protocol::link_wait::{self, LinkWait, Need};
 use crate::protocol::signing::attempt::needs_ecdsa;
 use crate::protocol::signing::coordinator::Request;
@@ -22,7 +22,6 @@ use crate::session::table::Inbound;
 use crate::timeouts::{CATCH_UP_GRACE, CATCH_UP_POLL, MAX_SIGNING_SESSION, gap_within};
 use crate::validate::mempool::{is_about_coins, may_need_a_block, unconfirmed_ancestors};
 use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message};
 
 /// How often one request asks members again that may have caught up. The pause doubles each time.
 const MAX_RETRIES: u32 = 5;
@@ -111,10 +110,8 @@ impl<'a> Request<'a> {
             return Ok(false);
         }
         if !lagging.is_empty() && !ancestors.is_empty() {
-            let message = Message::Sent(ancestors.iter().map(|tx| Blob(serialize(tx))).collect());
-            let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
             for member in &lagging {
-                self.cx.peers.send(&header, 0, *member, &message);
+                gossip::pass_on(self.cx.peers, self.cx.host, self.share_state, *member, &ancestors);
             }
         }
         let links = LinkWait::new(self.cx.links());

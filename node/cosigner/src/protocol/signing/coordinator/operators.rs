@@ -14,8 +14,11 @@ use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
+use crate::protocol::signing::gate;
 use crate::session::channel::{Received, Session};
 use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
+use crate::validate::summary::entry;
+use crate::wire::course::Ending;
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, SessionHeader};
 
@@ -98,7 +101,13 @@ impl Request<'_> {
         // Approval can take long, and a share that is locked in the meantime must not stay in memory.
         self.opened.take();
         let asked = Vec::from_iter(asked);
-        self.course.waits_for(&asked)?;
+        let name_missing = |error| match error {
+            QuorumError::Withdrawn(Ending::Expired) => {
+                QuorumError::NotApproved { seconds: self.terms.approval_seconds, missing: missing.clone() }
+            }
+            error => error,
+        };
+        self.tracker.waits_for(&asked).map_err(name_missing)?;
         let began = Instant::now();
         let result = self.wait_once(poll, asked, missing).await;
         // Rate-limit the polling, so that a member cannot speed it up by repeatedly reporting an answer.
@@ -106,7 +115,18 @@ impl Request<'_> {
             sleep(poll.min(MIN_APPROVAL_POLL).saturating_sub(began.elapsed())).await;
         }
         self.waited.set(self.waited.get() + began.elapsed());
-        result
+        result.and_then(|()| self.check_standing()).map_err(name_missing)
+    }
+
+    /// Stops a request that has ended, or that this member's own gate refuses by now, before other members are asked to sign it.
+    pub(super) fn check_standing(&self) -> Result<(), QuorumError> {
+        self.tracker.check_open()?;
+        let standing =
+            gate::check_standing(self.cx.signer(), self.share_state, &self.asking(None), &self.checked.request);
+        standing.map_err(|refusal| {
+            authorize::refused(self.share_state, entry(self.cx.chain, &self.asking(None), &self.checked), &refusal);
+            QuorumError::OwnRefusal(refusal)
+        })
     }
 
     /// Waits once, in a session whose id is the request id. Members report there that their operators have answered.

@@ -1,0 +1,212 @@
+//! The signing gate of one member, against coordinators that ignore what they know.
+
+use std::time::Duration;
+
+use bitcoin::OutPoint;
+use bitcoin::hex::DisplayHex;
+use keyless_cosigner::env::Chain;
+use keyless_cosigner::protocol::replication;
+use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
+use keyless_cosigner::validate::request::Checked;
+use keyless_cosigner::validate::summary::Requester;
+use keyless_cosigner::validate::{facts, request};
+use keyless_cosigner::wire::approval::{COOKIE_USER, Provenance, SignedApproval};
+use keyless_cosigner::wire::course::{ANSWER, ANSWERING_USER, Ask, Ending, Matter, OperatorAnswer, PAYMENT};
+use keyless_cosigner::wire::facts::Topic;
+use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::{Blob, InputKey, Subject};
+use serde_json::json;
+use tss_wallet::MemberId;
+use tss_wallet::policy::Denial;
+use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+
+use crate::approvals::required::member;
+use crate::reshare::missed_membership_change::name;
+use crate::rollback::detection::share_state;
+use crate::support::office::Office;
+use crate::support::scripted_member::spend_to;
+
+/// One transaction, put to the first member.
+struct Gate {
+    office: Office,
+    checked: Checked,
+}
+
+impl Gate {
+    async fn new(action: &str) -> Self {
+        let office = Office::new([action; 3]).await;
+        let (chain, state) = (&office.0.chain, share_state(&office.0, 0));
+        let key = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
+        let coinbase = chain.mine(&state.keys().derive(key).unwrap().script).remove(0);
+        let amount = coinbase.output[0].value - bitcoin::Amount::from_sat(1_000);
+        let psbt = Blob(spend_to(OutPoint::new(coinbase.compute_txid(), 0), amount).serialize());
+        let inputs = vec![InputKey { input: 0, key, sighash: 1 }];
+        let subject = Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 };
+        let checked =
+            request::check(facts::own(chain.as_ref(), &state, &state.leases().high_water_marks()), &subject, None)
+                .unwrap();
+        Self { office, checked }
+    }
+
+    async fn decide_with(&self, coordinator: usize, provenance: Provenance) -> Result<Allowed, Refusal> {
+        let (cluster, agreed) = (&self.office.0, Vec::new());
+        let asking = Requester {
+            coordinator: member(cluster, coordinator),
+            session: None,
+            agreed,
+            approval_seconds: 600,
+            provenance,
+        };
+        authorize::decide(
+            cluster.nodes[0].manager.core().unwrap().signer(),
+            &share_state(cluster, 0),
+            &asking,
+            &self.checked,
+        )
+        .await
+    }
+
+    async fn refusal(&self, coordinator: usize) -> Option<Refusal> {
+        self.decide_with(coordinator, Provenance::default()).await.err()
+    }
+
+    async fn release(&self, allowed: &Allowed) -> Result<(), Refusal> {
+        let core = self.office.0.nodes[0].manager.core().unwrap();
+        authorize::release(core.signer(), &share_state(&self.office.0, 0), allowed, &self.checked).await
+    }
+
+    /// Asks as the second member, and approves.
+    async fn approved(&self, provenance: Provenance) -> Allowed {
+        assert_eq!(self.decide_with(1, provenance.clone()).await.unwrap_err(), Refusal::NeedsApproval);
+        self.office.approve(0).await;
+        self.decide_with(1, provenance).await.unwrap()
+    }
+
+    async fn publish(&self, author: usize, prefix: &[u8], value: postcard::Result<Vec<u8>>) {
+        let (cluster, subject) = (&self.office.0, [prefix, &self.checked.request].concat());
+        let cx = cluster.nodes[author].manager.core().unwrap().publishing();
+        replication::publish(cx, &share_state(cluster, author), Topic::REQUEST, &subject, Some(value.unwrap()))
+            .unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    async fn publish_request(&self, expires: u64, ending: Option<Ending>) {
+        let matter = Matter::Payment { txid: self.checked.txid.unwrap(), recipients: Vec::new(), fee: None };
+        let ask = Ask { matter, asked: 0, expires, is_stored: true, operators: Vec::new(), ending };
+        self.publish(1, PAYMENT, postcard::to_allocvec(&ask)).await;
+    }
+
+    async fn publish_answer(&self, user: &str, rejection: Option<String>) {
+        self.publish(2, ANSWERING_USER, postcard::to_allocvec(user)).await;
+        self.publish(2, ANSWER, postcard::to_allocvec(&OperatorAnswer { rejection })).await;
+    }
+
+    async fn suspend(&self, by: usize, whom: usize) {
+        self.office.call(by, "suspendcosigner", json!([name(&self.office.0, whom), "stolen"])).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[keyless_sim::test]
+async fn a_withdrawal_stops_the_release_and_another_coordinator_needs_a_new_approval() {
+    for ending in [Some(Ending::Aborted), Some(Ending::Rejected(String::new())), None] {
+        let gate = Gate::new("ask").await;
+        let allowed = gate.approved(Provenance::default()).await;
+        assert_eq!(gate.refusal(2).await, None);
+        let seconds_left = if ending.is_some() { 600 } else { 1 };
+        gate.publish_request(gate.office.0.chain.now() + seconds_left, ending).await;
+        assert_eq!(gate.release(&allowed).await, Err(Refusal::NeedsApproval));
+        assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+        assert!(gate.office.list(0, "listpendingapprovals").await.is_empty());
+        assert_eq!(gate.refusal(2).await, Some(Refusal::NeedsApproval));
+        gate.office.approve(0).await;
+        assert_eq!(gate.refusal(2).await, None);
+    }
+}
+
+#[keyless_sim::test]
+async fn an_asker_whose_clock_is_far_behind_still_gets_an_answer_until_that_expires() {
+    let gate = Gate::new("ask").await;
+    gate.publish_request(1_000, None).await;
+    let allowed = gate.approved(Provenance::default()).await;
+    assert_eq!(gate.release(&allowed).await, Ok(()));
+    gate.office.0.chain.jump_clock(Duration::from_secs(900));
+    assert_eq!(gate.release(&allowed).await, Err(Refusal::NeedsApproval));
+}
+
+#[keyless_sim::test]
+async fn the_origin_of_a_delegated_request_must_be_in_good_standing() {
+    let gate = Gate::new("sign").await;
+    let from = |origin| Provenance { origin: Some(origin), ..Provenance::default() };
+    assert!(matches!(gate.decide_with(1, from(MemberId([9; 32]))).await, Err(Refusal::NoMember(_))));
+    let allowed = gate.approved(from(member(&gate.office.0, 2))).await;
+    gate.suspend(0, 2).await;
+    assert_eq!(gate.release(&allowed).await, Err(Refusal::Suspended(name(&gate.office.0, 2))));
+}
+
+#[keyless_sim::test]
+async fn a_suspended_members_request_is_not_signed_by_rule_for_another() {
+    let gate = Gate::new("ask").await;
+    assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+    gate.office.set_action(0, "sign").await;
+    gate.suspend(0, 1).await;
+    assert_eq!(gate.refusal(2).await, Some(Refusal::NeedsApproval));
+    gate.office.reject(0).await;
+    assert!(matches!(gate.refusal(2).await, Some(Refusal::Policy(Denial::Rejected(_)))));
+}
+
+#[keyless_sim::test]
+async fn another_members_rejection_counts_only_for_what_this_operator_was_asked() {
+    let gate = Gate::new("sign").await;
+    gate.publish_answer("carol", Some("no".to_owned())).await;
+    assert_eq!(gate.refusal(1).await, None);
+    for action in ["ask", "sign"] {
+        gate.office.set_action(0, action).await;
+        assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+    }
+    gate.suspend(0, 2).await;
+    assert_eq!(gate.refusal(1).await, None);
+}
+
+#[keyless_sim::test]
+async fn a_signed_approval_is_void_once_its_member_rejects_or_suspends_the_origin() {
+    for suspends in [false, true] {
+        let gate = Gate::new("sign").await;
+        let cluster = &gate.office.0;
+        gate.office
+            .set_policy(0, json!({"rules": [{"name": "all", "action": "sign", "approvals": [name(cluster, 2)]}]}))
+            .await;
+        let (identity, wallet) =
+            (cluster.nodes[2].manager.core().unwrap().identity(), share_state(cluster, 0).wallet());
+        let approvals = vec![SignedApproval::new(identity, &wallet, &gate.checked.request, u64::MAX, None)];
+        let allowed = gate.decide_with(1, Provenance { approvals, ..Provenance::default() }).await.unwrap();
+        if suspends {
+            gate.suspend(2, 1).await
+        } else {
+            gate.publish_answer("carol", Some(String::new())).await
+        }
+        assert_eq!(gate.release(&allowed).await, Err(Refusal::AwaitsApproval(vec![member(cluster, 2)])));
+    }
+}
+
+#[keyless_sim::test]
+async fn only_the_same_persons_approval_on_an_eligible_member_voids_an_approval() {
+    for user in ["ann", COOKIE_USER] {
+        let gate = Gate::new("ask").await;
+        gate.office
+            .set_policy(0, json!({"distinct_approver": true, "rules": [{"name": "all", "action": "ask"}]}))
+            .await;
+        assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+        gate.publish_answer(user, Some(String::new())).await;
+        gate.office
+            .user(0, user)
+            .call("approvesigning", json!([gate.checked.request.to_lower_hex_string()]))
+            .await
+            .unwrap();
+        let allowed = gate.decide_with(1, Provenance::default()).await.unwrap();
+        gate.publish_answer(user, None).await;
+        assert_eq!(gate.release(&allowed).await.err(), (user != COOKIE_USER).then_some(Refusal::NeedsApproval));
+        gate.suspend(0, 2).await;
+        assert_eq!(gate.release(&allowed).await, Ok(()));
+    }
+}

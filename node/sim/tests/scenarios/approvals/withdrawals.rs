@@ -1,0 +1,190 @@
+//! What was rejected, aborted, has expired or comes from a suspended member is not signed, and is listed as what it is.
+
+use std::time::Duration;
+
+use keyless_cosigner::wire::course::Ending;
+use keyless_sim::assert_cause;
+use keyless_wallet::errors::{ApprovalError, WaitError};
+use serde_json::json;
+
+use crate::approvals::resumed_payments::{crash, crash_and_start};
+use crate::reshare::missed_membership_change::name;
+use crate::support::office::{Office, a_while, supplier};
+
+const UNTIL_OPEN: Duration = Duration::from_secs(660);
+
+#[keyless_sim::test]
+async fn a_rejection_outlasts_the_start_of_office_hours_and_sending_again_asks() {
+    let mut office = Office::new(["ask"; 3]).await;
+    office.open_in_ten_minutes().await;
+    let psbt = office.draft(&[], 2).await;
+    office.send(0, &psbt).await;
+    let first = office.approve(0).await;
+    office.question(2).await;
+    office.reject(1).await;
+    crash_and_start(&mut office.0, 1).await;
+    a_while().await;
+    office.0.chain.jump_clock(UNTIL_OPEN);
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    office.call(0, "rejectsigning", json!([first, "on second thought"])).await;
+    office.listed(&first, "rejected").await;
+
+    office.send(0, &psbt).await;
+    let again = office.question(0).await;
+    assert_ne!(again["id"], first);
+    assert_eq!(
+        (&again["earlier_answers"][0]["request"], &again["earlier_answers"][0]["reason"]),
+        (&first, &json!("paid already"))
+    );
+    office.approve(0).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    office.approve(1).await;
+    let paid = office.listed(&again["id"], "paid").await;
+    assert_eq!((paid["answers"].as_array().unwrap().len(), &paid["earlier_answers"]), (2, &again["earlier_answers"]));
+    office.listed(&first, "rejected").await;
+    // Both operators have overruled their rejections, so their rules sign again.
+    office.call(0, "sendtoaddress", json!([supplier(), 2])).await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_rejection_covers_the_same_payment_from_other_coins_and_no_other_payment() {
+    let office = Office::new(["ask", "sign", "sign"]).await;
+    let coins = office.list(0, "listunspent").await;
+    office.send(0, &office.draft(&[&coins[0]], 2).await).await;
+    office.listed(&office.reject(0).await, "rejected").await;
+    let address = office.call(0, "getnewaddress", json!(["", "legacy"])).await;
+    let message = office.start(0, "signmessage", json!([address, "rejected"]));
+    office.reject(0).await;
+    message.await.unwrap().unwrap_err();
+    office.set_action(0, "sign").await;
+    let same = office.draft(&[&coins[1]], 3).await;
+    let decision = async || office.call(0, "testsigningpolicy", json!([same])).await["decision"].take();
+    assert_eq!(decision().await, "ask");
+    office.call(0, "signmessage", json!([address, "another"])).await;
+    let other = office.call(0, "walletcreatefundedpsbt", json!([[], [{supplier(): 1}]])).await;
+    assert_eq!(office.call(0, "testsigningpolicy", json!([other["psbt"]])).await["decision"], "sign");
+    office.0.chain.jump_clock(Duration::from_secs(49 * 3_600));
+    assert_eq!(decision().await, "sign");
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_approval_ends_with_its_request() {
+    for state in ["aborted", "expired"] {
+        let office = Office::new(["ask"; 3]).await;
+        let psbt = office.draft(&[], 2).await;
+        let session = office.send(0, &psbt).await;
+        let first = office.approve(0).await;
+        office.question(1).await;
+        if state == "aborted" {
+            office.call(0, "abortsigningsession", json!([session])).await;
+        } else {
+            office.0.chain.jump_clock(Duration::from_secs(24 * 3_600));
+        }
+        office.set_action(1, "sign").await;
+        office.listed(&first, state).await;
+        assert_eq!(office.releases().await, [0, 0, 0]);
+        office.send(0, &psbt).await;
+        let second = office.approve(0).await;
+        assert_ne!(second, first);
+        office.listed(&second, "paid").await;
+        office.0.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn queued_retries_end_with_the_request_ahead_of_them() {
+    let office = Office::new(["sign", "ask", "ask"]).await;
+    let pay = |member| {
+        office.start(member, "sendtoaddress", json!({"address": supplier(), "amount": 2, "idempotency_key": "k"}))
+    };
+    let first = pay(0);
+    let id = office.question(1).await["id"].take();
+    let retries = [pay(0), pay(1), pay(0)];
+    a_while().await;
+    assert!(office.0.nodes[0].wallet("w").abort_session(id.as_str().unwrap()).await.unwrap());
+    office.set_action(1, "sign").await;
+    first.await.unwrap().unwrap_err();
+    for retry in retries {
+        let error = retry.await.unwrap().unwrap_err();
+        assert_cause!(error, WaitError::Ended(Ending::Aborted));
+    }
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    pay(0).await.unwrap().unwrap();
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_suspension_revokes_the_approval_of_a_delegated_payment_for_good() {
+    for (careful, other) in [(1, 2), (2, 1)] {
+        let office = Office::new(["refuse", "sign", "sign"]).await;
+        office.call(0, "sendpsbt", json!([office.draft(&[], 2).await, {"wait": false, "ask_others": true}])).await;
+        let id = office.approve(careful).await;
+        a_while().await;
+        office.call(careful, "suspendcosigner", json!([name(&office.0, 0), "stolen"])).await;
+        office.call(careful, "resumecosigner", json!([name(&office.0, 0)])).await;
+        office.approve(other).await;
+        assert_eq!(office.releases().await, [0, 0, 0]);
+        office.listed(&id, "rejected").await;
+        office.0.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn a_request_that_a_delegate_holds_is_not_listed_as_ended_until_its_coin_is_spent() {
+    let mut office = Office::new(["refuse", "sign", "sign"]).await;
+    let coin = office.list(0, "listunspent").await.remove(0);
+    let started =
+        office.call(0, "sendpsbt", json!([office.draft(&[&coin], 2).await, {"wait": false, "ask_others": true}])).await;
+    let id = office.approve(2).await;
+    a_while().await;
+    let absent = crash(&mut office.0, 2).await;
+    office.approve(1).await;
+    a_while().await;
+    office.call(0, "abortsigningsession", json!([started["session"]])).await;
+    crash_and_start(&mut office.0, 0).await;
+    a_while().await;
+    absent.start(&mut office.0).await;
+    assert!(office.listed(&id, "partially_signed").await["ended"].is_null());
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    office.call(1, "sendpsbt", json!([office.draft(&[&coin], 5).await])).await;
+    office.0.chain.mine(&bitcoin::ScriptBuf::new());
+    office.listed(&id, "aborted").await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn one_user_gives_one_approval() {
+    for (is_required, is_at_once) in [(true, false), (false, false), (true, true)] {
+        let office = Office::new(["ask"; 3]).await;
+        let mut rule = json!({"name": "all", "action": "ask"});
+        if is_required {
+            rule["approvals"] = json!([0, 1, 2].map(|member| name(&office.0, member)));
+        }
+        for member in 0..3 {
+            office.set_policy(member, json!({"distinct_approver": true, "rules": [rule]})).await;
+        }
+        let approve = async |member, user| {
+            office.user(member, user).call("approvesigning", json!([office.question(member).await["id"]])).await
+        };
+        office.send(0, &office.draft(&[], 2).await).await;
+        let id = approve(0, "ann").await.unwrap()["id"].take();
+        a_while().await;
+        let error = approve(1, "ann").await.unwrap_err();
+        assert_cause!(error, ApprovalError::SameApprover(user) if user == "ann");
+        if is_at_once {
+            office.0.hub.set_rule(|_, _, _| keyless_p2p::cosigners::memory::Fate::Delay(Duration::from_millis(50)));
+        }
+        approve(1, "bob").await.unwrap();
+        if is_required {
+            approve(2, if is_at_once { "bob" } else { "carol" }).await.unwrap();
+        }
+        if is_at_once {
+            assert_eq!(office.releases().await, [0, 0, 0]);
+        } else {
+            office.listed(&id, "paid").await;
+        }
+        office.0.shutdown().await;
+    }
+}

@@ -1,0 +1,131 @@
+//! Applies the operator's answer to a request. Embedded co-signers share one operator, so an answer applies to all of them.
+
+use bitcoin::hex::FromHex;
+use keyless_cosigner::protocol::requests::{self, versions};
+use keyless_cosigner::protocol::signing::gate;
+use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::share::approvals::AnswerError;
+use keyless_cosigner::wire::course::Ending;
+use keyless_cosigner::wire::{Message, SessionHeader};
+use keyless_cosigner::{Cosigner, EpochState};
+use tss_wallet::{MemberId, SessionId};
+
+use crate::database::DatabaseError;
+use crate::policy::local_cosigners;
+use crate::quorum::{NoKeysError, QuorumAccess};
+
+/// Warning for an operator who rejects a request after this member has released its partial signature.
+const TOO_LATE: &str = "This member has already given its part of the signature, so the others may still complete it.";
+
+/// Warning for an operator who rejects a request that other members have signed.
+const SIGNED_BY_OTHERS: &str = "Other members have already signed this request. The rejection does not undo that.";
+
+const REJECTION_WITHDRAWN: &str = ". Your rejection is withdrawn, so you will be asked if it is requested again";
+
+/// Why an operator's answer to an approval request was not applied.
+#[derive(Debug, thiserror::Error)]
+pub enum ApprovalError {
+    #[error("{}", AnswerError::Unknown)]
+    UnknownRequest,
+    #[error("Error: the request has expired")]
+    Expired,
+    #[error("Error: {}", AnswerError::OwnRequest(.0.clone()))]
+    OwnRequest(String),
+    #[error(
+        "Error: the user \"{0}\" has approved this request on another member, and this member's policy needs another user to \
+         approve it"
+    )]
+    SameApprover(String),
+    #[error("Error: the request has ended: {ending}{}", if *.is_withdrawn { REJECTION_WITHDRAWN } else { "" })]
+    Ended { ending: Ending, is_withdrawn: bool },
+    #[error(transparent)]
+    NoKeys(#[from] NoKeysError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// Applies the operator's answer to an approval request and returns warnings for the operator.
+pub(crate) fn answer(quorum: &QuorumAccess, id: &str, answer: &Answer) -> Result<Vec<String>, ApprovalError> {
+    let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
+    let keys = quorum.signing_keys()?;
+    let now = keys.quorum.core().chain().now();
+    let ending = local_cosigners(&keys)
+        .iter()
+        .find_map(|(cosigner, state)| requests::ending(cosigner.latest_requests(), state, &request, now));
+    // A rejection is still taken: it cancels an approval that the same request could use again.
+    if let Some(ending) = ending.clone().filter(|_| *answer == Answer::Approved) {
+        let mut is_withdrawn = false;
+        for (cosigner, share_state) in local_cosigners(&keys) {
+            if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? {
+                requests::withdraw_answer(cosigner.publishing(), &share_state, &request);
+                is_withdrawn = true;
+            }
+        }
+        return Err(ApprovalError::Ended { ending, is_withdrawn });
+    }
+    let is_signed = matches!(ending, Some(Ending::Paid(_) | Ending::Done));
+    let (mut applied, mut others) = (Vec::new(), Vec::new());
+    for (cosigner, share_state) in local_cosigners(&keys) {
+        if *answer == Answer::Approved {
+            prepare_approval(&cosigner, &share_state, &request)?;
+        }
+        match share_state.enforcer().answer(&request, answer.clone(), now) {
+            Ok(approval) => {
+                tracing::warn!(
+                    wallet = share_state.name(),
+                    request = id,
+                    ?answer,
+                    "a request answered by the operator"
+                );
+                if approval.txid.is_some() {
+                    requests::publish_answer(cosigner.publishing(), &share_state, &request, answer);
+                }
+                prompt_coordinator(&cosigner, &share_state, request, approval.coordinator);
+                applied.push((share_state, approval));
+            }
+            Err(AnswerError::Unknown) => others.push(share_state),
+            Err(AnswerError::Expired) => return Err(ApprovalError::Expired),
+            Err(AnswerError::OwnRequest(user)) => return Err(ApprovalError::OwnRequest(user)),
+            Err(AnswerError::Holding(error)) => return Err(ApprovalError::Database(error.into())),
+        }
+    }
+    // Embedded co-signers share one operator and may receive the request at different times, so pass the answer on
+    // to those that have not seen it.
+    let (_, answered) = applied.first().ok_or_else(|| {
+        ending.map_or(ApprovalError::UnknownRequest, |ending| ApprovalError::Ended { ending, is_withdrawn: false })
+    })?;
+    others
+        .iter()
+        .try_for_each(|share_state| share_state.enforcer().adopt(&request, answered, now))
+        .map_err(DatabaseError::from)?;
+    let mut too_late = false;
+    for (share_state, approval) in applied.iter().filter(|_| *answer != Answer::Approved) {
+        too_late |= share_state.enforcer().has_released(&request, approval).map_err(DatabaseError::from)?;
+    }
+    let warning = too_late.then_some(TOO_LATE).or((is_signed && answered.txid.is_some()).then_some(SIGNED_BY_OTHERS));
+    Ok(Vec::from_iter(warning.map(str::to_owned)))
+}
+
+/// Checks the approver, and publishes a replacement before its approval can be used.
+fn prepare_approval(cosigner: &Cosigner, share_state: &EpochState, request: &[u8; 32]) -> Result<(), ApprovalError> {
+    let Some((question, _)) = share_state.enforcer().approval(request) else { return Ok(()) };
+    let cx = cosigner.signer();
+    let others = gate::other_approvers(cx, share_state, request).unwrap_or_default();
+    if let Some(user) = share_state.enforcer().repeated_approver(&others) {
+        return Err(ApprovalError::SameApprover(user));
+    }
+    if let Some(version) = question.version() {
+        versions::note_approved(cx, cosigner.publishing(), share_state, request, &version)
+            .map_err(DatabaseError::from)?;
+    }
+    Ok(())
+}
+
+/// Prompts the coordinator to repeat its request at once. Otherwise it retries every few seconds.
+fn prompt_coordinator(cosigner: &Cosigner, share_state: &EpochState, request: [u8; 32], coordinator: MemberId) {
+    let header =
+        SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session: SessionId(request) };
+    if coordinator != cosigner.me() {
+        cosigner.send(&header, coordinator, &Message::Answered);
+    }
+}

@@ -1,0 +1,41 @@
+//! `abortsigningsession`. A payment's end is durable before its sessions stop, so neither a retry nor a restart revives it.
+
+use keyless_cosigner::lifecycle::Event;
+use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::wire::course::Ending;
+use tss_wallet::SessionId;
+
+use crate::database::DatabaseError;
+use crate::payments::stored::StoredPayment;
+use crate::payments::table::{Entry, PaymentTable};
+use crate::quorum::Keys;
+
+/// Aborts the session, payment or request with this id. Returns false if nothing matches.
+pub(crate) fn abort(table: &PaymentTable, keys: &Keys, id: SessionId) -> Result<bool, DatabaseError> {
+    let cosigner = keys.quorum.core();
+    let sessions =
+        || cosigner.sessions().into_iter().filter(|session| session.wallet == Some(keys.share_state.wallet()));
+    let belongs = |session: &SessionInfo, payment: &StoredPayment| {
+        session.payment == Some(payment.id)
+            || (session.coordinator == cosigner.me() && session.txid.is_some() && session.txid == payment.txid)
+    };
+    let named = sessions().find(|session| session.id == id);
+    let payments = table.select(|Entry { payment, is_active }| {
+        let is_meant = payment.id == id
+            || payment.request.as_ref().is_some_and(|(request, _)| *request == id.0)
+            || named.as_ref().is_some_and(|session| belongs(session, payment));
+        is_meant && (payment.state.is_waiting() || (*is_active && payment.paid().is_none()))
+    });
+    let end = |entry: &Entry| {
+        table.edit(entry.payment.id, |payment| payment.state.apply(Event::End(Ending::Aborted))).map(drop)
+    };
+    let stored = payments.iter().try_for_each(end);
+    let is_meant =
+        |session: &SessionInfo| session.id == id || payments.iter().any(|entry| belongs(session, &entry.payment));
+    let stopped = sessions().filter(is_meant).filter(|session| cosigner.abort_session(&session.id)).count();
+    let is_aborted = stopped > 0 || !payments.is_empty();
+    if is_aborted {
+        tracing::warn!(wallet = keys.share_state.name(), session = %id, "ended by the operator");
+    }
+    stored.map(|()| is_aborted)
+}

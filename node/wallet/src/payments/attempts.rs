@@ -1,0 +1,226 @@
+//! Drives one transaction of a payment to its end. Once it has waited for an operator it is asked for again, unchanged, for as long
+//! as its state is open. Members that are down, locked or frozen only delay it.
+
+use std::time::Duration;
+
+use bitcoin::Transaction;
+use keyless_cosigner::QuorumError;
+use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::error::MissingList;
+use keyless_cosigner::lifecycle::{Event, State};
+use keyless_cosigner::protocol::requests::{self, record};
+use keyless_cosigner::protocol::signing::coordinator::Terms;
+use keyless_cosigner::protocol::signing::endings::final_ending;
+use keyless_cosigner::protocol::signing::tracker::Owner;
+use keyless_cosigner::wire::course::Ending;
+use keyless_cosigner::wire::idempotency::unsigned_txid;
+use tss_wallet::wallet::record::TxRecord;
+
+use crate::broadcast::Broadcaster;
+use crate::broadcast::gate::withdrawal;
+use crate::chain_view::ChainView;
+use crate::failure::Failure;
+use crate::ledger::SharedLedger;
+use crate::payments::error::{PaymentError, WaitError};
+use crate::payments::stored::Unsigned;
+use crate::payments::table::Active;
+use crate::payments::versions;
+use crate::quorum::{Keys, QuorumAccess};
+use crate::signer::SigningError;
+
+/// How often a payment between two attempts checks whether it can go on, or must stop.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause after an attempt that failed for a passing reason doubles between these, because attempts are logged.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+
+type Signed = Result<Transaction, PaymentError>;
+
+pub(crate) struct Attempts<'a> {
+    pub ledger: &'a SharedLedger,
+    pub quorum: &'a QuorumAccess,
+    pub chain: &'a dyn ChainView,
+    pub broadcaster: &'a Broadcaster,
+    pub payment: &'a Active,
+    pub unsigned: &'a Unsigned,
+}
+
+impl Owner for Attempts<'_> {
+    fn request(&self) -> Option<[u8; 32]> {
+        self.payment.read(|payment| Some(payment.request.as_ref()?.0))?
+    }
+
+    fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
+        let event = self.original_withdrawn().map_or(event, Event::End);
+        let stored = self.payment.edit(|payment| {
+            if payment.state.apply(event) && payment.state.is_waiting() {
+                payment.request.get_or_insert_with(|| (*request, self.unsigned.clone()));
+            }
+        });
+        stored.map_err(|error| QuorumError::Internal(format!("the payment cannot be stored. {error}")))?;
+        Ok(self.payment.state())
+    }
+}
+
+impl Attempts<'_> {
+    /// Runs `attempt`, which signs, records and sends the transaction, and repeats it if it has waited for an operator.
+    pub async fn begin(&self, terms: Terms<'_>, attempt: impl AsyncFn(Terms<'_>) -> Signed) -> Signed {
+        let deadline = Instant::now() + Duration::from_secs(terms.approval_seconds);
+        let (txid, inputs) = (Some(unsigned_txid(&self.unsigned.tx)), self.unsigned.inputs().collect());
+        self.payment.edit(|payment| (payment.txid, payment.inputs) = (txid, inputs))?;
+        let payment = self.payment.call.is_background.then_some(self.payment.id);
+        let result = attempt(Terms { owner: Some(self), payment, ..terms }).await;
+        match (self.request(), result) {
+            (_, Ok(tx)) => self.paid(tx),
+            (None, failed) => failed,
+            (Some(_), failed) => self.repeat(failed.err(), deadline, terms, attempt).await,
+        }
+    }
+
+    /// Makes attempts until the payment ends or the wallet closes. `failed` is the error of the call's own attempt; without one,
+    /// no call is running that could select other coins.
+    pub async fn repeat(
+        &self,
+        mut failed: Option<PaymentError>,
+        deadline: Instant,
+        terms: Terms<'_>,
+        attempt: impl AsyncFn(Terms<'_>) -> Signed,
+    ) -> Signed {
+        let (has_call, session) = (failed.is_some(), self.payment.id);
+        let (mut pause, mut not_before, mut missing) = (FIRST_PAUSE, Instant::now(), MissingList(Vec::new()));
+        loop {
+            // It was completed before a crash or by another member, and may have been withdrawn since.
+            if let Some(tx) = self.completed() {
+                self.broadcaster.volunteer(tx.compute_txid());
+                return self.paid(tx);
+            }
+            let keys = self.quorum.signing_keys().map_err(SigningError::from)?;
+            let error = failed.take().or_else(|| self.obstacle(&keys, has_call, deadline, &missing));
+            let is_up_to_call =
+                |error: &PaymentError| error.contested_coin().is_some() || error.is_key_leased_elsewhere();
+            let ending = error.as_ref().and_then(|error| ending_of(&keys, error));
+            // Closing stops the sessions as an abort does, and makes other members look absent.
+            let is_closing = self.ledger.is_closed() || keys.quorum.core().is_stopping();
+            if is_closing && self.payment.state().is_waiting() && matches!(ending, None | Some(Ending::Aborted)) {
+                return Err(WaitError::Interrupted { session }.into());
+            }
+            match (error, ending) {
+                (Some(error), _) if has_call && is_up_to_call(&error) && self.reselect(&keys, &error)? => {
+                    return Err(error);
+                }
+                (Some(error), Some(ending)) => {
+                    let error = error.after(&self.payment.state());
+                    self.payment.end(ending, Some(Failure::from(&error)));
+                    return Err(error);
+                }
+                (Some(error), None) => {
+                    tracing::info!(wallet = self.ledger.name(), %session, %error, "a payment still waits");
+                    missing = missing_of(&error).unwrap_or(missing);
+                    // Between attempts it has no session by which it could be seen or aborted.
+                    failed = self.payment.edit(|payment| payment.is_listed = true).err().map(PaymentError::from);
+                    (not_before, pause) = (Instant::now() + pause, LONGEST_PAUSE.min(2 * pause));
+                }
+                (None, _) if Instant::now() >= not_before && can_sign(&keys) => {
+                    drop(keys);
+                    let approval_seconds = deadline.saturating_duration_since(Instant::now()).as_secs();
+                    match attempt(Terms { approval_seconds, payment: Some(session), owner: Some(self), ..terms }).await
+                    {
+                        Ok(tx) => return self.paid(tx),
+                        Err(error) => failed = Some(error),
+                    }
+                }
+                (None, _) => {
+                    drop(keys);
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    fn paid(&self, tx: Transaction) -> Signed {
+        self.payment.end(Ending::Paid(tx.compute_txid()), None);
+        Ok(tx)
+    }
+
+    fn completed(&self) -> Option<Transaction> {
+        let (wallet, inputs) = (self.ledger.lock(), Vec::from_iter(self.unsigned.inputs()));
+        versions::signed(wallet.ledger(), unsigned_txid(&self.unsigned.tx), &inputs)
+            .map(|record| record.tx.as_ref().clone())
+    }
+
+    /// Ends the request, so that the call can make another. Returns false if the payment must keep its transaction.
+    fn reselect(&self, keys: &Keys, error: &PaymentError) -> Result<bool, PaymentError> {
+        let mut given_up = None;
+        self.payment.edit(|payment| {
+            if payment.state.apply(Event::Reselect) {
+                given_up = payment.request.take();
+            }
+        })?;
+        let Some((request, _)) = given_up else { return Ok(false) };
+        let ended = State::Ended(failure(error));
+        requests::publish_state(keys.quorum.core().publishing(), &keys.share_state, &request, &ended);
+        Ok(true)
+    }
+
+    /// A fee bump must not bring back a payment that was cancelled or abandoned while the bump waited.
+    fn original_withdrawn(&self) -> Option<Ending> {
+        let original = self.unsigned.replaces.filter(|_| !self.unsigned.revives && self.completed().is_none())?;
+        withdrawal(&self.ledger.lock(), original)?;
+        Some(Ending::Failed(format!("transaction {original} was replaced or abandoned meanwhile")))
+    }
+
+    /// Why no further attempt is made, if so.
+    fn obstacle(&self, keys: &Keys, has_call: bool, deadline: Instant, missing: &MissingList) -> Option<PaymentError> {
+        // After a restore from a backup, only the other members remember that the payment has ended.
+        let published = record::payment_of(&keys.share_state, &self.request()?, &keys.quorum.core().me());
+        let endings = [
+            published.and_then(|record| record.state.ending().cloned()),
+            (Instant::now() >= deadline).then_some(Ending::Expired),
+            self.original_withdrawn(),
+        ];
+        let events = endings.into_iter().flatten().map(Event::End).chain([Event::Clock(self.chain.now())]);
+        match events.fold(self.payment.state(), State::after).ending() {
+            Some(Ending::Aborted) => return Some(QuorumError::Stopped.into()),
+            Some(Ending::Expired) => return Some(WaitError::Expired(missing.clone()).into()),
+            Some(ending) => return Some(WaitError::Ended(ending.clone()).into()),
+            // Another payment under the same key may have spent a coin. The next attempt finds it.
+            None if !has_call && self.payment.call.idempotency_key.is_some() => return None,
+            None => {}
+        }
+        let wallet = self.ledger.lock();
+        let is_rival = |record: &TxRecord| {
+            record.is_live() && (Some(record.txid) != self.unsigned.replaces || record.is_confirmed())
+        };
+        self.unsigned.inputs().find(|coin| wallet.ledger().spenders(*coin).any(is_rival)).map(PaymentError::CoinSpent)
+    }
+}
+
+/// How a failed attempt ends the request, or `None` if the same transaction is asked for again.
+fn ending_of(keys: &Keys, error: &PaymentError) -> Option<Ending> {
+    match error {
+        PaymentError::Signing(SigningError::Quorum(error)) => final_ending(&keys.share_state, error),
+        PaymentError::Waiting(WaitError::Expired(_)) => Some(Ending::Expired),
+        PaymentError::Waiting(WaitError::Ended(ending)) => Some(ending.clone()),
+        other => Some(failure(other)),
+    }
+}
+
+fn failure(error: &PaymentError) -> Ending {
+    Ending::Failed(error.to_string().trim_start_matches("Error: ").to_owned())
+}
+
+fn missing_of(error: &PaymentError) -> Option<MissingList> {
+    match error {
+        PaymentError::Signing(SigningError::Quorum(
+            QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. },
+        )) => Some(missing.clone()),
+        _ => None,
+    }
+}
+
+/// Whether an attempt has a chance: this share is unlocked and enough members are connected.
+fn can_sign(Keys { share_state, quorum }: &Keys) -> bool {
+    let online = share_state.others().filter(|member| quorum.core().is_member_online(member)).count();
+    share_state.share().is_some() && online + 1 >= usize::from(share_state.threshold())
+}

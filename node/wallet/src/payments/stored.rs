@@ -1,0 +1,148 @@
+//! The asker's part of a payment's record: the call, the transaction and the state. One row holds all of it.
+
+pub(crate) mod migration;
+
+use bitcoin::hashes::{Hash, HashEngine, sha256};
+use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxOut, Txid};
+use keyless_cosigner::lifecycle::State;
+use keyless_cosigner::schema::rows;
+use keyless_cosigner::wire::course::Ending;
+use serde::{Deserialize, Serialize};
+use tss_wallet::store::Batch;
+use tss_wallet::wallet::feed::SendNote;
+use tss_wallet::{Family, SessionId, WalletDb};
+
+use crate::database::DatabaseError;
+use crate::failure::Failure;
+
+const PREFIX: &[u8] = b"outgoing/";
+
+/// What the caller has asked for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub user: Option<String>,
+    /// Each script, its amount, and whether the fee is subtracted from it. Empty if the caller has chosen the coins.
+    pub recipients: Vec<(ScriptBuf, Amount, bool)>,
+    pub idempotency_key: Option<String>,
+    /// The caller was told the payment's id, and does not wait for the result.
+    pub is_background: bool,
+    /// The other members sign it without this one.
+    pub is_delegated: bool,
+}
+
+impl Call {
+    /// The hash of the recipients and amounts, in any order.
+    pub fn digest(&self) -> [u8; 32] {
+        let mut recipients = Vec::from_iter(self.recipients.iter().map(|(script, amount, _)| (script, amount)));
+        recipients.sort_unstable();
+        let mut engine = sha256::Hash::engine();
+        engine.input(b"keyless/call/v1");
+        for (script, amount) in recipients {
+            engine.input(script.wscript_hash().as_byte_array());
+            engine.input(&amount.to_sat().to_be_bytes());
+        }
+        sha256::Hash::from_engine(engine).to_byte_array()
+    }
+
+    /// Whether only the recipients tell a retry. Any other retry has the same idempotency key or spends the same coins.
+    pub fn is_plain(&self) -> bool {
+        self.idempotency_key.is_none() && !self.recipients.is_empty()
+    }
+
+    /// What a retry is recognized by if the call is cut off.
+    pub fn retry_id(&self) -> Option<[u8; 32]> {
+        (self.is_plain() && !self.is_background).then(|| self.digest())
+    }
+}
+
+/// Everything needed to ask for the same transaction again and to record it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Unsigned {
+    pub tx: Transaction,
+    /// The outputs that it spends.
+    pub coins: Vec<TxOut>,
+    pub comment: Option<String>,
+    pub comment_to: Option<String>,
+    pub replaces: Option<Txid>,
+    /// The caller replaces a transaction that was abandoned or replaced already.
+    pub revives: bool,
+}
+
+impl Unsigned {
+    pub fn inputs(&self) -> impl Iterator<Item = OutPoint> {
+        self.tx.input.iter().map(|input| input.previous_output)
+    }
+
+    pub fn note(&self) -> SendNote {
+        SendNote { comment: self.comment.clone(), comment_to: self.comment_to.clone(), replaces: self.replaces }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredPayment {
+    /// Its id in `listsigningsessions`.
+    pub id: SessionId,
+    pub started: u64,
+    pub call: Call,
+    pub state: State,
+    /// The latest transaction's unsigned txid and coins.
+    pub txid: Option<Txid>,
+    pub inputs: Vec<OutPoint>,
+    /// From the first wait until the end: the request id and its transaction.
+    pub request: Option<([u8; 32], Unsigned)>,
+    /// Whether `listsigningsessions` shows it. It shows a blocking call once that outlasts an attempt.
+    pub is_listed: bool,
+    /// What the caller was told.
+    pub failure: Option<Failure>,
+    /// Set if the call was cut off and no caller has its result yet: until when a retry gets this payment.
+    pub retry_until: Option<u64>,
+}
+
+impl StoredPayment {
+    pub fn new(id: SessionId, started: u64, call: Call) -> Self {
+        let (state, inputs, is_listed) = (State::NEW, Vec::new(), call.is_background);
+        Self {
+            id,
+            started,
+            call,
+            state,
+            txid: None,
+            inputs,
+            request: None,
+            is_listed,
+            failure: None,
+            retry_until: None,
+        }
+    }
+
+    pub fn paid(&self) -> Option<Txid> {
+        if let State::Ended(Ending::Paid(txid)) = self.state { Some(txid) } else { None }
+    }
+
+    /// Whether a restart needs the row. It needs that of a plain call which others may complete, so that a retry conflicts with it.
+    pub fn is_needed(&self) -> bool {
+        let may_complete = self.call.is_plain() && !self.inputs.is_empty() && !matches!(self.state, State::Ended(_));
+        self.is_listed || self.request.is_some() || self.retry_until.is_some() || may_complete
+    }
+
+    /// Oldest first. Fails if a row is unreadable, because a retry could then pay a second time.
+    pub fn all(db: &WalletDb) -> Result<Vec<Self>, DatabaseError> {
+        let mut all = Vec::from_iter(rows::all::<Self>(db, "a payment", PREFIX)?.into_iter().map(|(_, row)| row));
+        all.sort_by_key(|row| row.started);
+        Ok(all)
+    }
+
+    /// Writes the row, or deletes it if it is not needed.
+    pub fn write_to(&self, batch: &mut Batch) -> Result<(), DatabaseError> {
+        if self.is_needed() {
+            batch.put(Family::Claims, self.key(), postcard::to_allocvec(self)?);
+        } else {
+            batch.delete(Family::Claims, self.key());
+        }
+        Ok(())
+    }
+
+    fn key(&self) -> Vec<u8> {
+        [PREFIX, self.id.as_bytes()].concat()
+    }
+}

@@ -1,0 +1,109 @@
+//! The ledger's part of a payment's record: its signed versions, and what became of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
+use keyless_cosigner::lifecycle::Event;
+use keyless_cosigner::wire::course::{Ending, Version};
+use keyless_cosigner::wire::idempotency::unsigned_txid;
+use keyless_rpc::wallet::backend::{PaymentOutcome, PaymentVersion};
+use tss_wallet::wallet::Wallet;
+use tss_wallet::wallet::ledger::Ledger;
+use tss_wallet::wallet::record::TxRecord;
+use tss_wallet::wallet::spend::replacement::Effect;
+
+use crate::broadcast::gate::{Withdrawal, withdrawal};
+
+/// The most versions of one payment that are listed.
+const MAX_VERSIONS: usize = 100;
+
+/// The wallet's transactions that spend any of these coins, each with its confirmations.
+pub(crate) fn spenders(wallet: &Wallet, coins: &[OutPoint]) -> Vec<(Arc<Transaction>, i64)> {
+    let ledger = wallet.ledger();
+    distinct_spenders(ledger, coins).map(|record| (Arc::clone(&record.tx), ledger.depth(record))).collect()
+}
+
+fn distinct_spenders<'a>(ledger: &'a Ledger, coins: &[OutPoint]) -> impl Iterator<Item = &'a TxRecord> + use<'a> {
+    let spenders = coins.iter().flat_map(|coin| ledger.spenders(*coin));
+    BTreeMap::from_iter(spenders.map(|record| (record.txid, record))).into_values()
+}
+
+/// The signed form of the transaction with this unsigned txid, which spends these coins among others.
+pub(crate) fn signed<'a>(ledger: &'a Ledger, txid: Txid, inputs: &[OutPoint]) -> Option<&'a TxRecord> {
+    ledger.get(&txid).or_else(|| ledger.spenders(*inputs.first()?).find(|record| unsigned_txid(&record.tx) == txid))
+}
+
+/// What the ledger says about a request for a transaction, if anything.
+pub(crate) fn settlement(ledger: &Ledger, txid: Option<Txid>, inputs: &[OutPoint]) -> Option<Event> {
+    match txid.and_then(|txid| signed(ledger, txid, inputs)) {
+        Some(record) => Some(Event::End(Ending::Paid(record.txid))),
+        None => distinct_spenders(ledger, inputs).any(TxRecord::is_confirmed).then_some(Event::Conflict),
+    }
+}
+
+fn payments_of<'a>(wallet: &Wallet, tx: &'a Transaction) -> Vec<(&'a Script, Amount)> {
+    let paid = tx.output.iter().filter(|output| !wallet.is_change(&output.script_pubkey));
+    paid.map(|output| (output.script_pubkey.as_script(), output.value)).collect()
+}
+
+/// A draft as a version of its payment.
+pub(crate) fn version_of(wallet: &Wallet, tx: &Transaction) -> Version {
+    Version {
+        inputs: tx.input.iter().map(|input| input.previous_output).collect(),
+        recipients: payments_of(wallet, tx).into_iter().map(|(script, amount)| (script.to_owned(), amount)).collect(),
+        is_loose: false,
+    }
+}
+
+/// A transaction, followed by the conflicting ones that `is_linked` leads to, directly or through each other.
+pub(crate) fn linked<'a>(
+    ledger: &'a Ledger,
+    record: &'a TxRecord,
+    is_linked: impl Fn(&TxRecord, &TxRecord) -> bool,
+) -> Vec<&'a TxRecord> {
+    // Two members may have replaced one version at once, and a member can claim links that form a cycle.
+    let (mut versions, mut next) = (vec![record], 0);
+    while let Some(version) = versions.get(next).copied() {
+        for rival in ledger.conflicts(version).iter().filter_map(|txid| ledger.get(txid)) {
+            if is_linked(version, rival) && versions.iter().all(|known| known.txid != rival.txid) {
+                versions.push(rival);
+            }
+        }
+        next += 1;
+    }
+    versions
+}
+
+/// What became of a sent payment, and its versions, oldest first. `None` if the ledger lacks the transaction.
+pub(crate) fn history(wallet: &Wallet, txid: Txid) -> Option<(PaymentOutcome, Vec<PaymentVersion>)> {
+    let (ledger, own) = (wallet.ledger(), wallet.ledger().get(&txid)?);
+    let mut all = linked(ledger, own, |_, _| true);
+    all.truncate(MAX_VERSIONS);
+    all.sort_by_key(|record| record.order);
+    let version = |record: &TxRecord| {
+        let status = match withdrawal(wallet, record.txid) {
+            _ if record.is_confirmed() => PaymentOutcome::Confirmed,
+            // Whatever the operators meant, a miner can take it from there.
+            _ if record.in_mempool() => PaymentOutcome::Pending,
+            Some(Withdrawal::Replaced { .. }) => PaymentOutcome::Replaced,
+            _ if record.is_block_conflicted() || record.is_mempool_conflicted() => PaymentOutcome::Conflicted,
+            Some(Withdrawal::Abandoned | Withdrawal::Descends { .. }) => PaymentOutcome::Abandoned,
+            None => PaymentOutcome::Pending,
+        };
+        PaymentVersion::new(
+            record.txid,
+            Effect::of(payments_of(wallet, &own.tx), payments_of(wallet, &record.tx)),
+            status,
+        )
+    };
+    let versions = Vec::from_iter(all.into_iter().map(version));
+    let has = |effect, status| versions.iter().any(|version| (version.effect, version.status) == (effect, status));
+    let outcome = [
+        (has(Effect::FeeBump, PaymentOutcome::Confirmed), PaymentOutcome::Confirmed),
+        (has(Effect::FeeBump, PaymentOutcome::Pending), PaymentOutcome::Pending),
+        (has(Effect::Cancellation, PaymentOutcome::Confirmed), PaymentOutcome::Cancelled),
+        (has(Effect::FeeBump, PaymentOutcome::Abandoned), PaymentOutcome::Abandoned),
+    ];
+    Some((outcome.into_iter().find(|(holds, _)| *holds).map_or(version(own).status, |(_, outcome)| outcome), versions))
+}

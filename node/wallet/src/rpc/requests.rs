@@ -1,0 +1,129 @@
+//! The records of requests as RPC results: the replicated record, completed by this member's ledger.
+
+use bitcoin::hex::DisplayHex;
+use keyless_cosigner::lifecycle::{Event, State};
+use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
+use keyless_cosigner::protocol::requests::versions::may_pay_twice;
+use keyless_cosigner::wire::course::{Ending, MAX_RECIPIENTS, Matter};
+use keyless_cosigner::{EpochState, peer_name};
+use keyless_rpc::wallet::backend::{
+    ApprovalKind, ApprovalWarnings, EarlierAnswer, Payment, PaymentRecord, RequestAnswer, RequestCourse, RequestState,
+};
+
+use crate::ledger::SharedLedger;
+use crate::payments::versions;
+use crate::policy::local_cosigners;
+use crate::quorum::Keys;
+
+/// The request at one position of [`record::list`].
+pub(crate) fn payment_record(
+    ledger: &SharedLedger,
+    share_state: &EpochState,
+    all: &[Record],
+    position: usize,
+) -> PaymentRecord {
+    let mut record = all[position].clone();
+    let Some((txid, recipients)) = all[position].payment() else { return request_course(share_state, record).into() };
+    let earlier = record::earlier_rejections(share_state, &all[..position], (txid, recipients), record.asked);
+    let wallet = ledger.lock();
+    let was_sent_again = || {
+        let is_later =
+            |other: &Record| other.state.withdrawal().is_none() && other.payment().is_some_and(|(of, _)| of == txid);
+        record.state.withdrawal().is_some() && all[position + 1..].iter().any(is_later)
+    };
+    let event = match versions::settlement(wallet.ledger(), Some(txid), &record.inputs) {
+        // The transaction is then the later request's.
+        Some(Event::End(_)) if was_sent_again() => Some(Event::Conflict),
+        event => event,
+    };
+    record.state = event.into_iter().fold(record.state, State::after);
+    let history =
+        if let State::Ended(Ending::Paid(txid)) = record.state { versions::history(&wallet, txid) } else { None };
+    drop(wallet);
+    let mut listed = PaymentRecord::from(request_course(share_state, record));
+    listed.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
+    if let Some((outcome, versions)) = history {
+        (listed.outcome, listed.versions) = (Some(outcome), versions);
+    }
+    listed
+}
+
+/// What the record says against approving a request.
+pub(crate) fn approval_warnings(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalWarnings> {
+    let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
+        let (question, _) = share_state.enforcer().approval(request)?;
+        Some((cosigner, share_state, question))
+    })?;
+    let (version, mut others) = (question.version()?, record::list(&share_state, false, now));
+    others.retain(|record| record.id != *request);
+    let listed = &version.recipients[..version.recipients.len().min(MAX_RECIPIENTS)];
+    let earlier = record::earlier_rejections(&share_state, &others, (question.txid?, listed), question.asked);
+    let mut warnings = ApprovalWarnings::default();
+    warnings.may_pay_twice = may_pay_twice(cosigner.signer(), &share_state, Some(request), &version);
+    warnings.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
+    Some(warnings)
+}
+
+fn answer(GivenAnswer { member, user, time, rejection }: GivenAnswer) -> RequestAnswer {
+    RequestAnswer { member: peer_name(&member), user, time, rejection }
+}
+
+fn earlier_answer((request, given): ([u8; 32], GivenAnswer)) -> EarlierAnswer {
+    EarlierAnswer { request: request.to_lower_hex_string(), answer: answer(given) }
+}
+
+/// One entry of `listpaymentrequests` or `listchangerequests`.
+fn request_course(share_state: &EpochState, record: Record) -> RequestCourse {
+    let (answers, user) = (record::answers(share_state, &record.id), record.user(share_state));
+    let Record { id, asker, matter, state, asked, expires, changed, mut operators, .. } = record;
+    operators.retain(|member| state.is_waiting() && answers.iter().all(|answer| answer.member != *member));
+    let mut course = RequestCourse {
+        id: id.to_lower_hex_string(),
+        kind: ApprovalKind::Transaction,
+        coordinator: peer_name(&asker),
+        user,
+        state: RequestState::Waiting,
+        reason: None,
+        txid: None,
+        payments: Vec::new(),
+        fee: None,
+        quorum: None,
+        waiting_for: operators.iter().map(peer_name).collect(),
+        answers: answers.into_iter().map(answer).collect(),
+        asked,
+        expires,
+        ended: matches!(state, State::Ended(_)).then_some(changed),
+    };
+    match matter {
+        Matter::Payment { txid, recipients, fee } => {
+            course.payments = recipients.into_iter().map(|(script, amount)| Payment { script, amount }).collect();
+            (course.txid, course.fee) = (Some(txid), fee);
+        }
+        Matter::Reshare(_, roster) => {
+            course.kind = ApprovalKind::Reshare;
+            course.quorum = Some((roster.threshold().into(), roster.members().iter().map(peer_name).collect()));
+        }
+        Matter::Refresh(_) => course.kind = ApprovalKind::Refresh,
+        Matter::Repair => course.kind = ApprovalKind::Repair,
+        Matter::Import(_) => course.kind = ApprovalKind::Import,
+    }
+    (course.state, course.reason) = match state {
+        State::Running { .. } | State::Waiting { .. } => (RequestState::Waiting, None),
+        State::Unsettled(ending) => (
+            RequestState::PartiallySigned,
+            Some(format!("{ending}, but other members may still complete the transaction")),
+        ),
+        State::Ended(Ending::Paid(txid)) => {
+            course.txid = Some(txid);
+            (RequestState::Paid, None)
+        }
+        State::Ended(Ending::Done) if course.txid.is_some() => (RequestState::Signed, None),
+        State::Ended(Ending::Done) => (RequestState::Done, None),
+        State::Ended(Ending::Rejected(reason)) => (RequestState::Rejected, Some(reason)),
+        State::Ended(Ending::Refused(reason)) => (RequestState::Refused, Some(reason)),
+        State::Ended(Ending::Expired) => (RequestState::Expired, None),
+        State::Ended(Ending::Aborted) => (RequestState::Aborted, None),
+        State::Ended(Ending::Failed(reason)) => (RequestState::Failed, Some(reason)),
+    };
+    course
+}

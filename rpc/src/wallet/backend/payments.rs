@@ -1,0 +1,83 @@
+//! A payment's record: its request, its signed versions and what became of them.
+
+use bitcoin::Txid;
+use tss_wallet::wallet::spend::replacement::Effect;
+
+use super::changes::{RequestAnswer, RequestCourse};
+
+/// What became of a signed payment, or of one of its versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PaymentOutcome {
+    Pending,
+    Confirmed,
+    /// A cancellation has confirmed.
+    Cancelled,
+    Replaced,
+    Abandoned,
+    Conflicted,
+}
+
+impl PaymentOutcome {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Confirmed => "confirmed",
+            Self::Cancelled => "cancelled",
+            Self::Replaced => "replaced",
+            Self::Abandoned => "abandoned",
+            Self::Conflicted => "conflicted",
+        }
+    }
+}
+
+/// One signed transaction of a payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PaymentVersion {
+    pub txid: Txid,
+    /// How it differs from the request's own transaction.
+    pub effect: Effect,
+    pub status: PaymentOutcome,
+}
+
+impl PaymentVersion {
+    pub const fn new(txid: Txid, effect: Effect, status: PaymentOutcome) -> Self {
+        Self { txid, effect, status }
+    }
+}
+
+/// The rejection of an earlier request for the same payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierAnswer {
+    /// That request's id.
+    pub request: String,
+    pub answer: RequestAnswer,
+}
+
+/// One entry of `listpaymentrequests`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PaymentRecord {
+    pub course: RequestCourse,
+    pub earlier_answers: Vec<EarlierAnswer>,
+    /// Set once this member's wallet holds the signed transaction.
+    pub outcome: Option<PaymentOutcome>,
+    /// Oldest first.
+    pub versions: Vec<PaymentVersion>,
+}
+
+impl From<RequestCourse> for PaymentRecord {
+    fn from(course: RequestCourse) -> Self {
+        Self { course, earlier_answers: Vec::new(), outcome: None, versions: Vec::new() }
+    }
+}
+
+/// What a payment's record says against approving a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ApprovalWarnings {
+    /// The transaction overlaps a payment, but does not conflict with every version of it.
+    pub may_pay_twice: bool,
+    pub earlier_answers: Vec<EarlierAnswer>,
+}
