@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | [`timeouts`] | every duration, and how they relate |
 //! | [`wire`] | every message and payload |
+//! | [`lifecycle`] | the states of a request, and the events that change them |
 //! | [`error`] | why an operation failed, and which members were missing |
 //! | [`schema`] | every stored key and row |
 //! | [`env`](mod@env) | the seams: clock, spawner, chain, store, entropy, observer |
@@ -29,6 +30,7 @@ pub mod env;
 pub mod error;
 #[cfg(test)]
 mod golden;
+pub mod lifecycle;
 pub mod protocol;
 mod router;
 pub mod schema;
