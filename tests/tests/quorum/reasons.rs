@@ -40,6 +40,21 @@ fn check_envelopes(wallet: &RpcClient, to: &str) {
     }
 }
 
+/// A new machine asks for the place of the third member.
+fn check_waiting_change(quorum: &Quorum) {
+    let (heir, cosigner) = quorum.newcomer();
+    for member in &quorum.members[..2] {
+        member.call("addcosigner", json!([cosigner]));
+    }
+    let waits = until("both operators are asked", DEADLINE, || {
+        let data = heir.fail("repairshare", json!(["w", quorum.peer_ids[2]])).data;
+        (data["waiting_for"].as_array()?.len() == 2).then_some(data)
+    });
+    assert_eq!(waits["reason"], "awaiting_approval", "{waits}");
+    heir.call("abortsigningsession", json!([waits["session"]]));
+    assert_eq!(reason_of_session(&heir.rpc(), &waits["session"]), "aborted");
+}
+
 #[test]
 fn every_outcome_has_its_reason() {
     let mut quorum = Quorum::start(2, 3, Discovery::Static);
@@ -74,13 +89,10 @@ fn every_outcome_has_its_reason() {
     payer.call("abortsigningsession", json!([aborted]));
     assert_eq!(reason_of_session(payer, &aborted), "aborted");
 
-    let waits = payer.fail("resharequorum", json!([3, quorum.peer_ids])).data;
-    assert_eq!(waits["reason"], "awaiting_approval", "{waits}");
-    assert!(waits["waiting_for"].as_array().unwrap().contains(&json!(quorum.peer_ids[1])), "{waits}");
-    payer.call("abortsigningsession", json!([waits["session"]]));
-    assert_eq!(reason_of_session(payer, &waits["session"]), "aborted");
+    quorum.members[2].stop();
+    check_waiting_change(&quorum);
 
-    for member in &mut quorum.members {
+    for member in &mut quorum.members[..2] {
         member.stop();
     }
     quorum.members[0].start();

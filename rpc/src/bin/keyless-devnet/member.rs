@@ -116,8 +116,7 @@ impl Member {
         let log = fs::read(self.log_file()).unwrap_or_default();
         let new = usize::try_from(logged_before).ok().and_then(|start| log.get(start..)).unwrap_or(&log);
         let new = String::from_utf8_lossy(new);
-        let is_cause =
-            |line: &&str| line.contains("[error]") || line.contains("Unable to bind") || line.contains("failed");
+        let is_cause = |line: &&str| ["error] ", "warning] "].iter().any(|level| line.contains(level));
         let causes: String = new.lines().filter(is_cause).map(|line| format!("\n  {line}")).collect();
         Err(format!(
             "{} did not start: {printed}{causes}\nIts ports and options are in {}, and its log is {}.",

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, Transaction};
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::approval::{Delegated, Provenance, Referral};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{CoinChoice, Message};
+use keyless_rpc::error::explain;
 use keyless_rpc::wallet::backend::{RequestState, Reviewed, SendNote, WalletHandle};
+use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, payment};
 use tokio::time::sleep;
 use tss_wallet::policy::{Action, Policy};
@@ -87,6 +90,22 @@ async fn a_rejection_or_another_members_rule_about_the_payer_ends_it() {
     let reason = agreed(&cluster, RequestState::Failed).await.reason.unwrap();
     assert!(reason.contains(&format!("needs the approval of {}", name(&cluster, 0))), "{reason}");
     assert_eq!(cluster.chain.mempool_len(), 0);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_delegate_relays_refusals_by_type() {
+    let (cluster, wallets) = refusing_payer().await;
+    // The third member needs an approval that the payer's policy does not give.
+    let policy = Policy { test_acceptance: false, ..strict(vec![rule("large", None, Action::Sign)]) };
+    wallets[2].set_restricted_policy(policy, approvers_of_large(&cluster, &[0]).into()).await.unwrap();
+    let tx = wallets[0].fund(&payment(nobody(), LARGE)).await.unwrap().tx;
+    let (reviewed, note) = (Reviewed { tx, replaces: None, ask_others: true }, SendNote::default());
+    let sending = explain(wallets[0].send_reviewed(reviewed, &note));
+    let failed = tokio::join!(sending, approve(&wallets[1]), approve(&wallets[2])).0.unwrap_err();
+    assert_cause!(failed.error, Absence::FailedAsDelegate { refusals, .. } if matches!(refusals[..], [Refusal::Policy(_)]));
+    let data = failed.cause.unwrap().data().unwrap();
+    assert_eq!(["reason", "cause"].map(|key| data.member(key).val_str()), ["may_still_be_paid", "refused"]);
     cluster.shutdown().await;
 }
 

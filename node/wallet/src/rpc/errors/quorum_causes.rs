@@ -115,7 +115,7 @@ fn of_absence(absence: &Absence) -> Reason {
 
 fn of_refusal(refusal: &Refusal) -> Reason {
     match refusal {
-        Refusal::Frozen { .. } => Reason::Frozen,
+        Refusal::Frozen => Reason::Frozen,
         Refusal::Policy(Denial::Rejected(_)) => Reason::Rejected,
         Refusal::Policy(Denial::NotCurrent) => Reason::ChainBehind,
         Refusal::NeedsApproval | Refusal::NeedsOperator | Refusal::AwaitsApproval(_) => Reason::ApprovalRequired,
