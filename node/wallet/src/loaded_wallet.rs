@@ -105,7 +105,7 @@ impl LoadedWallet {
             coverage: coverage.clone(),
             pool: pool.clone(),
             broadcaster: broadcaster.clone(),
-            chain,
+            chain: chain.clone(),
             env: env.clone(),
         });
         let backup = Arc::new(Backup::new(ledger.clone(), quorum.clone(), options, env.clone()));
@@ -115,7 +115,7 @@ impl LoadedWallet {
             replicator: Arc::new(replicator),
             importer: Arc::new(importer),
             payments: Arc::new(payments),
-            passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain.clone(), env.clone())),
+            passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain, env.clone())),
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone()),
             membership: Membership::new(ledger.clone(), quorum.clone()),
             automatic_backup: Arc::new(AutomaticBackup::new(backup.clone())),
