@@ -1,38 +1,37 @@
 //! An in-memory chain and mempool: enough for wallets to follow, with no consensus rules.
 //!
+//! Members can share one [`FakeChain`], or have one each from [`FakeChain::connected`].
+//!
 //! Calls to the chain are synchronous, like calls to the kernel. So the hooks that delay a call need a scenario on threads.
 
-use std::collections::{BTreeMap, HashMap};
+mod state;
+
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bitcoin::absolute::LockTime;
-use bitcoin::block::{Header, Version};
-use bitcoin::hashes::Hash;
-use bitcoin::{
-    Amount, Block, BlockHash, CompactTarget, FeeRate, Network, OutPoint, Script, ScriptBuf, Sequence, Transaction,
-    TxIn, TxMerkleNode, TxOut, Txid, Witness, transaction,
-};
+use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
+use keyless_wallet::ChainFeed;
 use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
 };
-use keyless_wallet::{ChainFeed, FeedEvent};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
-#[derive(Default)]
-struct State {
-    blocks: Vec<Block>,
-    coins: HashMap<OutPoint, TxOut>,
-    mempool: BTreeMap<Txid, Transaction>,
-    /// Number of transactions the mempool has accepted.
-    changes: u64,
-    feeds: Vec<ChainFeed>,
-    startup: Vec<String>,
+use self::state::State;
+
+/// A transaction that a wallet or a co-signer handed to its node's mempool.
+#[derive(Debug, Clone)]
+pub struct Submission {
+    pub tx: Transaction,
+    pub relay: bool,
+    /// The mempool held it before.
+    pub was_known: bool,
+    pub is_accepted: bool,
+    pub at: Instant,
 }
 
 /// Blocks the threads that pass it while it is closed.
@@ -70,6 +69,10 @@ pub struct FakeChain {
     network: Network,
     started: Instant,
     state: Mutex<State>,
+    /// The other nodes of [`Self::connected`].
+    peers: Mutex<Vec<Weak<Self>>>,
+    relays: AtomicBool,
+    submissions: Mutex<Vec<Submission>>,
     mines_at_once: AtomicBool,
     downloading: AtomicBool,
     /// Whether signed transactions pass the mempool acceptance test. If false, all scripts fail.
@@ -103,11 +106,14 @@ impl FakeChain {
 
     pub fn on(network: Network) -> Self {
         let genesis = bitcoin::constants::genesis_block(network);
-        let state = Mutex::new(State { blocks: vec![genesis], ..State::default() });
+        let state = Mutex::new(State::new(genesis));
         Self {
             network,
             started: Instant::now(),
             state,
+            peers: Mutex::default(),
+            relays: AtomicBool::new(true),
+            submissions: Mutex::default(),
             mines_at_once: AtomicBool::new(false),
             downloading: AtomicBool::new(false),
             takes_signed: AtomicBool::new(false),
@@ -118,6 +124,56 @@ impl FakeChain {
             slowness: Mutex::default(),
             looking: Mutex::default(),
         }
+    }
+
+    /// Nodes with the same blocks and clock. Each has its own mempool, which replaces by fee.
+    pub fn connected(count: usize) -> Vec<Arc<Self>> {
+        let nodes: Vec<_> = (0..count).map(|_| Arc::new(Self::new())).collect();
+        for node in &nodes {
+            node.state().replaces_by_fee = true;
+            *node.peers.lock().unwrap() =
+                nodes.iter().filter(|other| !Arc::ptr_eq(node, other)).map(Arc::downgrade).collect();
+        }
+        nodes
+    }
+
+    fn peers(&self) -> Vec<Arc<Self>> {
+        self.peers.lock().unwrap().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn on_all_nodes(&self, change: impl Fn(&mut State)) {
+        change(&mut self.state());
+        self.peers().iter().for_each(|peer| change(&mut peer.state()));
+    }
+
+    /// Sets whether this node exchanges transactions with the others. It gets their blocks in any case.
+    pub fn set_relaying(&self, relays: bool) {
+        self.relays.store(relays, Ordering::Relaxed);
+    }
+
+    fn accept(&self, tx: &Transaction, relay: bool) -> Result<(), MempoolRefusal> {
+        self.state().accept(tx).map_err(|reason| MempoolRefusal(reason.to_owned()))?;
+        if relay && self.relays.load(Ordering::Relaxed) {
+            for peer in self.peers().iter().filter(|peer| peer.relays.load(Ordering::Relaxed)) {
+                let _ = peer.state().accept(tx);
+            }
+        }
+        Ok(())
+    }
+
+    /// `sendrawtransaction`: submits and relays a transaction without a [`Submission`].
+    pub fn send_raw(&self, tx: &Transaction) -> Result<(), MempoolRefusal> {
+        self.accept(tx, true)
+    }
+
+    /// This node's submissions since the last call.
+    pub fn take_submissions(&self) -> Vec<Submission> {
+        std::mem::take(&mut self.submissions.lock().unwrap())
+    }
+
+    /// `setmocktime` on all nodes: moves their clocks and the next block's time ahead, but no timer.
+    pub fn jump_clock(&self, by: Duration) {
+        self.on_all_nodes(|state| state.time += by.as_secs() as u32);
     }
 
     /// Makes signed transactions pass the mempool acceptance test.
@@ -180,51 +236,26 @@ impl FakeChain {
 
     /// Mines the mempool into a block whose coinbase pays 50 BTC to `script`.
     pub fn mine(&self, script: &ScriptBuf) -> Vec<Transaction> {
+        self.extend(|state| state.next_block(script, state.sorted_mempool()))
+    }
+
+    /// Mines exactly these transactions, without checking them.
+    pub fn mine_only(&self, transactions: &[Transaction]) {
+        self.extend(|state| state.next_block(&ScriptBuf::new_op_return([]), transactions.to_vec()));
+    }
+
+    fn extend(&self, make: impl FnOnce(&State) -> Block) -> Vec<Transaction> {
         let mut state = self.state();
-        let height = state.blocks.len() as u32;
-        let parent = state.blocks.last().unwrap().header;
-        let coinbase = Transaction {
-            version: transaction::Version::TWO,
-            lock_time: LockTime::ZERO,
-            input: vec![TxIn {
-                previous_output: OutPoint::null(),
-                script_sig: ScriptBuf::builder().push_int(i64::from(height)).push_int(1).into_script(),
-                sequence: Sequence::MAX,
-                witness: Witness::new(),
-            }],
-            output: vec![TxOut { value: Amount::from_int_btc(50), script_pubkey: script.clone() }],
-        };
-        let mut txdata = vec![coinbase];
-        txdata.extend(std::mem::take(&mut state.mempool).into_values());
-        let mut block = Block {
-            header: Header {
-                version: Version::TWO,
-                prev_blockhash: parent.block_hash(),
-                merkle_root: TxMerkleNode::all_zeros(),
-                time: parent.time + 600,
-                bits: CompactTarget::from_consensus(0x207f_ffff),
-                nonce: 0,
-            },
-            txdata,
-        };
-        block.header.merkle_root = block.compute_merkle_root().unwrap();
-        for tx in &block.txdata {
-            let txid = tx.compute_txid();
-            for input in &tx.input {
-                state.coins.remove(&input.previous_output);
-            }
-            for (vout, output) in tx.output.iter().enumerate() {
-                state.coins.insert(OutPoint::new(txid, vout as u32), output.clone());
-            }
-        }
-        state.blocks.push(block.clone());
-        let feeds = state.feeds.clone();
+        let block = make(&state);
+        state.connect(&block);
         drop(state);
-        for feed in feeds {
-            feed.notify(FeedEvent::BlockConnected { height, block: block.clone() });
-            feed.notify(FeedEvent::TipChanged { height });
-        }
+        self.peers().iter().for_each(|peer| peer.state().connect(&block));
         block.txdata
+    }
+
+    /// Disconnects the last block on all nodes. In a deep reorganization, Core does not return its transactions to the mempool.
+    pub fn disconnect_tip(&self, returns_to_mempool: bool) {
+        self.on_all_nodes(|state| state.disconnect(returns_to_mempool));
     }
 
     /// Mines each submitted transaction and notifies the wallets before the submission returns. Needs threads.
@@ -248,25 +279,21 @@ impl FakeChain {
         self.has_lost_blocks.store(true, Ordering::Relaxed);
     }
 
-    /// Evicts a transaction from the mempool, as if it had expired after two weeks.
+    /// Evicts a transaction and its descendants from this node's mempool, as if it had expired after two weeks.
     pub fn expire(&self, txid: Txid) {
+        self.state().evict([txid].into(), "expiry");
+    }
+
+    /// Empties this node's mempool in the same way.
+    pub fn expire_all(&self) {
         let mut state = self.state();
-        state.mempool.remove(&txid).unwrap();
-        let feeds = state.feeds.clone();
-        drop(state);
-        for feed in feeds {
-            feed.notify(FeedEvent::MempoolRemoved { txid, reason: "expiry".to_owned() });
-        }
+        let all = state.mempool.keys().copied().collect();
+        state.evict(all, "expiry");
     }
 
     pub fn mempool_len(&self) -> usize {
         self.state().mempool.len()
     }
-}
-
-fn find(state: &State, hash: &BlockHash) -> Option<(u32, Block)> {
-    let height = state.blocks.iter().position(|block| block.block_hash() == *hash)?;
-    Some((height as u32, state.blocks[height].clone()))
 }
 
 impl Chain for FakeChain {
@@ -279,7 +306,7 @@ impl Chain for FakeChain {
     }
 
     fn now(&self) -> u64 {
-        u64::from(self.state().blocks.last().unwrap().header.time) + self.started.elapsed().as_secs()
+        u64::from(self.state().time) + self.started.elapsed().as_secs()
     }
 
     fn tip(&self) -> BlockRef {
@@ -296,23 +323,21 @@ impl Chain for FakeChain {
     }
 
     fn block_facts(&self, hash: &BlockHash) -> Option<BlockFacts> {
-        let (height, block) = find(&self.state(), hash)?;
+        let state = self.state();
+        let (height, block) = state.find(hash)?;
         Some(BlockFacts {
             hash: *hash,
             parent: block.header.prev_blockhash,
             height,
             time: block.header.time,
             median_time: block.header.time,
-            in_active_chain: true,
+            in_active_chain: state.blocks.get(height as usize).is_some_and(|active| active.header == block.header),
         })
     }
 
     fn output(&self, outpoint: &OutPoint) -> Option<TxOut> {
         self.look();
-        let state = self.state();
-        let parent = state.mempool.get(&outpoint.txid);
-        let unconfirmed = parent.and_then(|tx| tx.output.get(outpoint.vout as usize).cloned());
-        unconfirmed.or_else(|| state.coins.get(outpoint).cloned())
+        self.state().output(outpoint).cloned()
     }
 
     fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction> {
@@ -323,46 +348,15 @@ impl Chain for FakeChain {
         self.state().mempool.values().find(|tx| tx.input.iter().any(|input| input.previous_output == *coin)).cloned()
     }
 
-    fn submit(&self, transaction: &Transaction, _: bool) -> Result<(), MempoolRefusal> {
-        let mut state = self.state();
-        for input in &transaction.input {
-            let spent = input.previous_output;
-            let known = state.coins.contains_key(&spent) || state.mempool.contains_key(&spent.txid);
-            if !known {
-                return Err(MempoolRefusal("bad-txns-inputs-missingorspent".to_owned()));
-            }
-            if input.script_sig.is_empty() && input.witness.is_empty() {
-                return Err(MempoolRefusal("mandatory-script-verify-flag-failed".to_owned()));
-            }
-        }
-        let spends = |tx: &Transaction, coin: &OutPoint| tx.input.iter().any(|input| input.previous_output == *coin);
-        let txid = transaction.compute_txid();
-        let rivals: Vec<Transaction> = state
-            .mempool
-            .values()
-            .filter(|tx| tx.compute_txid() != txid)
-            .filter(|tx| tx.input.iter().any(|input| spends(transaction, &input.previous_output)))
-            .cloned()
-            .collect();
-        // A transaction replaces another if it spends all of the other's inputs. Fees are ignored.
-        if rivals.iter().any(|tx| !tx.input.iter().all(|input| spends(transaction, &input.previous_output))) {
-            return Err(MempoolRefusal("txn-mempool-conflict".to_owned()));
-        }
-        for rival in &rivals {
-            state.mempool.remove(&rival.compute_txid());
-        }
-        state.mempool.insert(transaction.compute_txid(), transaction.clone());
-        state.changes += 1;
-        let feeds = state.feeds.clone();
-        drop(state);
-        for feed in &feeds {
-            for rival in &rivals {
-                feed.notify(FeedEvent::MempoolRemoved { txid: rival.compute_txid(), reason: "replaced".to_owned() });
-            }
-            feed.notify(FeedEvent::MempoolAdded { transaction: transaction.clone() });
-        }
+    fn submit(&self, transaction: &Transaction, relay: bool) -> Result<(), MempoolRefusal> {
+        let was_known = self.state().mempool.contains_key(&transaction.compute_txid());
+        let result = self.accept(transaction, relay);
+        let (tx, is_accepted) = (transaction.clone(), result.is_ok());
+        self.submissions.lock().unwrap().push(Submission { tx, relay, was_known, is_accepted, at: Instant::now() });
+        result?;
         if self.mines_at_once.load(Ordering::Relaxed) {
             self.mine(&ScriptBuf::new_op_return([]));
+            let feeds = self.state().feeds.clone();
             let end = Instant::now() + BLOCK_HEAD_START;
             while !feeds.iter().all(ChainFeed::is_settled) && Instant::now() < end {
                 std::thread::sleep(Duration::from_millis(1));
@@ -392,7 +386,11 @@ impl Chain for FakeChain {
         }
         let spent =
             |coin: &OutPoint| state.mempool.values().any(|tx| tx.input.iter().any(|i| i.previous_output == *coin));
-        if transaction.input.iter().any(|input| spent(&input.previous_output)) {
+        if state.replaces_by_fee {
+            if let Err(reason) = state.replaced_by(transaction) {
+                return Tested::Refused(reason.to_owned());
+            }
+        } else if transaction.input.iter().any(|input| spent(&input.previous_output)) {
             return Tested::Refused("txn-mempool-conflict".to_owned());
         }
         // Like Bitcoin Core, require a P2SH input's redeem script before checking signatures.
@@ -413,20 +411,19 @@ impl ChainView for FakeChain {
         self.blocks.pass();
         let lowest =
             if self.has_lost_blocks.load(Ordering::Relaxed) { u32::MAX } else { self.lowest.load(Ordering::Relaxed) };
-        find(&self.state(), hash).filter(|(height, _)| *height >= lowest).map(|(_, block)| block)
+        self.state().find(hash).filter(|(height, _)| *height >= lowest).map(|(_, block)| block.clone())
     }
 
     fn prune_height(&self) -> Option<u32> {
         Some(self.lowest.load(Ordering::Relaxed)).filter(|lowest| *lowest > 0)
     }
 
-    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
-        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts"))
+    fn scripts(&self) -> Arc<dyn ScriptEngine> {
+        Arc::new(keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts"))
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {
-        let state = self.state();
-        state.mempool.values().map(|tx| MempoolEntry { transaction: tx.clone(), time: 0 }).collect()
+        self.state().sorted_mempool().into_iter().map(|transaction| MempoolEntry { transaction, time: 0 }).collect()
     }
 
     fn mempool_ancestry(&self, _: &Txid) -> Option<Ancestry> {

@@ -192,11 +192,19 @@ impl Cluster {
 
     /// Starts nodes on the given directories, which may already contain data.
     pub async fn of(chain: FakeChain, members: Vec<(Identity, TempDir)>, change: impl Fn(&mut WalletOptions)) -> Self {
-        let chain = Arc::new(chain);
+        Self::on_chains(&[Arc::new(chain)], members, change).await
+    }
+
+    /// The same with one chain for all nodes, or one for each. `chain` is then the first node's.
+    pub async fn on_chains(
+        chains: &[Arc<FakeChain>],
+        members: Vec<(Identity, TempDir)>,
+        change: impl Fn(&mut WalletOptions),
+    ) -> Self {
         let hub = Hub::new();
         let identities: Vec<Identity> = members.iter().map(|(identity, _)| identity.clone()).collect();
         let mut nodes = Vec::new();
-        for (identity, dir) in members {
+        for ((identity, dir), chain) in members.into_iter().zip(chains.iter().cycle()) {
             let mut options = options(dir.path(), identity.clone());
             options.networked = true;
             change(&mut options);
@@ -205,9 +213,9 @@ impl Cluster {
                 .filter(|other| other.public_key() != identity.public_key())
                 .map(|other| MemberId(other.public_key()))
                 .collect();
-            nodes.push(Node::start(&chain, dir, options, Some(&hub)).await);
+            nodes.push(Node::start(chain, dir, options, Some(&hub)).await);
         }
-        Self { chain, hub, nodes }
+        Self { chain: Arc::clone(&chains[0]), hub, nodes }
     }
 
     pub async fn shutdown(self) {

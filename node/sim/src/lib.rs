@@ -11,7 +11,9 @@ pub mod entropy;
 pub mod errors;
 pub mod links;
 pub mod process;
+pub mod rpc;
 pub mod runtime;
+pub mod seeds;
 pub mod stored_quorum;
 pub mod sweep;
 

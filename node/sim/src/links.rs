@@ -45,6 +45,13 @@ struct Arrived {
     incomplete: u64,
 }
 
+/// A frame as its sender wrote it.
+pub struct SentFrame {
+    pub from: PeerId,
+    pub to: PeerId,
+    pub bytes: Vec<u8>,
+}
+
 #[derive(Default)]
 struct Network {
     default: Link,
@@ -55,6 +62,7 @@ struct Network {
     protocols: BTreeMap<PeerId, u16>,
     featureless: BTreeSet<PeerId>,
     arrived: BTreeMap<(PeerId, PeerId), Arrived>,
+    recorded: Option<Vec<SentFrame>>,
 }
 
 impl Network {
@@ -103,6 +111,11 @@ pub fn set_featureless(member: PeerId, is_featureless: bool) {
 /// The bytes that have arrived from one member at another, counted while their link takes time.
 pub fn bytes_arrived(from: PeerId, to: PeerId) -> u64 {
     NETWORK.with(|network| network.lock().arrived.get(&(from, to)).map_or(0, |arrived| arrived.total))
+}
+
+/// The frames that were sent since the last call. The first call starts the recording.
+pub fn take_frames() -> Vec<SentFrame> {
+    NETWORK.with(|network| network.lock().recorded.replace(Vec::new())).unwrap_or_default()
 }
 
 /// A member's end of the hub, behind its link.
@@ -160,6 +173,9 @@ impl Shaped {
     }
 
     fn queue(&self, peer: &PeerId, frame: Vec<u8>, group: Option<FrameGroup>) -> Result<(), SendError> {
+        if let Some(recorded) = &mut self.network.lock().recorded {
+            recorded.push(SentFrame { from: self.me(), to: *peer, bytes: frame.clone() });
+        }
         let is_instant = self.network.lock().link(self.me(), *peer) == Link::default() && self.uplink.lock().is_idle();
         if is_instant || frame.len() > MAX_FRAME_BYTES || !self.hub.is_online(peer) {
             return self.hub.send(peer, frame);

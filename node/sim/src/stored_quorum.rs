@@ -5,12 +5,14 @@
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bitcoin::Network;
 use keyless_cosigner::env::Chain;
 use keyless_p2p::cosigners::Identity;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_wallet::WalletOptions;
+use tempfile::TempDir;
 
 use crate::chain::FakeChain;
 use crate::cluster::{Cluster, wait_for};
@@ -22,6 +24,12 @@ const IDENTITY: &str = "identity";
 impl Cluster {
     pub async fn with_wallet(count: usize) -> Self {
         Self::with_wallet_over(FakeChain::new(), count, |_| {}).await
+    }
+
+    /// Each member has its own mempool. Restart a node on its own chain.
+    pub async fn with_wallet_and_mempools(count: usize) -> (Self, Vec<Arc<FakeChain>>) {
+        let (chains, members) = (FakeChain::connected(count), members(Network::Regtest, count));
+        (Self::on_chains(&chains, members, |options| options.load = vec![WALLET.to_owned()]).await, chains)
     }
 
     /// `chain` must have no blocks.
@@ -36,23 +44,7 @@ impl Cluster {
         spares: usize,
         change: impl Fn(&mut WalletOptions),
     ) -> Self {
-        let kept = kept(chain.network(), count);
-        {
-            // Tests run in parallel processes: one makes the quorum, and the others wait for it.
-            std::fs::create_dir_all(kept.parent().unwrap()).unwrap();
-            let lock = File::create(kept.with_extension("lock")).unwrap();
-            lock.lock().unwrap();
-            if !kept.exists() {
-                // In a simulation of its own, so that a scenario runs the same whether or not the quorum was stored before.
-                let (network, seed) = (chain.network(), u64::MAX - count as u64);
-                runtime::try_seed(seed, async || make(network, count, &kept).await).unwrap();
-            }
-        }
-        let members = (0..count).map(|index| {
-            let (from, dir) = (kept.join(index.to_string()), tempfile::tempdir().unwrap());
-            copy(&from, dir.path());
-            (Identity::load_or_create(&from.join(IDENTITY)).unwrap(), dir)
-        });
+        let members = members(chain.network(), count).into_iter();
         let spares = (0..spares).map(|_| (Identity::generate(), tempfile::tempdir().unwrap()));
         Self::of(chain, members.chain(spares).collect(), |options| {
             if options.wallets_dir.join(WALLET).exists() {
@@ -62,6 +54,28 @@ impl Cluster {
         })
         .await
     }
+}
+
+/// The identities of a stored quorum's members, each with a copy of its directory.
+pub fn members(network: Network, count: usize) -> Vec<(Identity, TempDir)> {
+    let kept = kept(network, count);
+    {
+        // Tests run in parallel processes: one makes the quorum, and the others wait for it.
+        std::fs::create_dir_all(kept.parent().unwrap()).unwrap();
+        let lock = File::create(kept.with_extension("lock")).unwrap();
+        lock.lock().unwrap();
+        if !kept.exists() {
+            // In a simulation of its own, so that a scenario runs the same whether or not the quorum was stored before.
+            let seed = u64::MAX - count as u64;
+            runtime::try_seed(seed, async || make(network, count, &kept).await).unwrap();
+        }
+    }
+    let members = (0..count).map(|index| {
+        let (from, dir) = (kept.join(index.to_string()), tempfile::tempdir().unwrap());
+        copy(&from, dir.path());
+        (Identity::load_or_create(&from.join(IDENTITY)).unwrap(), dir)
+    });
+    members.collect()
 }
 
 /// The directory in which this build caches a quorum. It is specific to the build, because another build may use

@@ -10,7 +10,7 @@
 //! | `frames` | opening and sealing frames |
 //! | `invariants` | the rules, on what members sent, stored and returned; `invariants::epochs` has those on shares |
 //! | `stored` | reading a member's disk for the invariants |
-//! | `trace` | the record of a run |
+//! | `trace` | the events that a run counts |
 
 mod byzantine;
 mod frames;
@@ -22,22 +22,11 @@ mod trace;
 mod workload;
 mod world;
 
-use std::sync::Arc;
-
-use parking_lot::Mutex;
-
+pub use self::frames::Packet;
 use self::plan::Plan;
 pub use self::trace::{Event, Trace};
-use crate::runtime;
 
 /// Runs one seed. A broken invariant or a panic is the trace's [`Trace::failure`].
 pub fn run(seed: u64) -> Trace {
-    let trace = Arc::new(Mutex::new(Trace::default()));
-    let result = runtime::try_seed(seed, async || workload::run(Plan::of(seed), Arc::clone(&trace)).await);
-    let mut trace = std::mem::take(&mut *trace.lock());
-    if let Err(panic) = result {
-        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        trace.fail(format!("panic: {}", text.unwrap_or_default()));
-    }
-    trace
+    Trace::record(seed, async |trace| workload::run(Plan::of(seed), trace).await)
 }

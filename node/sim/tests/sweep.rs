@@ -1,29 +1,22 @@
-//! The seed sweep (`keyless_sim::sweep`), and tests of the simulation itself.
-//!
-//! | Variable | Seeds |
-//! | --- | --- |
-//! | none | a fixed set, in which every kind of fault must occur |
-//! | `KEYLESS_SEED=n` | that one, with its whole trace |
-//! | `KEYLESS_SEEDS=count` | that many, from `KEYLESS_FIRST_SEED` or 0 |
+//! The seed sweep (`keyless_sim::sweep`), and tests of the simulation itself. `keyless_sim::seeds` chooses the seeds.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use keyless_cosigner::env::Unobserved;
 use keyless_sim::disk::CrashImage;
 use keyless_sim::process::Process;
 use keyless_sim::runtime::{self, replay_hint};
-use keyless_sim::sweep::{self, Event, Trace};
+use keyless_sim::seeds;
+use keyless_sim::sweep::{self, Event};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 
 /// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes. 16 and 17 reshare.
 const DEFAULT_SEEDS: [u64; 19] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 33];
-const TAIL_LINES: usize = 40;
 /// What each half of the default seeds must exercise.
 const EXPECTED: [Event; 21] = [
     Event::LostFrame,
@@ -49,43 +42,9 @@ const EXPECTED: [Event; 21] = [
     Event::Address,
 ];
 
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
-}
-
-/// Runs a seed. A failure is printed with the last `lines` of the trace and the command that replays it.
-fn run(seed: u64, lines: usize) -> Trace {
-    let began = Instant::now();
-    let trace = sweep::run(seed);
-    let all = trace.lines();
-    if trace.failure().is_some() || lines == usize::MAX {
-        println!("{}", all[all.len().saturating_sub(lines)..].join("\n"));
-    }
-    println!("seed {seed}: {} lines in {:.1?}, trace {}", all.len(), began.elapsed(), trace.digest());
-    if let Some(failure) = trace.failure() {
-        println!("seed {seed}: {failure}\n{}", replay_hint(seed));
-    }
-    trace
-}
-
-/// The seeds are split by parity, so that two cores share them. `costly` is an event that only this half must exercise.
+/// `costly` is an event that only this half must exercise.
 fn sweep_half(parity: u64, costly: Event) {
-    if let Some(seed) = number("KEYLESS_SEED") {
-        return assert_eq!(run(seed, usize::MAX).failure(), None);
-    }
-    let first = number("KEYLESS_FIRST_SEED").unwrap_or(0);
-    let chosen = number("KEYLESS_SEEDS").map(|count| first..first + count);
-    let (mut failed, mut counts) = (Vec::new(), BTreeMap::<Event, u32>::new());
-    let seeds = chosen.clone().map_or(DEFAULT_SEEDS.to_vec(), Iterator::collect);
-    for seed in seeds.into_iter().filter(|seed| seed % 2 == parity) {
-        let trace = run(seed, TAIL_LINES);
-        failed.extend(trace.failure().map(|failure| format!("seed {seed}: {failure}\n{}", replay_hint(seed))));
-        trace.counts().iter().for_each(|(event, count)| *counts.entry(*event).or_default() += count);
-    }
-    println!("{counts:?}");
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
-    let missing: Vec<&Event> = EXPECTED.iter().chain([&costly]).filter(|event| !counts.contains_key(event)).collect();
-    assert!(chosen.is_some() || missing.is_empty(), "the default seeds no longer exercise {missing:?}");
+    seeds::run_half(parity, &DEFAULT_SEEDS, &[&EXPECTED[..], &[costly]].concat(), sweep::run);
 }
 
 #[test]

@@ -1,10 +1,4 @@
-//! The record of one run: a line for every frame, step and result, counts of what occurred, and the first failure.
-
-use std::collections::BTreeMap;
-use std::fmt::Display;
-
-use bitcoin::hashes::{Hash, sha256};
-use tokio::time::Instant;
+//! What the trace of a sweep counts.
 
 /// Something that a sweep claims to exercise. It is counted when it happens, not when it is planned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,44 +43,4 @@ pub enum Event {
     MemberLeft,
 }
 
-#[derive(Default)]
-pub struct Trace {
-    began: Option<Instant>,
-    lines: Vec<String>,
-    counts: BTreeMap<Event, u32>,
-    failure: Option<String>,
-}
-
-impl Trace {
-    /// Adds a line with the virtual time. The trace ends at its first failure.
-    pub(super) fn note(&mut self, line: impl Display) {
-        if self.failure.is_none() {
-            let at = self.began.get_or_insert_with(Instant::now).elapsed();
-            self.lines.push(format!("{:4}.{:03} {line}", at.as_secs(), at.subsec_millis()));
-        }
-    }
-
-    pub(super) fn count(&mut self, event: Event) {
-        *self.counts.entry(event).or_default() += 1;
-    }
-
-    pub(super) fn fail(&mut self, failure: String) {
-        self.failure.get_or_insert(failure);
-    }
-
-    pub fn lines(&self) -> &[String] {
-        &self.lines
-    }
-
-    pub fn counts(&self) -> &BTreeMap<Event, u32> {
-        &self.counts
-    }
-
-    pub fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
-    }
-
-    pub fn digest(&self) -> sha256::Hash {
-        sha256::Hash::hash(self.lines.join("\n").as_bytes())
-    }
-}
+pub type Trace = crate::seeds::Trace<Event>;

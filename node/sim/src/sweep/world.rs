@@ -89,7 +89,7 @@ impl World {
             load: Vec::from_iter(options.wallets_dir.join(WALLET).exists().then(|| WALLET.to_owned())),
             cosigners: others.map(|(_, identity)| MemberId(identity.public_key())).collect(),
             change_type: Some(AddressType::Bech32m),
-            // The chain in memory does not evict the children of a replaced transaction.
+            // The invariants compare inputs only, and miss a conflict between parents.
             spend_zero_conf_change: false,
             ..options
         }
