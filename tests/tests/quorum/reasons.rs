@@ -92,6 +92,10 @@ fn every_outcome_has_its_reason() {
     quorum.members[2].stop();
     check_waiting_change(&quorum);
 
+    payer.call("freezewallet", json!(["a drill"]));
+    assert_eq!(payer.fail("sendtoaddress", json!([to, 6])).data["reason"], "frozen");
+    payer.call("unfreezewallet", json!([]));
+
     for member in &mut quorum.members[..2] {
         member.stop();
     }
@@ -101,6 +105,4 @@ fn every_outcome_has_its_reason() {
     assert_eq!(reason_of_session(&payer, &rejected), "rejected");
     let alone = payer.fail("sendtoaddress", json!([to, 5])).data;
     assert_eq!([&alone["reason"], &alone["missing"][0]["reason"]], ["too_few_members", "offline"], "{alone}");
-    payer.call("freezewallet", json!(["a drill"]));
-    assert_eq!(payer.fail("sendtoaddress", json!([to, 6])).data["reason"], "frozen");
 }
