@@ -1,7 +1,7 @@
 //! Applies the operator's answer to a request. Embedded co-signers share one operator, so an answer applies to all of them.
 
 use bitcoin::hex::FromHex;
-use keyless_cosigner::protocol::requests::{self, versions};
+use keyless_cosigner::protocol::requests::{self, record, versions};
 use keyless_cosigner::protocol::signing::gate;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::approvals::AnswerError;
@@ -11,6 +11,8 @@ use keyless_cosigner::{Cosigner, EpochState};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
+use crate::ledger::SharedLedger;
+use crate::payments::versions::signed;
 use crate::policy::local_cosigners;
 use crate::quorum::{NoKeysError, QuorumAccess};
 
@@ -45,7 +47,12 @@ pub enum ApprovalError {
 }
 
 /// Applies the operator's answer to an approval request and returns warnings for the operator.
-pub(crate) fn answer(quorum: &QuorumAccess, id: &str, answer: &Answer) -> Result<Vec<String>, ApprovalError> {
+pub(crate) fn answer(
+    ledger: &SharedLedger,
+    quorum: &QuorumAccess,
+    id: &str,
+    answer: &Answer,
+) -> Result<Vec<String>, ApprovalError> {
     let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
     let keys = quorum.signing_keys()?;
     let now = keys.quorum.core().chain().now();
@@ -63,7 +70,8 @@ pub(crate) fn answer(quorum: &QuorumAccess, id: &str, answer: &Answer) -> Result
         }
         return Err(ApprovalError::Ended { ending, is_withdrawn });
     }
-    let is_signed = matches!(ending, Some(Ending::Paid(_) | Ending::Done));
+    let is_signed =
+        matches!(ending, Some(Ending::Paid(_) | Ending::Done)) || is_in_ledger(ledger, &keys.share_state, &request);
     let (mut applied, mut others) = (Vec::new(), Vec::new());
     for (cosigner, share_state) in local_cosigners(&keys) {
         if *answer == Answer::Approved {
@@ -104,6 +112,13 @@ pub(crate) fn answer(quorum: &QuorumAccess, id: &str, answer: &Answer) -> Result
     }
     let warning = too_late.then_some(TOO_LATE).or((is_signed && answered.txid.is_some()).then_some(SIGNED_BY_OTHERS));
     Ok(Vec::from_iter(warning.map(str::to_owned)))
+}
+
+/// The ledger can show that a request is paid before its asker says so.
+fn is_in_ledger(ledger: &SharedLedger, share_state: &EpochState, request: &[u8; 32]) -> bool {
+    record::payments(share_state, Some(request)).iter().any(|record| {
+        record.payment().is_some_and(|(txid, _)| signed(ledger.lock().ledger(), txid, &record.inputs).is_some())
+    })
 }
 
 /// Checks the approver, and publishes a replacement before its approval can be used.

@@ -66,6 +66,7 @@ fn policy() -> Policy {
 
 fn approval() -> Approval {
     Approval {
+        concerns: None,
         coordinator: member(2),
         txid: Some(txid(1)),
         transaction: vec![2; 3],

@@ -22,6 +22,7 @@ use crate::chain_view::ChainView;
 use crate::failure::Failure;
 use crate::ledger::SharedLedger;
 use crate::payments::error::{PaymentError, WaitError};
+use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::stored::Unsigned;
 use crate::payments::table::Active;
 use crate::payments::versions;
@@ -52,7 +53,7 @@ impl Owner for Attempts<'_> {
     }
 
     fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
-        let event = self.original_withdrawn().map_or(event, Event::End);
+        let event = self.original_lost().map_or(event, |error| Event::End(failure(&error)));
         let stored = self.payment.edit(|payment| {
             if payment.state.apply(event) && payment.state.is_waiting() {
                 payment.request.get_or_insert_with(|| (*request, self.unsigned.clone()));
@@ -73,7 +74,7 @@ impl Attempts<'_> {
         let result = attempt(Terms { owner: Some(self), payment, ..terms }).await;
         match (self.request(), result) {
             (_, Ok(tx)) => self.paid(tx),
-            (None, failed) => failed,
+            (None, Err(error)) => Err(self.explained(error)),
             (Some(_), failed) => self.repeat(failed.err(), deadline, terms, attempt).await,
         }
     }
@@ -96,7 +97,10 @@ impl Attempts<'_> {
                 return self.paid(tx);
             }
             let keys = self.quorum.signing_keys().map_err(SigningError::from)?;
-            let error = failed.take().or_else(|| self.obstacle(&keys, has_call, deadline, &missing));
+            let error = failed
+                .take()
+                .map(|error| self.explained(error))
+                .or_else(|| self.obstacle(&keys, has_call, deadline, &missing));
             let is_up_to_call =
                 |error: &PaymentError| error.contested_coin().is_some() || error.is_key_leased_elsewhere();
             let ending = error.as_ref().and_then(|error| ending_of(&keys, error));
@@ -163,11 +167,25 @@ impl Attempts<'_> {
         Ok(true)
     }
 
-    /// A fee bump must not bring back a payment that was cancelled or abandoned while the bump waited.
-    fn original_withdrawn(&self) -> Option<Ending> {
-        let original = self.unsigned.replaces.filter(|_| !self.unsigned.revives && self.completed().is_none())?;
-        withdrawal(&self.ledger.lock(), original)?;
-        Some(Ending::Failed(format!("transaction {original} was replaced or abandoned meanwhile")))
+    /// Why the transaction may no longer replace its original. Above all, a fee bump must not bring back a payment that was
+    /// cancelled or abandoned while the bump waited.
+    fn original_lost(&self) -> Option<PaymentError> {
+        let original = self.unsigned.replaces.filter(|_| self.completed().is_none())?;
+        let wallet = self.ledger.lock();
+        if let Err(error) = ensure_replaceable(self.chain, &wallet, wallet.ledger().get(&original)?) {
+            return Some(error.into());
+        }
+        withdrawal(&wallet, original).filter(|_| !self.unsigned.revives)?;
+        Some(
+            WaitError::Ended(Ending::Failed(format!("transaction {original} was replaced or abandoned meanwhile")))
+                .into(),
+        )
+    }
+
+    /// Gives a replacement that [`Self::original_lost`] has stopped the error that Core has for it.
+    fn explained(&self, error: PaymentError) -> PaymentError {
+        let was_stopped = matches!(self.payment.state(), State::Ended(Ending::Failed(_)));
+        was_stopped.then(|| self.original_lost()).flatten().unwrap_or(error)
     }
 
     /// Why no further attempt is made, if so.
@@ -177,7 +195,6 @@ impl Attempts<'_> {
         let endings = [
             published.and_then(|record| record.state.ending().cloned()),
             (Instant::now() >= deadline).then_some(Ending::Expired),
-            self.original_withdrawn(),
         ];
         let events = endings.into_iter().flatten().map(Event::End).chain([Event::Clock(self.chain.now())]);
         match events.fold(self.payment.state(), State::after).ending() {
@@ -187,6 +204,9 @@ impl Attempts<'_> {
             // Another payment under the same key may have spent a coin. The next attempt finds it.
             None if !has_call && self.payment.call.idempotency_key.is_some() => return None,
             None => {}
+        }
+        if let Some(error) = self.original_lost() {
+            return Some(error);
         }
         let wallet = self.ledger.lock();
         let is_rival = |record: &TxRecord| {
@@ -200,14 +220,16 @@ impl Attempts<'_> {
 fn ending_of(keys: &Keys, error: &PaymentError) -> Option<Ending> {
     match error {
         PaymentError::Signing(SigningError::Quorum(error)) => final_ending(&keys.share_state, error),
-        PaymentError::Waiting(WaitError::Expired(_)) => Some(Ending::Expired),
-        PaymentError::Waiting(WaitError::Ended(ending)) => Some(ending.clone()),
         other => Some(failure(other)),
     }
 }
 
 fn failure(error: &PaymentError) -> Ending {
-    Ending::Failed(error.to_string().trim_start_matches("Error: ").to_owned())
+    match error {
+        PaymentError::Waiting(WaitError::Expired(_)) => Ending::Expired,
+        PaymentError::Waiting(WaitError::Ended(ending)) => ending.clone(),
+        other => Ending::Failed(other.to_string().trim_start_matches("Error: ").to_owned()),
+    }
 }
 
 fn missing_of(error: &PaymentError) -> Option<MissingList> {

@@ -140,7 +140,7 @@ impl Guarded for Handle {
     async fn answer_approval(&self, id: &str, rejection: Option<&str>) -> Result<Vec<String>> {
         let id = id.to_owned();
         let answer = rejection.map_or(Answer::Approved, |reason| Answer::Rejected(reason.to_owned()));
-        self.run(async move |loaded| approvals::answer(&loaded.quorum, &id, &answer)).await
+        self.run(async move |loaded| approvals::answer(&loaded.ledger, &loaded.quorum, &id, &answer)).await
     }
 
     async fn audit_log(&self, count: u64, skip: u64) -> Result<Vec<AuditEntry>> {

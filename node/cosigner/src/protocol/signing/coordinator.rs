@@ -259,6 +259,7 @@ struct Request<'a> {
 
 impl Request<'_> {
     async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
+        self.check_standing()?;
         if self.terms.delegation == Delegation::ToOthers {
             return self.delegate().await;
         }

@@ -144,11 +144,10 @@ fn rejections(share_state: &EpochState, checked: &Checked, now: u64) -> Vec<Conc
         Some(spend) => question.txid == checked.txid || pay_the_same(&question.recipients(), &spend.recipients),
         None => Some(&question.text) == checked.text.as_ref(),
     };
-    let (approved, others): (Vec<_>, Vec<_>) = share_state
-        .enforcer()
-        .recent_questions(now, is_same)
-        .into_iter()
-        .partition(|(_, question)| question.answer == Some(Answer::Approved));
+    let (approved, others): (Vec<_>, Vec<_>) =
+        share_state.enforcer().recent_questions(now, is_same).into_iter().partition(|(request, question)| {
+            question.answer == Some(Answer::Approved) && !is_withdrawn(share_state, request, &question.coordinator, now)
+        });
     let eligible = eligible(share_state);
     let rejection = |(request, question): (_, Approval)| {
         let Some(Answer::Rejected(reason)) = question.answer else {

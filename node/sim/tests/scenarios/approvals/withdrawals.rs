@@ -70,6 +70,18 @@ async fn a_rejection_covers_the_same_payment_from_other_coins_and_no_other_payme
 }
 
 #[keyless_sim::test]
+async fn an_operator_who_approved_a_rejected_payment_is_asked_again() {
+    let office = Office::new(["ask", "ask", "refuse"]).await;
+    let psbt = office.draft(&[], 2).await;
+    office.send(0, &psbt).await;
+    office.approve(0).await;
+    office.listed(&office.reject(1).await, "rejected").await;
+    office.set_action(0, "sign").await;
+    assert_eq!(office.call(0, "testsigningpolicy", json!([psbt])).await["decision"], "ask");
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn an_approval_ends_with_its_request() {
     for state in ["aborted", "expired"] {
         let office = Office::new(["ask"; 3]).await;

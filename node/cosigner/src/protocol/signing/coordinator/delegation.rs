@@ -34,7 +34,6 @@ impl Request<'_> {
         if others.len() < needed {
             return Err(QuorumError::EveryMemberSigns);
         }
-        self.check_standing()?;
         let mut logged = entry(self.cx.chain, &self.asking(None), &self.checked);
         logged.set_outcome("delegate");
         self.share_state.enforcer().log_rate_limited(logged)?;
