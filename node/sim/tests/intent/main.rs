@@ -1,0 +1,57 @@
+//! A 2-of-3 quorum against a model of what its operators meant. `keyless_sim::seeds` chooses the seeds.
+//!
+//! No member may sign or volunteer what it knows to be withdrawn, no two signed transactions may pay one invoice together, and
+//! every listed state must be true.
+//!
+//! | Module | Owns |
+//! | --- | --- |
+//! | `model` | the rules, which share no code with the members |
+//! | `draw` | what a seed chooses |
+//! | `world` | the real members, and RPC calls to them |
+//! | `evidence` | reading frames, audit logs and listings |
+//! | `referee` | holding the evidence against the model |
+//! | `steps` | taking each step, and the end of a run |
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod draw;
+mod evidence;
+mod model;
+mod referee;
+mod steps;
+mod world;
+
+use keyless_sim::runtime;
+use keyless_sim::seeds::{self, Trace};
+
+use crate::draw::{ROUTES, STEPS};
+use crate::referee::Event;
+
+const DEFAULT_SEEDS: [u64; 14] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
+
+fn run(seed: u64) -> Trace<Event> {
+    Trace::record(seed, async |trace| steps::run(seed, trace).await)
+}
+
+/// What each half of the default seeds must exercise.
+fn expected() -> Vec<Event> {
+    use Event::*;
+    let listed = ["waiting", "paid", "rejected", "expired", "aborted", "pending"].map(Listed);
+    let others = [Ecdsa, Taproot, SignedApproval, QueuedRetry, Interruption, Replacement, Volunteered, FalseBump];
+    [&STEPS.map(Took)[..], &ROUTES.map(Signed), &listed, &others].concat()
+}
+
+#[test]
+fn intent_holds_for_even_seeds() {
+    seeds::run_half(0, &DEFAULT_SEEDS, &expected(), run);
+}
+
+#[test]
+fn intent_holds_for_odd_seeds() {
+    seeds::run_half(1, &DEFAULT_SEEDS, &expected(), run);
+}
+
+#[test]
+fn a_seed_of_the_model_replays() {
+    let seed = runtime::seed();
+    assert_eq!(run(seed).lines(), run(seed).lines());
+}
