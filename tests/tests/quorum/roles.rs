@@ -64,7 +64,7 @@ fn check_every_method(node: &Daemon) {
     }
     assert!(viewer.is_subset(&payer) && viewer.is_subset(&approver) && viewer.contains("listhistory"));
     assert_eq!(&payer - &viewer, &words(PAYING) & &methods);
-    assert_eq!(&approver - &viewer, words("approvesigning confirmlabel rejectsigning"));
+    assert_eq!(&approver - &viewer, words("approvesigning confirmlabel freezewallet rejectsigning"));
     assert_eq!(administrator, methods);
     let output = node.cli(&built("keyless-cli"), ["-rpcuser=viewer", "-rpcpassword=bitcoin", "getnewaddress"]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("needs the role payer"), "{output:?}");
@@ -151,7 +151,7 @@ fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
     let console = certificate.client(port);
     check_every_page(&console, "viewer", "");
     check_every_page(&console, "payer", PAYING_FORMS);
-    check_every_page(&console, "approver", "/addresses/confirm /approvals/approve /approvals/reject");
+    check_every_page(&console, "approver", "/addresses/confirm /approvals/approve /approvals/reject /freeze");
     let id = pending(second)["id"].clone();
     assert_eq!(client(second, "payer").fail("approvesigning", json!([id])).code, FORBIDDEN);
 
