@@ -53,7 +53,8 @@ pub fn contact(peers: &Messenger, share_state: &EpochState) -> Contact {
     let progress = |member: MemberId| match (peers.is_online(&member), peers.negotiated(&member).has(Feature::Facts)) {
         (false, _) => Progress::Offline,
         (true, true) => exchange.progress(member),
-        (true, false) => exchange.progress_without_facts(member),
+        // A release without facts has none to tell.
+        (true, false) => Progress::Heard { age: exchange.connected_for(member), has_news: false },
     };
     let others: Vec<_> = share_state.others().filter(|member| !suspended.contains(member)).map(progress).collect();
     Contact::of(share_state.threshold(), &others)
@@ -146,8 +147,7 @@ pub(crate) fn maintain(cx: Replication<'_>, announces_all: bool) {
         let digest = share_state.facts().digest();
         let sources = sources(cx.peers, share_state);
         for member in replicas(cx.peers, share_state) {
-            // The greeting may have been lost, or have come before the member had the wallet.
-            let wants_answer = sources.contains(&member) && share_state.exchange().progress(member) == Progress::Silent;
+            let wants_answer = sources.contains(&member) && share_state.exchange().is_answer_overdue(member);
             if share_state.exchange().note_announced(member, digest) || announces_all || wants_answer {
                 send(cx.peers, share_state, member, Request::Announce { digest, wants_answer });
             }

@@ -3,6 +3,7 @@
 mod contact;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
@@ -10,6 +11,7 @@ use tss_wallet::MemberId;
 use crate::env::Instant;
 use crate::session::admission::rate::Bucket;
 use crate::share::facts::size_of_fact;
+use crate::timeouts::MAINTENANCE_INTERVAL;
 use crate::wire::facts::{Fact, LogId, Position};
 use crate::wire::replication::{Digest, PAGE_BYTES};
 
@@ -26,7 +28,8 @@ struct Peer {
     announced: Option<Digest>,
     /// When this member first had all of the other's facts, over the present connection.
     caught_up_at: Option<Instant>,
-    without_facts_since: Option<Instant>,
+    /// When this wallet first noticed the present connection.
+    noticed_at: Option<Instant>,
     is_pulling: bool,
     /// The running pull began over an earlier connection.
     is_pull_stale: bool,
@@ -138,10 +141,14 @@ impl Exchange {
         })
     }
 
-    /// The progress with a connected member of a release without facts, which has none to tell.
-    pub(crate) fn progress_without_facts(&self, member: MemberId) -> Progress {
-        let since = self.peer(member, |peer| *peer.without_facts_since.get_or_insert_with(Instant::now));
-        Progress::Heard { age: since.elapsed(), has_news: false }
+    /// How long a member has been connected, counted from the first call.
+    pub(crate) fn connected_for(&self, member: MemberId) -> Duration {
+        self.peer(member, |peer| peer.noticed_at.get_or_insert_with(Instant::now).elapsed())
+    }
+
+    /// Whether a member should have answered the greeting by now. It may have been lost, or have come before the member had the wallet.
+    pub(crate) fn is_answer_overdue(&self, member: MemberId) -> bool {
+        self.progress(member) == Progress::Silent && self.connected_for(member) >= MAINTENANCE_INTERVAL / 2
     }
 
     pub(crate) fn reconciled(&self, member: MemberId, log: &LogId) -> Option<Position> {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::consensus::encode::deserialize_hex;
-use bitcoin::{Transaction, Txid};
+use bitcoin::{Amount, Transaction, Txid};
 use keyless_cosigner::protocol::gossip;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, Wallets};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund};
+use keyless_sim::cluster::{Cluster, fund, send};
 use keyless_sim::rpc::Client;
 use keyless_wallet::chain_view::Chain;
 use serde_json::{Value, json};
@@ -253,8 +253,8 @@ async fn sending_again_or_confirming_ends_an_abandonment_on_all_members() {
 async fn child_stays_abandoned_when_its_parent_is_sent_again() {
     let scene = Scene::new().await;
     let (parent, tx) = scene.pay().await;
-    let child = scene.call("bumpdeposit", json!([parent, {"fee_rate": 50}])).await;
-    let child: Txid = child["txid"].as_str().unwrap().parse().unwrap();
+    // The three other coins are not enough, so this spends the change.
+    let child = send(&scene.cluster.nodes[0].wallet("w"), Amount::from_int_btc(190)).await.unwrap();
     pause().await;
     scene.connect_last(false);
     scene.withdraw(parent, Way::Abandon).await;
