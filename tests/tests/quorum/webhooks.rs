@@ -205,7 +205,7 @@ fn each_loosening_and_a_freeze_are_announced_while_the_wallet_is_unloaded() {
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);
     let lines = [format!("webhook={}/b", receiver.url), format!("webhookcafile={}", certificate.chain().display())];
     quorum.members[1].options.conf.extend(lines);
-    let quorum = quorum.started();
+    let quorum = quorum.conf(INSTANT_RELAY).started();
     quorum.create_wallet("w");
     let event = |kind, warning: &str| receiver.event("/b", kind, "/type", &json!(warning));
     event("warning.raised", "backup_outdated");

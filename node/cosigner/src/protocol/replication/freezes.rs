@@ -58,7 +58,7 @@ fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authen
         suspended.remove(&cx.me());
         for (author, obeyed) in record.obeyed {
             if obeyed.freeze.number <= known.latest(&author)
-                || !concerns_this_member(share_state, &author, &obeyed)
+                || !concerns_this_member(cx.me(), share_state, &author, &obeyed)
                 || !obeyed.freeze.is_valid(&share_state.wallet(), &author)
             {
                 continue;
@@ -73,12 +73,14 @@ fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authen
 }
 
 /// A freeze from before this member joined, or by a former member, counts only while it is in force on the reporter.
-fn concerns_this_member(share_state: &EpochState, author: &MemberId, reported: &ObeyedFreeze) -> bool {
+fn concerns_this_member(me: MemberId, share_state: &EpochState, author: &MemberId, reported: &ObeyedFreeze) -> bool {
     if share_state.index_of(author).is_none() {
         return !reported.is_lifted && share_state.facts().authors().contains(author);
     }
-    let joined = || Some(rows::or_warn(share_state.db(), rosters::rosters(share_state.db()))?.first()?.0);
-    !reported.is_lifted || joined() <= Some(reported.freeze.epoch)
+    // A new member also stores the roster that dealt its share.
+    let rosters = rows::or_warn(share_state.db(), rosters::rosters(share_state.db())).unwrap_or_default();
+    let joined = rosters.iter().find(|(_, roster)| roster.index_of(&me).is_some()).map(|(epoch, _)| *epoch);
+    !reported.is_lifted || joined <= Some(reported.freeze.epoch)
 }
 
 /// Puts a new freeze in force and logs it. The caller then calls [`commit`].
