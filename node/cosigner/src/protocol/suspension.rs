@@ -39,6 +39,10 @@ pub fn suspend(
     })?;
     if reason.is_some() {
         requests::revoke_approvals(cx.publishing(), share_state, &member)?;
+    } else {
+        // The member's facts were ignored meanwhile, and may hold an abort or a cancellation.
+        share_state.exchange().forget(member);
+        replication::verify_contact(cx, share_state);
     }
     share_state.enforcer().sync()?;
     rollback::announce(cx.peers, share_state);
