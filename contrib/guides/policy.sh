@@ -20,7 +20,7 @@ holds alice .complete walletprocesspsbt "$psbt"
 everywhere run signing-policy '{cross_scheme: false}'
 refuses 'set cross_scheme to true' cli alice walletprocesspsbt "$psbt"
 
-on alice run signing-policy '"name": "blocks"'
+on alice run signet-mining '"name": "blocks"'
 on alice run signing-policy '"name": "suppliers"' '<address>' $stranger '<descriptor>' "$crossed"
 everywhere run signing-policy '"max_fee": 0.0005'
 get alice .policy getsigningpolicy >policy.json
