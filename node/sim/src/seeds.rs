@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, sha256};
@@ -99,9 +100,11 @@ fn run<E: Ord + Send>(scenario: fn(u64) -> Trace<E>, seed: u64, lines: usize) ->
 }
 
 /// Runs the seeds of one parity, so that two tests share them. The default seeds must exercise every `expected` event.
+/// While they have not, the `spares` follow.
 pub fn run_half<E: Ord + Send + Copy + Debug>(
     parity: u64,
     defaults: &[u64],
+    spares: Range<u64>,
     expected: &[E],
     scenario: fn(u64) -> Trace<E>,
 ) {
@@ -111,8 +114,12 @@ pub fn run_half<E: Ord + Send + Copy + Debug>(
     let first = number("KEYLESS_FIRST_SEED").unwrap_or(0);
     let chosen = number("KEYLESS_SEEDS").map(|count| first..first + count);
     let (mut failed, mut counts) = (Vec::new(), BTreeMap::<E, u32>::new());
-    let seeds = chosen.clone().map_or(defaults.to_vec(), Iterator::collect);
+    let seeds: Vec<u64> =
+        chosen.clone().map_or(defaults.iter().copied().chain(spares.clone()).collect(), Iterator::collect);
     for seed in seeds.into_iter().filter(|seed| seed % 2 == parity) {
+        if chosen.is_none() && spares.contains(&seed) && expected.iter().all(|event| counts.contains_key(event)) {
+            break;
+        }
         let trace = run(scenario, seed, TAIL_LINES);
         failed.extend(trace.failure().map(|failure| format!("seed {seed}: {failure}\n{}", replay_hint(seed))));
         trace.counts().iter().for_each(|(event, count)| *counts.entry(*event).or_default() += count);

@@ -44,7 +44,7 @@ const EXPECTED: [Event; 21] = [
 
 /// `costly` is an event that only this half must exercise.
 fn sweep_half(parity: u64, costly: Event) {
-    seeds::run_half(parity, &DEFAULT_SEEDS, &[&EXPECTED[..], &[costly]].concat(), sweep::run);
+    seeds::run_half(parity, &DEFAULT_SEEDS, 0..0, &[&EXPECTED[..], &[costly]].concat(), sweep::run);
 }
 
 #[test]

@@ -92,14 +92,13 @@ impl Step {
             Pay => &[Approve, Retry],
             Loosen | OpenOffice => &[SendAgain],
             SendAgain | SetPolicy | Unfreeze | Resume => &[Approve],
-            Approve => &[],
             Retry => &[Reject, Reject, Abort, Abort, JumpClock],
             Reject | ChangeAnswer => &[OpenOffice, Loosen, Reject, SendAgain, Approve],
             Abort => &[Loosen, SendAgain, Restart, Approve],
             Suspend => &[Approve, Approve, Resume],
             Freeze => &[Approve, Approve, Restart, Pay],
             DraftBump => &[DraftBump, DraftBump, Approve, SendByHand],
-            PayFromChange => &[DraftBump, Abandon, Leave],
+            PayFromChange => &[DraftBump, DraftBump, Abandon],
             Bump | Cancel => &[Approve, Restart, ExpireMempools, Return],
             Abandon => &[SendByHand, SendByHand, Return, Return, Restart, Retry, JumpClock],
             SendByHand => &[Mine, ExpireMempools],
@@ -107,7 +106,8 @@ impl Step {
             Mine => &[Reorganize],
             JumpClock => &[Approve, Return],
             Leave => &[Cancel, Abandon, Abort, Pay],
-            Restart | Return | Reorganize | MineEmpty => &[],
+            MineEmpty => &[JumpClock],
+            Approve | Restart | Return | Reorganize => &[],
         }
     }
 }
@@ -130,7 +130,7 @@ const THEMES: [Theme; 7] = [
     Theme {
         policies: &[Policy::Sign],
         routes: &[Route::Direct, Route::Keyed],
-        steps: &[Pay, PayFromChange, Cancel, Cancel, Bump, Abandon, Abandon, Leave, Return, ExpireMempools, JumpClock],
+        steps: &[Pay, PayFromChange, Cancel, Bump, Abandon, Leave, Leave, Return, ExpireMempools, MineEmpty],
     },
     // Delegation and suspension.
     Theme {
@@ -148,7 +148,7 @@ const THEMES: [Theme; 7] = [
     Theme {
         policies: &[Policy::Sign, Policy::Sign, Policy::Ask],
         routes: &[Route::Reviewed, Route::Reviewed, Route::Keyed],
-        steps: &[Pay, DraftBump, DraftBump, DraftBump, Approve, Approve, Bump, Cancel, Mine],
+        steps: &[Pay, PayFromChange, DraftBump, DraftBump, DraftBump, Approve, Approve, Bump, Cancel, Mine],
     },
     // Stopping a payment that is under way.
     Theme {
@@ -160,7 +160,7 @@ const THEMES: [Theme; 7] = [
     Theme {
         policies: &[Policy::Needs(2), Policy::Needs(2), Policy::Ask],
         routes: &ROUTES,
-        steps: &[Pay, Approve, Approve, ChangeAnswer, Abort, Abandon, SendByHand],
+        steps: &[Pay, Approve, Approve, ChangeAnswer, Abort, SetPolicy, Abandon, SendByHand],
     },
 ];
 

@@ -20,6 +20,8 @@ mod referee;
 mod steps;
 mod world;
 
+use std::ops::Range;
+
 use keyless_sim::runtime;
 use keyless_sim::seeds::{self, Trace};
 
@@ -27,6 +29,8 @@ use crate::draw::{ROUTES, STEPS};
 use crate::referee::Event;
 
 const DEFAULT_SEEDS: [u64; 14] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13];
+/// The steps of a seed depend on what the members do, so a change to them can leave a rare step to a later seed.
+const SPARE_SEEDS: Range<u64> = 14..100;
 
 fn run(seed: u64) -> Trace<Event> {
     Trace::record(seed, async |trace| steps::run(seed, trace).await)
@@ -35,19 +39,20 @@ fn run(seed: u64) -> Trace<Event> {
 /// What each half of the default seeds must exercise.
 fn expected() -> Vec<Event> {
     use Event::*;
-    let listed = ["waiting", "paid", "rejected", "expired", "aborted", "pending"].map(Listed);
+    let listed =
+        ["waiting", "paid", "rejected", "expired", "aborted", "partially_signed", "pending", "confirmed"].map(Listed);
     let others = [Ecdsa, Taproot, SignedApproval, QueuedRetry, Interruption, Replacement, Volunteered, FalseBump];
     [&STEPS.map(Took)[..], &ROUTES.map(Signed), &listed, &others].concat()
 }
 
 #[test]
 fn intent_holds_for_even_seeds() {
-    seeds::run_half(0, &DEFAULT_SEEDS, &expected(), run);
+    seeds::run_half(0, &DEFAULT_SEEDS, SPARE_SEEDS, &expected(), run);
 }
 
 #[test]
 fn intent_holds_for_odd_seeds() {
-    seeds::run_half(1, &DEFAULT_SEEDS, &expected(), run);
+    seeds::run_half(1, &DEFAULT_SEEDS, SPARE_SEEDS, &expected(), run);
 }
 
 #[test]

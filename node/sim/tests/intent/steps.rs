@@ -128,7 +128,9 @@ async fn finish(run: &mut Run) {
     mishaps::mine(run, Vec::new());
     run.watch(INSTANT).await;
     mishaps::jump_clock(run, 2 * DAY_S);
-    run.watch(2 * HEARING).await;
+    run.watch(3 * HEARING).await;
+    mishaps::mine_something(run);
+    run.watch(3 * HEARING).await;
 }
 
 async fn settle(run: &mut Run) {

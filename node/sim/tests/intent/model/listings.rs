@@ -95,6 +95,11 @@ impl Listings {
                 row["outcome"].as_str().map_or(Ok(()), |outcome| self.check_outcome(model, request.txid, outcome))
             }
             "partially_signed" => {
+                let block = model
+                    .money
+                    .is_settled(request.txid)
+                    .then_some(Act { on: call.order.origin, at: model.money.last_block_at });
+                require(!self.has_digested(model, block), "a block has spent one of its coins")?;
                 require(!request.signers.is_empty() || call.order.route == Route::Delegated, "nobody has signed")
             }
             _ => {

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{OutPoint, ScriptBuf, Transaction, Txid, WPubkeyHash};
@@ -71,6 +72,7 @@ pub struct Money {
     pub versions: BTreeMap<Txid, Version>,
     /// The transactions of each block after the wallet's deposit.
     pub blocks: Vec<Vec<Txid>>,
+    pub last_block_at: Duration,
 }
 
 impl Money {
@@ -111,6 +113,12 @@ impl Money {
     /// Whether it conflicts with a block.
     pub fn is_dead(&self, txid: Txid) -> bool {
         self.blocks.iter().flatten().any(|mined| self.conflict(txid, *mined))
+    }
+
+    /// Whether a block spends one of its own coins.
+    pub fn is_settled(&self, txid: Txid) -> bool {
+        let mut spent = self.blocks.iter().flatten().flat_map(|mined| coins(&self.versions[mined].tx));
+        spent.any(|coin| coins(&self.versions[&txid].tx).any(|own| own == coin))
     }
 
     /// A version, and the signed ones that a series of conflicts connects to it.

@@ -41,6 +41,7 @@ pub fn mine(run: &mut Run, txids: Vec<Txid>) {
         block.push(model.money.versions[txid].tx.as_ref().clone());
     }
     model.money.blocks.push(txids);
+    model.money.last_block_at = witness.at;
     run.world.chains[0].mine_only(&block);
 }
 

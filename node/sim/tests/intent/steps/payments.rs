@@ -75,7 +75,7 @@ pub async fn pay(run: &mut Run, route: Route) -> Option<()> {
     place(run, order).await
 }
 
-/// A complete transaction that can still confirm, mostly the current version of the latest payment.
+/// A complete transaction that can still confirm, mostly the current version of the latest payment or of its parent.
 fn unconfirmed(run: &mut Run, fits: impl Fn(&Version) -> bool) -> Option<(Txid, Version)> {
     let money = &run.referee.model.money;
     let open = money.versions.iter().filter(|(txid, version)| {
@@ -85,8 +85,12 @@ fn unconfirmed(run: &mut Run, fits: impl Fn(&Version) -> bool) -> Option<(Txid, 
             && !money.is_confirmed(**txid)
             && !money.is_dead(**txid)
     });
-    let rank = |version: &Version| 2 * version.order.payment + usize::from(version.replaced.is_none());
-    run.draw.latest(open.map(|(txid, version)| (rank(version), (*txid, version.clone()))))
+    let rank = |txid: &Txid, version: &Version| {
+        let descendants = money.versions.iter().filter(|(other, _)| money.lineage(**other).contains(txid));
+        let latest = descendants.map(|(_, descendant)| descendant.order.payment).max().unwrap();
+        2 * latest + usize::from(version.replaced.is_none())
+    };
+    run.draw.latest(open.map(|(txid, version)| (rank(txid, version), (*txid, version.clone()))))
 }
 
 pub async fn pay_from_change(run: &mut Run) -> Option<()> {
@@ -139,7 +143,10 @@ pub async fn draft_bump(run: &mut Run) -> Option<()> {
     let order = Order { payment: old.order.payment, replaces: Some(txid), ..new_order(run, route) };
     let mut inputs: Vec<_> = coins(&old.tx).collect();
     if inputs.len() > 1 {
-        inputs = vec![run.draw.any(inputs)?];
+        // Mostly the coin that the fewest versions spend.
+        let versions = &run.referee.model.money.versions;
+        let rarity = |coin| versions.values().filter(|version| coins(&version.tx).all(|spent| spent != coin)).count();
+        inputs = vec![run.draw.latest(inputs.into_iter().map(|coin| (rarity(coin), coin)))?];
     } else {
         let coin = run.draw.any(run.world.list(order.origin, "listunspent", json!([])).await)?;
         inputs.push(OutPoint::new(txid_of(&coin)?, coin["vout"].as_u64()? as u32));
