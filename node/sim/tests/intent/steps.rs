@@ -112,6 +112,7 @@ async fn interrupt(run: &mut Run) -> Option<()> {
 /// Removes every obstacle, so that only a withdrawal keeps a payment from being made. A wallet that signs nothing fails here.
 async fn finish(run: &mut Run) {
     mishaps::come_back(run).await;
+    mishaps::expire_withdrawn(run);
     while controls::resume(run).await.is_some() {}
     run.watch(2 * HEARING).await;
     controls::loosen(run).await;

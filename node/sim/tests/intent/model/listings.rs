@@ -74,8 +74,7 @@ impl Listings {
             return Ok(());
         }
         let (call, state) = (&model.consent.calls[request.call], text(row, "state"));
-        let is_signed = model.money.versions.get(&request.txid).is_some_and(|version| version.is_signed);
-        let has_signed = is_signed && request.signers.len() >= THRESHOLD;
+        let has_signed = request.signers.len() >= THRESHOLD;
         require(
             state == "paid" || !has_signed || !self.held.contains_key(&request.txid),
             "the wallet holds the payment",
@@ -91,8 +90,10 @@ impl Listings {
                 require(!self.has_digested(model, call.aborted.or(call.returned)), "its call has ended")
             }
             "paid" | "signed" => {
-                require(is_signed, "too few members have signed")?;
-                row["outcome"].as_str().map_or(Ok(()), |outcome| self.check_outcome(model, request.txid, outcome))
+                // A keyed request can be paid by the transaction of its retry.
+                let txid = txid_of(row).filter(|_| call.order.route == Route::Keyed).unwrap_or(request.txid);
+                require(model.money.is_signed_for(txid, call.order.payment), "too few members have signed")?;
+                row["outcome"].as_str().map_or(Ok(()), |outcome| self.check_outcome(model, txid, outcome))
             }
             "partially_signed" => {
                 let block = model
@@ -182,13 +183,10 @@ impl Listings {
             return Ok(());
         };
         match text(row, "state") {
-            "done" => {
-                let version = txid_of(row).and_then(|txid| model.money.versions.get(&txid));
-                require(
-                    version.is_some_and(|paid| paid.is_signed && paid.order.payment == call.order.payment),
-                    "it is unpaid",
-                )
-            }
+            "done" => require(
+                txid_of(row).is_some_and(|txid| model.money.is_signed_for(txid, call.order.payment)),
+                "it is unpaid",
+            ),
             "failed" => {
                 let mut own = model.consent.requests.values().filter(|request| request.call == index);
                 let has_paid =
@@ -212,10 +210,16 @@ fn check_cause(model: &Model, request: &Request, call: &Call, state: &str) -> Ch
         model.consent.calls.iter().filter(|other| other.order.payment == call.order.payment).count() == 1;
     let is_durable = route != Route::SignatureOnly && request.is_waiting();
     let must_wait = is_durable && has_safe_coins && is_only_call && !is_vetoed && !call.met_obstacle;
+    // Requests under one idempotency key end together.
+    let is_twin = |other: &Call| route == Route::Keyed && other.order.payment == call.order.payment;
+    let is_aborted =
+        call.aborted.is_some() || model.consent.calls.iter().any(|other| is_twin(other) && other.aborted.is_some());
+    let mut twins = model.consent.requests.values().filter(|other| is_twin(&model.consent.calls[other.call]));
+    let is_rejected = !request.rejecters.is_empty() || twins.any(|twin| !twin.rejecters.is_empty());
     match state {
-        "aborted" => require(call.aborted.is_some(), "nobody has aborted it"),
+        "aborted" => require(is_aborted, "nobody has aborted it"),
         "expired" => require(model.consent.clock + 1 >= call.clock + call.lifetime_s(), "its time is not up"),
-        "rejected" if request.rejecters.is_empty() && !call.met_obstacle => Err("nobody has rejected it".to_owned()),
+        "rejected" if !is_rejected && !call.met_obstacle => Err("nobody has rejected it".to_owned()),
         "rejected" | "refused" | "failed" => require(!must_wait, "enough members can still approve it"),
         _ => Err("the manual has no such state".to_owned()),
     }

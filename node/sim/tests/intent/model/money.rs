@@ -94,6 +94,10 @@ impl Money {
         self.versions.get_mut(&txid).unwrap_or_else(|| panic!("no call has asked for {txid}"))
     }
 
+    pub fn is_signed_for(&self, txid: Txid, payment: Payment) -> bool {
+        self.versions.get(&txid).is_some_and(|version| version.is_signed && version.order.payment == payment)
+    }
+
     pub fn is_confirmed(&self, txid: Txid) -> bool {
         self.blocks.iter().any(|block| block.contains(&txid))
     }

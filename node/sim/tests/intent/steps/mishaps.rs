@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bitcoin::Txid;
+use keyless_cosigner::env::Chain;
 use keyless_wallet::ChainView;
 use tokio::time::sleep;
 
@@ -29,6 +30,19 @@ pub fn expire_mempools(run: &mut Run) -> Option<()> {
     run.referee.note(format_args!("the mempools of {members:?} expire"));
     members.iter().for_each(|member| run.world.chains[*member].expire_all());
     Some(())
+}
+
+/// A member refuses to spend the coins of a withdrawn transaction while its own mempool holds that.
+pub fn expire_withdrawn(run: &Run) {
+    for (txid, _) in
+        run.referee.model.money.versions.iter().filter(|(_, version)| version.withdrawals().next().is_some())
+    {
+        run.world
+            .chains
+            .iter()
+            .filter(|chain| chain.mempool_transaction(txid).is_some())
+            .for_each(|chain| chain.expire(*txid));
+    }
 }
 
 pub fn mine(run: &mut Run, txids: Vec<Txid>) {
