@@ -164,6 +164,7 @@ impl LoadedWallet {
         self.ledger.sync_disk();
         self.replicator.maintain();
         self.broadcaster.rebroadcast_if_due();
+        self.payments.maintain();
         self.automatic_backup.start_if_due();
     }
 

@@ -105,6 +105,11 @@ impl Payments {
         }
     }
 
+    /// Periodic work.
+    pub(crate) fn maintain(&self) {
+        self.payer.table.end_lost_requests();
+    }
+
     /// Waits, up to a timeout, for the payments of a closed wallet to end.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.payer.drain(timeout).await;
@@ -144,7 +149,7 @@ impl Payments {
 
     /// Funds, signs, records and broadcasts a payment.
     pub(crate) async fn send(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent, WithStaleNote<SendError>> {
-        let payment = self.payer.table.begin(call_of(request, note));
+        let payment = self.payer.table.begin(self.call_of(request, note));
         let sent = self.send_request(&payment, request, note).await?;
         payment.finish(Ok(sent.txid));
         self.pool.refill_in_background();
@@ -179,7 +184,7 @@ impl Payments {
         request: SpendRequest,
         note: SendNote,
     ) -> Result<String, BackgroundError> {
-        self.in_background(call_of(&request, &note), async move |this: &Self, payment: &Active| {
+        self.in_background(self.call_of(&request, &note), async move |this: &Self, payment: &Active| {
             this.send_request(payment, &request, &note).await.map(|sent| sent.txid).map_err(Failure::from)
         })
     }
@@ -206,6 +211,16 @@ impl Payments {
             let sent = reviewed::send(&this.payer, payment, &reviewed, &note).await;
             sent.map_err(|error| this.payer.quorum.note_if_stale(error).into())
         })
+    }
+
+    fn call_of(&self, request: &SpendRequest, note: &SendNote) -> Call {
+        let recipients = request.recipients.iter().map(|to| (to.script.clone(), to.amount, to.subtract_fee)).collect();
+        let call =
+            Call { user: caller::user(), recipients, idempotency_key: note.idempotency_key.clone(), ..Call::default() };
+        let earlier =
+            self.payer.quorum.keys().map(|keys| call.requests_under_key(&keys.share_state, self.payer.chain.now()));
+        let ended = earlier.into_iter().flatten().filter(|record| record.state.ending().is_some());
+        Call { ended_before: ended.map(|record| (record.id, record.asked)).collect(), ..call }
     }
 
     fn in_background(
@@ -249,11 +264,6 @@ impl Payments {
         self.pool.refill_in_background();
         Ok(bumped)
     }
-}
-
-fn call_of(request: &SpendRequest, note: &SendNote) -> Call {
-    let recipients = request.recipients.iter().map(|to| (to.script.clone(), to.amount, to.subtract_fee)).collect();
-    Call { user: caller::user(), recipients, idempotency_key: note.idempotency_key.clone(), ..Call::default() }
 }
 
 /// A call whose coins are given: a sweep, a reviewed transaction or a replacement.

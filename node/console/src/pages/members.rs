@@ -43,7 +43,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             div.stack {
                 (card("Refresh the shares", page.post("/members/refresh", "stack", html! {
                     p.muted {
-                        "Every member gets a new share of the same keys, so a share stolen earlier becomes useless. \
+                        "Every member gets a new share of the same keys, so a share stolen earlier cannot sign with the new ones. \
                          All backups become outdated."
                     }
                     button data-confirm="Refresh the shares? Every member will need a new backup." { "Refresh shares" }

@@ -47,7 +47,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }))
             (card("A disk is dead or stolen, or a person leaves", html! {
                 p.muted {
-                    "A new machine takes the member's place, and the old share becomes useless. This needs no backup. \
+                    "A new machine takes the member's place, and the old share cannot sign with the new ones. This needs no backup. \
                      The new machine starts; then each member that stays lets it in."
                 }
                 div.actions {

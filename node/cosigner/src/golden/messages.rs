@@ -40,8 +40,12 @@ fn signed_approval() -> SignedApproval {
 
 fn referral() -> Box<Referral> {
     let SignRequest { subject, idempotency_key, coins, approval_seconds, .. } = sign_request();
-    let provenance =
-        Provenance { user: Some("ann".into()), origin: Some(member(1)), approvals: vec![signed_approval()], repeat: 0 };
+    let provenance = Provenance {
+        user: Some("ann".into()),
+        origin: Some(member(1)),
+        approvals: vec![signed_approval()],
+        ..Provenance::default()
+    };
     Box::new(Referral { subject, idempotency_key, coins, approval_seconds, provenance })
 }
 
@@ -339,4 +343,14 @@ fn quorum_frames() {
         let later = frame("within-session", &Message::Accept);
         assert_eq!(wire::open(&later.envelope, member(2), member(1), &header), Ok(Message::Accept));
     });
+}
+
+#[test]
+fn the_field_of_a_repeated_request_matches_the_golden_bytes() {
+    let mut referral = referral();
+    (referral.provenance.repeat, referral.provenance.rejected) = (2, Some([3; 32]));
+    let message = Message::AskApproval(referral);
+    let body = crate::wire::encode(&message).unwrap();
+    check("repeated-request", |golden| golden.bytes("ask-approval", &body));
+    assert_eq!(crate::wire::decode(&body).unwrap(), message);
 }

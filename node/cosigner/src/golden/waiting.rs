@@ -14,7 +14,7 @@ use crate::share::journal;
 use crate::wire::approval::repeated_id;
 use crate::wire::course::{
     ANSWER, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OperatorAnswer, PAYMENT,
-    VERSION, Version,
+    REJECTED, VERSION, Version,
 };
 
 const NOW: u64 = 1_700_000_000;
@@ -87,6 +87,7 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
             "version",
             &Version { inputs, recipients: vec![(vec![2; 3].into(), Amount::from_sat(3))], is_loose: true },
         );
+        golden.bytes("rejected-prefix", REJECTED);
         golden.bytes("repeated-id", &repeated_id(&[1; 32], 2));
         let (refresh, reshare) = (Matter::Refresh(Epoch(6)), Matter::Reshare(Epoch(7), roster()));
         golden.value("changes", &[refresh, reshare, Matter::Repair, Matter::Import([8; 32])]);

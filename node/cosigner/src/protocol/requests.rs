@@ -16,13 +16,14 @@ use crate::lifecycle::{Event, State, node_stopped};
 use crate::protocol::replication;
 use crate::protocol::requests::entries::{read, read_of, sync, write};
 use crate::schema::approval::{Answer, Approval, Purpose};
+use crate::session::messenger::Messenger;
 use crate::share::approvals::AnswerError;
 use crate::share::approvals::latest::LatestRequests;
 use crate::share::epoch::EpochState;
 use crate::wire::Message;
 use crate::wire::course::{
     ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, MAX_REASON, Matter,
-    OperatorAnswer, PAYMENT,
+    OperatorAnswer, PAYMENT, REJECTED,
 };
 use crate::wire::idempotency::digest;
 
@@ -41,6 +42,13 @@ pub fn publish_answer(cx: Publishing<'_>, share_state: &EpochState, request: &[u
         Answer::Approved => None,
         Answer::Rejected(reason) => Some(reason.chars().take(MAX_REASON).collect()),
     };
+    let question = share_state.enforcer().approval(request);
+    if let Some(subject) = question.and_then(|(question, _)| record::rejection_subject(&question.recipients())) {
+        let rejected = rejection.is_some().then_some(*request);
+        if rejected != read_of(share_state, REJECTED, &subject, &cx.me()) {
+            write(cx, share_state, (REJECTED, &subject), rejected);
+        }
+    }
     write_user(cx, share_state, ANSWERING_USER, request);
     write(cx, share_state, (ANSWER, request), Some(OperatorAnswer { rejection }));
     sync(share_state);
@@ -122,16 +130,31 @@ pub fn publish_state(cx: Publishing<'_>, share_state: &EpochState, request: &[u8
         return;
     }
     // Members of earlier releases get no facts.
-    for member in share_state.others().filter(|member| !replication::replicates(cx.peers, member)) {
-        let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
-        cx.peers.send(&header, 0, member, &Message::Withdrawn(*request));
+    withdraw(
+        cx.peers,
+        share_state,
+        request,
+        share_state.others().filter(|member| !replication::replicates(cx.peers, member)),
+    );
+}
+
+/// Tells members that their operators need not answer a request any more.
+pub(crate) fn withdraw(
+    peers: &Messenger,
+    share_state: &EpochState,
+    request: &[u8; 32],
+    members: impl Iterator<Item = MemberId>,
+) {
+    for member in members {
+        let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
+        peers.send(&header, 0, member, &Message::Withdrawn(*request));
     }
 }
 
-/// Ends the requests of this member that a restart has cut off, except for the stored ones that go on.
-pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, stored: &[[u8; 32]]) {
+/// Ends the open requests of this member that nothing goes on with after a restart or a restore.
+pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, goes_on: impl Fn(&record::Record) -> bool) {
     for record in record::payments(share_state, None) {
-        if record.asker == cx.me() && record.state.is_waiting() && !stored.contains(&record.id) {
+        if record.asker == cx.me() && record.state.is_waiting() && !goes_on(&record) {
             let state = record.state.after(Event::Clock(cx.chain.now())).after(Event::End(node_stopped()));
             publish_state(cx, share_state, &record.id, &state);
         }

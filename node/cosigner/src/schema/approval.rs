@@ -120,7 +120,7 @@ pub enum Concern {
 }
 
 impl Concern {
-    fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             // The count changes as attempts start and end.
             (Self::Policy(Denial::Often(coin, _)), Self::Policy(Denial::Often(other, _))) => coin == other,

@@ -73,9 +73,12 @@ pub struct Provenance {
     pub origin: Option<MemberId>,
     #[serde(deserialize_with = "approvals")]
     pub approvals: Vec<SignedApproval>,
-    /// How many requests for the same transaction were withdrawn before. It travels in a field of its own.
+    /// How many requests for the same transaction were withdrawn before. This and `rejected` travel in a field of their own.
     #[serde(skip)]
     pub repeat: u32,
+    /// A request for the same payment that an operator has rejected. A signer that was away may not have heard of it yet.
+    #[serde(skip)]
+    pub rejected: Option<[u8; 32]>,
 }
 
 /// The id of a request that repeats withdrawn ones. Answers are bound to the id, so none carries over.

@@ -2,6 +2,7 @@
 //!
 //! All have the topic `REQUEST`. A subject is a prefix and an id.
 
+use bitcoin::hashes::{Hash, HashEngine, sha256};
 use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Deserializer, Serialize};
 use tss_wallet::{Epoch, MemberId, Roster};
@@ -20,6 +21,8 @@ pub const ASKING_USER: &[u8] = b"u/";
 pub const ANSWERING_USER: &[u8] = b"v/";
 /// The id of the author's latest request under an idempotency key, by the key's digest.
 pub const KEY: &[u8] = b"i/";
+/// The id of the latest request for a payment that the author's operator has rejected and not approved since, by [`payment_digest`].
+pub const REJECTED: &[u8] = b"r/";
 /// A [`Version`] that the author's operator has approved, by request id.
 pub const VERSION: &[u8] = b"s/";
 
@@ -126,4 +129,17 @@ pub struct BlockingCall {
     pub is_cut_off: bool,
     /// Unix time after which the same payment counts as a new one.
     pub until: u64,
+}
+
+/// The hash of a payment's recipients and amounts, in any order.
+pub fn payment_digest<'a>(recipients: impl Iterator<Item = (&'a ScriptBuf, Amount)>) -> [u8; 32] {
+    let mut recipients = Vec::from_iter(recipients);
+    recipients.sort_unstable();
+    let mut engine = sha256::Hash::engine();
+    engine.input(b"keyless/call/v1");
+    for (script, amount) in recipients {
+        engine.input(script.wscript_hash().as_byte_array());
+        engine.input(&amount.to_sat().to_be_bytes());
+    }
+    sha256::Hash::from_engine(engine).to_byte_array()
 }

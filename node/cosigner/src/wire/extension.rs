@@ -17,7 +17,7 @@ pub(super) const IMPORTED_KEYS: u16 = 6;
 pub(super) const PROVENANCE: u16 = 7;
 /// On `Message::Sign`, without a value: the signers run `EcdsaMode::V2`.
 pub(super) const ECDSA_V2: u16 = 8;
-/// On `Message::Sign`, `AskApproval` and `Delegate`: `Provenance::repeat`.
+/// On `Message::Sign`, `AskApproval` and `Delegate`: `Provenance::repeat` and `rejected`.
 pub(super) const REPEAT: u16 = 11;
 const KNOWN_TAGS: [u16; 5] = [RERANDOMIZED_R, IMPORTED_KEYS, PROVENANCE, ECDSA_V2, REPEAT];
 

@@ -152,10 +152,10 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
 }
 
 fn with_repeat(body: Vec<u8>, provenance: &Provenance) -> Result<Vec<u8>, WireError> {
-    if provenance.repeat == 0 {
+    if provenance.repeat == 0 && provenance.rejected.is_none() {
         return Ok(body);
     }
-    let value = postcard::to_allocvec(&provenance.repeat).map_err(|_| WireError::Body)?;
+    let value = postcard::to_allocvec(&(provenance.repeat, provenance.rejected)).map_err(|_| WireError::Body)?;
     extension::append_field(body, extension::REPEAT, Blob(value))
 }
 
@@ -170,10 +170,12 @@ pub fn decode(body: &[u8]) -> Result<Message, WireError> {
                 request.provenance = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }
             (Message::Sign(request), extension::REPEAT) => {
-                request.provenance.repeat = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+                (request.provenance.repeat, request.provenance.rejected) =
+                    postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }
             (Message::AskApproval(referral) | Message::Delegate(referral), extension::REPEAT) => {
-                referral.provenance.repeat = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
+                (referral.provenance.repeat, referral.provenance.rejected) =
+                    postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }
             (Message::Reshare(proposal), extension::IMPORTED_KEYS) => {
                 proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;

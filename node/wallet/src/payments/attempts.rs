@@ -53,7 +53,11 @@ impl Owner for Attempts<'_> {
     }
 
     fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
-        let event = self.original_lost().map_or(event, |error| Event::End(failure(&error)));
+        let event = self
+            .original_lost()
+            .map(|error| failure(&error))
+            .or_else(|| self.twin_withdrawn())
+            .map_or(event, Event::End);
         let stored = self.payment.edit(|payment| {
             if payment.state.apply(event) && payment.state.is_waiting() {
                 payment.request.get_or_insert_with(|| (*request, self.unsigned.clone()));
@@ -149,7 +153,7 @@ impl Attempts<'_> {
 
     fn completed(&self) -> Option<Transaction> {
         let (wallet, inputs) = (self.ledger.lock(), Vec::from_iter(self.unsigned.inputs()));
-        versions::signed(wallet.ledger(), unsigned_txid(&self.unsigned.tx), &inputs)
+        versions::paid_by(&wallet, &self.payment.state(), unsigned_txid(&self.unsigned.tx), &inputs)
             .map(|record| record.tx.as_ref().clone())
     }
 
@@ -182,6 +186,13 @@ impl Attempts<'_> {
         )
     }
 
+    /// A retry on another member opens a request of its own if the first asker is down. Rejecting or aborting one ends both.
+    fn twin_withdrawn(&self) -> Option<Ending> {
+        let keys = self.request().and_then(|_| self.quorum.keys())?;
+        let twins = self.payment.call.requests_under_key(&keys.share_state, self.chain.now());
+        twins.iter().filter_map(|twin| twin.state.withdrawal()).find(|ending| **ending != Ending::Expired).cloned()
+    }
+
     /// Gives a replacement that [`Self::original_lost`] has stopped the error that Core has for it.
     fn explained(&self, error: PaymentError) -> PaymentError {
         let was_stopped = matches!(self.payment.state(), State::Ended(Ending::Failed(_)));
@@ -195,6 +206,7 @@ impl Attempts<'_> {
         let endings = [
             published.and_then(|record| record.state.ending().cloned()),
             (Instant::now() >= deadline).then_some(Ending::Expired),
+            self.twin_withdrawn(),
         ];
         let events = endings.into_iter().flatten().map(Event::End).chain([Event::Clock(self.chain.now())]);
         match events.fold(self.payment.state(), State::after).ending() {
@@ -212,7 +224,10 @@ impl Attempts<'_> {
         let is_rival = |record: &TxRecord| {
             record.is_live() && (Some(record.txid) != self.unsigned.replaces || record.is_confirmed())
         };
-        self.unsigned.inputs().find(|coin| wallet.ledger().spenders(*coin).any(is_rival)).map(PaymentError::CoinSpent)
+        self.unsigned
+            .inputs()
+            .find(|coin| wallet.ledger().spenders(*coin).any(is_rival) || versions::is_gone(wallet.ledger(), *coin))
+            .map(PaymentError::CoinSpent)
     }
 }
 

@@ -20,7 +20,6 @@ use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::idempotency::{self, KeyLease};
-use keyless_cosigner::protocol::requests::record::{self, Record};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::wire::idempotency::{PaymentClaim, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
@@ -112,7 +111,6 @@ impl IdempotentPayment<'_> {
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let cosigner = self.keys.quorum.core();
         let must_stop = || payment.must_stop();
-        let before_call = self.requests();
         let mut lease =
             idempotency::lease(cosigner.key_leases(), &self.keys.share_state, self.key, approval, &must_stop).await?;
         let mut attempts = 0;
@@ -121,7 +119,7 @@ impl IdempotentPayment<'_> {
                 return already_paid(txid);
             }
             if lease.was_queued() {
-                self.check_not_withdrawn(&before_call).await.map_err(PaymentError::from)?;
+                self.check_not_withdrawn(payment).await.map_err(PaymentError::from)?;
             }
             let gossiped = self.gossiped_coins(&lease).await?;
             let before = lease.claims().clone();
@@ -146,22 +144,11 @@ impl IdempotentPayment<'_> {
         }
     }
 
-    /// Each member's latest request under the key that has waited for an operator.
-    fn requests(&self) -> Vec<Record> {
-        let (share_state, now) = (&self.keys.share_state, self.payer.chain.now());
-        record::under_key(share_state, self.key).into_iter().map(|record| record.at(share_state, now)).collect()
-    }
-
     /// A retry that was queued behind a request shares its rejection, abort or expiry.
-    async fn check_not_withdrawn(&self, before_call: &[Record]) -> Result<(), WaitError> {
-        let was_over = |record: &Record| {
-            before_call
-                .iter()
-                .any(|old| (old.id, old.asked) == (record.id, record.asked) && old.state.ending().is_some())
-        };
+    async fn check_not_withdrawn(&self, payment: &Active) -> Result<(), WaitError> {
         let began = Instant::now();
         loop {
-            let ahead = Vec::from_iter(self.requests().into_iter().filter(|record| !was_over(record)));
+            let ahead = payment.call.requests_under_key(&self.keys.share_state, self.payer.chain.now());
             if let Some(ending) = ahead.iter().find_map(|record| record.state.withdrawal()) {
                 return Err(WaitError::Ended(ending.clone()));
             }
@@ -288,10 +275,7 @@ impl IdempotentPayment<'_> {
         let Ok((params, _)) = self.payer.funder.spend_params(self.request, &[]) else { return Ok(Vec::new()) };
         let wallet = self.ledger.lock();
         let ledger = wallet.ledger();
-        let is_gone = |coin: OutPoint| {
-            ledger.spenders(coin).any(TxRecord::is_confirmed)
-                || ledger.get(&coin.txid).is_some_and(TxRecord::is_block_conflicted)
-        };
+        let is_gone = |coin: OutPoint| versions::is_gone(ledger, coin);
         let is_lost = |claim: &PaymentClaim| {
             let spenders = claim.inputs.iter().flat_map(|coin| ledger.spenders(*coin));
             let mut impossible = spenders.filter(|record| record.is_block_conflicted());
@@ -355,6 +339,14 @@ fn current_version<'a>(wallet: &'a Wallet, record: &'a TxRecord) -> Option<&'a T
     let versions = versions::linked(wallet.ledger(), record, |old, new| {
         old.replaced_by == Some(new.txid) || new.replaces == Some(old.txid)
     });
-    let possible = versions.into_iter().filter(|record| !record.is_abandoned() && !record.is_block_conflicted());
-    possible.min_by_key(|record| (record.is_mempool_conflicted(), withdrawal(wallet, record.txid).is_some()))
+    let possible = || versions.iter().copied().filter(|version| !version.is_block_conflicted());
+    // A cancellation is final, also after it has left the mempool or was abandoned.
+    let is_cancellation = |version: &&TxRecord| {
+        version.txid != record.txid && version.tx.output.iter().all(|output| wallet.is_change(&output.script_pubkey))
+    };
+    possible()
+        .find(|version| version.is_confirmed() || version.in_mempool())
+        .or_else(|| possible().max_by_key(|version| version.order).filter(is_cancellation))
+        .or_else(|| possible().find(|version| withdrawal(wallet, version.txid).is_none()))
+        .or_else(|| possible().find(|version| version.is_mempool_conflicted() && !version.is_abandoned()))
 }

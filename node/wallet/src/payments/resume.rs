@@ -21,6 +21,7 @@ use crate::payments::payer::Payer;
 use crate::payments::replaceable::outputs_of;
 use crate::payments::stored::{StoredPayment, Unsigned};
 use crate::payments::table::{Active, Entry};
+use crate::payments::versions::is_gone;
 use crate::quorum::{Keys, Quorum};
 use crate::signer::SigningError;
 
@@ -107,7 +108,7 @@ async fn attempt(
     if let Some(tx) = txid.and_then(|txid| Some(ledger.lock().ledger().get(&txid)?.tx.as_ref().clone())) {
         return Ok(tx);
     }
-    match unsigned.inputs().find(|coin| ledger.spender(coin).is_some()) {
+    match unsigned.inputs().find(|coin| ledger.spender(coin).is_some() || is_gone(ledger.lock().ledger(), *coin)) {
         Some(coin) => Err(PaymentError::CoinSpent(coin)),
         None => sign().await,
     }

@@ -2,11 +2,12 @@
 
 pub(crate) mod migration;
 
-use bitcoin::hashes::{Hash, HashEngine, sha256};
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxOut, Txid};
+use keyless_cosigner::EpochState;
 use keyless_cosigner::lifecycle::State;
+use keyless_cosigner::protocol::requests::record::{self, Record};
 use keyless_cosigner::schema::rows;
-use keyless_cosigner::wire::course::Ending;
+use keyless_cosigner::wire::course::{Ending, payment_digest};
 use serde::{Deserialize, Serialize};
 use tss_wallet::store::Batch;
 use tss_wallet::wallet::feed::SendNote;
@@ -24,6 +25,8 @@ pub(crate) struct Call {
     /// Each script, its amount, and whether the fee is subtracted from it. Empty if the caller has chosen the coins.
     pub recipients: Vec<(ScriptBuf, Amount, bool)>,
     pub idempotency_key: Option<String>,
+    /// The requests under that key which had ended before the call, each with its start.
+    pub ended_before: Vec<([u8; 32], u64)>,
     /// The caller was told the payment's id, and does not wait for the result.
     pub is_background: bool,
     /// The other members sign it without this one.
@@ -33,20 +36,21 @@ pub(crate) struct Call {
 impl Call {
     /// The hash of the recipients and amounts, in any order.
     pub fn digest(&self) -> [u8; 32] {
-        let mut recipients = Vec::from_iter(self.recipients.iter().map(|(script, amount, _)| (script, amount)));
-        recipients.sort_unstable();
-        let mut engine = sha256::Hash::engine();
-        engine.input(b"keyless/call/v1");
-        for (script, amount) in recipients {
-            engine.input(script.wscript_hash().as_byte_array());
-            engine.input(&amount.to_sat().to_be_bytes());
-        }
-        sha256::Hash::from_engine(engine).to_byte_array()
+        payment_digest(self.recipients.iter().map(|(script, amount, _)| (script, *amount)))
     }
 
     /// Whether only the recipients tell a retry. Any other retry has the same idempotency key or spends the same coins.
     pub fn is_plain(&self) -> bool {
         self.idempotency_key.is_none() && !self.recipients.is_empty()
+    }
+
+    /// Each member's latest request under the call's idempotency key, unless it had ended before the call.
+    pub fn requests_under_key(&self, share_state: &EpochState, now: u64) -> Vec<Record> {
+        let latest = self.idempotency_key.iter().flat_map(|key| record::under_key(share_state, key));
+        latest
+            .filter(|record| !self.ended_before.contains(&(record.id, record.asked)))
+            .map(|record| record.at(share_state, now))
+            .collect()
     }
 
     /// What a retry is recognized by if the call is cut off.

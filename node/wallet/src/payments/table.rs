@@ -4,6 +4,7 @@
 //! The ledger's lock may be held while the table's is taken, never the reverse.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bitcoin::Txid;
 use keyless_cosigner::env::entropy;
@@ -55,6 +56,8 @@ pub(crate) struct PaymentTable {
     chain: Arc<dyn ChainView>,
     /// Oldest first.
     entries: Mutex<Vec<Entry>>,
+    /// Whether [`Self::end_lost_requests`] has run.
+    has_compared: AtomicBool,
 }
 
 /// The result of [`PaymentTable::begin_background`].
@@ -66,7 +69,7 @@ pub(crate) enum Begun {
 
 impl PaymentTable {
     pub fn new(ledger: Arc<SharedLedger>, quorum: Arc<QuorumAccess>, chain: Arc<dyn ChainView>) -> Self {
-        Self { ledger, quorum, chain, entries: Mutex::default() }
+        Self { ledger, quorum, chain, entries: Mutex::default(), has_compared: AtomicBool::default() }
     }
 
     /// Loads the rows. The payments that wait stay active, for [`Self::resumed`].
@@ -89,9 +92,24 @@ impl PaymentTable {
             self.publish(&payment);
             entries.push(Entry { is_active: payment.state.is_waiting(), payment });
         }
-        requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, &waiting);
+        requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, |record| {
+            waiting.contains(&record.id)
+        });
         self.prune(&mut entries);
         Ok(())
+    }
+
+    /// Once this member has caught up, ends its requests that the others remember and a restored backup lacks.
+    pub fn end_lost_requests(&self) {
+        let Some(keys) = self.quorum.keys().filter(|keys| keys.share_state.exchange().is_current()) else { return };
+        if !self.has_compared.swap(true, Ordering::Relaxed) {
+            let entries = self.entries.lock();
+            let is_held =
+                |id| entries.iter().flat_map(|entry| &entry.payment.request).any(|(request, _)| *request == id);
+            requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, |record| {
+                !record.is_stored || is_held(record.id)
+            });
+        }
     }
 
     /// The payments that waited when the wallet was closed. Call it once.
@@ -211,7 +229,7 @@ impl PaymentTable {
     /// Lets the ledger decide the stopped payments that others may have completed.
     pub fn settle(&self) {
         for Entry { payment, .. } in self.select(|entry| !entry.is_active && entry.payment.state.is_released()) {
-            let event = versions::settlement(self.ledger.lock().ledger(), payment.txid, &payment.inputs);
+            let event = versions::settlement(&self.ledger.lock(), &payment.state, payment.txid, &payment.inputs);
             if let Some(event) = event {
                 self.warn_if_failed(self.edit(payment.id, |payment| payment.state.apply(event)));
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
-use keyless_cosigner::lifecycle::Event;
+use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::wire::course::{Ending, Version};
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_rpc::wallet::backend::{PaymentOutcome, PaymentVersion};
@@ -34,11 +34,23 @@ pub(crate) fn signed<'a>(ledger: &'a Ledger, txid: Txid, inputs: &[OutPoint]) ->
     ledger.get(&txid).or_else(|| ledger.spenders(*inputs.first()?).find(|record| unsigned_txid(&record.tx) == txid))
 }
 
+/// The transaction that has paid a request. A request to sign a withdrawn transaction again is not paid by its earlier signatures.
+pub(crate) fn paid_by<'a>(wallet: &'a Wallet, state: &State, txid: Txid, inputs: &[OutPoint]) -> Option<&'a TxRecord> {
+    let was_signed = state.is_released() || matches!(state, State::Ended(Ending::Done | Ending::Paid(_)));
+    signed(wallet.ledger(), txid, inputs).filter(|record| was_signed || withdrawal(wallet, record.txid).is_none())
+}
+
+/// Whether a block has spent a coin, or has ruled out the transaction that made it.
+pub(crate) fn is_gone(ledger: &Ledger, coin: OutPoint) -> bool {
+    ledger.spenders(coin).any(TxRecord::is_confirmed)
+        || ledger.get(&coin.txid).is_some_and(TxRecord::is_block_conflicted)
+}
+
 /// What the ledger says about a request for a transaction, if anything.
-pub(crate) fn settlement(ledger: &Ledger, txid: Option<Txid>, inputs: &[OutPoint]) -> Option<Event> {
-    match txid.and_then(|txid| signed(ledger, txid, inputs)) {
+pub(crate) fn settlement(wallet: &Wallet, state: &State, txid: Option<Txid>, inputs: &[OutPoint]) -> Option<Event> {
+    match txid.and_then(|txid| paid_by(wallet, state, txid, inputs)) {
         Some(record) => Some(Event::End(Ending::Paid(record.txid))),
-        None => distinct_spenders(ledger, inputs).any(TxRecord::is_confirmed).then_some(Event::Conflict),
+        None => inputs.iter().any(|coin| is_gone(wallet.ledger(), *coin)).then_some(Event::Conflict),
     }
 }
 
@@ -81,29 +93,38 @@ pub(crate) fn history(wallet: &Wallet, txid: Txid) -> Option<(PaymentOutcome, Ve
     let mut all = linked(ledger, own, |_, _| true);
     all.truncate(MAX_VERSIONS);
     all.sort_by_key(|record| record.order);
-    let version = |record: &TxRecord| {
-        let status = match withdrawal(wallet, record.txid) {
-            _ if record.is_confirmed() => PaymentOutcome::Confirmed,
-            // Whatever the operators meant, a miner can take it from there.
-            _ if record.in_mempool() => PaymentOutcome::Pending,
-            Some(Withdrawal::Replaced { .. }) => PaymentOutcome::Replaced,
-            _ if record.is_block_conflicted() || record.is_mempool_conflicted() => PaymentOutcome::Conflicted,
-            Some(Withdrawal::Abandoned | Withdrawal::Descends { .. }) => PaymentOutcome::Abandoned,
-            None => PaymentOutcome::Pending,
-        };
-        PaymentVersion::new(
-            record.txid,
-            Effect::of(payments_of(wallet, &own.tx), payments_of(wallet, &record.tx)),
-            status,
-        )
-    };
-    let versions = Vec::from_iter(all.into_iter().map(version));
+    // A cancellation's own record compares the versions with the payment that it cancels.
+    let paid = [own].iter().chain(&all).map(|record| payments_of(wallet, &record.tx)).find(|paid| !paid.is_empty());
+    let effect = |record: &TxRecord| Effect::of(paid.clone().unwrap_or_default(), payments_of(wallet, &record.tx));
+    let versions = Vec::from_iter(
+        all.iter().map(|record| PaymentVersion::new(record.txid, effect(record), status(wallet, record))),
+    );
     let has = |effect, status| versions.iter().any(|version| (version.effect, version.status) == (effect, status));
+    let same = effect(own);
+    let is_ruled_out = all.iter().filter(|record| effect(record) == same).all(|record| record.is_block_conflicted());
     let outcome = [
-        (has(Effect::FeeBump, PaymentOutcome::Confirmed), PaymentOutcome::Confirmed),
-        (has(Effect::FeeBump, PaymentOutcome::Pending), PaymentOutcome::Pending),
-        (has(Effect::Cancellation, PaymentOutcome::Confirmed), PaymentOutcome::Cancelled),
-        (has(Effect::FeeBump, PaymentOutcome::Abandoned), PaymentOutcome::Abandoned),
+        (has(same, PaymentOutcome::Confirmed), PaymentOutcome::Confirmed),
+        (has(same, PaymentOutcome::Pending), PaymentOutcome::Pending),
+        (is_ruled_out && has(Effect::Cancellation, PaymentOutcome::Confirmed), PaymentOutcome::Cancelled),
+        (has(same, PaymentOutcome::Abandoned), PaymentOutcome::Abandoned),
     ];
-    Some((outcome.into_iter().find(|(holds, _)| *holds).map_or(version(own).status, |(_, outcome)| outcome), versions))
+    Some((
+        outcome.into_iter().find(|(holds, _)| *holds).map_or_else(|| status(wallet, own), |(_, outcome)| outcome),
+        versions,
+    ))
+}
+
+fn status(wallet: &Wallet, record: &TxRecord) -> PaymentOutcome {
+    match withdrawal(wallet, record.txid) {
+        _ if record.is_confirmed() => PaymentOutcome::Confirmed,
+        // Whatever the operators meant, a miner can take it from there.
+        _ if record.in_mempool() => PaymentOutcome::Pending,
+        Some(Withdrawal::Replaced { .. }) => PaymentOutcome::Replaced,
+        _ if record.is_block_conflicted() || record.is_mempool_conflicted() => PaymentOutcome::Conflicted,
+        Some(Withdrawal::Descends { from }) if withdrawal(wallet, from) != Some(Withdrawal::Abandoned) => {
+            PaymentOutcome::Conflicted
+        }
+        Some(Withdrawal::Abandoned | Withdrawal::Descends { .. }) => PaymentOutcome::Abandoned,
+        None => PaymentOutcome::Pending,
+    }
 }

@@ -31,7 +31,7 @@ pub(crate) fn payment_record(
             |other: &Record| other.state.withdrawal().is_none() && other.payment().is_some_and(|(of, _)| of == txid);
         record.state.withdrawal().is_some() && all[position + 1..].iter().any(is_later)
     };
-    let event = match versions::settlement(wallet.ledger(), Some(txid), &record.inputs) {
+    let event = match versions::settlement(&wallet, &record.state, Some(txid), &record.inputs) {
         // The transaction is then the later request's.
         Some(Event::End(_)) if was_sent_again() => Some(Event::Conflict),
         event => event,

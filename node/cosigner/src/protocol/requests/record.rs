@@ -9,12 +9,13 @@ use tss_wallet::text::escape_controls;
 
 use crate::lifecycle::{Event, State};
 use crate::protocol::requests::entries::{Published, plausible, read, read_of};
+use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::share::approvals::KEEP_SECONDS;
 use crate::share::epoch::EpochState;
 use crate::wire::approval::user_name;
 use crate::wire::course::{
     ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON, MAX_RECIPIENTS,
-    Matter, OperatorAnswer, PAYMENT,
+    Matter, OperatorAnswer, PAYMENT, REJECTED, payment_digest,
 };
 use crate::wire::idempotency::digest;
 
@@ -158,6 +159,22 @@ pub fn answers(share_state: &EpochState, request: &[u8; 32]) -> Vec<GivenAnswer>
     let mut all = Vec::from_iter(read(share_state, ANSWER, Some(request)).into_iter().map(answer));
     all.sort_by_key(|answer| (answer.time, answer.member));
     all
+}
+
+/// The subject under which the rejections of a payment are found. Paying nobody is like no other payment.
+pub(super) fn rejection_subject(recipients: &[(ScriptBuf, Amount)]) -> Option<[u8; 32]> {
+    (!recipients.is_empty()).then(|| payment_digest(recipients.iter().map(|(script, amount)| (script, *amount))))
+}
+
+/// The latest request for these recipients and amounts that each member has rejected, until a day after it would have expired.
+pub(crate) fn recently_rejected(
+    share_state: &EpochState,
+    recipients: &[(ScriptBuf, Amount)],
+    now: u64,
+) -> Vec<[u8; 32]> {
+    let latest =
+        rejection_subject(recipients).into_iter().flat_map(|subject| read(share_state, REJECTED, Some(&subject)));
+    latest.filter(|entry| entry.time + OPEN_SECONDS_UNATTENDED + KEEP_SECONDS > now).map(|entry| entry.value).collect()
 }
 
 /// Whether two lists pay the same amounts to the same recipients, in any order. Paying nobody is like no other payment.

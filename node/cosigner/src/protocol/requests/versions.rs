@@ -99,7 +99,13 @@ fn escapes_a_version(version: &Version, spending: impl Fn(&BTreeSet<OutPoint>) -
     while !next.is_empty() {
         for other in spending(&std::mem::take(&mut next)).iter().filter(|other| other.depth > -FORGOTTEN_AFTER_BLOCKS) {
             let conflicts = !version.is_loose && !other.is_loose && other.inputs.iter().any(|coin| own.contains(coin));
-            if !conflicts && other.shares_recipient && other.depth >= 0 {
+            // A cancellation must stop every version that has not confirmed.
+            let pays = if version.recipients.is_empty() {
+                other.depth == 0
+            } else {
+                other.shares_recipient && other.depth >= 0
+            };
+            if !conflicts && pays {
                 return true;
             }
             next.extend(other.inputs.iter().filter(|coin| seen.insert(**coin)));
@@ -135,11 +141,20 @@ mod tests {
             ("ab", true, vec![live("a")], true),
             ("a", false, vec![Known { is_loose: true, ..live("ab") }], true),
         ] {
-            let version = Version { inputs: coins(inputs), recipients: Vec::new(), is_loose };
+            let version = Version { inputs: coins(inputs), recipients: vec![Default::default()], is_loose };
             let spending = |coins: &BTreeSet<OutPoint>| {
                 known.iter().filter(|other| other.inputs.iter().any(|coin| coins.contains(coin))).cloned().collect()
             };
             assert_eq!(escapes_a_version(&version, spending), expected, "{inputs} {known:?}");
+        }
+    }
+
+    #[test]
+    fn a_cancellation_must_conflict_with_every_unconfirmed_version() {
+        let cancellation = Version { inputs: coins("b"), recipients: Vec::new(), is_loose: false };
+        for depth in [-1, 0, 1] {
+            let known = vec![live("ab"), Known { shares_recipient: false, depth, ..live("a") }];
+            assert_eq!(escapes_a_version(&cancellation, |_| known.clone()), depth == 0);
         }
     }
 }

@@ -41,6 +41,7 @@ use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
+use crate::protocol::signing::gate;
 use crate::protocol::signing::tracker::{Owner, Tracker};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
@@ -398,7 +399,13 @@ impl Request<'_> {
             Delegation::From(provenance) => (provenance.user.clone(), provenance.origin),
         };
         Requester {
-            provenance: Provenance { user, origin, approvals: self.approvals.borrow().clone(), repeat: self.repeat },
+            provenance: Provenance {
+                user,
+                origin,
+                approvals: self.approvals.borrow().clone(),
+                repeat: self.repeat,
+                rejected: None,
+            },
             coordinator: self.cx.me(),
             session,
             agreed: self.agreed.borrow().iter().copied().collect(),
@@ -493,6 +500,9 @@ impl Request<'_> {
     /// The request sent to the signers of an attempt, without the nonces.
     fn sign_request(&self, session: SessionId, signers: &[PartyIndex], timeout: Duration) -> SignRequest {
         let asking = self.asking(Some(session));
+        let rejected = gate::published_rejections(self.share_state, &self.checked, self.cx.chain.now())
+            .first()
+            .map(|(request, _)| *request);
         SignRequest {
             approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
             agreed: asking.agreed.iter().map(|party| party.get()).collect(),
@@ -501,7 +511,7 @@ impl Request<'_> {
             signers: signers.iter().map(|party| party.get()).collect(),
             nonces: Vec::new(),
             mode: self.mode(signers),
-            provenance: Box::new(asking.provenance),
+            provenance: Box::new(Provenance { rejected, ..asking.provenance }),
             subject: self.subject.clone(),
             patience_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         }

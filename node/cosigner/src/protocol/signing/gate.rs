@@ -38,7 +38,7 @@ pub(super) fn check_standing(
     if share_state.index_of(&origin).is_none() {
         return Err(Refusal::NoMember(peer_name(&origin)));
     }
-    if let Consent::Rejected(reason) = share_state.enforcer().consent(request, now) {
+    if let Some(reason) = own_rejection(cx.me(), share_state, request, now) {
         return Err(Refusal::Policy(Denial::Rejected(reason)));
     }
     share_state.check_not_frozen()?;
@@ -63,7 +63,7 @@ pub(super) fn pass(
         approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
         can_collect: cx.peers.negotiated(&asking.coordinator).has(Feature::SignedApprovals),
         other_approvers: other_approvers(cx, share_state, request),
-        concerns: rejections(share_state, checked, now),
+        concerns: rejections(cx.me(), share_state, asking, checked, now),
         ..Participants::new(cx.me(), origin)
     };
     let first_asker = share_state.enforcer().approval(request).map(|(question, _)| question.coordinator);
@@ -91,6 +91,15 @@ pub(super) fn note_second_payment(cx: Signer<'_>, share_state: &EpochState, chec
 
 pub(super) fn origin_of(asking: &Requester) -> MemberId {
     asking.provenance.origin.unwrap_or(asking.coordinator)
+}
+
+fn own_rejection(me: MemberId, share_state: &EpochState, request: &[u8; 32], now: u64) -> Option<String> {
+    match share_state.enforcer().consent(request, now) {
+        Consent::Rejected(reason) => Some(reason),
+        _ if share_state.enforcer().approval(request).is_some() => None,
+        // After a restore, only the replicated record has the answer.
+        _ => record::answers(share_state, request).into_iter().find(|answer| answer.member == me)?.rejection,
+    }
 }
 
 fn is_withdrawn(share_state: &EpochState, request: &[u8; 32], asker: &MemberId, now: u64) -> bool {
@@ -137,9 +146,23 @@ pub fn other_approvers(cx: Signer<'_>, share_state: &EpochState, request: &[u8; 
     Some(answers.into_iter().filter_map(|answer| answer.user).filter(|user| user != COOKIE_USER).collect())
 }
 
-/// The rejections of this payment that the operator has not overruled. Only requests that were put to this operator count, so
-/// that a malicious member cannot stop the payments that a rule signs.
-fn rejections(share_state: &EpochState, checked: &Checked, now: u64) -> Vec<Concern> {
+/// The reason for which an eligible member has rejected a request.
+fn published_rejection(share_state: &EpochState, request: &[u8; 32]) -> Option<String> {
+    let mut answers = record::answers(share_state, request).into_iter();
+    answers.find_map(|answer| answer.rejection.filter(|_| eligible(share_state).contains(&answer.member)))
+}
+
+/// The rejected requests for this payment, this one included, each with a reason.
+pub(super) fn published_rejections(share_state: &EpochState, checked: &Checked, now: u64) -> Vec<([u8; 32], String)> {
+    let earlier = checked.spend.iter().flat_map(|spend| record::recently_rejected(share_state, &spend.recipients, now));
+    earlier
+        .chain([checked.request])
+        .filter_map(|request| Some((request, published_rejection(share_state, &request)?)))
+        .collect()
+}
+
+/// The rejections of this payment that the operator has not overruled.
+fn rejections(me: MemberId, share_state: &EpochState, asking: &Requester, checked: &Checked, now: u64) -> Vec<Concern> {
     let is_same = |question: &Approval| match &checked.spend {
         Some(spend) => question.txid == checked.txid || pay_the_same(&question.recipients(), &spend.recipients),
         None => Some(&question.text) == checked.text.as_ref(),
@@ -148,20 +171,24 @@ fn rejections(share_state: &EpochState, checked: &Checked, now: u64) -> Vec<Conc
         share_state.enforcer().recent_questions(now, is_same).into_iter().partition(|(request, question)| {
             question.answer == Some(Answer::Approved) && !is_withdrawn(share_state, request, &question.coordinator, now)
         });
-    let eligible = eligible(share_state);
-    let rejection = |(request, question): (_, Approval)| {
-        let Some(Answer::Rejected(reason)) = question.answer else {
-            let mut answers = record::answers(share_state, &request).into_iter();
-            let reason = answers.find_map(|answer| answer.rejection.filter(|_| eligible.contains(&answer.member)));
-            // The question may have been raised by a rejection whose own row is gone.
-            let shown = || question.concerns?.into_iter().find(|concern| matches!(concern, Concern::Rejected { .. }));
-            return reason.map(|reason| Concern::Rejected { request, reason }).or_else(shown);
-        };
-        Some(Concern::Rejected { request, reason })
-    };
-    let mut concerns = Vec::new();
-    for concern in others.into_iter().filter_map(rejection) {
-        if !concerns.contains(&concern) && !approved.iter().any(|(_, question)| question.shows(&concern)) {
+    let mut rejected = Vec::from_iter(others.into_iter().filter_map(|(request, question)| match question.answer {
+        Some(Answer::Rejected(reason)) => Some((request, reason)),
+        _ => Some((request, published_rejection(share_state, &request)?)),
+    }));
+    // A coordinator whose operator was never asked may have none. Every other signer asks.
+    if asking.coordinator != me {
+        rejected.extend(published_rejections(share_state, checked, now));
+        rejected.extend(asking.provenance.rejected.map(|request| (request, String::new())));
+    }
+    // A question stays open if the rejection that raised it is forgotten.
+    let shown =
+        share_state.enforcer().question(&checked.request).and_then(|question| question.concerns).into_iter().flatten();
+    let shown = shown.filter(|concern| matches!(concern, Concern::Rejected { .. }));
+    let mut concerns: Vec<Concern> = Vec::new();
+    for concern in rejected.into_iter().map(|(request, reason)| Concern::Rejected { request, reason }).chain(shown) {
+        if !concerns.iter().any(|known| known.is_same(&concern))
+            && !approved.iter().any(|(_, question)| question.shows(&concern))
+        {
             concerns.push(concern);
         }
     }

@@ -1,5 +1,5 @@
 //! Connects a coordinator's work to its request's record: picks the request id, reports waits and releases, and stops the work
-//! once the request has ended. A request is published when it first waits for an operator, or is refused.
+//! once the request has ended. A request is published when it first waits for an operator, or is refused or aborted.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -12,12 +12,12 @@ use crate::error::QuorumError;
 use crate::lifecycle::{Event, State, node_stopped};
 use crate::protocol::requests::{self, record};
 use crate::protocol::signing::endings::{denial, final_ending};
+use crate::protocol::warnings::outdated_members;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
 use crate::wire::approval::repeated_id;
 use crate::wire::course::{Ask, AskDetails, DetailedAsk, Ending, MAX_INPUTS, MAX_RECIPIENTS, Matter};
-use crate::wire::version::Feature;
 
 /// How often one transaction gets a new request id. Further requests reuse the first.
 const MAX_REPEATS: u32 = 255;
@@ -161,7 +161,10 @@ impl<'a> Tracker<'a> {
                 ending => ending.or_else(|| denial(error)).unwrap_or_else(|| Ending::Failed(error.to_string())),
             },
             Some(error) => {
-                (entry.ask.ending, entry.details.is_released) = (denial(error), is_released);
+                // An abort is published too: one signer may have asked its operator while another signed by a rule.
+                let aborted = final_ending(share_state, error)
+                    .filter(|ending| *ending == Ending::Aborted && !cx.shutdown.is_stopping());
+                (entry.ask.ending, entry.details.is_released) = (aborted.or_else(|| denial(error)), is_released);
                 // A caller that repeats a refused request adds nothing, and a refusal undoes no earlier signature.
                 let is_news = record::payment_of(share_state, &id, &cx.me()).is_none_or(|known| {
                     matches!(known.state, State::Ended(Ending::Refused(_) | Ending::Failed(_)))
@@ -177,7 +180,7 @@ impl<'a> Tracker<'a> {
     }
 }
 
-/// The first repeat of a request that was neither withdrawn nor ended after a rejection. `None` if an id must be reused.
+/// The first repeat of a request that was not withdrawn, paid or ended after a rejection. `None` if an id must be reused.
 pub(super) fn next_repeat(
     chain: &dyn Chain,
     peers: &Messenger,
@@ -188,11 +191,13 @@ pub(super) fn next_repeat(
         let was_rejected = || record::answers(share_state, &id).iter().any(|answer| answer.rejection.is_some());
         record::payments(share_state, Some(&id)).into_iter().any(|record| {
             let state = record.at(share_state, chain.now()).state;
-            state.withdrawal().is_some() || (state.ending().is_some() && was_rejected())
+            state.withdrawal().is_some()
+                || matches!(state, State::Ended(Ending::Paid(_)))
+                || (state.ending().is_some() && was_rejected())
         })
     };
     // Members of earlier releases derive the id from the transaction alone.
-    let all_upgraded = || share_state.others().all(|member| peers.negotiated(&member).has(Feature::Withdrawals));
+    let all_upgraded = || outdated_members(peers, share_state).is_empty();
     (0..=MAX_REPEATS)
         .find(|repeat| !is_used_up(repeated_id(first, *repeat)))
         .filter(|repeat| *repeat == 0 || all_upgraded())

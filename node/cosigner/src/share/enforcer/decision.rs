@@ -160,7 +160,9 @@ impl PolicyEnforcer {
         } else {
             decision = unlogged;
         }
-        self.db.write(&batch, Sync::No)?;
+        // The gate must remember that the operator was asked.
+        let opens = matches!(decision, Decision::Wait(Asked { opened: true, .. }));
+        self.db.write(&batch, if opens { Sync::Yes } else { Sync::No })?;
         (state.head, state.counter) = (head, counter);
         if signs && let Some((reservation, _)) = reserve(state, facts) {
             state.book.hold(facts.request, reservation, facts.coordinator);
@@ -249,8 +251,10 @@ pub(super) fn check_still_allowed(state: &State, facts: &Facts, who: &Participan
     match with_answer(state, facts, who, verdict, now).0 {
         Verdict::Sign { .. } => {}
         Verdict::Refuse(denial) | Verdict::Ask { why: Some(denial), .. } => return Err(Refusal::Policy(denial)),
-        // The request has waited before, and its next attempt asks again.
-        Verdict::Ask { .. } if state.approvals.all.contains_key(&facts.request) => return Err(Refusal::NeedsApproval),
+        // The next attempt asks the operator.
+        Verdict::Ask { .. } if state.approvals.all.contains_key(&facts.request) || !who.concerns.is_empty() => {
+            return Err(Refusal::NeedsApproval);
+        }
         Verdict::Ask { .. } => return Err(Refusal::Policy(Denial::NoRule)),
     }
     let lacking = who.lacking(&required);

@@ -92,7 +92,7 @@ impl Gate {
 
     async fn publish_request(&self, expires: u64, ending: Option<Ending>) {
         let matter = Matter::Payment { txid: self.checked.txid.unwrap(), recipients: Vec::new(), fee: None };
-        let ask = Ask { matter, asked: 0, expires, is_stored: true, operators: Vec::new(), ending };
+        let ask = Ask { matter, asked: 0, expires, is_stored: false, operators: Vec::new(), ending };
         self.publish(1, PAYMENT, postcard::to_allocvec(&ask)).await;
     }
 
@@ -156,16 +156,39 @@ async fn a_suspended_members_request_is_not_signed_by_rule_for_another() {
 }
 
 #[keyless_sim::test]
-async fn another_members_rejection_counts_only_for_what_this_operator_was_asked() {
+async fn another_members_rejection_makes_every_signer_but_an_unasked_coordinator_ask() {
     let gate = Gate::new("sign").await;
     gate.publish_answer("carol", Some("no".to_owned())).await;
-    assert_eq!(gate.refusal(1).await, None);
-    for action in ["ask", "sign"] {
-        gate.office.set_action(0, action).await;
-        assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
-    }
+    assert_eq!(gate.refusal(0).await, None);
     gate.suspend(0, 2).await;
     assert_eq!(gate.refusal(1).await, None);
+    gate.office.call(0, "resumecosigner", json!([name(&gate.office.0, 2)])).await;
+    assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+}
+
+#[keyless_sim::test]
+async fn a_rejection_that_only_the_coordinator_knows_raises_a_lasting_question() {
+    let gate = Gate::new("sign").await;
+    let told = Provenance { rejected: Some([7; 32]), ..Provenance::default() };
+    assert_eq!(gate.decide_with(1, told).await.unwrap_err(), Refusal::NeedsApproval);
+    assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+}
+
+#[keyless_sim::test]
+async fn a_restored_member_finds_its_own_rejection_in_the_record() {
+    let gate = Gate::new("sign").await;
+    gate.publish(0, ANSWER, postcard::to_allocvec(&OperatorAnswer { rejection: Some("no".to_owned()) })).await;
+    assert_eq!(gate.refusal(0).await, Some(Refusal::Policy(Denial::Rejected("no".to_owned()))));
+}
+
+#[keyless_sim::test]
+async fn a_rejection_that_has_expired_leaves_a_question() {
+    let gate = Gate::new("ask").await;
+    assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+    gate.office.reject(0).await;
+    gate.office.set_action(0, "sign").await;
+    gate.office.0.chain.jump_clock(Duration::from_secs(900));
+    gate.approved(Provenance::default()).await;
 }
 
 #[keyless_sim::test]
@@ -183,7 +206,10 @@ async fn a_signed_approval_is_void_once_its_member_rejects_or_suspends_the_origi
         if suspends {
             gate.suspend(2, 1).await
         } else {
-            gate.publish_answer("carol", Some(String::new())).await
+            gate.publish_answer("carol", Some(String::new())).await;
+            assert_eq!(gate.release(&allowed).await, Err(Refusal::NeedsApproval));
+            assert!(gate.refusal(1).await.is_some());
+            gate.office.approve(0).await;
         }
         assert_eq!(gate.release(&allowed).await, Err(Refusal::AwaitsApproval(vec![member(cluster, 2)])));
     }

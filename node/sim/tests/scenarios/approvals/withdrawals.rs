@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use keyless_cosigner::wire::course::Ending;
 use keyless_sim::assert_cause;
-use keyless_wallet::errors::{ApprovalError, WaitError};
+use keyless_wallet::errors::{ApprovalError, SendError, WaitError};
 use serde_json::json;
 
 use crate::approvals::resumed_payments::{crash, crash_and_start};
@@ -64,6 +64,10 @@ async fn a_rejection_covers_the_same_payment_from_other_coins_and_no_other_payme
     office.call(0, "signmessage", json!([address, "another"])).await;
     let other = office.call(0, "walletcreatefundedpsbt", json!([[], [{supplier(): 1}]])).await;
     assert_eq!(office.call(0, "testsigningpolicy", json!([other["psbt"]])).await["decision"], "sign");
+    office.0.chain.jump_clock(Duration::from_secs(900));
+    let message = office.start(0, "signmessage", json!([address, "rejected"]));
+    office.approve(0).await;
+    message.await.unwrap().unwrap();
     office.0.chain.jump_clock(Duration::from_secs(49 * 3_600));
     assert_eq!(decision().await, "sign");
     office.0.shutdown().await;
@@ -199,4 +203,81 @@ async fn one_user_gives_one_approval() {
         }
         office.0.shutdown().await;
     }
+}
+
+#[keyless_sim::test]
+async fn a_member_that_was_away_does_not_sign_a_rejected_payment_by_rule() {
+    let mut office = Office::new(["sign", "ask", "sign"]).await;
+    let absent = crash(&mut office.0, 2).await;
+    let session = office.send(0, &office.draft(&[], 2).await).await;
+    office.question(1).await;
+    a_while().await;
+    office.reject(1).await;
+    absent.start(&mut office.0).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    office.call(0, "abortsigningsession", json!([session])).await;
+    a_while().await;
+    // Nor does the member that was never asked, when the payment is sent again.
+    office.send(2, &office.draft(&[], 3).await).await;
+    office.approve(2).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    office.listed(&office.approve(0).await, "paid").await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_abort_ends_the_request_that_a_retry_has_opened_elsewhere() {
+    let mut office = Office::new(["ask"; 3]).await;
+    let call = json!({"address": supplier(), "amount": 2, "idempotency_key": "k", "wait": false});
+    office.call(0, "sendtoaddress", call.clone()).await;
+    let first = office.question(0).await["id"].take();
+    a_while().await;
+    let down = crash(&mut office.0, 0).await;
+    office.call(0, "sendtoaddress", call).await;
+    office.question(0).await;
+    down.start(&mut office.0).await;
+    assert!(office.0.nodes[0].wallet("w").abort_session(first.as_str().unwrap()).await.unwrap());
+    a_while().await;
+    let rows = office.list(2, "listpaymentrequests").await;
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row["state"].as_str().unwrap())), ["aborted"; 2]);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_abandoned_payment_that_is_sent_again_needs_a_new_approval() {
+    let office = Office::new(["ask", "sign", "sign"]).await;
+    let psbt = office.draft(&[], 2).await;
+    office.send(0, &psbt).await;
+    let paid = office.listed(&office.approve(0).await, "paid").await;
+    a_while().await;
+    office.0.chain.expire_all();
+    office.call(0, "abandontransaction", json!([paid["txid"]])).await;
+    a_while().await;
+    let again = office.start(0, "sendpsbt", json!([psbt]));
+    office.listed(&office.question(0).await["id"], "waiting").await;
+    office.listed(&office.reject(0).await, "rejected").await;
+    again.await.unwrap().unwrap_err();
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_key_stays_cancelled_after_both_transactions_are_abandoned() {
+    let office = Office::new(["sign"; 3]).await;
+    let call = json!({"address": supplier(), "amount": 2, "idempotency_key": "k", "fee_rate": 2});
+    let payment = office.call(0, "sendtoaddress", call.clone()).await;
+    let cancelling = office.start(0, "cancelpayment", json!([payment, {"fee_rate": 20}]));
+    office.approve(0).await;
+    office.approve(1).await;
+    let cancellation = cancelling.await.unwrap().unwrap()["txid"].take();
+    a_while().await;
+    office.0.chain.expire_all();
+    for txid in [cancellation, payment] {
+        office.call(0, "abandontransaction", json!([txid])).await;
+        a_while().await;
+        for member in 0..3 {
+            let error = office.try_call(member, "sendtoaddress", call.clone()).await.unwrap_err();
+            assert_cause!(error, SendError::Cancelled { .. });
+        }
+    }
+    office.0.shutdown().await;
 }

@@ -248,6 +248,7 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
         change_sat: (ONE * 2).to_sat(),
         fee_sat: Some((ONE * 47).to_sat()),
         agreed: vec![core.me()],
+        concerns: Some(Vec::new()),
         ..Approval::new(core.me(), "all", question.asked, 60)
     };
     assert_eq!(question, expected);

@@ -554,6 +554,6 @@ fn expired_approval_releases_no_partial_signature() {
     assert_eq!(guard.dry_run(&asked, &anonymous(), expired), Verdict::Sign { rule: "little".to_owned() });
     // Another payment uses that capacity before the partial signature is released.
     release(&Facts { block_time: later, ..payment(3, ONE * 2) }, expired).unwrap();
-    assert_eq!(release(&asked, expired), Err(Refusal::Policy(Denial::NoRule)));
-    assert_eq!(release(&asked, expired - 1), Ok(true), "what was begun while it held is finished");
+    assert_eq!(release(&asked, expired), Err(Refusal::NeedsApproval));
+    assert_eq!(release(&asked, expired - 1), Ok(true), "it holds until then");
 }

@@ -446,6 +446,9 @@ async fn policy_violation_gets_specific_denial() {
     asker.wallet().set_signing_policy(tested).await.unwrap();
     let missing = asker.refused(add(true)).await;
     assert_eq!(missing, Refusal::Mempool("bad-txns-inputs-missingorspent".to_owned()));
+    let wrong_hours = Conditions { coordinators: Some([asker.victim].into()), ..Conditions::default() };
+    let rules = vec![Rule { name: "own".to_owned(), conditions: wrong_hours, action: Action::Sign }];
+    assert_eq!(asker.with_policy(Policy { rules, ..open.clone() }, |_| {}).await, Denial::NoRule);
     // Operator approval.
     let ask = Policy { rules: all(Action::Ask), ..open.clone() };
     asker.wallet().set_signing_policy(ask).await.unwrap();
@@ -460,9 +463,6 @@ async fn policy_violation_gets_specific_denial() {
     let pending = asker.wallet().pending_approvals().unwrap().remove(0);
     asker.wallet().answer_approval(&pending.id, Some("no")).await.unwrap();
     assert_eq!(asker.refused(|_| {}).await, Refusal::Policy(Denial::Rejected("no".to_owned())));
-    let wrong_hours = Conditions { coordinators: Some([asker.victim].into()), ..Conditions::default() };
-    let rules = vec![Rule { name: "own".to_owned(), conditions: wrong_hours, action: Action::Sign }];
-    assert_eq!(asker.with_policy(Policy { rules, ..open }, |_| {}).await, Denial::NoRule);
     asker.cluster.shutdown().await;
 }
 

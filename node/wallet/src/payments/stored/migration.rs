@@ -124,7 +124,14 @@ fn add_waiting(payment: &mut StoredPayment, row: WaitingPayment, origin: Origin,
     } = row;
     let recipients = if replaces.is_some() { Vec::new() } else { recipients };
     let Origin { user, is_delegated } = origin;
-    payment.call = Call { user, recipients, idempotency_key, is_background: !row.is_blocking, is_delegated };
+    payment.call = Call {
+        user,
+        recipients,
+        idempotency_key,
+        is_background: !row.is_blocking,
+        is_delegated,
+        ended_before: Vec::new(),
+    };
     let unsigned = Unsigned { tx, coins, comment, comment_to, replaces, revives: false };
     (payment.txid, payment.inputs) = (Some(unsigned_txid(&unsigned.tx)), unsigned.inputs().collect());
     (payment.request, payment.retry_until) = (Some((request, unsigned)), row.paid.map(|_| expires));

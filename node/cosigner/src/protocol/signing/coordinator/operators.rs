@@ -11,6 +11,7 @@ use tss_wallet::{MemberId, SessionId};
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
+use crate::protocol::requests;
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
@@ -186,9 +187,6 @@ impl Request<'_> {
     }
 
     fn withdraw_from_others(&self) {
-        for member in self.share_state.others() {
-            let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
-            self.cx.peers.send(&header, 0, member, &Message::Withdrawn(self.checked.request));
-        }
+        requests::withdraw(self.cx.peers, self.share_state, &self.checked.request, self.share_state.others());
     }
 }

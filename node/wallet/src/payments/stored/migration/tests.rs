@@ -104,6 +104,7 @@ fn the_merged_row_matches_the_golden_bytes() {
     assert_eq!((payment.paid(), payment.retry_until), (Some(txid(10)), Some(NOW)));
     assert_eq!((payment.call.user.as_deref(), payment.call.is_delegated), (Some("ann"), true));
     payment.call.recipients = waiting(None).recipients;
+    payment.call.ended_before = vec![([11; 32], NOW)];
     payment.failure = Some(Failure { code: Some(-4), reason: Some("aborted".to_owned()), message: "text".to_owned() });
     keyless_golden::check("payment-row", |golden| {
         golden.bytes("key", &payment.key());
