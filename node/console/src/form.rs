@@ -38,14 +38,26 @@ impl Form {
         self.get(name).parse().map_err(|_| CallError::invalid(format!("Enter a whole number for the {name}.")))
     }
 
+    /// A number with a decimal point, from one with a point or a comma. `None` if the field is empty.
+    pub fn decimal(&self, name: &str) -> CallResult<Option<String>> {
+        let text = self.get(name);
+        if let Some((whole, decimals)) = text.split_once(',')
+            && decimals.len() == 3
+            && !whole.trim_start_matches('0').is_empty()
+        {
+            let choices = format!("{whole}{decimals} or {whole}.{decimals}");
+            return Err(CallError::invalid(format!("\"{text}\" can be read in two ways. Enter {choices}.")));
+        }
+        Ok((!text.is_empty()).then(|| text.replace(',', ".")))
+    }
+
     /// A positive amount in BTC, in the string form that RPC methods take.
     pub fn btc(&self, name: &str) -> CallResult<String> {
         let text = self.get(name);
-        match Amount::from_str_in(text, Denomination::Bitcoin) {
+        match Amount::from_str_in(&self.decimal(name)?.unwrap_or_default(), Denomination::Bitcoin) {
             Ok(amount) if amount > Amount::ZERO => Ok(amount.to_string_in(Denomination::Bitcoin)),
             _ => Err(CallError::invalid(format!(
-                "\"{text}\" is not an amount. Enter BTC above zero with a decimal point and at most 8 decimals, such \
-                 as 0.015."
+                "\"{text}\" is not an amount. Enter BTC above zero with at most 8 decimals, such as 0.015."
             ))),
         }
     }

@@ -6,6 +6,7 @@ mod bip329;
 mod coins;
 mod dates;
 mod listing;
+pub(super) mod memos;
 mod notes;
 mod paging;
 mod search;

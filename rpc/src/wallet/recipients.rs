@@ -1,12 +1,17 @@
 //! `decoderecipients`: a list of payments as people type it or a spreadsheet saves it.
 //!
-//! Nothing is guessed. Where a unit or a decimal mark has two readings, the result is a question.
+//! Where a unit or a decimal mark has two readings, the result is a question. The one assumption, that a list with
+//! fractions and no unit is in BTC, is reported and can be turned off.
 
 mod amounts;
 mod columns;
 mod csv;
+mod headings;
+mod totals;
 mod uri;
 
+#[cfg(test)]
+mod properties;
 #[cfg(test)]
 mod tests;
 
@@ -16,8 +21,8 @@ use bitcoin::address::NetworkUnchecked;
 use bitcoin::{Address, Amount, Network};
 
 use self::amounts::{Figure, Unit};
-use self::columns::Entry;
-use crate::args::Args;
+use self::columns::{Entry, Table};
+use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::error::RpcError;
 use crate::json::Value;
@@ -33,9 +38,11 @@ pub(super) const METHODS: &[Method] = &[Method::ours(
     "decoderecipients",
     &[
         Arg::req("text", Kind::Str).text(),
-        Arg::opt("options", Kind::NamedObj)
-            .oneline("options")
-            .inner(&[Arg::opt("unit", Kind::Str), Arg::opt("decimal_mark", Kind::Str)]),
+        Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[
+            Arg::opt("unit", Kind::Str),
+            Arg::opt("decimal_mark", Kind::Str),
+            Arg::opt("assume_unit", Kind::Bool),
+        ]),
     ],
     "Reads recipients and amounts from CSV text, typed lines or bitcoin: links.",
     local!(decoderecipients),
@@ -45,7 +52,25 @@ pub(super) const METHODS: &[Method] = &[Method::ours(
 struct Recipient {
     address: Address,
     amount: Amount,
+    texts: Texts,
+}
+
+/// What a list says about a payment. Each may be empty.
+#[derive(Debug, PartialEq, Eq)]
+struct Texts {
+    /// Describes the address.
+    name: String,
+    /// Describes this payment only.
+    note: String,
+    /// For a client that shows one text.
     label: String,
+}
+
+#[derive(Clone, Copy)]
+struct Options {
+    unit: Option<Unit>,
+    mark: Option<char>,
+    assume_unit: bool,
 }
 
 /// Why a text yields no list.
@@ -59,6 +84,8 @@ enum Problem {
     Unit {
         line: usize,
         amount: String,
+        /// A cell that may be the amount's currency.
+        beside: Option<String>,
     },
     /// The amount needs the option `decimal_mark`.
     DecimalMark {
@@ -76,6 +103,8 @@ struct List {
     recipients: Vec<Recipient>,
     /// The lines and columns that were not used.
     skipped: Vec<String>,
+    assumes_btc: bool,
+    warnings: Vec<String>,
 }
 
 /// One entry, with its address checked.
@@ -85,11 +114,16 @@ struct Line {
     /// The amount in a `bitcoin:` link.
     requested: Option<Amount>,
     figure: Option<Figure>,
-    label: String,
+    /// A cell that may be the amount's currency.
+    beside: Option<String>,
+    texts: Texts,
 }
 
 fn line(entry: Entry, network: Network) -> Result<Line, Problem> {
     let number = entry.line;
+    if entry.address.is_empty() {
+        return Err(invalid(number, "the address is missing. Add it, or remove the line"));
+    }
     let link = uri::parse(&entry.address).map_err(|reason| invalid(number, reason))?;
     let address: Address<NetworkUnchecked> = link.address.parse().map_err(|_| {
         invalid(number, format!("\"{}\" is not a Bitcoin address. Check it for a typing error", link.address))
@@ -99,24 +133,60 @@ fn line(entry: Entry, network: Network) -> Result<Line, Problem> {
         .map_err(|_| invalid(number, format!("{} is an address of another network", link.address)))?;
     let figure = (!entry.amount.is_empty()).then(|| Figure::parse(&entry.amount, entry.unit));
     let figure = figure.transpose().map_err(|reason| invalid(number, reason))?;
-    let label = if entry.label.is_empty() { link.label } else { entry.label };
-    Ok(Line { number, address, requested: link.amount, figure, label })
+    let first = |texts: &[&String]| texts.iter().copied().find(|text| !text.is_empty()).cloned().unwrap_or_default();
+    let separator = if link.label.is_empty() || link.message.is_empty() { "" } else { ": " };
+    let texts = Texts {
+        name: first(&[&entry.name, &link.label]),
+        note: first(&[&entry.note, &link.message]),
+        label: first(&[&entry.name, &entry.note, &format!("{}{separator}{}", link.label, link.message)]),
+    };
+    Ok(Line { number, address, requested: link.amount, figure, beside: entry.beside, texts })
 }
 
-fn read(text: &str, network: Network, unit: Option<Unit>, mark: Option<char>) -> Result<List, Problem> {
-    let (entries, skipped) = columns::entries(text)?;
+/// Asks about an amount without a unit that stands beside a possible currency. Once `unit` is given, warns instead.
+fn currency_warnings(lines: &[Line], unit: Option<Unit>) -> Result<Vec<String>, Problem> {
+    let mut warnings = Vec::new();
+    for Line { number, figure, beside, .. } in lines {
+        let (Some(figure @ Figure { unit: None, .. }), Some(cell)) = (figure, beside) else { continue };
+        if unit.is_none() {
+            return Err(Problem::Unit { line: *number, amount: figure.shown(), beside: beside.clone() });
+        }
+        if amounts::is_like_currency(cell) {
+            warnings.push(format!("\"{cell}\" on line {number} was not read as a currency"));
+        }
+    }
+    Ok(warnings)
+}
+
+fn read(text: &str, network: Network, options: Options) -> Result<List, Problem> {
+    let Table { entries, totals, skipped } = columns::table(text)?;
     if let Some(entry) = entries.get(MAX_RECIPIENTS) {
         return Err(invalid(entry.line, format!("a payment has at most {MAX_RECIPIENTS} recipients. Split the list")));
     }
     let lines: Vec<Line> = entries.into_iter().map(|entry| line(entry, network)).collect::<Result<_, _>>()?;
-    // The other amounts of a list can settle what one leaves open.
+    let mut warnings = currency_warnings(&lines, options.unit)?;
+    // The other amounts of a list can settle a decimal mark. "0,5 BTC" says nothing about "750,000 sats".
     let figures = || lines.iter().filter_map(|line| line.figure.as_ref());
-    let mut marks = figures().filter_map(Figure::evident_mark);
-    let mark = mark.or_else(|| marks.next().filter(|first| marks.all(|other| other == *first)));
-    let unit = unit.or_else(|| figures().any(|figure| figure.implies_btc(mark)).then_some(Unit::Btc));
+    let is_in_sats = |figure: &Figure| figure.unit.or(options.unit) == Some(Unit::Sat);
+    let [btc_mark, sat_mark] = [false, true].map(|sats| {
+        let mut marks = figures().filter(|figure| is_in_sats(figure) == sats).filter_map(Figure::evident_mark);
+        options.mark.or_else(|| marks.next().filter(|first| marks.all(|other| other == *first)))
+    });
+    let assumes_btc =
+        options.assume_unit && options.unit.is_none() && figures().any(|figure| figure.implies_btc(btc_mark));
+    if assumes_btc {
+        warnings.push("Amounts without a unit were assumed to be in BTC".to_owned());
+    }
+    let unit = options.unit.or(assumes_btc.then_some(Unit::Btc));
     let (mut recipients, mut seen) = (Vec::new(), BTreeMap::new());
-    for Line { number, address, requested, figure, label } in lines {
-        let typed = figure.map(|figure| figure.amount(number, unit, mark)).transpose()?;
+    for Line { number, address, requested, figure, texts, .. } in lines {
+        let typed = figure.map(|figure| {
+            if figure.is_spaced() && figure.unit.or(unit) == Some(Unit::Btc) {
+                return Err(invalid(number, amounts::one_or_two(&figure.shown())));
+            }
+            figure.amount(number, unit, if is_in_sats(&figure) { sat_mark } else { btc_mark })
+        });
+        let typed = typed.transpose()?;
         let amount = match (typed, requested) {
             (Some(typed), Some(requested)) if typed != requested => {
                 return Err(invalid(number, format!("the link asks for {requested}, but the amount is {typed}")));
@@ -132,14 +202,18 @@ fn read(text: &str, network: Network, unit: Option<Unit>, mark: Option<char>) ->
             let reason = format!("{address} is also on line {first}. Remove one line, or add the amounts up");
             return Err(invalid(number, reason));
         }
-        recipients.push(Recipient { address, amount, label });
+        recipients.push(Recipient { address, amount, texts });
     }
-    Ok(List { recipients, skipped })
+    warnings.extend(totals::check(&totals, &Vec::from_iter(recipients.iter().map(|recipient| recipient.amount)))?);
+    Ok(List { recipients, skipped, assumes_btc, warnings })
 }
 
 async fn decoderecipients(ctx: Ctx, args: Args) -> RpcResult {
     let (text, options) = (args.str(0)?, args.get(1));
-    params::check_options(options, &[("decimal_mark", Some("string")), ("unit", Some("string"))])?;
+    params::check_options(
+        options,
+        &[("assume_unit", Some("bool")), ("decimal_mark", Some("string")), ("unit", Some("string"))],
+    )?;
     let unknown_unit = || RpcError::invalid_parameter("Invalid unit, must be \"btc\" or \"sat\"");
     let unit = options.member("unit").as_str().map(|name| Unit::named(name).ok_or_else(unknown_unit)).transpose()?;
     let mark = match options.member("decimal_mark").as_str() {
@@ -148,6 +222,7 @@ async fn decoderecipients(ctx: Ctx, args: Args) -> RpcResult {
         Some("comma") => Some(','),
         Some(_) => return Err(RpcError::invalid_parameter("Invalid decimal_mark, must be \"point\" or \"comma\"")),
     };
+    let assume_unit = params::optional(options, "assume_unit", args::bool_of)?.unwrap_or(true);
     let is_one_line = !text.trim().contains(['\n', '\r']);
     let place = |line: usize| if is_one_line { String::new() } else { format!(" on line {line}") };
     let question = |option: &str, text: String, answers: [(&str, String); 2]| {
@@ -155,24 +230,32 @@ async fn decoderecipients(ctx: Ctx, args: Args) -> RpcResult {
         let question = Value::obj().with("option", option).with("text", text).with("answers", Value::arr(answers));
         Ok(Value::obj().with("question", question))
     };
-    match read(text, ctx.wallets()?.network(), unit, mark) {
-        Ok(List { recipients, skipped }) => {
+    match read(text, ctx.wallets()?.network(), Options { unit, mark, assume_unit }) {
+        Ok(List { recipients, skipped, assumes_btc, warnings }) => {
             let total: Amount = recipients.iter().map(|recipient| recipient.amount).sum();
-            let rows = recipients.into_iter().map(|Recipient { address, amount, label }| {
+            let rows = recipients.into_iter().map(|Recipient { address, amount, texts }| {
                 let row = Value::obj().with("address", address).with("amount", amount);
-                row.with_opt("label", params::nonempty(Some(&label)))
+                row.with_opt("label", params::nonempty(Some(&texts.label)))
+                    .with_opt("name", params::nonempty(Some(&texts.name)))
+                    .with_opt("note", params::nonempty(Some(&texts.note)))
             });
             let out = Value::obj().with("recipients", Value::arr(rows)).with("total", total);
-            Ok(out.with("skipped", Value::arr(skipped)))
+            let out = out.with("skipped", Value::arr(skipped)).with_opt("assumed_unit", assumes_btc.then_some("btc"));
+            Ok(out.with_opt("warnings", (!warnings.is_empty()).then(|| Value::arr(warnings))))
         }
         Err(Problem::Invalid { line, reason }) => {
             Err(RpcError::invalid_parameter(format!("Invalid recipient{}: {reason}.", place(line))))
         }
-        Err(Problem::Unit { line, amount }) => question(
-            "unit",
-            format!("Is \"{amount}\"{} in BTC or in sats?", place(line)),
-            [("btc", format!("{amount} BTC")), ("sat", format!("{amount} sats"))],
-        ),
+        Err(Problem::Unit { line, amount, beside }) => {
+            let mut text = format!("Is \"{amount}\"{} in BTC or in sats?", place(line));
+            if let Some(cell) = beside {
+                text += &format!(" If \"{cell}\" is its currency, convert the amount first.");
+            }
+            if !is_one_line {
+                text += " The answer applies to every amount without a unit.";
+            }
+            question("unit", text, [("btc", format!("{amount} BTC")), ("sat", format!("{amount} sats"))])
+        }
         Err(Problem::DecimalMark { line, amount }) => {
             let reading = |mark: char| match amount.split_once(mark) {
                 Some((whole, decimals)) => format!("A decimal number: {whole} and {decimals} thousandths"),

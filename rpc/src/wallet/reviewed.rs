@@ -12,6 +12,7 @@ use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{CoinState, FeeChoice, FeeRate, Ledger, Payment, Result, Reviewed, SendNote, WalletHandle};
+use super::books::memos::Memos;
 use super::policy::payments_value;
 use super::replacements::{self, Spenders};
 use super::{params, psbt, select, signing};
@@ -32,6 +33,7 @@ pub(super) const METHODS: &[Method] = &[
                 Arg::opt("replaces", Kind::Hex),
                 Arg::opt("wait", Kind::Bool),
                 Arg::opt("ask_others", Kind::Bool),
+                Arg::opt("notes", Kind::Obj),
             ]),
         ],
         "Has the quorum sign exactly the transaction of a PSBT, and broadcasts it.",
@@ -124,13 +126,14 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
         &[
             ("ask_others", Some("bool")),
             ("comment", Some("string")),
+            ("notes", Some("object")),
             ("replaces", Some("string")),
             ("wait", Some("bool")),
         ],
     )?;
     let replaces = params::optional(options, "replaces", params::txid_of)?;
     let ask_others = params::optional(options, "ask_others", args::bool_of)?.unwrap_or(false);
-    let note = SendNote {
+    let mut note = SendNote {
         comment: params::nonempty(options.member("comment").as_str()),
         detached: !params::optional(options, "wait", args::bool_of)?.unwrap_or(true),
         ..SendNote::default()
@@ -142,6 +145,16 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     select::ensure_keys(wallet)?;
     select::ensure_unlocked(wallet)?;
     draft.check(wallet, replaces).await?;
+    let network = ctx.wallets()?.network();
+    let mut memos = Memos::read(options.member("notes"), &draft.tx, network)?;
+    if draft.review.coins.iter().all(|coin| coin.script_pubkey.is_witness_program()) {
+        if let Some(replaced) = replaces {
+            select::query(wallet, |ledger| memos.inherit(ledger, replaced))?;
+        }
+        memos.write(wallet, &draft.tx).await?;
+    } else {
+        note.comment = memos.added_to(note.comment.take(), network)?;
+    }
     let reviewed = Reviewed { tx: draft.tx, replaces, ask_others };
     Ok(if note.detached {
         Value::obj().with("session", wallet.send_reviewed_later(reviewed, &note).await?)

@@ -68,11 +68,14 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     office.click(2, "Replace the policy", "The policy is in force");
 
     // Fifty people from a spreadsheet's file.
-    let rows: String = (1..=50).map(|number| format!("=Person {number};{};0,{number:03}\r\n", payee(number))).collect();
-    let file = format!("\u{feff}Name;Address;Amount (BTC)\r\n{rows}");
+    let rows: String =
+        (1..=50).map(|number| format!("=Person {number};{};0,{number:03};Slip {number}\r\n", payee(number))).collect();
+    let file = format!("\u{feff}Name;Address;Net pay;Memo\r\n{rows}Total;;1,275");
     office.click(0, "Send", "New payment");
     office.click(0, "Several recipients", "CSV file");
     office.browser.choose_file(&office.tabs[0], "list", file.as_bytes());
+    office.click(0, "Review payment", "in BTC or in sats?");
+    office.browser.until(&office.tabs[0], "document.querySelector('[value=btc]').checked = true");
     office.click(0, "Review payment", "Enter a fee rate in sat/vB");
     let review = office.submit(0, &[("rate", "2,5"), ("comment", "Payroll")], "Review payment", "50 recipients");
     assert!(review.contains("1.275 BTC") && review.contains("Person 50"), "{review}");
@@ -164,6 +167,7 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     let csv = office.browser.download(&office.tabs[0], "/export/history");
     assert_eq!(sum_of(&csv), sat(&wallets[0].call("getbalance", json!([]))) - 50 * 100_000_000);
     assert_eq!(csv.matches("\"'=Person ").count(), 50, "{csv}");
+    assert!(csv.contains("Person 7\",\"Payroll / Slip 7\",-0.007"), "{csv}");
     assert!(csv.contains(&format!("\"'{HOSTILE} / Order 7\"")), "{csv}");
     let exported = office.browser.download(&office.tabs[0], "/export/labels");
     let exported: Vec<Value> = exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

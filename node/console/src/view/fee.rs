@@ -32,14 +32,9 @@ pub fn fields(page: &Page, default_target: &str) -> Markup {
 
 pub fn options(form: &Form) -> CallResult<Value> {
     let rate = form.get("rate");
-    match rate.split_once(',') {
-        None if rate.is_empty() => Ok(json!({"conf_target": form.number("target")?})),
-        Some((_, decimals)) if decimals.len() == 3 => Err(CallError::invalid(format!(
-            "The fee rate \"{rate}\" has two readings. Enter it with a decimal point, or without a separator."
-        ))),
-        _ if rate.replace(',', ".").parse::<f64>().is_ok_and(|rate| rate > 0.0) => {
-            Ok(json!({"fee_rate": rate.replace(',', ".")}))
-        }
+    match form.decimal("rate")? {
+        None => Ok(json!({"conf_target": form.number("target")?})),
+        Some(rate) if rate.parse::<f64>().is_ok_and(|rate| rate > 0.0) => Ok(json!({"fee_rate": rate})),
         _ => Err(CallError::invalid(format!("\"{rate}\" is not a fee rate. Enter sat/vB above zero, such as 2.5."))),
     }
 }

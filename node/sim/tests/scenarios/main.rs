@@ -20,6 +20,7 @@ mod approvals {
     pub mod fee_bumps;
     pub mod gate;
     pub mod lost_disk;
+    pub mod memos;
     pub mod pending_payments;
     pub mod required;
     pub mod resumed_changes;

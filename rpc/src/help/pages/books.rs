@@ -146,7 +146,8 @@ pub(super) const PAGES: &[Page] = &[
     page("importlabels")
         .details(&["The label of an addr record acts as setlabel, and that of a tx or output record as setnote. Each replaces \
                     what was there. An output record with \"spendable\" locks or unlocks that coin. Other records, and those \
-                    of other wallets' transactions, are counted as skipped. If a line is malformed, nothing is imported."])
+                    of other wallets' transactions, are counted as skipped. If a line is malformed, nothing is imported.",
+                   "Several labels for one transaction or output are joined with commas. An address keeps its last label."])
         .params(&[param("labels", "The text of the file.")])
         .returns(&[record(&[
             number("labels", "How many addresses now have the file's label."),

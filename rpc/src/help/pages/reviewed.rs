@@ -37,14 +37,16 @@ pub(super) const PAGES: &[Page] = &[
              semicolons or tabs. A header allows any order and further columns. An amount may name its unit, BTC or \
              sats, and may have a decimal point or comma.",
             "If an amount has two readings, the result has a question and no recipients. Call again with the answer.",
+            "A Total row must equal the sum of the payments.",
         ])
         .params(&[
             param("text", "The list, with at most 2000 recipients."),
             OPTIONS,
             param("unit", "\"btc\" or \"sat\", for amounts whose unit the text does not name.")
-                .default("\"btc\" if one of them has a fraction"),
+                .default("\"btc\" if one of them has a fraction, and none stands beside a possible currency"),
             param("decimal_mark", "\"point\" or \"comma\", for amounts such as 1,250.")
                 .default("that of the other amounts"),
+            param("assume_unit", "If false, unit has no default: a missing unit is always a question.").default("true"),
         ])
         .returns(&[
             object(
@@ -57,11 +59,15 @@ pub(super) const PAGES: &[Page] = &[
                         &[record(&[
                             string("address", "The address."),
                             amount("amount", "The amount in BTC."),
-                            string("label", "The label, if there is one.").optional(),
+                            string("label", "The name, or else the note. From a link, both.").optional(),
+                            string("name", "The recipient's name, which describes the address.").optional(),
+                            string("note", "The memo, which describes this payment only.").optional(),
                         ])],
                     ),
                     amount("total", "The sum in BTC."),
                     strings("skipped", "The lines and columns that were not used, such as a title."),
+                    string("assumed_unit", "\"btc\", if the default of unit was used.").optional(),
+                    strings("warnings", "What the payer should check, if anything.").optional(),
                 ],
             ),
             object(
@@ -125,6 +131,12 @@ pub(super) const PAGES: &[Page] = &[
                  as many members as the threshold must approve, and those members' policies apply.",
             )
             .default("false"),
+            param(
+                "notes",
+                "A note for each address, which is kept with the output that pays it. If a coin is not \
+                 native SegWit, the notes are added to the comment instead.",
+            )
+            .default("those of the replaced transaction").contents(Shape::Map(&string("address", "The key is the address, the value its note."))),
         ])
         .returns(&[record(&[
             hex("txid", "The transaction ID, unless there is a session.").optional(),

@@ -28,7 +28,12 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
         });
         comments.reverse();
         let mut outputs: BTreeMap<OutPoint, Value> = BTreeMap::new();
-        let notes = ledger.output_notes().into_iter().map(|(output, text)| (output, "label", Value::from(text)));
+        // A payment that was never signed can have left notes.
+        let notes = ledger
+            .output_notes()
+            .into_iter()
+            .filter(|(output, _)| notes::exists(ledger, Noted::Transaction(output.txid)));
+        let notes = notes.map(|(output, text)| (output, "label", Value::from(text)));
         let locks = ledger.locked_coins().into_iter().map(|coin| (coin, "spendable", Value::from(false)));
         for (output, key, value) in notes.chain(locks) {
             outputs.entry(output).or_insert_with(|| record("output", output.to_string())).push(key, value);
@@ -38,7 +43,7 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
     Ok(records.iter().map(|record| record.compact() + "\n").collect::<String>().into())
 }
 
-/// What a file asks for. Of several records for one subject, the last counts.
+/// What a file asks for. A transaction or an output keeps the labels of all its records, an address the last.
 #[derive(Debug, Default)]
 struct Import {
     labels: BTreeMap<ScriptBuf, String>,
@@ -72,7 +77,16 @@ impl Import {
         if label.len() > MAX_NOTE_BYTES {
             return Err(format!("the label has more than {MAX_NOTE_BYTES} bytes"));
         }
-        self.notes.insert(subject, label.to_owned());
+        let note = self.notes.entry(subject).or_default();
+        if label.is_empty() || format!(", {note}, ").contains(&format!(", {label}, ")) {
+            return Ok(());
+        }
+        let joined = if note.is_empty() { label.to_owned() } else { format!("{note}, {label}") };
+        if joined.len() > MAX_NOTE_BYTES {
+            self.skip("a further label that does not fit in the note");
+        } else {
+            *note = joined;
+        }
         Ok(())
     }
 
@@ -88,7 +102,11 @@ impl Import {
         match (kind, label) {
             ("addr", Some("*")) => return Err("\"*\" cannot be a label".to_owned()),
             ("addr", Some(label)) => match params::script_of(reference, network) {
-                Some(script) => _ = self.labels.insert(script, label.to_owned()),
+                Some(script) => {
+                    if self.labels.insert(script, label.to_owned()).is_some_and(|earlier| earlier != label) {
+                        self.skip("an address that a later record labels again");
+                    }
+                }
                 None => self.skip("not an address of this network"),
             },
             ("addr", None) => self.skip("an address without a label"),
@@ -171,6 +189,19 @@ mod tests {
         assert_eq!(import.spendable.into_values().collect::<Vec<_>>(), [false, true]);
         assert_eq!(import.notes.into_values().collect::<Vec<_>>(), ["Rent", "x"]);
         assert_eq!(import.skipped.into_values().collect::<Vec<_>>(), [1; 2]);
+    }
+
+    #[test]
+    fn several_labels_for_one_subject_are_joined_or_counted() {
+        let record =
+            |kind, subject: &str, label: &str| format!(r#"{{"type":"{kind}","ref":"{subject}","label":"{label}"}}"#);
+        let long = "x".repeat(MAX_NOTE_BYTES);
+        let notes = ["payout", "pay", "", "payout", &long].map(|label| record("tx", &"ab".repeat(32), label));
+        let names = ["Ann", "Bob", "Bob"].map(|label| record("addr", ADDRESS, label));
+        let import = Import::read(&[notes.join("\n"), names.join("\n")].join("\n"), Network::Regtest).unwrap();
+        assert_eq!(Vec::from_iter(import.notes.into_values()), ["payout, pay"]);
+        assert_eq!(Vec::from_iter(import.labels.into_values()), ["Bob"]);
+        assert_eq!(Vec::from_iter(import.skipped.into_values()), [1, 1]);
     }
 
     #[test]

@@ -22,11 +22,29 @@ impl Unit {
     }
 }
 
+pub(super) fn is_currency_sign(character: char) -> bool {
+    matches!(character, '$' | '¢'..='¥' | '฿' | '\u{20a0}'..='\u{20c0}')
+}
+
+/// Whether a cell has the shape of a currency's code or sign, as "NZD", "mBTC" and "R$" do. So do some names.
+pub(super) fn is_like_currency(cell: &str) -> bool {
+    let is_short = cell.chars().count() <= 6 && !cell.contains(|character: char| character.is_ascii_digit());
+    is_short && (cell.contains(is_currency_sign) || cell.chars().filter(char::is_ascii_uppercase).count() >= 3)
+}
+
+/// The reason to refuse digits on both sides of a comma or a space.
+pub(super) fn one_or_two(text: &str) -> String {
+    format!(
+        "\"{text}\" may be one amount or two columns. Separate the columns with semicolons, and write the amount \
+         without spaces"
+    )
+}
+
 /// A written amount, whose unit and decimal mark may still be open.
 pub(super) struct Figure {
     /// Digits and separators. Spaces and apostrophes have become `_`.
     number: String,
-    unit: Option<Unit>,
+    pub unit: Option<Unit>,
 }
 
 impl Figure {
@@ -45,14 +63,14 @@ impl Figure {
         }
         let number =
             text[start..=end].replace(|character: char| character.is_whitespace() || "'’".contains(character), "_");
-        if number.contains(['e', 'E']) {
+        if number.contains(['e', 'E']) && number.replace(',', ".").parse::<f64>().is_ok() {
             return Err(format!(
                 "\"{text}\" may have been rounded. Format the column with 8 decimals, and save it again"
             ));
         }
         let figure = Self { number, unit: own_unit.or(unit) };
         if MARKS.iter().all(|mark| figure.reading(*mark).is_none()) {
-            return Err(unreadable());
+            return Err(if figure.number.contains('_') { one_or_two(text) } else { unreadable() });
         }
         Ok(figure)
     }
@@ -60,7 +78,12 @@ impl Figure {
     /// The whole digits and the decimals without trailing zeros, if the number is well formed with this decimal mark.
     fn reading(&self, mark: char) -> Option<(String, String)> {
         let (whole, decimals) = self.number.split_once(mark).unwrap_or((&self.number, ""));
-        let groups: Vec<&str> = whole.split(['.', ',', '_']).collect();
+        // Spaces group decimals only if all eight are written. Otherwise another number may follow the amount.
+        if !matches!(Vec::from_iter(decimals.split('_').map(str::len))[..], [_] | [2, 3, 3] | [3, 3, 2]) {
+            return None;
+        }
+        let separator = whole.chars().find(|character| MARKS.contains(character)).unwrap_or('_');
+        let groups: Vec<&str> = whole.split(separator).collect();
         let is_grouped = match groups.as_slice() {
             [first, middle @ .., last] => {
                 // Groups of two are the Indian lakh and crore.
@@ -98,16 +121,31 @@ impl Figure {
         self.unit.is_none() && self.digits(mark).is_some_and(|(_, decimals)| !decimals.is_empty())
     }
 
+    /// Whether any unit and decimal mark that the amount leaves open make it `amount`.
+    pub(super) fn can_mean(&self, amount: Amount) -> bool {
+        let fits = |unit| MARKS.iter().any(|mark| self.amount(0, Some(unit), Some(*mark)) == Ok(amount));
+        fits(Unit::Btc) || fits(Unit::Sat)
+    }
+
+    /// Whether this is a whole number with a space in it.
+    pub(super) fn is_spaced(&self) -> bool {
+        self.number.contains('_') && !self.number.contains(MARKS)
+    }
+
+    pub(super) fn shown(&self) -> String {
+        self.number.replace('_', " ")
+    }
+
     /// `unit` and `mark` apply where the amount does not show its own.
     pub(super) fn amount(&self, line: usize, unit: Option<Unit>, mark: Option<char>) -> Result<Amount, Problem> {
-        let (unit, shown) = (self.unit.or(unit), self.number.replace('_', " "));
+        let (unit, shown) = (self.unit.or(unit), self.shown());
         // Sats have no decimals, so a lone separator before three digits groups thousands.
         let grouping = if self.number.contains(',') { '.' } else { ',' };
         let mark = mark.or((unit == Some(Unit::Sat)).then_some(grouping));
         let (whole, decimals) =
             self.digits(mark).ok_or_else(|| Problem::DecimalMark { line, amount: shown.clone() })?;
         let (denomination, name, max_decimals) =
-            match unit.ok_or_else(|| Problem::Unit { line, amount: shown.clone() })? {
+            match unit.ok_or_else(|| Problem::Unit { line, amount: shown.clone(), beside: None })? {
                 Unit::Btc => (Denomination::Bitcoin, "BTC", 8),
                 Unit::Sat => (Denomination::Satoshi, "sats", 0),
             };

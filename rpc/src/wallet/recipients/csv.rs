@@ -9,6 +9,20 @@ pub(super) struct Row {
     pub line: usize,
     /// Without surrounding white space.
     pub cells: Vec<String>,
+    /// The columns whose cells were in quotation marks.
+    pub quoted: Vec<usize>,
+}
+
+impl Row {
+    /// Empty beyond the row's end.
+    pub(super) fn cell(&self, column: usize) -> &str {
+        self.cells.get(column).map_or("", String::as_str)
+    }
+
+    /// The cells that are not empty.
+    pub(super) fn filled(&self) -> impl Iterator<Item = &str> {
+        self.cells.iter().map(String::as_str).filter(|cell| !cell.is_empty())
+    }
 }
 
 fn is_blank(character: char) -> bool {
@@ -20,18 +34,26 @@ pub(super) fn rows(text: &str, delimiter: char) -> Result<Vec<Row>, Problem> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n") + "\n";
     let (mut rows, mut cells, mut cell) = (Vec::new(), Vec::<String>::new(), String::new());
     let (mut line, mut start, mut quoted) = (1, 1, false);
+    let mut quoted_columns = Vec::new();
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         line += usize::from(character == '\n');
         match character {
             '"' if quoted && characters.next_if_eq(&'"').is_some() => cell.push('"'),
             '"' if quoted => quoted = false,
-            '"' if cell.chars().all(is_blank) => quoted = true,
+            '"' if cell.chars().all(is_blank) => {
+                quoted = true;
+                quoted_columns.push(cells.len());
+            }
             _ if quoted || (character != delimiter && character != '\n') => cell.push(character),
             _ => {
                 cells.push(std::mem::take(&mut cell).trim_matches(is_blank).to_owned());
                 if character == '\n' {
-                    let row = Row { line: std::mem::replace(&mut start, line), cells: std::mem::take(&mut cells) };
+                    let row = Row {
+                        line: std::mem::replace(&mut start, line),
+                        cells: std::mem::take(&mut cells),
+                        quoted: std::mem::take(&mut quoted_columns),
+                    };
                     rows.extend(row.cells.iter().any(|cell| !cell.is_empty()).then_some(row));
                 }
             }

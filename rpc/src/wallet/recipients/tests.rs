@@ -7,7 +7,7 @@ const SECOND: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
 
 /// `@1` and `@2` stand for two addresses.
 fn list(text: &str, unit: Option<Unit>, mark: Option<char>) -> Result<List, Problem> {
-    read(&text.replace("@1", FIRST).replace("@2", SECOND), Network::Regtest, unit, mark)
+    read(&text.replace("@1", FIRST).replace("@2", SECOND), Network::Regtest, Options { unit, mark, assume_unit: true })
 }
 
 fn sats(text: &str, unit: Option<Unit>, mark: Option<char>) -> Vec<u64> {
@@ -26,6 +26,14 @@ fn spellings_of_one_list_give_the_same_payments() {
         "address,amount,currency\n@1,\"0,5\",BTC\n@2,\"125,000,000\",sats",
         ",@1, .5 ,,\n,@2,₿1.2500000000,,",
         "bitcoin:@1?amount=0.5&label=Ann\nBITCOIN:@2?other=x&amount=1.25",
+        "bitcoin:?lno=x&bcrt=@1&bcrt=@2&amount=0.5\nBITCOIN:?BCRT=@2&AMOUNT=1.25&pop=app%3a",
+        "Employee,Wallet (BTC),Fee (BTC),Net pay (BTC)\nAnn,@1,0.01,0.5\nBob,@2,0.01,1.25",
+        "Adres;Kwota [sats]\n@1;50.000.000\nSubtotal;50.000.000\n@2;125.000.000\nTotal;1,75 BTC",
+        "address;amount;jednostka\n@1;0.5;BTC\n@2;125000000;sats",
+        "address,sats,invoice\n@1,50000000,17\n@2,125000000,18",
+        "@1,0.5,2024 bonus\n@2,1.25,17",
+        "@1,0.5,Ann\n@2,1.25,Bob",
+        "@1 0.50 000 000 BTC\n@2 125 000 000 sats\nTotal: 1.75",
     ] {
         assert_eq!(sats(text, None, None), [50_000_000, 125_000_000], "{text}");
     }
@@ -36,7 +44,7 @@ fn labels_are_kept_and_unused_text_is_reported() {
     let read =
         list("March\naddress,amount,team,name\n@1,0.5,x,\"Ann, Ltd\"\nbitcoin:@2?label=Zo%C3%AB,1,y,", None, None);
     let read = read.unwrap();
-    assert_eq!([&read.recipients[0].label, &read.recipients[1].label], ["Ann, Ltd", "Zoë"]);
+    assert_eq!([&read.recipients[0].texts.name, &read.recipients[1].texts.name], ["Ann, Ltd", "Zoë"]);
     assert_eq!(read.skipped, ["The column \"team\" is not used", "Line 1 is not a payment: March"]);
 }
 
@@ -51,6 +59,7 @@ fn an_ambiguous_amount_is_a_question_until_an_option_answers_it() {
     assert_eq!(sats("@1;1,250", Some(Unit::Btc), Some(',')), [125_000_000]);
     assert_eq!(sats("@1;1,250", Some(Unit::Btc), Some('.')), [125_000_000_000]);
     assert_eq!(sats("@1;1.250 sats\n@2;1,250 sats", None, None), [1_250, 1_250]);
+    assert_eq!(sats("@1;0,5 BTC\n@2;750,000 sats", None, None), [50_000_000, 750_000]);
     assert_eq!(sats("@1;0,125", None, None), [12_500_000]);
 }
 
@@ -79,10 +88,69 @@ fn what_could_be_misread_is_refused_with_its_line() {
         ("bitcoin:@1?amount=1,1", 1, "one amount or two columns"),
         ("bitcoin:@1?amount=half", 1, "link's amount"),
         ("bitcoin:@1?amount=0.5;0.6", 1, "the link asks for"),
+        ("address,amount (BTC),label\n@1,2,75", 2, "one amount or two"),
+        ("address,sats,label\n@1,600,000", 2, "one amount or two"),
+        ("btc,address\n2,75,@1", 2, "one amount or two"),
+        ("@1,1,5E-05", 1, "one amount or two"),
+        ("@1 0.2 17", 1, "one amount or two"),
+        ("@1 600 123", 1, "one amount or two"),
+        ("@1;1.250 100", 1, "one amount or two"),
+        ("address;btc\n@1;2 100", 2, "one amount or two"),
+        ("address;amount;unit\n@1x;1;BTC\n@2;1;BTC", 2, "typing error"),
+        ("address;Gross (BTC);Net (BTC)\n@1;2;1", 1, "exactly one column"),
+        ("address;Amount;Net (BTC)\n@1;20.5;1", 1, "exactly one column"),
+        ("address;Balance (BTC)\n@1;2", 1, "not a header"),
+        ("@1;0.5\nTotal;0.5\n@2;0.25", 2, "add up to 0.75 BTC"),
+        ("@1;0.5\nSubtotal;0.4\n@2;0.25", 2, "add up to 0.5 BTC"),
+        ("bitcoin:?lno=x", 1, "no on-chain address"),
+        ("address;asset;amount;currency\n@1;BTC;9.5;USD", 1, "different units"),
+        ("name;address;btc\nAnn;@1;1\nBob;;2", 3, "address is missing"),
         ("", 1, "enter an address"),
     ] {
         let problem = list(text, None, None).unwrap_err();
         let fits = matches!(&problem, Problem::Invalid { line: at, reason } if *at == line && reason.contains(cause));
         assert!(fits, "{text}: {problem:?}");
+    }
+}
+
+#[test]
+fn btc_is_assumed_openly_and_never_beside_a_possible_currency() {
+    assert!(list("@1;0.5;Ann", None, None).unwrap().assumes_btc);
+    assert!(!list("@1;0.5 BTC;IBM", None, None).unwrap().assumes_btc);
+    for (text, cell) in
+        [("@1;0.5\n@2;0.5;ETH", "ETH"), ("\n@1;40,5;Zloty", "Zloty"), ("x;to;amount\nPLN;@1;1.5", "PLN")]
+    {
+        let Err(Problem::Unit { line: 2, beside, .. }) = list(text, None, None) else { panic!("{text}") };
+        assert_eq!(beside.unwrap(), cell);
+    }
+    let answered = list("@1;0.5;IBM\nTotal;$9", Some(Unit::Btc), None).unwrap();
+    assert!(!answered.assumes_btc);
+    assert!(matches!(&answered.warnings[..], [name, total] if name.contains("IBM") && total.contains("not checked")));
+}
+
+#[test]
+fn a_memo_is_not_a_name() {
+    for (text, expected) in [
+        ("address,btc,memo\n@1,0.5,Rent", ["", "Rent", "Rent"]),
+        ("address,btc,memo,name\n@1,0.5,Rent,Ann", ["Ann", "Rent", "Ann"]),
+        ("bitcoin:@1?amount=1&label=Ann&message=Rent", ["Ann", "Rent", "Ann: Rent"]),
+    ] {
+        let Texts { name, note, label } = list(text, None, None).unwrap().recipients.remove(0).texts;
+        assert_eq!([name, note, label], expected);
+    }
+}
+
+#[test]
+fn a_payout_report_yields_the_on_chain_payouts_that_await_payment() {
+    for amounts in ["Crypto,CryptoAmount,Currency,CurrencyAmount", "Currency,Amount,OriginalCurrency,OriginalAmount"] {
+        let text = format!(
+            "Date,Source,State,PaymentType,{amounts},Destination\n\
+             2025-03-01,Refund,AwaitingPayment,Lightning,BTC,0.001,USD,90.00,ann@example.com\n\
+             2025-03-02,Refund,Completed,On-Chain,BTC,0.002,USD,180.00,@1\n\
+             2025-03-03,Refund,AwaitingApproval,On-Chain,BTC,,USD,270.00,@2\n\
+             2025-03-04,Refund,AwaitingPayment,On-Chain,BTC,0.004,USD,360.00,@1"
+        );
+        assert_eq!(sats(&text, None, None), [400_000]);
+        assert_eq!(list(&text, None, None).unwrap().skipped.iter().filter(|line| line.contains("left out")).count(), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! `bitcoin:` links (BIP21).
+//! `bitcoin:` links (BIP21, BIP321).
 
 use bitcoin::{Amount, Denomination};
 
@@ -8,8 +8,8 @@ const SCHEME: &str = "bitcoin:";
 pub(super) struct Link {
     pub address: String,
     pub amount: Option<Amount>,
-    /// The link's label and message.
     pub label: String,
+    pub message: String,
 }
 
 fn without_scheme(text: &str) -> Option<&str> {
@@ -24,11 +24,8 @@ pub(super) fn is_link(text: &str) -> bool {
 /// Reads a link. Any other text is taken for a bare address.
 pub(super) fn parse(text: &str) -> Result<Link, String> {
     let Some(rest) = without_scheme(text) else { return Ok(Link { address: text.to_owned(), ..Link::default() }) };
-    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    if address.is_empty() {
-        return Err("the link has no on-chain address. Ask the recipient for one".to_owned());
-    }
-    let (mut amount, mut texts) = (None, Vec::new());
+    let (mut address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (mut amount, mut labels, mut messages) = (None, Vec::new(), Vec::new());
     for pair in query.split('&') {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         match key.to_ascii_lowercase().as_str() {
@@ -38,7 +35,10 @@ pub(super) fn parse(text: &str) -> Result<Link, String> {
                 let parsed = parsed.filter(|amount| *amount <= Amount::MAX_MONEY);
                 amount = Some(parsed.ok_or_else(|| format!("the link's amount \"{value}\" is not a number of BTC"))?);
             }
-            "label" | "message" if !value.is_empty() => {
+            // A SegWit address may stand under its network's prefix. Several are alternatives.
+            "bc" | "tb" | "bcrt" if address.is_empty() => address = value,
+            key @ ("label" | "message") if !value.is_empty() => {
+                let texts = if key == "label" { &mut labels } else { &mut messages };
                 texts.push(percent_decoded(value).ok_or_else(|| format!("the link's {key} is not encoded as UTF-8"))?);
             }
             key if key.starts_with("req-") => {
@@ -47,7 +47,10 @@ pub(super) fn parse(text: &str) -> Result<Link, String> {
             _ => {}
         }
     }
-    Ok(Link { address: address.to_owned(), amount, label: texts.join(": ") })
+    if address.is_empty() {
+        return Err("the link has no on-chain address. Ask the recipient for one".to_owned());
+    }
+    Ok(Link { address: address.to_owned(), amount, label: labels.join(": "), message: messages.join(": ") })
 }
 
 fn percent_decoded(text: &str) -> Option<String> {

@@ -48,22 +48,9 @@ impl Initial {
     }
 }
 
-/// A number with a decimal point, from one with a point or a comma. `None` if the field is empty.
-pub fn decimal(form: &Form, name: &str) -> CallResult<Option<String>> {
-    let text = form.get(name);
-    if let Some((whole, decimals)) = text.split_once(',')
-        && decimals.len() == 3
-        && !whole.trim_start_matches('0').is_empty()
-    {
-        let choices = format!("{whole}{decimals} or {whole}.{decimals}");
-        return Err(CallError::invalid(format!("\"{text}\" can be read in two ways. Enter {choices}.")));
-    }
-    Ok((!text.is_empty()).then(|| text.replace(',', ".")))
-}
-
 /// An amount in BTC, as RPC methods take it. `None` if the field is empty.
 pub fn amount(form: &Form, name: &str) -> CallResult<Option<String>> {
-    let Some(text) = decimal(form, name)? else { return Ok(None) };
+    let Some(text) = form.decimal(name)? else { return Ok(None) };
     match Amount::from_str_in(&text, Denomination::Bitcoin) {
         Ok(amount) if amount <= Amount::MAX_MONEY => Ok(Some(amount.to_string_in(Denomination::Bitcoin))),
         _ => Err(CallError::invalid(format!(

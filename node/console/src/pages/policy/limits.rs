@@ -107,7 +107,7 @@ async fn apply(page: &Page) -> CallResult<Outcome> {
     let limits = (0..MAX_LIMITS).filter_map(|number| fields::limit(form, &format!("limit{number}")).transpose());
     current.policy["limits"] = limits.collect::<CallResult>()?;
     current.policy["max_fee"] = json!(fields::amount(form, "max_fee")?);
-    current.policy["max_feerate"] = json!(fields::decimal(form, "max_feerate")?);
+    current.policy["max_feerate"] = json!(form.decimal("max_feerate")?);
     for (name, _) in SWITCHES {
         current.policy[name] = json!(form.find(name).is_some());
     }

@@ -96,6 +96,10 @@ fn by_address_fields(page: &Page) -> Markup {
 }
 
 fn list_fields(page: &Page) -> Markup {
+    let questions = [
+        ("unit", "Amounts without a unit are in", [("btc", "BTC"), ("sat", "sats")]),
+        ("decimal_mark", "Decimal mark", [("point", "Point"), ("comma", "Comma")]),
+    ];
     html! {
         label {
             "Recipients"
@@ -105,11 +109,13 @@ fn list_fields(page: &Page) -> Markup {
         }
         (file_into("list", "Or choose a CSV file"))
         (question(page))
-        // An answer stays in force while the next question is asked.
+        // An answer stays in force, where the payer can see and change it.
         @let asked = page.outcome.result["question"]["option"].text();
-        @for option in ["unit", "decimal_mark"] {
-            @if !asked.is_empty() && asked != option && !page.typed(option).is_empty() {
-                (hidden(option, page.typed(option)))
+        @for (option, title, answers) in questions {
+            @if asked != option && !page.typed(option).is_empty() {
+                label { (title) select name=(option) {
+                    @for (value, text) in answers { option value=(value) selected[page.typed(option) == value] { (text) } }
+                } }
             }
         }
     }
@@ -211,7 +217,9 @@ async fn fund(page: &Page) -> CallResult<Outcome> {
     let quoted = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
     let typed = format!("{}\t{}", quoted(form.get("address")), quoted(&amount));
     let answer = |option: &str| Some(form.get(option)).filter(|answer| !answer.is_empty());
-    let answers = json!({"unit": answer("unit"), "decimal_mark": answer("decimal_mark")});
+    // The form for one recipient shows its unit.
+    let assume_unit = form.find("list").is_none();
+    let answers = json!({"unit": answer("unit"), "decimal_mark": answer("decimal_mark"), "assume_unit": assume_unit});
     let list = page.rpc.call("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers])).await?;
     if list["question"].is_object() {
         return Ok(page.preview(list));

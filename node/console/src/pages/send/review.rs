@@ -90,7 +90,8 @@ fn content(page: &Page) -> CallResult<Markup> {
     let name = |payment: &Value| {
         let listed = draft["list"]["recipients"].items().iter().find(|listed| listed["address"] == payment["address"]);
         html! {
-            bdi { (listed.map_or("", |listed| listed["label"].text())) }
+            bdi { (listed.map_or("", |listed| listed["name"].text())) }
+            @if let Some(note) = listed.and_then(|listed| listed["note"].as_str()) { p.muted { bdi { (note) } } }
             @if !payment["label"]["text"].text().is_empty() { (label(page, &payment["label"])) }
         }
     };
@@ -147,6 +148,7 @@ fn content(page: &Page) -> CallResult<Markup> {
 
 fn warnings(draft: &Value) -> Markup {
     let (review, lock_time) = (&draft["review"], draft["review"]["locktime"].int());
+    let remarks = [draft["list"]["warnings"].items(), draft["list"]["skipped"].items()].concat();
     html! {
         @if review["sent"].is_string() { (banner(Tone::Plain, html! { "This transaction has already been sent." })) }
         @if review["inputs"].items().iter().any(|coin| coin["locked"].is_true()) {
@@ -158,8 +160,8 @@ fn warnings(draft: &Value) -> Markup {
                 @if lock_time < FIRST_LOCK_TIME { "block " (grouped(lock_time)) } @else { (time(lock_time)) } "."
             }))
         }
-        @if !draft["list"]["skipped"].items().is_empty() {
-            (banner(Tone::Warn, html! { @for text in draft["list"]["skipped"].items() { p { bdi { (text.text()) } } } }))
+        @if !remarks.is_empty() {
+            (banner(Tone::Warn, html! { @for text in &remarks { p { bdi { (text.text()) } } } }))
         }
     }
 }
@@ -228,7 +230,8 @@ async fn send(page: &Page, outcome: &Outcome) -> CallResult<Response> {
     let is_imported = outcome.fields.find("psbt").is_some();
     let replaces = if is_imported { &draft["review"]["replaces"]["txids"][0] } else { &draft["replaces"] };
     let (comment, ask_others) = (outcome.fields.get("comment"), page.form.find("ask_others").is_some());
-    let options = json!({"comment": comment, "replaces": replaces, "wait": false, "ask_others": ask_others});
+    let mut options = json!({"comment": comment, "replaces": replaces, "wait": false, "ask_others": ask_others});
+    options["notes"] = notes(draft);
     let started = page.rpc.call("sendpsbt", json!([draft["psbt"], options])).await?;
     if let Err(error) = label_recipients(page, draft["list"]["recipients"].items()).await {
         tracing::warn!(target: "http", %error, "the names of a payment's recipients were not saved as labels");
@@ -239,12 +242,24 @@ async fn send(page: &Page, outcome: &Outcome) -> CallResult<Response> {
     })
 }
 
+/// The note of each address: its memo, after its name in the list if the address keeps another label.
+fn notes(draft: &Value) -> Value {
+    let note = |listed: &Value| {
+        let payment = draft["review"]["payments"].items().iter().find(|paid| paid["address"] == listed["address"])?;
+        let label = payment["label"]["text"].text();
+        let name = listed["name"].as_str().filter(|name| !label.is_empty() && *name != label);
+        let text = Vec::from_iter(name.into_iter().chain(listed["note"].as_str())).join(": ");
+        (!text.is_empty()).then(|| (listed["address"].text().to_owned(), json!(text)))
+    };
+    Value::Object(draft["list"]["recipients"].items().iter().filter_map(note).collect())
+}
+
 /// Makes each recipient's name the label of its address, unless that has one.
 async fn label_recipients(page: &Page, recipients: &[Value]) -> CallResult<()> {
-    for recipient in recipients.iter().filter(|recipient| recipient["label"].is_string()) {
+    for recipient in recipients.iter().filter(|recipient| recipient["name"].is_string()) {
         let known = page.rpc.call("getaddressinfo", json!([recipient["address"]])).await?;
         if known["labels"][0].text().is_empty() {
-            page.rpc.call("setlabel", json!([recipient["address"], recipient["label"]])).await?;
+            page.rpc.call("setlabel", json!([recipient["address"], recipient["name"]])).await?;
         }
     }
     Ok(())

@@ -1,0 +1,72 @@
+//! Notes for the outputs of a payment that is not signed yet.
+//!
+//! They are written under the unsigned transaction's ID, so that they outlast a wait for approval and a restart. They
+//! appear in the books once the wallet has that transaction.
+
+use std::collections::BTreeMap;
+
+use bitcoin::{Network, OutPoint, ScriptBuf, Transaction, Txid};
+
+use super::notes::{self, MAX_NOTE_BYTES};
+use crate::args;
+use crate::error::RpcError;
+use crate::json::Value;
+use crate::wallet::backend::{Ledger, Noted, Result, WalletHandle};
+use crate::wallet::params;
+
+pub(in crate::wallet) struct Memos(BTreeMap<ScriptBuf, String>);
+
+impl Memos {
+    /// Reads an object of addresses that `tx` pays, and their notes.
+    pub fn read(given: &Value, tx: &Transaction, network: Network) -> Result<Self> {
+        let mut memos = BTreeMap::new();
+        for (address, text) in given.as_obj().unwrap_or_default() {
+            let refusal = |cause: &str| RpcError::invalid_parameter(format!("Invalid note for {address}: {cause}"));
+            let script = params::script_of(address, network)
+                .filter(|script| tx.output.iter().any(|output| output.script_pubkey == *script))
+                .ok_or_else(|| refusal("the transaction does not pay this address"))?;
+            let text = args::str_of(text)?;
+            if text.len() > MAX_NOTE_BYTES {
+                return Err(refusal(&format!("a note may have at most {MAX_NOTE_BYTES} bytes")));
+            }
+            memos.insert(script, text.to_owned());
+        }
+        Ok(Self(memos))
+    }
+
+    /// Adds the notes of a replaced transaction, for the addresses that have none.
+    pub fn inherit(&mut self, ledger: &dyn Ledger, replaced: Txid) {
+        let Some(found) = ledger.transaction(&replaced, false) else { return };
+        for (vout, output) in (0..).zip(&found.tx.output) {
+            if let Some(text) = ledger.output_note(&OutPoint::new(replaced, vout)) {
+                self.0.entry(output.script_pubkey.clone()).or_insert(text);
+            }
+        }
+    }
+
+    pub async fn write(&self, wallet: &dyn WalletHandle, tx: &Transaction) -> Result<()> {
+        let txid = tx.compute_txid();
+        let texts = Vec::from_iter((0..).zip(&tx.output).filter_map(|(vout, output)| {
+            Some((Noted::Output(OutPoint { txid, vout }), self.0.get(&output.script_pubkey)?.clone()))
+        }));
+        notes::write(wallet, texts).await
+    }
+
+    /// The comment followed by the notes, for a transaction whose ID changes when it is signed.
+    pub fn added_to(&self, comment: Option<String>, network: Network) -> Result<Option<String>> {
+        if self.0.is_empty() {
+            return Ok(comment);
+        }
+        let texts = self
+            .0
+            .iter()
+            .filter_map(|(script, text)| Some(format!("{}: {text}", params::address_of(script, network)?)));
+        let joined = Vec::from_iter(comment.into_iter().chain(texts)).join("; ");
+        if joined.len() > MAX_NOTE_BYTES {
+            return Err(RpcError::invalid_parameter(format!(
+                "The notes have more than {MAX_NOTE_BYTES} bytes in all. Shorten them, or spend only native SegWit coins"
+            )));
+        }
+        Ok(Some(joined))
+    }
+}
