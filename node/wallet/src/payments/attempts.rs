@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use bitcoin::Transaction;
+use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::error::MissingList;
@@ -53,11 +53,8 @@ impl Owner for Attempts<'_> {
     }
 
     fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
-        let event = self
-            .original_lost()
-            .map(|error| failure(&error))
-            .or_else(|| self.twin_withdrawn())
-            .map_or(event, Event::End);
+        let lost = self.original_lost().or_else(|| (event == Event::Release).then(|| self.parent_lost()).flatten());
+        let event = lost.map(|error| failure(&error)).or_else(|| self.twin_withdrawn()).map_or(event, Event::End);
         let stored = self.payment.edit(|payment| {
             if payment.state.apply(event) && payment.state.is_waiting() {
                 payment.request.get_or_insert_with(|| (*request, self.unsigned.clone()));
@@ -184,6 +181,14 @@ impl Attempts<'_> {
             WaitError::Ended(Ending::Failed(format!("transaction {original} was replaced or abandoned meanwhile")))
                 .into(),
         )
+    }
+
+    /// A block may rule out the payment whose change this one spends. A policy without `test_acceptance` does not notice that.
+    fn parent_lost(&self) -> Option<PaymentError> {
+        self.request()?;
+        let wallet = self.ledger.lock();
+        let is_lost = |coin: &OutPoint| wallet.ledger().get(&coin.txid).is_some_and(TxRecord::is_block_conflicted);
+        self.unsigned.inputs().find(is_lost).map(PaymentError::CoinSpent)
     }
 
     /// A retry on another member opens a request of its own if the first asker is down. Rejecting or aborting one ends both.

@@ -26,6 +26,11 @@ pub(crate) fn payment_record(
     let Some((txid, recipients)) = all[position].payment() else { return request_course(share_state, record).into() };
     let earlier = record::earlier_rejections(share_state, &all[..position], (txid, recipients), record.asked);
     let wallet = ledger.lock();
+    // This member hears nothing from an asker that it has suspended.
+    if versions::signed(wallet.ledger(), txid, &record.inputs).is_some_and(|signed| signed.time_received > record.asked)
+    {
+        record.state.apply(Event::Release);
+    }
     let was_sent_again = || {
         let is_later =
             |other: &Record| other.state.withdrawal().is_none() && other.payment().is_some_and(|(of, _)| of == txid);

@@ -145,7 +145,7 @@ impl<'a> Tracker<'a> {
             requests::publish_payment(self.cx.publishing(), self.share_state, (&id, key.as_deref()), &next);
         }
         self.request.borrow_mut().iter_mut().for_each(|tracked| tracked.has_waited = true);
-        Ok(())
+        self.check_open()
     }
 
     /// Publishes the end of the request, unless its owner goes on with it.
