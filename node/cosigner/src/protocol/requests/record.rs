@@ -144,8 +144,9 @@ pub(super) fn changes(share_state: &EpochState) -> Vec<Record> {
 pub fn list(share_state: &EpochState, of_changes: bool, now: u64) -> Vec<Record> {
     let all = if of_changes { changes(share_state) } else { payments(share_state, None) };
     let mut all = Vec::from_iter(all.into_iter().map(|record| record.at(share_state, now)));
-    // A request that is sent again within a second follows the one that it repeats.
-    all.sort_by_key(|record| (record.asked, record.state.withdrawal().is_none(), record.id, record.asker));
+    // A request that is sent again within a second follows the one that it repeats. Those of 0.2.0 keep their order.
+    let may_repeat = |record: &Record| !record.inputs.is_empty() && record.state.withdrawal().is_none();
+    all.sort_by_key(|record| (record.asked, may_repeat(record), record.id, record.asker));
     all
 }
 
