@@ -3,30 +3,52 @@
 use std::env;
 use std::process::{Command, Stdio};
 
+/// A build tool, with its package for apt and for dnf.
+struct Tool {
+    name: &'static str,
+    apt: &'static str,
+    dnf: &'static str,
+    found: bool,
+}
+
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    let builds_node = env::var_os("CARGO_FEATURE_BITCOIN_CORE").is_some();
+    // Only the node needs Linux. A program that uses `tss-wallet` as a library does not.
+    let system = env::var("CARGO_CFG_TARGET_OS").unwrap_or_default();
+    if builds_node && system != "linux" {
+        println!(
+            "cargo::error=Keyless runs only on Linux, not on {system}. Build it in a Linux container or virtual machine."
+        );
+        return;
+    }
+    let missing: Vec<_> = tools(builds_node).into_iter().filter(|tool| !tool.found).collect();
+    if !missing.is_empty() {
+        let list = |field: fn(&Tool) -> &'static str| missing.iter().map(field).collect::<Vec<_>>();
+        println!("cargo::error=Keyless cannot be built without {}.", list(|tool| tool.name).join(", "));
+        println!("cargo::error=On Debian or Ubuntu, run: sudo apt install {}", list(|tool| tool.apt).join(" "));
+        println!("cargo::error=On Fedora, run: sudo dnf install {}", list(|tool| tool.dnf).join(" "));
+    }
+}
+
+fn tools(builds_node: bool) -> Vec<Tool> {
     let has_compiler = preprocesses("vector");
     let mut tools = vec![
-        ("a C++ compiler", "build-essential", has_compiler),
-        ("libclang", "libclang-dev", clang_sys::load().is_ok()),
+        Tool { name: "a C++ compiler", apt: "build-essential", dnf: "gcc-c++", found: has_compiler },
+        Tool { name: "libclang", apt: "libclang-dev", dnf: "clang-devel", found: clang_sys::load().is_ok() },
     ];
-    if env::var_os("CARGO_FEATURE_BITCOIN_CORE").is_some() {
+    if builds_node {
         // CMake also finds Boost in places that the compiler does not search.
         let has_boost_hint =
             ["CMAKE_PREFIX_PATH", "Boost_DIR", "Boost_ROOT", "BOOST_ROOT"].map(env::var_os).iter().any(Option::is_some);
+        let has_boost = has_boost_hint || !has_compiler || preprocesses("boost/version.hpp");
         tools.extend([
-            ("CMake", "cmake", runs("cmake")),
-            ("make or ninja", "make", runs("make") || runs("ninja")),
-            ("Boost's headers", "libboost-dev", has_boost_hint || !has_compiler || preprocesses("boost/version.hpp")),
+            Tool { name: "CMake", apt: "cmake", dnf: "cmake", found: runs("cmake") },
+            Tool { name: "make or ninja", apt: "make", dnf: "make", found: runs("make") || runs("ninja") },
+            Tool { name: "Boost's headers", apt: "libboost-dev", dnf: "boost-devel", found: has_boost },
         ]);
     }
-    let (names, packages): (Vec<_>, Vec<_>) = tools.iter().filter(|tool| !tool.2).map(|tool| (tool.0, tool.1)).unzip();
-    if !names.is_empty() {
-        let (names, packages) = (names.join(", "), packages.join(" "));
-        println!(
-            "cargo::error=Keyless cannot be built without {names}. On Debian or Ubuntu, run: sudo apt install {packages}"
-        );
-    }
+    tools
 }
 
 fn succeeds(command: &mut Command) -> bool {
