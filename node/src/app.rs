@@ -11,6 +11,7 @@
 
 mod config_files;
 mod core_dumps;
+mod profile;
 mod ready;
 mod running;
 mod swap;
@@ -46,7 +47,9 @@ pub fn run(argv: &[OsString], commit: &str) -> i32 {
         let (first_line, rest) = text.split_once('\n').unwrap_or((&text, ""));
         let core = first_line.split(' ').find(|word| word.starts_with('v') && word.contains('.')).unwrap_or_default();
         let version = env!("CARGO_PKG_VERSION");
-        let text = format!("{first_line}\nKeyless {version} (commit {commit}), with Bitcoin Core {core}\n{rest}");
+        let notice = profile::NOTICE.map(|notice| format!("{notice}\n")).unwrap_or_default();
+        let text =
+            format!("{first_line}\nKeyless {version} (commit {commit}), with Bitcoin Core {core}\n{notice}{rest}");
         return match io::stdout().write_all(text.as_bytes()) {
             // A reader such as `head` closes the pipe early, which is no error.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -196,6 +199,7 @@ fn serve(args: &Args, cosigning: CosignerOptions, regtest: RegtestOptions, mut p
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("keyless")
+        .thread_stack_size(profile::STACK_BYTES)
         .max_blocking_threads(MAX_BLOCKING_THREADS)
         .build();
     let runtime = match runtime {

@@ -90,6 +90,9 @@ pub fn start(
     let names = cosigning.setup.names.clone();
     CoreLog::install_with(args.get_bool("-logratelimit", true), move |line| names.describe(line));
     log_start(args, &cosigning);
+    if let Some(notice) = super::profile::NOTICE {
+        tracing::info!("{notice}");
+    }
     for file in moved {
         tracing::info!("moved {} to {}", file.old.display(), file.new.display());
     }
@@ -195,6 +198,7 @@ impl Node {
         let threads = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .thread_name("rpc")
+            .thread_stack_size(super::profile::STACK_BYTES)
             .worker_threads(config.threads.min(MAX_RPC_THREADS) + 1)
             .build()
             .map_err(|error| format!("cannot start threads: {error}"))?;
