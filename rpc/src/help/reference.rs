@@ -10,8 +10,7 @@ use super::{pages, render};
 use crate::cli::help::OWN_OPTIONS;
 
 const UPDATE_VARIABLE: &str = "KEYLESS_UPDATE_REFERENCE";
-const REGENERATE: &str =
-    ". contrib/env.sh && KEYLESS_UPDATE_REFERENCE=1 cargo nextest run --release --workspace --lib help::reference";
+const REGENERATE: &str = "KEYLESS_UPDATE_REFERENCE=1 cargo test --workspace --lib help::reference";
 
 fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
