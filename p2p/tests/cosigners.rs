@@ -14,6 +14,8 @@ mod in_memory;
 mod middleboxes;
 #[path = "cosigners/misbehaving.rs"]
 mod misbehaving;
+#[path = "../../node/sim/src/own_process.rs"]
+mod own_process;
 #[path = "cosigners/proxied.rs"]
 mod proxied;
 #[path = "cosigners/quorum.rs"]

@@ -50,6 +50,7 @@ pub struct Tab(Value);
 
 impl Browser {
     pub fn start() -> Self {
+        crate::machine::wait_for_turn();
         let profile = TempDir::new().expect("a temporary directory");
         let mut command = Command::new("sh");
         // Chromium reads commands from descriptor 3 and answers on descriptor 4.

@@ -6,14 +6,15 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
+use crate::machine::{allow_many_files, wait_for_turn};
 use crate::rpc::{RpcClient, RpcFailure};
 use crate::wait::{until, until_polling};
 
@@ -26,7 +27,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Keyless,
-    /// The real one, built from the vendored source by `contrib/core`.
+    /// The real one, built from the vendored source.
     Core,
 }
 
@@ -35,7 +36,7 @@ impl Kind {
     pub fn binary(self) -> PathBuf {
         match self {
             Self::Keyless => built("keylessd"),
-            Self::Core => named_by("KEYLESS_BITCOIND", "bitcoind"),
+            Self::Core => core_program("KEYLESS_BITCOIND", "bitcoind"),
         }
     }
 }
@@ -43,48 +44,54 @@ impl Kind {
 /// The test's own program.
 pub(crate) static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| std::env::current_exe().expect("a test has a path"));
 
+/// `<target>/debug` or `<target>/release`.
+fn profile_dir() -> &'static Path {
+    PROGRAM.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a program is in a folder")
+}
+
 /// A binary of this workspace: in the folder that `KEYLESS_BIN` names, else beside the test's own.
 pub fn built(name: &str) -> PathBuf {
+    wait_for_turn();
     if let Some(folder) = std::env::var_os("KEYLESS_BIN") {
         return PathBuf::from(folder).join(name);
     }
-    let mut folder = PROGRAM.clone();
-    folder.pop();
-    if folder.ends_with("deps") {
-        folder.pop();
-    }
-    let path = folder.join(name);
-    assert!(path.exists(), "{} is missing: cargo build --release --workspace --bins", path.display());
+    let path = profile_dir().join(name);
+    assert!(path.exists(), "{} is missing. Build it in this profile: cargo build --workspace", path.display());
     path
 }
 
-/// Where `contrib` keeps what it makes.
-pub fn cache_dir() -> PathBuf {
-    std::env::var_os("KEYLESS_CACHE").map(PathBuf::from).unwrap_or_else(|| {
-        let home = std::env::var_os("HOME").map(PathBuf::from).expect("HOME is set");
-        std::env::var_os("XDG_CACHE_HOME").map_or_else(|| home.join(".cache"), PathBuf::from).join("keyless")
-    })
+/// bitcoind or bitcoin-cli: named by the environment, else built on first use.
+fn core_program(variable: &str, name: &str) -> PathBuf {
+    static FOLDER: OnceLock<PathBuf> = OnceLock::new();
+    std::env::var_os(variable).map_or_else(|| FOLDER.get_or_init(finish_core).join(name), PathBuf::from)
 }
 
-/// bitcoind or bitcoin-cli: named by the environment, else where `contrib/core` builds them.
-pub fn named_by(variable: &str, name: &str) -> PathBuf {
-    if let Some(path) = std::env::var_os(variable) {
-        return path.into();
-    }
-    let path = cache_dir().join("core/build/bin").join(name);
-    assert!(path.exists(), "{} is missing: run contrib/core", path.display());
-    path
+/// Builds Core's programs where the kernel's build script has built its libraries, and returns their folder.
+fn finish_core() -> PathBuf {
+    let build = std::env::var_os("KEYLESS_CORE_BUILD").map_or_else(|| profile_dir().join("core"), PathBuf::from);
+    assert!(build.exists(), "{} is missing. Build it in this profile: cargo build --workspace", build.display());
+    let lock = fs::File::create(build.join("programs.lock")).expect("the build directory can be written");
+    lock.lock().expect("a file can be locked");
+    let jobs = std::thread::available_parallelism().map_or(1, usize::from).to_string();
+    let mut cmake = Command::new("cmake");
+    cmake.arg("--build").arg(&build).args(["--target", "bitcoind", "bitcoin-cli", "--parallel", &jobs]);
+    let Output { status, stdout, stderr } = cmake.output().expect("cmake is installed: contrib/install-deps");
+    assert!(status.success(), "{cmake:?}: {status}\n{}", tail(&String::from_utf8_lossy(&[stdout, stderr].concat())));
+    build.join("bin")
 }
 
 /// The real bitcoin-cli.
 pub fn bitcoin_cli() -> PathBuf {
-    named_by("KEYLESS_BITCOIN_CLI", "bitcoin-cli")
+    core_program("KEYLESS_BITCOIN_CLI", "bitcoin-cli")
 }
 
 /// A port that nobody listens on. It stays this process's: a socket is bound to it that lets others listen there, and
 /// keeps the system from giving the port to a connection.
 pub fn free_port() -> u16 {
     static KEPT: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
+    wait_for_turn();
+    // Under `cargo test`, the sockets of all tests add up.
+    allow_many_files();
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_reuse_address(true).expect("an option of every socket");
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).expect("loopback has a free port");
@@ -210,6 +217,8 @@ impl Daemon {
         let program = self.options.program.clone().unwrap_or_else(|| self.options.kind.binary());
         let mut command = Command::new(program);
         command.arg(format!("-datadir={}", self.datadir().display())).args(&self.options.args);
+        // Cargo sets it for the tests' threads. A node must do with the stacks that it has outside of tests.
+        command.env_remove("RUST_MIN_STACK");
         command.envs(self.options.env.iter().cloned()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         // SAFETY: prctl is async-signal-safe; a test that dies must not leave its daemons behind.
         unsafe {
@@ -318,7 +327,7 @@ impl Daemon {
     }
 
     /// Runs a command-line client against this node.
-    pub fn cli<S: Into<OsString>>(&self, binary: &Path, args: impl IntoIterator<Item = S>) -> std::process::Output {
+    pub fn cli<S: Into<OsString>>(&self, binary: &Path, args: impl IntoIterator<Item = S>) -> Output {
         let mut command = Command::new(binary);
         command.arg(format!("-datadir={}", self.datadir().display())).args(args.into_iter().map(Into::into));
         command.stdin(Stdio::null()).output().expect("the client can be started")

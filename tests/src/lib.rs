@@ -11,7 +11,7 @@
 //! | [`fixture`] | data directories that a release wrote |
 //! | [`http`] | one connection to an RPC server, byte by byte |
 //! | [`life`] | random lives of a wallet's shares |
-//! | [`machine`] | the failure of a test that this machine cannot run |
+//! | [`machine`] | what this machine lacks, and which test may use it now |
 //! | [`namespace`] | network namespaces that stand for hosts |
 //! | [`needles`] | secrets that are looked for in bytes |
 //! | [`rogue`] | a member that keeps to nothing, with a real identity and share |

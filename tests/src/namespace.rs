@@ -21,6 +21,14 @@ impl Namespace {
         Self(File::open("/proc/thread-self/ns/net").expect("a thread has a network"))
     }
 
+    /// Enters a new host that is attached to a gateway and nothing else. Its link lasts as long as the returned gateway.
+    #[must_use]
+    pub fn enter_private_lan() -> Self {
+        let (gateway, host) = (Self::create(), Self::create());
+        gateway.attach(&host, 1);
+        gateway
+    }
+
     /// Moves the calling thread here.
     pub fn enter(&self) {
         // SAFETY: plain setns(2) on an open descriptor; of threads it changes this one alone.

@@ -13,14 +13,17 @@ const PREFIX_BYTES: usize = 8;
 #[derive(Default)]
 pub struct Needles {
     found_by_prefix: HashMap<Vec<u8>, Vec<usize>>,
-    first_two: Vec<bool>,
+    /// Whether a needle begins with these three bytes, read as a big-endian number.
+    first_three: Vec<bool>,
     list: Vec<(String, Vec<u8>)>,
 }
 
 impl Needles {
     pub fn add(&mut self, name: &str, bytes: Vec<u8>) {
-        self.first_two.resize(1 << 16, false);
-        self.first_two[usize::from(u16::from_be_bytes([bytes[0], bytes[1]]))] = true;
+        if self.first_three.is_empty() {
+            self.first_three = vec![false; 1 << 24];
+        }
+        self.first_three[u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]) as usize] = true;
         self.found_by_prefix.entry(bytes[..PREFIX_BYTES].to_vec()).or_default().push(self.list.len());
         self.list.push((name.to_owned(), bytes));
     }
@@ -47,10 +50,16 @@ impl Needles {
     /// The names of all that is in these bytes.
     pub fn search(&self, hay: &[u8]) -> Vec<String> {
         let mut found = Vec::new();
-        for (at, pair) in hay.windows(2).enumerate() {
-            if !self.first_two[usize::from(u16::from_be_bytes([pair[0], pair[1]]))] {
+        // This loop reads gigabytes in an unoptimized build, so it calls no function for most bytes.
+        let (first_three, length) = (self.first_three.as_slice(), hay.len());
+        let (mut end, mut last_three) = (0, 0);
+        while end < length {
+            last_three = ((last_three & 0xffff) << 8) | hay[end] as usize;
+            end += 1;
+            if !first_three[last_three] || end < 3 {
                 continue;
             }
+            let at = end - 3;
             let prefix = hay.get(at..at + PREFIX_BYTES);
             let Some(candidates) = prefix.and_then(|prefix| self.found_by_prefix.get(prefix)) else { continue };
             for (name, bytes) in candidates.iter().map(|n| &self.list[*n]) {

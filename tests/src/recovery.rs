@@ -10,7 +10,8 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::daemon::{built, cache_dir};
+use crate::daemon::built;
+use crate::machine::probes::python;
 use crate::{Daemon, Options, RpcClient};
 
 /// What a program has printed.
@@ -92,7 +93,7 @@ impl OfflineMachine {
         let script = manifest.with_file_name("contrib").join("recover.py");
         let args = [script.as_os_str(), OsStr::new("keys.json")].into_iter().chain(files.split(' ').map(OsStr::new));
         let input = format!("{}\n", self.passphrase).repeat(files.split(' ').count());
-        let printed = self.run(&cache_dir().join("venv/bin/python"), &Vec::from_iter(args), &input);
+        let printed = self.run(&python(), &Vec::from_iter(args), &input);
         assert_eq!(self.path("keys.json").exists(), printed.is_success, "{}", printed.stderr);
         if printed.is_success { Ok(self.take_keys()) } else { Err(printed.stderr) }
     }

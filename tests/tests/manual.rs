@@ -25,11 +25,13 @@ fn assert_session_runs(page: &str) {
 }
 
 #[test]
+#[cfg_attr(lacks = "user_namespaces", ignore = "needs user namespaces and iproute2")]
 fn the_session_of_the_readme_runs_as_written() {
     assert_session_runs("README.md");
 }
 
 #[test]
+#[cfg_attr(lacks = "user_namespaces", ignore = "needs user namespaces and iproute2")]
 fn the_regtest_guide_runs_as_written() {
     assert_session_runs("node/docs/guides/regtest.md");
 }

@@ -3,6 +3,8 @@
 //! `KEYLESS_REORGS=100` runs the long form of the last one.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "network/discovery.rs"]
+mod discovery;
 #[path = "network/strangers.rs"]
 mod strangers;
 

@@ -213,7 +213,9 @@ fn shares_are_refreshed_and_the_addresses_stay() {
 }
 
 #[test]
+#[cfg_attr(lacks = "network_namespaces", ignore = "needs root and iproute2, for network namespaces")]
 fn members_find_each_other_by_mdns() {
+    let _gateway = keyless_tests::namespace::Namespace::enter_private_lan();
     let quorum = Quorum::start(2, 3, Discovery::Mdns);
     quorum.create_wallet("w");
     let wallet = quorum.wallet(2, "w");

@@ -47,6 +47,7 @@ const SNAPSHOTS_WHILE_SIGNING: u32 = 6;
 const FORGOTTEN_WITHIN: Duration = Duration::from_secs(60);
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
 const PAGE: usize = 4096;
+static ZEROS: [u8; PAGE] = [0; PAGE];
 const PIECE: usize = 256 * PAGE;
 
 /// The group secret, checked against the group's public key by every pair and by all three.
@@ -113,7 +114,7 @@ fn memory_of(pid: u32) -> Vec<u8> {
             let wanted = PIECE.min(usize::try_from(end - at).unwrap());
             let Ok(read @ 1..) = memory.read_at(&mut piece[..wanted], at) else { break };
             for page in piece[..read].chunks(PAGE) {
-                if page.iter().any(|byte| *byte != 0) {
+                if !ZEROS.starts_with(page) {
                     all.extend_from_slice(page);
                 }
             }

@@ -16,6 +16,8 @@ mod costs;
 mod dkg;
 #[path = "quorum/one_round.rs"]
 mod one_round;
+#[path = "../../node/sim/src/own_process.rs"]
+mod own_process;
 #[path = "quorum/redeal.rs"]
 mod redeal;
 #[path = "quorum/sign.rs"]

@@ -10,6 +10,7 @@ pub mod disk;
 pub mod entropy;
 pub mod errors;
 pub mod links;
+pub mod own_process;
 pub mod process;
 pub mod rpc;
 pub mod runtime;

@@ -49,16 +49,19 @@ fn sweep_half(parity: u64, costly: Event) {
 
 #[test]
 fn invariants_hold_for_even_seeds() {
+    keyless_sim::own_process!();
     sweep_half(0, Event::FiveMembers);
 }
 
 #[test]
 fn invariants_hold_for_odd_seeds() {
+    keyless_sim::own_process!();
     sweep_half(1, Event::NewEpoch);
 }
 
 #[test]
 fn a_seed_gives_the_same_trace_again_and_in_another_process() {
+    keyless_sim::own_process!();
     let seed = runtime::seed();
     let (first, other, again) = (sweep::run(seed), sweep::run(seed + 1), sweep::run(seed));
     let difference = first.lines().iter().zip(again.lines()).find(|(first, again)| first != again);
@@ -71,6 +74,19 @@ fn a_seed_gives_the_same_trace_again_and_in_another_process() {
     let output = String::from_utf8(replay.output().unwrap().stdout).unwrap();
     assert_eq!(first.lines().iter().find(|line| !output.contains(*line)), None, "{}", replay_hint(seed));
     assert!(output.contains(&format!("trace {}", first.digest())), "{output}");
+}
+
+#[test]
+fn a_failure_in_a_tests_own_process_fails_the_test() {
+    // Without --exact the test starts a child, which cannot read the seed.
+    let mut run = Command::new(std::env::current_exe().unwrap());
+    let output = run.arg("invariants_hold_for_even_seeds").env("KEYLESS_SEED", "none").output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(!output.status.success(), "{said}");
+    assert!(
+        said.contains("KEYLESS_SEED is not a number") && said.contains("did not pass in its own process"),
+        "{said}"
+    );
 }
 
 fn put(db: &WalletDb, key: &str, bytes: usize, sync: Sync) {

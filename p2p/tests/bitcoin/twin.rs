@@ -230,6 +230,9 @@ impl State {
             if entry.height < height {
                 return None;
             }
+            if self.active.get(entry.height as usize) == Some(&at) {
+                return Some(self.active[height as usize]);
+            }
             at = entry.header.prev_blockhash;
         }
     }
@@ -477,17 +480,22 @@ impl Chain for Twin {
 
     fn missing_from(&self, from: u32, to: &BlockHash, max: usize) -> Vec<BlockRef> {
         let state = self.lock();
-        let top = state.entries.get(to).map_or(0, |entry| entry.height);
-        let path = (from..=top).filter_map(|height| Some(BlockRef { hash: state.ancestor(to, height)?, height }));
-        path.filter(|block| state.entries[&block.hash].data.is_none()).take(max).collect()
+        let (mut at, mut missing) = (*to, Vec::new());
+        while let Some(entry) = state.entries.get(&at).filter(|entry| entry.height >= from) {
+            if entry.data.is_none() {
+                missing.push(BlockRef { hash: at, height: entry.height });
+            }
+            at = entry.header.prev_blockhash;
+        }
+        missing.into_iter().rev().take(max).collect()
     }
 
     fn snapshot(&self) -> Option<Snapshot> {
         let state = self.lock();
         let base = state.snapshot?;
         let top = state.entries[&base].height;
-        let lowest = (1..=top).filter_map(|height| state.ancestor(&base, height));
-        let done = lowest.take_while(|hash| state.entries[hash].data.is_some()).count() as u32;
+        let lowest = state.active[1..=top as usize].iter();
+        let done = lowest.take_while(|hash| state.entries[*hash].data.is_some()).count() as u32;
         let block = |height| BlockRef { hash: state.ancestor(&base, height).unwrap(), height };
         (done < top).then(|| Snapshot { done: block(done), base: block(top) })
     }

@@ -230,6 +230,7 @@ async fn a_vanished_host_is_noticed_within_two_seconds_and_found_again() {
 /// A thousand connections that say nothing or nonsense, while members sign on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_connections_does_not_stop_the_members() {
+    crate::own_process!();
     let all = identities(3);
     let (a, b, late) = (all[0].peer_id(), all[1].peer_id(), all[2].peer_id());
     let mut node = launch(config(&all[0], vec![member(b, None), member(late, None)])).await;
@@ -268,6 +269,7 @@ async fn a_flood_of_connections_does_not_stop_the_members() {
 /// others nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_streams_harms_only_its_sender() {
+    crate::own_process!();
     let all = identities(3);
     let (liar, victim, bystander) = (all[0].peer_id(), all[1].peer_id(), all[2].peer_id());
     let mut node = launch(config(&all[1], vec![member(liar, None), member(bystander, None)])).await;

@@ -78,6 +78,7 @@ fn fills_up(kind: Kind, left: u64, steady: &Daemon) -> (String, String) {
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_disk_that_fills_up_while_it_syncs_ends_the_node_and_with_space_it_goes_on() {
     let steady = Daemon::start_new(Options::core().arg("-checkblockindex=0"));
     mine(&steady, 0, 150);
@@ -98,6 +99,7 @@ fn is_mine(node: &Daemon, address: &Value) -> bool {
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_full_disk_takes_nothing_from_a_wallet() {
     let mut node = Daemon::new(Options::keyless().arg("-checkblockindex=0"));
     let disk = Disk::mount(&node.net_dir(), SIZE);
@@ -145,6 +147,7 @@ fn a_full_disk_takes_nothing_from_a_wallet() {
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_disk_that_cannot_be_written_is_named_at_the_start() {
     let mut words = Vec::new();
     for kind in KINDS {
@@ -180,6 +183,7 @@ fn a_disk_that_cannot_be_written_is_named_at_the_start() {
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_disk_that_turns_read_only_ends_the_node() {
     let mut words = Vec::new();
     for kind in KINDS {
@@ -202,6 +206,7 @@ fn a_disk_that_turns_read_only_ends_the_node() {
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_wallet_on_a_disk_that_cannot_be_written_is_named() {
     let mut node = Daemon::new(Options::keyless());
     let _disk = Disk::mount(&node.net_dir(), SIZE);

@@ -42,6 +42,7 @@ fn fail_and_recover(quorum: &Quorum, disk: &Disk, method: &str, params: &Value) 
 }
 
 #[test]
+#[cfg_attr(lacks = "tmpfs", ignore = "needs root, to mount a tmpfs")]
 fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);
     // Core stops the node if the chain's disk is full, so only the wallet and the scratch files get small ones.

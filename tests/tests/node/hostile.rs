@@ -37,14 +37,8 @@ fn pair() -> [Daemon; 2] {
 
 /// Two ends of a thousand connections are more than the usual limit.
 fn allow_many_files() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a local value of the right type.
-    unsafe {
-        assert_eq!(libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit), 0);
-        limit.rlim_cur = limit.rlim_max.min(8_192);
-        assert_eq!(libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit), 0);
-    }
-    assert!(limit.rlim_cur > 2_048, "open files are limited to {}", limit.rlim_cur);
+    let limit = keyless_tests::machine::allow_many_files();
+    assert!(limit > 2_048, "open files are limited to {limit}");
 }
 
 fn resident_mib(node: &Daemon) -> u64 {

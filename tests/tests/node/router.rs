@@ -49,6 +49,7 @@ fn mapped(mut node: Daemon, router: &Router) -> (Vec<Vec<u8>>, String, Value) {
 }
 
 #[test]
+#[cfg_attr(lacks = "network_namespaces", ignore = "needs root and iproute2, for network namespaces")]
 fn a_router_maps_the_port_as_for_bitcoind() {
     for speaks in [Speaks::Pcp, Speaks::NatPmp] {
         // Each pair of networks is a thread's own.
@@ -67,6 +68,7 @@ fn a_router_maps_the_port_as_for_bitcoind() {
 }
 
 #[test]
+#[cfg_attr(lacks = "network_namespaces", ignore = "needs root and iproute2, for network namespaces")]
 fn without_natpmp_the_router_is_not_asked() {
     std::thread::spawn(|| {
         let router = Router::start(Speaks::Pcp);

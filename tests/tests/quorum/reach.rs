@@ -52,6 +52,7 @@ impl Host {
 
 /// The threshold is three, so every payment needs the link between the two.
 #[test]
+#[cfg_attr(lacks = "network_namespaces", ignore = "needs root and iproute2, for network namespaces")]
 fn two_members_that_only_dial_out_make_a_wallet_pay_and_refresh() {
     let mut hosts: Vec<Host> = (0..3).map(|_| Host::create()).collect();
     let ids: Vec<String> = hosts.iter().map(|host| host.id.clone()).collect();
@@ -217,6 +218,7 @@ fn addresses_in_code(info: &Value, reader: &Daemon) -> Value {
 
 /// Both listen on the default port, so the loopback address in each code leads to the node that reads it.
 #[test]
+#[cfg_attr(lacks = "network_namespaces", ignore = "needs root and iproute2, for network namespaces")]
 fn codes_of_the_default_port_connect_two_hosts_and_hide_addresses_behind_a_proxy() {
     let (here, there) = (Namespace::create(), Namespace::create());
     here.attach(&there, 1);

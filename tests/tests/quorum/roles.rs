@@ -118,6 +118,7 @@ fn pending(node: &Daemon) -> Value {
 }
 
 #[test]
+#[cfg_attr(any(lacks = "chromium", lacks = "openssl"), ignore = "needs Chromium and openssl")]
 fn each_role_is_held_to_its_actions_and_an_approver_answers_on_a_phone() {
     let (certificate, port) = (Certificate::generate(), free_port());
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);

@@ -113,6 +113,7 @@ fn kill_at(pid: u32, call: &str, nth: u32) -> Child {
 }
 
 #[test]
+#[cfg_attr(lacks = "strace_attach", ignore = "needs strace and permission to attach")]
 fn a_member_killed_at_any_wait_for_its_disk_comes_back() {
     let only = std::env::var("KEYLESS_SYNCS_IN").ok();
     let (chosen, most) = only.as_deref().map_or(("Repair", 1), |only| (only, u32::MAX));

@@ -87,6 +87,7 @@ impl Https {
 }
 
 #[test]
+#[cfg_attr(lacks = "openssl", ignore = "needs openssl: contrib/install-deps --tests")]
 fn the_console_serves_its_certificate_and_takes_a_renewed_one() {
     let (served, renewed, port) = (Certificate::generate(), Certificate::generate(), free_port());
     let mut options = Options::keyless().arg("-disablewallet");

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use keyless_tests::needles::Needles;
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options};
 use serde_json::json;
@@ -50,8 +51,9 @@ fn a_passphrase_does_not_stay_in_memory_after_its_request() {
     node.call("createwallet", json!(["watch", true]));
     let passphrase: String = (0..2_000).map(|number| format!("{number}-")).collect();
     // Longer than a vector register, whose contents a thread can leave on its stack.
-    let needle = &passphrase.as_bytes()[4_000..4_200];
-    let is_in_memory = || memory_of(node.pid()).windows(needle.len()).any(|window| window == needle);
+    let mut needles = Needles::default();
+    needles.add("passphrase", passphrase.as_bytes()[4_000..4_200].to_vec());
+    let is_in_memory = || !needles.search(&memory_of(node.pid())).is_empty();
 
     node.fail("walletpassphrase", json!([passphrase, 1]));
     until_true("the passphrase is wiped", Duration::from_secs(10), || !is_in_memory());

@@ -224,6 +224,7 @@ fn a_payment_that_waited_in_a_release_is_approved_and_signed_with_an_imported_ke
 
 /// strace kills the node at the nth call of each system call that changes the disk, until the migration is over by then.
 #[test]
+#[cfg_attr(lacks = "strace", ignore = "needs strace and permission to trace")]
 fn a_node_killed_at_any_disk_write_of_the_migration_keeps_its_identity_and_signs() {
     let fixture = Fixture::unpack(FIRST_RELEASE);
     let mut quorum = fixture.quorum();

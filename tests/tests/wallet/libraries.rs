@@ -4,7 +4,6 @@
 //! `contrib/install-deps --tests` makes.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::process::Command;
 
 use bdk_bitcoind_rpc::{Emitter, NO_EXPECTED_MEMPOOL_TXS};
@@ -16,7 +15,7 @@ use bdk_chain::{Balance, CanonicalizationParams, ConfirmationBlockTime};
 use bitcoin::{Address, Amount, BlockHash, Network};
 use bitcoincore_rpc::json::AddressType;
 use bitcoincore_rpc::{Auth, Client, RpcApi};
-use keyless_tests::daemon::cache_dir;
+use keyless_tests::machine::probes::python;
 use keyless_tests::{Daemon, Options};
 use serde_json::{Value, json};
 
@@ -208,14 +207,8 @@ fn bdk_follows_the_wallet_through_the_node() {
     assert_eq!(fresh.balance(), bdk.balance());
 }
 
-/// The interpreter that has the library: named by the environment, else where `contrib/install-deps` puts it.
-fn python() -> PathBuf {
-    let path = std::env::var_os("KEYLESS_PYTHON").map_or_else(|| cache_dir().join("venv/bin/python"), PathBuf::from);
-    assert!(path.exists(), "{} is missing: run contrib/install-deps --tests", path.display());
-    path
-}
-
 #[test]
+#[cfg_attr(lacks = "python", ignore = "needs Python libraries: contrib/install-deps --tests")]
 fn python_bitcoinrpc_funds_sends_reorganises_and_resyncs() {
     let node = node();
     node.call("createwallet", json!(["w"]));

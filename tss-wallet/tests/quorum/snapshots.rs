@@ -50,6 +50,8 @@ fn bytes(outgoing: Vec<Outgoing>) -> Vec<u8> {
 /// Every step gets the same seed in both copies, so only fresh entropy can make them differ.
 #[test]
 fn resumed_snapshots_draw_different_randomness() {
+    // A fork would inherit the locks that other tests' threads hold.
+    crate::own_process!();
     assert!(repeats(draw), "without a reseed, the library's generator repeats");
 
     let start = || Dkg::start(dkg_params(2, 2), identities(2).remove(0), [1; 32]).unwrap();

@@ -11,6 +11,7 @@ use crate::support::{Node, build};
 
 #[test]
 fn mined_blocks_are_notified_in_order() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let hashes = node.mine(3);
@@ -38,6 +39,7 @@ fn mined_blocks_are_notified_in_order() {
 
 #[test]
 fn a_block_is_processed_once() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let block = build::next_block(&node, &[]);
@@ -61,6 +63,7 @@ fn a_block_is_processed_once() {
 
 #[test]
 fn an_accepted_block_may_be_invalid_and_its_verdict_has_the_reason() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let mut block = build::next_block(&node, &[]);
@@ -82,6 +85,7 @@ fn an_accepted_block_may_be_invalid_and_its_verdict_has_the_reason() {
 
 #[test]
 fn a_mutated_block_does_not_condemn_the_right_one() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let block = build::next_block(&node, &[]);
@@ -98,6 +102,7 @@ fn a_mutated_block_does_not_condemn_the_right_one() {
 
 #[test]
 fn garbage_is_an_error_and_not_a_block() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     assert!(node.kernel.process_block(&[1, 2, 3], true, true).is_err());
@@ -112,6 +117,7 @@ fn garbage_is_an_error_and_not_a_block() {
 
 #[test]
 fn undo_data_and_coins_follow_the_chain() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(101);
@@ -139,6 +145,7 @@ fn undo_data_and_coins_follow_the_chain() {
 
 #[test]
 fn locators_and_headers_meet() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(30);
@@ -161,6 +168,7 @@ fn locators_and_headers_meet() {
 
 #[test]
 fn invalidated_and_reconsidered_chains_show_in_tips() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let hashes = node.mine(5);
@@ -181,6 +189,7 @@ fn invalidated_and_reconsidered_chains_show_in_tips() {
 
 #[test]
 fn a_template_is_a_valid_block_and_proposals_are_judged() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(101);

@@ -21,6 +21,7 @@ fn genesis(node: &Node) -> Header {
 
 #[test]
 fn low_work_headers_are_refused_unless_their_work_was_shown() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-minimumchainwork=0x1000"]);
     let headers = chain_after(genesis(&node), 3);
@@ -35,6 +36,7 @@ fn low_work_headers_are_refused_unless_their_work_was_shown() {
 
 #[test]
 fn disconnected_headers_are_refused() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let headers = chain_after(genesis(&node), 3);
@@ -45,6 +47,7 @@ fn disconnected_headers_are_refused() {
 
 #[test]
 fn a_chain_shown_twice_with_enough_work_is_let_through() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-minimumchainwork=0x1770"]); // 3,000 regtest blocks
     let start = genesis(&node);

@@ -1,5 +1,5 @@
 //! The node through its safe interface. Options, logger, mock time and the node itself are global to a process, so each
-//! test needs a process of its own: run by cargo-nextest.
+//! test that uses them begins with `own_process!()`.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod chain;
@@ -7,6 +7,8 @@ mod headers;
 mod life;
 mod mempool;
 mod options;
+#[path = "../../../sim/src/own_process.rs"]
+mod own_process;
 mod rpc;
 mod rules;
 mod support;

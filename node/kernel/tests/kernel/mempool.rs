@@ -34,6 +34,7 @@ fn accept(node: &Node, tx: &Transaction) -> keyless_kernel::Accepted {
 
 #[test]
 fn accepted_transactions_are_listed_and_notified() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let tx = spend_of(&node, 1, 1_000);
     let test = node.kernel.accept_tx(&build::bytes(&tx), true).unwrap();
@@ -58,6 +59,7 @@ fn accepted_transactions_are_listed_and_notified() {
 
 #[test]
 fn rejections_have_cores_words() {
+    crate::own_process!();
     let (_dir, node) = funded(2, &[]);
     let missing = build::spend(&[build::unknown_outpoint()], Amount::from_sat(1_000));
     let got = rejection(&node, &missing);
@@ -85,6 +87,7 @@ fn rejections_have_cores_words() {
 
 #[test]
 fn a_higher_fee_replaces_and_a_lower_one_does_not() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let first = spend_of(&node, 1, 1_000);
     accept(&node, &first);
@@ -100,6 +103,7 @@ fn a_higher_fee_replaces_and_a_lower_one_does_not() {
 
 #[test]
 fn a_child_pays_for_its_parent_in_a_package() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let parent = spend_of(&node, 1, 0);
     let child = build::spend(&[OutPoint::new(parent.compute_txid(), 0)], Amount::from_sat(50_0000_0000 - 10_000));
@@ -118,6 +122,7 @@ fn a_child_pays_for_its_parent_in_a_package() {
 
 #[test]
 fn a_reorg_refills_the_mempool() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let tx = spend_of(&node, 1, 1_000);
     accept(&node, &tx);
@@ -130,6 +135,7 @@ fn a_reorg_refills_the_mempool() {
 
 #[test]
 fn a_block_evicts_what_conflicts_with_it() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let loser = spend_of(&node, 1, 1_000);
     accept(&node, &loser);
@@ -145,6 +151,7 @@ fn a_block_evicts_what_conflicts_with_it() {
 
 #[test]
 fn old_transactions_expire_by_the_mock_clock() {
+    crate::own_process!();
     let (_dir, node) = funded(2, &[]);
     let now = node.kernel.time();
     node.rpc("setmocktime", json!([now]));
@@ -161,6 +168,7 @@ fn old_transactions_expire_by_the_mock_clock() {
 
 #[test]
 fn the_full_mempool_evicts_the_cheapest() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &["-maxmempool=5"]);
     // Many outputs, each spent with a large witness... a thousand children of 1,000 vbytes would be slow: pad outputs.
     let value = 50_0000_0000u64;
@@ -194,6 +202,7 @@ fn the_full_mempool_evicts_the_cheapest() {
 
 #[test]
 fn broadcast_asks_for_relay_until_a_peer_took_it() {
+    crate::own_process!();
     let (_dir, node) = funded(1, &[]);
     let tx = spend_of(&node, 1, 1_000);
     let txid = tx.compute_txid();

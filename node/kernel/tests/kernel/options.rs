@@ -1,5 +1,7 @@
 //! Command line, configuration file, settings.
 
+use std::os::fd::AsRawFd;
+
 use bitcoin::Network;
 use keyless_kernel::Args;
 
@@ -13,6 +15,7 @@ fn parse(dir: &std::path::Path, options: &[&str]) -> Result<Args, String> {
 
 #[test]
 fn an_unknown_option_is_refused_with_cores_text() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let error = parse(dir.path(), &["-regtest", "-foo"]).unwrap_err();
     assert_eq!(error, "Error parsing command line arguments: Invalid parameter -foo");
@@ -20,6 +23,7 @@ fn an_unknown_option_is_refused_with_cores_text() {
 
 #[test]
 fn a_loose_word_is_refused() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let error = parse(dir.path(), &["-regtest", "word"]).unwrap_err();
     assert!(error.starts_with("Command line contains unexpected token 'word'"), "{error}");
@@ -27,12 +31,14 @@ fn a_loose_word_is_refused() {
 
 #[test]
 fn a_missing_data_directory_is_refused() {
+    crate::own_process!();
     let error = parse(std::path::Path::new("/nonexistent/keyless"), &["-regtest"]).unwrap_err();
     assert_eq!(error, "Specified data directory \"/nonexistent/keyless\" does not exist.");
 }
 
 #[test]
 fn the_configuration_file_has_sections() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let conf =
         "regtest=1\nrpcuser=u\n[regtest]\nrpcport=1234\nthreshold=3\ncosigner=a\ncosigner=b\n[signet]\nrpcport=5\n";
@@ -55,6 +61,7 @@ fn the_configuration_file_has_sections() {
 
 #[test]
 fn settings_are_kept_in_the_file() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let args = parse(dir.path(), &["-regtest"]).unwrap();
     assert_eq!(args.setting("wallet"), None);
@@ -70,6 +77,7 @@ fn settings_are_kept_in_the_file() {
 
 #[test]
 fn the_help_names_cores_options_and_ours() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let args = parse(dir.path(), &["-regtest", "-help"]).unwrap();
     assert!(args.help_requested());
@@ -82,6 +90,7 @@ fn the_help_names_cores_options_and_ours() {
 
 #[test]
 fn a_fresh_data_directory_has_cores_layout() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let net = dir.path().join("regtest");
@@ -98,6 +107,7 @@ fn a_fresh_data_directory_has_cores_layout() {
 
 #[test]
 fn options_of_test_networks_are_refused_on_main() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let error = Node::start(dir.path(), &["-chain=main", "-testactivationheight=segwit@5"]).err().unwrap();
     assert_eq!(error.to_string(), "The -testactivationheight option may not be used on mainnet.");
@@ -105,29 +115,22 @@ fn options_of_test_networks_are_refused_on_main() {
 
 #[test]
 fn a_locked_data_directory_is_refused() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let net = dir.path().join("regtest");
     std::fs::create_dir_all(&net).unwrap();
     let lock = std::fs::File::create(net.join(".lock")).unwrap();
-    // Core locks by fcntl, which does not see locks of its own process: hold it in a child.
-    let mut child = std::process::Command::new("python3")
-        .args(["-c", "import fcntl,sys\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nprint('held',flush=True)\nsys.stdin.read()"])
-        .arg(net.join(".lock"))
-        .stdin(std::process::Stdio::piped())
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stdout.take().unwrap()), &mut line).unwrap();
+    // Core's F_SETLK ignores such locks of its own process, but conflicts with the lock of an open file description.
+    let whole_file = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+    // SAFETY: the descriptor is open, and the pointer is to a live value of the type that this command takes.
+    assert_eq!(unsafe { libc::fcntl(lock.as_raw_fd(), libc::F_OFD_SETLK, &raw const whole_file) }, 0);
     let error = Node::start(dir.path(), &["-regtest"]).err().unwrap();
     assert!(error.to_string().contains("Cannot obtain a lock on directory"), "{error}");
-    drop(child.stdin.take());
-    child.wait().unwrap();
-    drop(lock);
 }
 
 #[test]
 fn a_bad_port_is_refused_and_leaves_no_pid_file() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let error = Node::start(dir.path(), &["-regtest", "-port=0"]).err().unwrap();
     assert_eq!(error.to_string(), "Invalid port specified in -port: '0'");
@@ -136,6 +139,7 @@ fn a_bad_port_is_refused_and_leaves_no_pid_file() {
 
 #[test]
 fn a_failed_load_is_refused_with_cores_text_and_can_be_ended() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let net = dir.path().join("regtest");
     std::fs::create_dir_all(net.join("blocks/index")).unwrap();

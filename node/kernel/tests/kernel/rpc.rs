@@ -7,6 +7,7 @@ use crate::support::{Node, build};
 
 #[test]
 fn results_keep_cores_number_format() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(1);
@@ -18,6 +19,7 @@ fn results_keep_cores_number_format() {
 
 #[test]
 fn named_arguments_and_errors_are_cores() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     assert_eq!(node.rpc("getblockhash", json!({"height": 0})), node.rpc("getbestblockhash", json!([])));
@@ -37,6 +39,7 @@ fn named_arguments_and_errors_are_cores() {
 
 #[test]
 fn waiting_calls_end_at_stop() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let waiters: Vec<_> = ["waitfornewblock", "getblocktemplate"]
@@ -71,6 +74,7 @@ fn waiting_calls_end_at_stop() {
 
 #[test]
 fn stop_is_told_to_the_owner() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     assert!(!node.kernel.shutdown_requested());
@@ -83,6 +87,7 @@ fn stop_is_told_to_the_owner() {
 
 #[test]
 fn templates_off_test_networks_need_peers() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open_chain(dir.path(), &["-chain=main"]).unwrap();
     let alone = node.try_rpc("getblocktemplate", json!([{"rules": ["segwit"]}])).unwrap_err();
@@ -100,6 +105,7 @@ fn templates_off_test_networks_need_peers() {
 
 #[test]
 fn calls_after_shutdown_are_refused() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let kernel = node.kernel.clone();

@@ -40,6 +40,7 @@ fn open(dir: &std::path::Path) -> Node {
 
 #[test]
 fn a_young_peer_of_the_largest_group_makes_room() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path());
     let evict = |peers: &[InboundPeer]| node.kernel.choose_to_evict(peers).unwrap();
@@ -61,6 +62,7 @@ fn a_young_peer_of_the_largest_group_makes_room() {
 
 #[test]
 fn who_is_useful_or_comes_from_another_network_stays() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path());
     let evict = |peers: &[InboundPeer]| node.kernel.choose_to_evict(peers).unwrap();
@@ -87,6 +89,7 @@ fn who_is_useful_or_comes_from_another_network_stays() {
 
 #[test]
 fn fee_filters_are_rounded_and_never_below_what_is_relayed() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path());
     let told = |rate| node.kernel.round_fee_filter(rate).unwrap();
@@ -100,6 +103,7 @@ fn fee_filters_are_rounded_and_never_below_what_is_relayed() {
 
 #[test]
 fn what_is_mined_first_is_announced_first() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path());
     node.mine(102);
@@ -121,6 +125,7 @@ fn what_is_mined_first_is_announced_first() {
 
 #[test]
 fn a_clock_that_most_outbound_peers_contradict_is_warned_of() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path());
     let warned = || node.kernel.warnings().unwrap().iter().any(|text| text.contains("out of sync"));

@@ -46,6 +46,7 @@ fn victim() {
 
 #[test]
 fn a_killed_node_opens_again_though_it_may_have_lost_blocks() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     kill_a_node_that_mined(dir.path(), false);
     let node = Node::open(dir.path(), &["-txindex"]);
@@ -56,6 +57,7 @@ fn a_killed_node_opens_again_though_it_may_have_lost_blocks() {
 
 #[test]
 fn a_killed_node_keeps_what_was_flushed_and_its_index_catches_up() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     kill_a_node_that_mined(dir.path(), true);
     let node = Node::open(dir.path(), &["-txindex"]);
@@ -72,6 +74,7 @@ fn a_killed_node_keeps_what_was_flushed_and_its_index_catches_up() {
 
 #[test]
 fn a_flush_is_notified_after_the_blocks_it_holds() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(2);
@@ -90,6 +93,7 @@ fn a_flush_is_notified_after_the_blocks_it_holds() {
 
 #[test]
 fn a_settled_tip_is_flushed() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(2);
@@ -102,6 +106,7 @@ fn a_settled_tip_is_flushed() {
 
 #[test]
 fn stopping_flushes() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(2);
@@ -137,6 +142,7 @@ fn start_with(dir: &Path, sink: Arc<dyn Notifications>) -> Kernel {
 
 #[test]
 fn a_panic_in_a_handler_is_caught_and_logged() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let sink = Arc::new(Panics(AtomicUsize::new(0)));
     let kernel = start_with(dir.path(), sink.clone());
@@ -154,6 +160,7 @@ fn a_panic_in_a_handler_is_caught_and_logged() {
 
 #[test]
 fn one_process_has_one_node() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     let again = Kernel::start(&node.args, node.events.clone());
@@ -163,6 +170,7 @@ fn one_process_has_one_node() {
 
 #[test]
 fn pruned_blocks_are_absent_not_errors() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-prune=1", "-fastprune"]);
     node.mine(600);
@@ -180,6 +188,7 @@ fn pruned_blocks_are_absent_not_errors() {
 
 #[test]
 fn filters_come_from_cores_index() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-blockfilterindex=basic"]);
     node.mine(3);
@@ -200,6 +209,7 @@ fn filters_come_from_cores_index() {
 
 #[test]
 fn tracing_goes_into_the_debug_log_by_cores_categories() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     assert!(CoreLog::install(true));
     let node = Node::open(dir.path(), &["-debug=net"]);
@@ -225,6 +235,7 @@ fn tracing_goes_into_the_debug_log_by_cores_categories() {
 
 #[test]
 fn the_mempool_survives_a_restart() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &[]);
     node.mine(101);
@@ -237,6 +248,7 @@ fn the_mempool_survives_a_restart() {
 
 #[test]
 fn pruning_waits_for_the_index() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-prune=1", "-fastprune", "-blockfilterindex=basic"]);
     node.mine(600);
@@ -252,6 +264,7 @@ fn pruning_waits_for_the_index() {
 
 #[test]
 fn reindexing_rebuilds_the_chain_from_block_files() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     kill_a_node_that_mined(dir.path(), true);
     let node = Node::open(dir.path(), &["-reindex"]);
@@ -265,6 +278,7 @@ fn reindexing_rebuilds_the_chain_from_block_files() {
 
 #[test]
 fn stopatheight_asks_to_stop() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(dir.path(), &["-stopatheight=2"]);
     // The call itself may end with the node.
@@ -277,6 +291,7 @@ fn stopatheight_asks_to_stop() {
 
 #[test]
 fn notify_commands_run() {
+    crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("said");
     let say = |what: &str| format!("echo {what} >> {}", log.display());

@@ -47,16 +47,19 @@ fn expected() -> Vec<Event> {
 
 #[test]
 fn intent_holds_for_even_seeds() {
+    keyless_sim::own_process!();
     seeds::run_half(0, &DEFAULT_SEEDS, SPARE_SEEDS, &expected(), run);
 }
 
 #[test]
 fn intent_holds_for_odd_seeds() {
+    keyless_sim::own_process!();
     seeds::run_half(1, &DEFAULT_SEEDS, SPARE_SEEDS, &expected(), run);
 }
 
 #[test]
 fn a_seed_of_the_model_replays() {
+    keyless_sim::own_process!();
     let seed = runtime::seed();
     assert_eq!(run(seed).lines(), run(seed).lines());
 }

@@ -191,6 +191,7 @@ impl Snapshot {
 
 #[test]
 fn members_agree_after_partitions_restarts_a_change_of_members_and_a_repair() {
+    keyless_sim::own_process!();
     let made: BTreeSet<_> =
         seeds().flat_map(|seed| simulate_seed(seed, async move || repair_and_change_of_members(seed).await)).collect();
     let expected = ["address", "label", "payment", "lock", "deposit", "bump", "abandon"];
@@ -199,6 +200,7 @@ fn members_agree_after_partitions_restarts_a_change_of_members_and_a_repair() {
 
 #[test]
 fn members_agree_and_stay_within_the_quota_beside_one_that_floods_and_forges() {
+    keyless_sim::own_process!();
     for seed in seeds() {
         simulate_seed(seed, async move || {
             let (mut cluster, mut workload) = (Cluster::with_wallet(3).await, Workload::new(seed));

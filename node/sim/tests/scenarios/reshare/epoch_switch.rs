@@ -362,6 +362,7 @@ fn env_number(name: &str) -> Option<u64> {
 
 #[test]
 fn members_converge_and_sign_after_any_fault_in_epoch_switch() {
+    keyless_sim::own_process!();
     let seed = env_number("KEYLESS_SWITCHES_SEED").unwrap_or_else(runtime::seed);
     println!("seed {seed}");
     runtime::simulate_seed(seed, async || run_cases(seed).await);

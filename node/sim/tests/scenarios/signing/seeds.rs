@@ -8,6 +8,7 @@ use rand::rngs::OsRng;
 
 #[test]
 fn seeds_differ_although_the_operating_system_repeats_but_a_simulation_replays_them() {
+    keyless_sim::own_process!();
     let resume = || {
         let draw = || {
             seed_thread(1);

@@ -12,7 +12,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 pub struct Log(Arc<Mutex<Vec<String>>>);
 
 impl Log {
-    /// Captures all log output of this process. Requires one test per process, which is how nextest runs them.
+    /// Captures all log output of this process. `#[keyless_sim::test]` gives each scenario its own.
     pub fn listen() -> Self {
         let log = Self::default();
         tracing::subscriber::set_global_default(log.clone()).unwrap();

@@ -1,0 +1,27 @@
+//! The programs without a node. `cargo test` builds a package's programs only if it has an integration test, and the tests
+//! in `tests/` need them.
+#![allow(clippy::unwrap_used)]
+
+use std::process::Command;
+
+#[track_caller]
+fn assert_fails(program: &str, args: &[&str], code: i32, text: &str) {
+    let output = Command::new(program).args(args).output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    assert!(said.contains(text) && output.stdout.is_empty(), "{said}");
+}
+
+#[test]
+fn the_client_names_a_missing_data_directory_and_does_not_create_it() {
+    let parent = tempfile::tempdir().unwrap();
+    let missing = parent.path().join("missing");
+    let error = format!("Specified data directory \"{}\" does not exist.", missing.display());
+    assert_fails(env!("CARGO_BIN_EXE_keyless-cli"), &[&format!("-datadir={}", missing.display()), "uptime"], 1, &error);
+    assert!(!missing.exists());
+}
+
+#[test]
+fn the_devnet_names_an_unknown_option_and_ends_with_the_usage_code() {
+    assert_fails(env!("CARGO_BIN_EXE_keyless-devnet"), &["--unknown"], 2, "unknown option --unknown");
+}
