@@ -101,6 +101,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         client_version: format!("{CLIENT_VERSION_NUMBER} (Keyless {})", env!("CARGO_PKG_VERSION")),
         unnamed_by_default: !lists_wallets(args) && !load.is_empty(),
         load,
+        autoload: args.get_bool("-walletautoload", true),
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
         leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
         address_type: address_type(args, "-addresstype")?.unwrap_or(AddressType::Bech32),

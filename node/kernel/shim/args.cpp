@@ -63,6 +63,7 @@ const Option WALLET_OPTIONS[]{
     {"-txconfirmtarget=<n>", "If no fee is set, include enough fee so transactions begin confirmation on average within n blocks (default: 6)", ANY},
     {"-unsafesqlitesync", "Accepted for scripts written for Bitcoin Core; has no effect", ANY | ArgsManager::DEBUG_ONLY},
     {"-wallet=<path>", "Wallet to load at startup. Can be used multiple times to load multiple wallets", ANY | ArgsManager::NETWORK_ONLY},
+    {"-walletautoload", "Add a wallet of a quorum of nodes to the startup list when createwallet or restorewallet is called here without load_on_startup. With 0, these calls leave the list alone, as in Bitcoin Core (default: 1)", ANY},
     {"-walletbroadcast", "Make the wallet broadcast transactions (default: 1)", ANY},
     {"-walletcrosschain", "Ignored, with a warning: a wallet loads only on its own chain", ANY | ArgsManager::DEBUG_ONLY},
     {"-walletdir=<dir>", "Specify directory to hold wallets (default: <datadir>/wallets)", ANY | ArgsManager::NETWORK_ONLY},

@@ -32,6 +32,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         wallets_fallback: None,
         client_version: "simulation".to_owned(),
         unnamed_by_default: false,
+        autoload: true,
         files: NodeFiles::new(dir),
         load: Vec::new(),
         keypool: 20,

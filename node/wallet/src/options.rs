@@ -31,6 +31,8 @@ pub struct WalletOptions {
     pub load: Vec<String>,
     /// The unnamed wallet is loaded because no wallets are listed.
     pub unnamed_by_default: bool,
+    /// `-walletautoload`.
+    pub autoload: bool,
     /// `-keypool`: the number of look-ahead scripts watched.
     pub keypool: u32,
     /// Number of addresses leased ahead for each derivation chain.
@@ -150,6 +152,12 @@ impl WalletOptions {
     /// The wallets directory currently in effect.
     pub fn wallets_dir(&self) -> &Path {
         self.wallets_fallback.as_deref().filter(|_| !self.wallets_dir.is_dir()).unwrap_or(&self.wallets_dir)
+    }
+
+    /// `load_on_startup` for a share that a call creates or restores. By default it is loaded, so that a member resumes work
+    /// after a restart without operator action.
+    pub(crate) fn share_on_startup(&self, requested: Option<bool>) -> Option<bool> {
+        requested.or(self.autoload.then_some(true))
     }
 
     pub(crate) fn location(&self, name: &str) -> Location {

@@ -187,7 +187,7 @@ impl Creator<'_> {
                 has_roster && !request.blank && loaded.wallet().avoid_reuse() == request.avoid_reuse
             };
             if let Some(loaded) = self.registry.get(name).filter(|loaded| is_contested && is_same(loaded)) {
-                return self.set_up(&loaded, request, Some(request.load_on_startup.unwrap_or(true))).await;
+                return self.set_up(&loaded, request, self.options.share_on_startup(request.load_on_startup)).await;
             }
             let result = self.attempt(request).await;
             tries += 1;
@@ -260,8 +260,11 @@ impl Creator<'_> {
                     }
                     error => CreateError::KeyGeneration(error),
                 })?;
-                // Load on startup by default, so that a member resumes work after a restart without operator action.
-                (Quorum::Network(Arc::clone(cosigner)), share_state, Some(request.load_on_startup.unwrap_or(true)))
+                (
+                    Quorum::Network(Arc::clone(cosigner)),
+                    share_state,
+                    self.options.share_on_startup(request.load_on_startup),
+                )
             }
             None => {
                 let devquorum = self.devquorum(request.quorum.as_ref())?;

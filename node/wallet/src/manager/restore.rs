@@ -207,8 +207,7 @@ impl Restorer<'_> {
             loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
         }
         loaded.warnings.push(OUTDATED_SETTINGS_WARNING.to_owned());
-        // Load on startup by default, so that a member resumes work after a restart without operator action.
-        self.startup.set(&request.name, Some(request.load_on_startup.unwrap_or(true)), &mut loaded.warnings);
+        self.startup.set(&request.name, self.options.share_on_startup(request.load_on_startup), &mut loaded.warnings);
         Ok(loaded)
     }
 
@@ -315,7 +314,7 @@ impl Restorer<'_> {
         });
         let mut loaded = self.loader.load(name).await?;
         forced.map_err(|error| unusable(dir, error))?;
-        self.startup.set(name, Some(request.load_on_startup.unwrap_or(true)), &mut loaded.warnings);
+        self.startup.set(name, self.options.share_on_startup(request.load_on_startup), &mut loaded.warnings);
         Ok(loaded)
     }
 
