@@ -234,6 +234,8 @@ pub const IMPORT_REPLY: Duration = Duration::from_secs(5);
 pub const IMPORT_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Extra time to answer a proposal, for each imported key.
 pub const PROPOSAL_PER_IMPORTED_KEY: Duration = Duration::from_millis(1);
+/// The same for each byte of the new descriptors. Core takes seconds to parse the largest miniscript.
+pub const PROPOSAL_PER_DESCRIPTOR_BYTE: Duration = Duration::from_micros(100);
 /// Extra time for a round, for each point that dealers broadcast of imported keys.
 pub const DEALING_PER_IMPORTED_POINT: Duration = Duration::from_micros(200);
 /// How long a passphrase change or a refresh waits for a running reshare to end.
@@ -256,6 +258,8 @@ pub const REPAIR_POLL: Duration = Duration::from_secs(1);
 pub const REPAIR_RETRANSMIT: Duration = Duration::from_secs(3);
 /// The maximum delay between the due times of consecutive members.
 pub const REFRESH_HEAD_START: Duration = Duration::from_secs(60);
+/// How long a call waits for the automatic repair of this member's share, unless the signing timeout is longer.
+pub const REPAIR_WAIT: Duration = Duration::from_secs(20);
 /// The initial retry delay of a failed automatic operation. It doubles with each attempt.
 pub const AUTOMATIC_RETRY: Duration = Duration::from_secs(10);
 /// How long a change that waits for approval pauses after a participant was unreachable, so that the other participants
@@ -280,6 +284,8 @@ pub const MAX_EARLY_FRAME_TTL: Duration = Duration::from_secs(60);
 pub const SUSPICION_TTL: Duration = Duration::from_secs(30);
 /// How long shutdown waits for sessions to end.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an unloaded wallet's directory must stay unchanged before its share is closed or opened in the background.
+pub const DIRECTORY_QUIET: Duration = Duration::from_secs(2);
 /// Interval of the maintenance tick, which resolves unfinished ceremonies.
 pub const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(3);
 

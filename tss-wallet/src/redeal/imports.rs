@@ -108,6 +108,12 @@ impl RedealImports {
         self.held.keys().len() + self.added.as_ref().map_or(0, |added| added.keys.len())
     }
 
+    /// The keys and records that the ceremony adds to the wallet.
+    #[must_use]
+    pub fn added(&self) -> Option<&KeyImport> {
+        self.added.as_ref()
+    }
+
     /// Whether the next epoch has neither imported keys nor records.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -20,7 +20,10 @@ use crate::session::channel::Session;
 use crate::session::clock::slowest_transfer;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
-use crate::timeouts::{CEREMONY_BYTES_PER_MEMBER, DEALING_PER_IMPORTED_POINT, IMPORT_REPLY, PROPOSAL_PER_IMPORTED_KEY};
+use crate::timeouts::{
+    CEREMONY_BYTES_PER_MEMBER, DEALING_PER_IMPORTED_POINT, IMPORT_REPLY, PROPOSAL_PER_DESCRIPTOR_BYTE,
+    PROPOSAL_PER_IMPORTED_KEY,
+};
 use crate::wire::imports::ProposedImports;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Blob, Proposal, ReshareKind};
@@ -130,7 +133,8 @@ fn times(each: Duration, count: usize) -> Duration {
 /// The extra time that participants get to answer a proposal.
 pub(crate) fn reply_time(proposal: &Proposal, imports: &RedealImports) -> Duration {
     let of_import = if proposal.kind == ReshareKind::Import { IMPORT_REPLY } else { Duration::ZERO };
-    of_import + times(PROPOSAL_PER_IMPORTED_KEY, imports.key_count())
+    let bytes = imports.added().into_iter().flat_map(|added| &added.records).map(|record| record.0.len()).sum();
+    of_import + times(PROPOSAL_PER_IMPORTED_KEY, imports.key_count()) + times(PROPOSAL_PER_DESCRIPTOR_BYTE, bytes)
 }
 
 /// The extra time that participants get for a round. Each reads every dealer's point for every key and member.

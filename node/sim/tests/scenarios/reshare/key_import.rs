@@ -116,6 +116,21 @@ async fn simultaneous_imports_by_two_members_both_take_effect() {
     cluster.shutdown().await;
 }
 
+#[keyless_sim::test]
+async fn members_get_time_to_check_large_descriptors() {
+    let cluster = Cluster::with_wallet(3).await;
+    cluster.hub.set_rule(|from, to, bytes| match read(from, to, bytes) {
+        Some((_, Message::Join(_))) => Fate::Delay(Duration::from_secs(8)),
+        _ => Fate::Deliver,
+    });
+    let desc = with_checksum(format!("tr({},{}:pk({}))", public_key(2), "n".repeat(40_000), public_key(1)));
+    let large = DescriptorRecord { desc, ..DescriptorRecord::decode(&record(1)).unwrap() }.encode().unwrap();
+    let resharing = cluster.nodes[0].manager.core().unwrap().resharing();
+    key_import::import(resharing, &share_state(&cluster, 0), vec![secret(1)], vec![large]).await.unwrap();
+    assert_eq!(epochs(&cluster).await, [1, 1, 1]);
+    cluster.shutdown().await;
+}
+
 /// More keys than fit the message sizes of a wallet without imported keys.
 #[keyless_sim::test]
 async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
