@@ -258,6 +258,11 @@ impl FakeChain {
         self.on_all_nodes(|state| state.disconnect(returns_to_mempool));
     }
 
+    /// Connects a disconnected block again, as a reindex does.
+    pub fn reconnect(&self, block: Block) {
+        self.extend(|_| block);
+    }
+
     /// Mines each submitted transaction and notifies the wallets before the submission returns. Needs threads.
     pub fn mine_on_submit(&self) {
         assert_threads();

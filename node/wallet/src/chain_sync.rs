@@ -193,6 +193,9 @@ impl ChainSync {
     /// The same for a wallet that is being loaded, and may be far behind.
     pub(crate) fn catch_up_at_load(&self) -> Result<(), SyncError> {
         let disconnected = self.rewind_to_fork()?;
+        // Only after the rewind: during a reindex the chain grows meanwhile, and a block that was still inactive here could
+        // otherwise end up below the fork point, where it is never connected again.
+        self.reconcile(&mut self.ledger.lock())?;
         let (ledger, chain) = (self.ledger.as_ref(), self.chain.as_ref());
         let (reached, last) = (ledger.lock().tip().map_or(0, |tip| tip.height), chain.tip().height);
         // A filter does not show that a block double-spends an incoming payment.
@@ -245,12 +248,17 @@ impl ChainSync {
                         below.and_then(|height| self.chain.active_hash(height).map(|hash| BlockId { height, hash }));
                     let mut wallet = self.ledger.lock();
                     wallet.set_tip(parent);
-                    wallet.reconcile(|hash| self.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))?;
+                    self.reconcile(&mut wallet)?;
                 }
             }
             walked += 1;
         }
         Ok(walked)
+    }
+
+    /// Unconfirms the transactions whose blocks are not in the active chain.
+    fn reconcile(&self, wallet: &mut Wallet) -> Result<(), StorageError> {
+        wallet.reconcile(|hash| self.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
     }
 
     /// A height at which a wallet's unknown branch, which reaches `height`, has not yet left the active chain. The blocks

@@ -110,6 +110,7 @@ mod reshare {
 mod rollback {
     pub mod detection;
     pub mod startup;
+    pub mod waiting_calls;
 }
 
 mod signing {
@@ -134,7 +135,10 @@ mod support {
 
 mod wallets {
     pub mod basic_operations;
+    pub mod copied_directories;
     pub mod passphrase_files;
+    pub mod reindex;
     pub mod share_arrival;
+    pub mod unloaded_directory;
     pub mod unreadable_rows;
 }
