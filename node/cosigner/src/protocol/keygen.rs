@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::hashes::{Hash, sha256};
+use futures::future::LocalBoxFuture;
 use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::seal::SealKey;
 use tss_wallet::{Dkg, DkgError, DkgParams, EcdsaModes, Epoch, KeyShare, MemberId, Roster, ShareStore};
@@ -75,35 +76,42 @@ fn ceremony_failed(error: impl Into<CeremonyFailure>) -> QuorumError {
 }
 
 /// Creates a wallet as coordinator. The wallet is active on success.
-pub async fn create(cx: KeyGeneration<'_>, mut invitation: Invitation) -> Result<Arc<EpochState>, QuorumError> {
-    invitation.version = PROTOCOL_VERSION;
-    let roster = roster_of(&invitation).map_err(ceremony_failed)?;
-    link_wait::for_all(cx.links(), roster.members()).await;
-    resolve_pending(cx).await;
-    let _name = cx
-        .locks
-        .try_lock(LockKey::WalletName(invitation.name.clone()))
-        .ok_or_else(|| ceremony_failed(Refusal::NameTaken(invitation.name.clone())))?;
-    let session = cx.peers.fresh_session();
-    let wallet = DkgParams::wallet_id(&invitation.name, cx.chain.network(), &roster, &session);
-    let header = SessionHeader { wallet, epoch: Epoch(0), session };
-    let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
-    info.signers = roster.members().to_vec();
-    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-    let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
-    let result: Result<_, QuorumError> = async {
-        let parts = preflight(cx.transport(), &channel, &roster, &invitation).await?;
-        let (pending, acks) = ceremony(cx, &channel, &roster, &invitation, (parts, EarlyMessages::default())).await?;
-        let share_state = finish(cx, &channel, &roster, pending, acks).await?;
-        await_live(&channel).await;
-        Ok(share_state)
-    }
-    .await;
-    if let Err(error) = &result {
-        tracing::warn!(wallet = invitation.name, %error, "key generation failed");
-        channel.abort(Refusal::Aborted(error.to_string()));
-    }
-    result
+pub fn create<'a>(
+    cx: KeyGeneration<'a>,
+    mut invitation: Invitation,
+) -> LocalBoxFuture<'a, Result<Arc<EpochState>, QuorumError>> {
+    // Boxed, so that callers do not each compile the protocol again.
+    Box::pin(async move {
+        invitation.version = PROTOCOL_VERSION;
+        let roster = roster_of(&invitation).map_err(ceremony_failed)?;
+        link_wait::for_all(cx.links(), roster.members()).await;
+        resolve_pending(cx).await;
+        let _name = cx
+            .locks
+            .try_lock(LockKey::WalletName(invitation.name.clone()))
+            .ok_or_else(|| ceremony_failed(Refusal::NameTaken(invitation.name.clone())))?;
+        let session = cx.peers.fresh_session();
+        let wallet = DkgParams::wallet_id(&invitation.name, cx.chain.network(), &roster, &session);
+        let header = SessionHeader { wallet, epoch: Epoch(0), session };
+        let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
+        info.signers = roster.members().to_vec();
+        let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+        let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
+        let result: Result<_, QuorumError> = async {
+            let parts = preflight(cx.transport(), &channel, &roster, &invitation).await?;
+            let (pending, acks) =
+                ceremony(cx, &channel, &roster, &invitation, (parts, EarlyMessages::default())).await?;
+            let share_state = finish(cx, &channel, &roster, pending, acks).await?;
+            await_live(&channel).await;
+            Ok(share_state)
+        }
+        .await;
+        if let Err(error) = &result {
+            tracing::warn!(wallet = invitation.name, %error, "key generation failed");
+            channel.abort(Refusal::Aborted(error.to_string()));
+        }
+        result
+    })
 }
 
 /// Whether this member takes part in another member's creation of this very wallet.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster};
 
 use crate::context::locks::LockKey;
@@ -134,39 +135,44 @@ pub async fn run(cx: Resharing<'_>, share_state: &Arc<EpochState>, request: &Req
 }
 
 /// Like [`run`], with the keys that a request of kind `Import` adds.
-pub(crate) async fn run_importing(
-    cx: Resharing<'_>,
-    share_state: &Arc<EpochState>,
-    request: &Request,
-    import: Option<&Import>,
-) -> Result<Done, QuorumError> {
-    let (unwilling, doubtful) = (BTreeMap::new(), BTreeSet::new());
-    let before = cx.shares.get(&share_state.wallet()).map_or_else(|| share_state.epoch(), |now| now.epoch());
-    let roster = share_state.public().roster.clone();
-    let mut tries = Tries { import, count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
-    if !request.unasked {
-        plan::await_links(cx.links(), share_state, request).await;
-    }
-    loop {
-        let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
-        if let Some(done) = tries.settled(request, &current)? {
-            return Ok(done);
+pub(crate) fn run_importing<'a>(
+    cx: Resharing<'a>,
+    share_state: &'a Arc<EpochState>,
+    request: &'a Request,
+    import: Option<&'a Import>,
+) -> LocalBoxFuture<'a, Result<Done, QuorumError>> {
+    // Boxed, so that callers do not each compile the protocol again.
+    Box::pin(async move {
+        let (unwilling, doubtful) = (BTreeMap::new(), BTreeSet::new());
+        let before = cx.shares.get(&share_state.wallet()).map_or_else(|| share_state.epoch(), |now| now.epoch());
+        let roster = share_state.public().roster.clone();
+        let mut tries = Tries { import, count: 1, before, roster, unwilling, doubtful, reasons: BTreeMap::new() };
+        if !request.unasked {
+            plan::await_links(cx.links(), share_state, request).await;
         }
-        match attempt(cx, &current, request, &mut tries).await {
-            // The running reshare may satisfy this refresh, so wait for it. Imports queue up.
-            Err(Failure::UnderWay) if matches!(request.kind, ReshareKind::Refresh | ReshareKind::Import) => {
-                with_ceremony_lock(cx.locks, cx.shutdown, &share_state.wallet(), || ()).await.ok_or_else(under_way)?;
+        loop {
+            let current = cx.shares.get(&share_state.wallet()).unwrap_or_else(|| Arc::clone(share_state));
+            if let Some(done) = tries.settled(request, &current)? {
+                return Ok(done);
             }
-            Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
-                let least = STEP_BACK_MS * tries.count;
-                sleep(Duration::from_millis(least + entropy::number() % least)).await;
-                tries.count += 1;
+            match attempt(cx, &current, request, &mut tries).await {
+                // The running reshare may satisfy this refresh, so wait for it. Imports queue up.
+                Err(Failure::UnderWay) if matches!(request.kind, ReshareKind::Refresh | ReshareKind::Import) => {
+                    with_ceremony_lock(cx.locks, cx.shutdown, &share_state.wallet(), || ())
+                        .await
+                        .ok_or_else(under_way)?;
+                }
+                Err(Failure::Again(_) | Failure::UnderWay) if tries.count < MAX_TRIES => {
+                    let least = STEP_BACK_MS * tries.count;
+                    sleep(Duration::from_millis(least + entropy::number() % least)).await;
+                    tries.count += 1;
+                }
+                Err(Failure::UnderWay) => return Err(under_way()),
+                Err(Failure::Again(error) | Failure::Over(error)) => return Err(tries.with_reasons(error)),
+                Ok(done) => return Ok(done),
             }
-            Err(Failure::UnderWay) => return Err(under_way()),
-            Err(Failure::Again(error) | Failure::Over(error)) => return Err(tries.with_reasons(error)),
-            Ok(done) => return Ok(done),
         }
-    }
+    })
 }
 
 /// Why an attempt failed.

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::OutPoint;
+use futures::future::LocalBoxFuture;
 use keyless_p2p::cosigners::peer_id_of;
 use tss_wallet::sign::LowR;
 use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
@@ -96,27 +97,30 @@ impl Default for Terms<'_> {
 }
 
 /// Signs a subject with the quorum. Returns one signature for each item of the subject, in the same order.
-pub async fn sign(
-    cx: Signing<'_>,
-    share_state: &Arc<EpochState>,
-    subject: &Subject,
-    terms: Terms<'_>,
-) -> Result<Vec<Signature>, QuorumError> {
-    let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
-    let tracker = Tracker::new(cx, share_state, terms.owner);
-    let result = coordinate(cx, share_state, subject, terms, &waited, &released, &tracker).await;
-    tracker.end(result.as_ref().err(), released.get());
-    let what = match &result {
-        Ok(_) => "signed",
-        // The caller selects other coins.
-        Err(QuorumError::CoinTaken(_)) => "coin taken",
-        Err(QuorumError::OwnRefusal(_)) => "refused",
-        Err(QuorumError::NotEnough { .. }) => "not enough members",
-        Err(QuorumError::TimedOut { .. } | QuorumError::NotApproved { .. }) => "timed out",
-        Err(_) => "failed",
-    };
-    cx.env.observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
-    result.map_err(|error| if released.get() { QuorumError::HalfSigned(Box::new(error)) } else { error })
+pub fn sign<'a>(
+    cx: Signing<'a>,
+    share_state: &'a Arc<EpochState>,
+    subject: &'a Subject,
+    terms: Terms<'a>,
+) -> LocalBoxFuture<'a, Result<Vec<Signature>, QuorumError>> {
+    // Boxed, so that callers do not each compile the protocol again.
+    Box::pin(async move {
+        let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
+        let tracker = Tracker::new(cx, share_state, terms.owner);
+        let result = coordinate(cx, share_state, subject, terms, &waited, &released, &tracker).await;
+        tracker.end(result.as_ref().err(), released.get());
+        let what = match &result {
+            Ok(_) => "signed",
+            // The caller selects other coins.
+            Err(QuorumError::CoinTaken(_)) => "coin taken",
+            Err(QuorumError::OwnRefusal(_)) => "refused",
+            Err(QuorumError::NotEnough { .. }) => "not enough members",
+            Err(QuorumError::TimedOut { .. } | QuorumError::NotApproved { .. }) => "timed out",
+            Err(_) => "failed",
+        };
+        cx.env.observer.signing_ended(what, started.elapsed().saturating_sub(waited.get()));
+        result.map_err(|error| if released.get() { QuorumError::HalfSigned(Box::new(error)) } else { error })
+    })
 }
 
 async fn coordinate(
