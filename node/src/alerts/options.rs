@@ -13,10 +13,11 @@ use crate::console;
 use crate::option_error::OptionError;
 use crate::rpc_options::file_option;
 
-/// Where Debian, Fedora, openSUSE and Alpine keep the system's certificate authorities.
-const SYSTEM_BUNDLES: [&str; 4] = [
+/// Where Debian, Fedora (before and since release 44), openSUSE and Alpine keep the system's certificate authorities.
+const SYSTEM_BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
