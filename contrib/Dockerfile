@@ -8,7 +8,10 @@ RUN contrib/package --out /dist
 FROM debian:bookworm-slim
 COPY --from=build /dist/*.deb /tmp/
 COPY contrib/compose-init /usr/local/bin/
-RUN dpkg -i /tmp/*.deb && rm /tmp/*.deb /var/lib/keylessd/bitcoin.conf && install -d -o keyless -g keyless -m 700 /var/lib/keylessd/.bitcoin
+# HTTPS webhooks need ca-certificates.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates /tmp/*.deb \
+    && rm -r /var/lib/apt/lists/* /tmp/*.deb /var/lib/keylessd/bitcoin.conf \
+    && install -d -o keyless -g keyless -m 700 /var/lib/keylessd/.bitcoin
 USER keyless
 ENV HOME=/var/lib/keylessd
 VOLUME /var/lib/keylessd/.bitcoin
