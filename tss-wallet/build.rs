@@ -1,5 +1,94 @@
-//! Exists so that the build dependency `keyless-build-check` runs.
+//! Compiles the RocksDB that `librocksdb-sys` vendors, many files to a unit, if `.cargo/config.toml` asks for it.
+//!
+//! The build script of `librocksdb-sys` compiles each of 340 files alone, which takes five times as long. It does the work
+//! wherever that configuration is not read: under `cargo install --git`, and when another project depends on this crate.
 
-fn main() {
+fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
+    #[cfg(feature = "store")]
+    if std::env::var("ROCKSDB_LIB_DIR").is_ok_and(|value| value == "built-by-tss-wallet") {
+        rocksdb::build()?;
+    }
+    Ok(())
+}
+
+#[cfg(feature = "store")]
+mod rocksdb {
+    use std::path::{Path, PathBuf};
+    use std::{env, fs};
+
+    type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+    /// As `librocksdb-sys` defines them for Linux with the feature `lz4`.
+    const DEFINES: [&str; 11] = [
+        "NDEBUG",
+        "LZ4",
+        "OS_LINUX",
+        "ROCKSDB_PLATFORM_POSIX",
+        "ROCKSDB_LIB_IO_POSIX",
+        "ROCKSDB_SCHED_GETCPU_PRESENT",
+        "ROCKSDB_AUXV_GETAUXVAL_PRESENT",
+        "ROCKSDB_FALLOCATE_PRESENT",
+        "ROCKSDB_RANGESYNC_PRESENT",
+        "HAVE_UINT128_EXTENSION",
+        "HAVE_ALIGNED_NEW",
+    ];
+
+    pub fn build() -> Result<()> {
+        let source = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
+        // Unoptimized, most of a unit's time goes to its headers, so larger units pay.
+        let (opt_level, unit_bytes) = if env::var("PROFILE")? == "release" { (2, 250_000) } else { (0, 1_000_000) };
+        // Clippy and each set of features get an `OUT_DIR` of their own, `<profile>/build/<crate>/out`. They share one library.
+        let out = PathBuf::from(env::var("OUT_DIR")?);
+        let directory = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?.join("rocksdb");
+        let stamp = directory.join("built-from");
+        let inputs = format!("{} -O{opt_level} {}\n", source.display(), DEFINES.join(" "));
+        if !fs::read_to_string(&stamp).is_ok_and(|built| built == inputs) {
+            if directory.exists() {
+                fs::remove_dir_all(&directory)?;
+            }
+            fs::create_dir_all(&directory)?;
+            let units = write_units(&source, &directory, unit_bytes)?;
+            compiler(&source)?.opt_level(opt_level).files(units).out_dir(&directory).try_compile("rocksdb")?;
+            fs::write(stamp, inputs)?;
+        }
+        // `librocksdb-sys` names the library to the linker.
+        println!("cargo::rustc-link-search=native={}", directory.display());
+        Ok(())
+    }
+
+    /// Writes files that each include about `unit_bytes` of RocksDB's source.
+    fn write_units(source: &Path, directory: &Path, unit_bytes: u64) -> Result<Vec<PathBuf>> {
+        let mut texts = Vec::new();
+        let mut text = format!("#include \"{}\"\n", source.join("build_version.cc").display());
+        let mut bytes = 0;
+        let list = fs::read_to_string(source.join("rocksdb_lib_sources.txt"))?;
+        for file in list.split_whitespace().filter(|file| !file.contains("build_version")) {
+            if bytes >= unit_bytes {
+                texts.push(std::mem::take(&mut text));
+                bytes = 0;
+            }
+            text += &format!("#include \"{file}\"\n");
+            bytes += fs::metadata(source.join("rocksdb").join(file))?.len();
+        }
+        texts.push(text);
+        let write = |(number, text)| {
+            let unit = directory.join(format!("unit{number}.cc"));
+            fs::write(&unit, text)?;
+            Ok(unit)
+        };
+        texts.into_iter().enumerate().map(write).collect()
+    }
+
+    fn compiler(source: &Path) -> Result<cc::Build> {
+        let mut build = cc::Build::new();
+        build.cpp(true).std("c++20").debug(false).warnings(false).cargo_metadata(false).flags(["-w", "-include", "cstdint"]);
+        build.includes([&source.join("rocksdb"), &source.join("rocksdb/include"), source]);
+        build.include(env::var("DEP_LZ4_INCLUDE")?);
+        for name in DEFINES {
+            build.define(name, "1");
+        }
+        Ok(build)
+    }
 }

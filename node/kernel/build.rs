@@ -1,8 +1,8 @@
 //! Builds Bitcoin Core's own static libraries with Core's own CMake, from the unmodified tree that the crate
 //! `libbitcoinkernel-sys` carries, then the shim, and links both.
 //!
-//! Core is built in `<target directory>/core` (or `KEYLESS_CORE_BUILD`), one place for all profiles; `contrib/test`
-//! finishes bitcoind and bitcoin-cli in the same place.
+//! Both are built in `<target directory>/<profile>/core` (or `KEYLESS_CORE_BUILD`), which clippy and all sets of features
+//! share. The tests finish bitcoind and bitcoin-cli in the same place.
 
 use std::env;
 use std::error::Error;
@@ -44,48 +44,19 @@ const CMAKE_OPTIONS: [&str; 14] = [
     "-DBUILD_FUZZ_BINARY=OFF",
 ];
 
-const SHIM_FILES: [&str; 24] = [
-    "addresses.cpp",
-    "args.cpp",
-    "blocks.cpp",
-    "chain.cpp",
-    "compact.cpp",
-    "events.cpp",
-    "filters.cpp",
-    "flush.cpp",
-    "index_repair.cpp",
-    "life.cpp",
-    "load.cpp",
-    "log.cpp",
-    "mempool.cpp",
-    "peers.cpp",
-    "position_repair.cpp",
-    "private.cpp",
-    "relay.cpp",
-    "rpc.cpp",
-    "rules.cpp",
-    "unconfirmed.cpp",
-    "descriptors.cpp",
-    "satisfy.cpp",
-    "solver.cpp",
-    "wipe.cpp",
-];
-/// Most of a file's compile time goes to Core's headers, so this many files are compiled as one unit. Their private names must
-/// differ: `index_repair.cpp` and `position_repair.cpp` have to be in different units.
-const FILES_PER_UNIT: usize = 10;
+const SHIM: &str = "keyless_shim";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
-    println!("cargo:rerun-if-changed=groups.cmake");
+    println!("cargo:rerun-if-changed=cmake");
     println!("cargo:rerun-if-changed=shim");
     println!("cargo:rerun-if-env-changed=KEYLESS_CORE_BUILD");
     let source = core_source()?;
     let build = core_build_dir()?;
     configure_core(&source, &build)?;
     build_core(&build)?;
-    build_shim(&source, &build)?;
     link(&build)?;
     println!("cargo:rustc-env=KEYLESS_CORE_SOURCE={}", source.display());
     Ok(())
@@ -136,21 +107,15 @@ fn core_build_dir() -> Result<PathBuf> {
     }
     let out = env_path("OUT_DIR")?;
     let profile = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?;
-    // With --target there is one more level.
-    let parent = profile.parent().ok_or("OUT_DIR is not where Cargo puts it")?;
-    let target = if parent.file_name().is_some_and(|name| Some(name) == env::var_os("TARGET").as_deref()) {
-        parent.parent().ok_or("OUT_DIR is not where Cargo puts it")?
-    } else {
-        parent
-    };
-    Ok(target.join("core"))
+    Ok(profile.join("core"))
 }
 
 fn configure_core(source: &Path, build: &Path) -> Result<()> {
     let mut command = Command::new("cmake");
     command.arg("-S").arg(source).arg("-B").arg(build).args(CMAKE_OPTIONS);
-    let groups = env_path("CARGO_MANIFEST_DIR")?.join("groups.cmake");
-    command.arg(format!("-DCMAKE_PROJECT_BitcoinCore_INCLUDE={}", groups.display()));
+    let additions = env_path("CARGO_MANIFEST_DIR")?.join("cmake/keyless.cmake");
+    command.arg(format!("-DCMAKE_PROJECT_BitcoinCore_INCLUDE={}", additions.display()));
+    command.arg(format!("-DKEYLESS_DEV_PROFILE={}", env::var("PROFILE")? != "release"));
     if !build.join("CMakeCache.txt").exists() && found("ninja") {
         command.args(["-G", "Ninja"]);
     }
@@ -162,48 +127,21 @@ fn configure_core(source: &Path, build: &Path) -> Result<()> {
 
 fn build_core(build: &Path) -> Result<()> {
     let mut command = Command::new("cmake");
-    command.arg("--build").arg(build).arg("--target");
+    command.arg("--build").arg(build).args(["--target", SHIM]);
     command.args(LIBRARIES.iter().map(|(name, _)| *name));
     command.arg("--parallel").arg(env::var("NUM_JOBS").unwrap_or_else(|_| "2".into()));
     // Cargo's jobserver speaks to make, which would complain about flags it cannot use.
     command.env_remove("MAKEFLAGS").env_remove("CARGO_MAKEFLAGS");
-    run(&mut command)
-}
-
-fn build_shim(source: &Path, build: &Path) -> Result<()> {
-    let src = source.join("src");
-    let mut shim = cc::Build::new();
-    shim.cpp(true).std("c++20").warnings(false).extra_warnings(false).debug(false).opt_level(2);
-    shim.include(build.join("src")).include(&src);
-    for folder in ["leveldb/include", "minisketch/include", "univalue/include", "secp256k1/include"] {
-        shim.include(src.join(folder));
-    }
-    // As Core compiles itself; never NDEBUG.
-    shim.define("BOOST_ALL_NO_LIB", None);
-    shim.define("BOOST_MULTI_INDEX_DISABLE_SERIALIZATION", None);
-    shim.define("BOOST_NO_CXX98_FUNCTION_BASE", None);
-    for flag in ["-fno-extended-identifiers", "-fstack-reuse=none", "-fstack-protector-all", "-Wall", "-Wextra"] {
-        shim.flag(flag);
-    }
-    shim.flag("-Wno-unused-parameter");
-    let root = format!("-fmacro-prefix-map={}=.", src.display());
-    shim.flag(&root);
-    shim.include(".");
-    for (number, files) in SHIM_FILES.chunks(FILES_PER_UNIT).enumerate() {
-        let unit = env_path("OUT_DIR")?.join(format!("unit{number}.cpp"));
-        std::fs::write(&unit, files.iter().map(|file| format!("#include <shim/{file}>\n")).collect::<String>())?;
-        shim.file(unit);
-    }
-    // Linked whole, before Core's archives: it defines what bitcoind.cpp and dummywallet.cpp would.
-    shim.cargo_metadata(false).compile("keyless_shim");
-    Ok(())
+    // Cargo hides a build script's output until it ends, so `contrib/build` reads the progress from this file.
+    let log = build.join("build.log");
+    run(command.stdout(std::fs::File::create(&log)?))
+        .inspect_err(|_| eprintln!("{}", std::fs::read_to_string(&log).unwrap_or_default()))
 }
 
 fn link(build: &Path) -> Result<()> {
     let out = env_path("OUT_DIR")?;
     println!("cargo:rustc-link-search=native={}", out.display());
-    println!("cargo:rustc-link-lib=static:+whole-archive,-bundle=keyless_shim");
-    for (name, folder) in LIBRARIES {
+    for (name, folder) in [(SHIM, "lib")].into_iter().chain(LIBRARIES) {
         // Under names of our own: secp256k1-sys also brings a libsecp256k1.a, with other symbols.
         let file = build.join(folder).join(format!("lib{name}.a"));
         let own = out.join(format!("libkeyless_core_{name}.a"));
@@ -213,7 +151,9 @@ fn link(build: &Path) -> Result<()> {
         if std::fs::hard_link(&file, &own).is_err() {
             std::fs::copy(&file, &own)?;
         }
-        println!("cargo:rustc-link-lib=static:-bundle=keyless_core_{name}");
+        // The shim is linked whole, before Core's archives: it defines what bitcoind.cpp and dummywallet.cpp would.
+        let whole = if name == SHIM { "+whole-archive," } else { "" };
+        println!("cargo:rustc-link-lib=static:{whole}-bundle=keyless_core_{name}");
     }
     println!("cargo:rustc-link-lib=dylib=stdc++");
     Ok(())
