@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bitcoin::Amount;
+use keyless_cosigner::context::config::ShareDirs;
 use keyless_cosigner::embedded::Devquorum;
+use keyless_cosigner::share::names;
 use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCode};
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
@@ -14,6 +16,7 @@ use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
 use crate::disk::container::{Location, is_share_by_path};
+use crate::disk::roots::Roots;
 use crate::node_files::NodeFiles;
 use crate::passphrase_file::PassphraseFile;
 
@@ -137,6 +140,12 @@ impl PortOptions {
 }
 
 impl WalletOptions {
+    /// `load_on_startup` for a share that a call creates or restores. By default it is loaded, so that a member resumes work
+    /// after a restart without operator action.
+    pub(crate) fn share_on_startup(&self, requested: Option<bool>) -> Option<bool> {
+        requested.or(self.autoload.then_some(true))
+    }
+
     /// Whether the wallets directory holds the wallet without a name.
     pub fn has_unnamed_wallet(wallets: &Path) -> bool {
         let unnamed = Location::of(wallets, "");
@@ -149,22 +158,29 @@ impl WalletOptions {
         is_absent && !is_share_by_path(wallets, name)
     }
 
-    /// The wallets directory currently in effect.
-    pub fn wallets_dir(&self) -> &Path {
-        self.wallets_fallback.as_deref().filter(|_| !self.wallets_dir.is_dir()).unwrap_or(&self.wallets_dir)
+    pub(crate) fn roots(&self) -> Roots<'_> {
+        Roots { wallets: &self.wallets_dir, fallback: self.wallets_fallback.as_deref() }
     }
 
-    /// `load_on_startup` for a share that a call creates or restores. By default it is loaded, so that a member resumes work
-    /// after a restart without operator action.
-    pub(crate) fn share_on_startup(&self, requested: Option<bool>) -> Option<bool> {
-        requested.or(self.autoload.then_some(true))
+    /// The directory for new wallets.
+    pub fn wallets_dir(&self) -> &Path {
+        self.roots().current()
     }
 
     pub(crate) fn location(&self, name: &str) -> Location {
-        Location::of(self.wallets_dir(), name)
+        Location::of(self.roots().of(name), name)
     }
 
     pub fn wallet_dir(&self, name: &str) -> PathBuf {
         self.location(name).dir
+    }
+}
+
+impl ShareDirs for WalletOptions {
+    fn share_dir(&self, name: &str) -> PathBuf {
+        let dir = names::share_dir(self.roots().of(name), name);
+        // Before the share is stored: `wallets/` may be made while its ceremony runs.
+        self.roots().note_use();
+        dir
     }
 }
