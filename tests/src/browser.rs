@@ -53,8 +53,14 @@ impl Browser {
         crate::machine::wait_for_turn();
         let profile = TempDir::new().expect("a temporary directory");
         let mut command = Command::new("sh");
-        // Chromium reads commands from descriptor 3 and answers on descriptor 4.
-        command.args(["-c", r#"exec chromium "$@" 3<&0 4>&1 </dev/null >&2"#, "sh"]).args(FLAGS);
+        // Chromium reads commands from descriptor 3 and answers on descriptor 4. Its second name is Fedora's.
+        command
+            .args([
+                "-c",
+                r#"exec "$(command -v chromium || echo chromium-browser)" "$@" 3<&0 4>&1 </dev/null >&2"#,
+                "sh",
+            ])
+            .args(FLAGS);
         command.arg(format!("--user-data-dir={}", profile.path().display())).env("HOME", profile.path());
         let log = File::create(profile.path().join("stderr")).expect("a file for stderr");
         // Chromium ends when the pipe closes, so it does not outlive a test that is killed.

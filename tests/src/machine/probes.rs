@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Each ability, and a shell command that succeeds on a machine that has it.
 pub const PROBES: [(&str, &str); 9] = [
-    ("chromium", "chromium --version"),
+    ("chromium", "chromium --version || chromium-browser --version"),
     ("localhost", "getent hosts localhost"),
     ("network_namespaces", "unshare --net ip link add one type veth peer name other"),
     ("openssl", "openssl version"),

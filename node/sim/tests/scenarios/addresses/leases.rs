@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
-use keyless_cosigner::protocol::address_lease;
+use keyless_cosigner::protocol::{address_lease, suspension};
 use keyless_cosigner::share::leases::{Grant, MAX_REPORTED, MAX_UNUSED};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
@@ -125,6 +125,10 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
         || share_state(0).unwrap().leases().high_water_marks() == share_state(1).unwrap().leases().high_water_marks();
     until("both know of all leases", are_level).await;
     cluster.hub.detach(&liar.peer_id());
+    // A loaded wallet would derive every address up to the raised mark, which takes half a minute.
+    for node in &cluster.nodes[..2] {
+        node.manager.unload("w", None).await.unwrap();
+    }
     let (first, second) = (share_state(0).unwrap(), share_state(1).unwrap());
     let (me, liar) = (cluster.nodes[0].manager.core().unwrap().me(), tss_wallet::MemberId(liar.public_key()));
     let chain = ChainId::new(AddressType::Bech32, Branch::External);
@@ -139,23 +143,11 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let more = range(chain, mark(&first), 1);
     assert_eq!(first.leases().grant(liar, &more, Instant::now()).unwrap(), Grant::Yes);
 
-    let wallet = cluster.nodes[0].wallet("w");
-    let error = wallet.keypool_refill(Some(50)).await.unwrap_err();
-    assert!(error.message.contains("Keypool ran out"), "{error}");
-    address_lease::lease(cluster.nodes[0].manager.core().unwrap().address_leases(), &first, &[(chain, 50)])
-        .await
-        .unwrap_err();
-    cluster.nodes[1]
-        .wallet("w")
-        .suspend(&keyless_cosigner::wire::refusal::peer_name(&liar), Some("it lies"))
-        .await
-        .unwrap();
-    // Lease without the wallets, which would spend seconds deriving every address up to the new mark.
-    drop(wallet);
-    for node in &cluster.nodes[..2] {
-        node.manager.unload("w", None).await.unwrap();
-    }
     let (core, raised) = (cluster.nodes[0].manager.core().unwrap(), mark(&first));
+    let error = address_lease::lease(core.address_leases(), &first, &[(chain, 50)]).await.unwrap_err();
+    keyless_sim::assert_cause!(keyless_sim::errors::recorded(error), Refusal::UnusedAddresses(_));
+    suspension::suspend(cluster.nodes[1].manager.core().unwrap().replication(), &second, liar, Some("it lies"))
+        .unwrap();
     assert_eq!(
         address_lease::lease(core.address_leases(), &first, &[(chain, 50)]).await.unwrap(),
         range(chain, raised, 50)
