@@ -40,6 +40,7 @@ _keyless_devnet() {
         --dir:* | :--dir=*) dir=("--dir=${word#--dir=}") option='' ;;
         -*:*) option='' ;;
         :--dir | :--members | :--threshold | :--port) option=$word ;;
+        :--) positional+=(--) ;;
         :-*) ;;
         *) positional+=("$word") ;;
         esac
@@ -49,7 +50,8 @@ _keyless_devnet() {
     [ -z "$option" ] || return
     case ${#positional[@]}:${positional[0]:-}:$current in
     [01]:*:-*) choices=$("$program" --help | grep -o -- '--[a-z]\+') ;;
-    0:*) choices='up status cli stop start down reset' ;;
+    0:*) choices='up run status cli stop start down reset' ;;
+    1:run:) choices=-- ;;
     1:cli:* | 1:stop:* | 1:start:*) choices=$("$program" "${dir[@]}" status 2>/dev/null | sed -n 's/^ *[0-9]\+  \([a-z]\+\).*/\1/p') ;;
     2:cli:*) choices=$("$program" "${dir[@]}" cli "${positional[1]}" -rpcclienttimeout=2 help 2>/dev/null | sed -n 's/^\([a-z][a-z0-9]*\).*/\1/p') ;;
     esac

@@ -1,5 +1,8 @@
 //! `keyless-devnet`, as a user runs it.
 
+#[path = "devnet/scripts.rs"]
+mod scripts;
+
 use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Output};
@@ -20,9 +23,14 @@ impl Devnet {
         Self(tempfile::tempdir().unwrap())
     }
 
-    fn output(&self, line: &str) -> Output {
+    fn command(&self, line: &str) -> Command {
         let mut command = Command::new(built("keyless-devnet"));
-        command.env("KEYLESS_DEVNET_DIR", self.0.path()).args(line.split_whitespace()).output().unwrap()
+        command.env("KEYLESS_DEVNET_DIR", self.0.path()).env_remove("RUST_MIN_STACK").args(line.split_whitespace());
+        command
+    }
+
+    fn output(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
     }
 
     #[track_caller]
@@ -78,6 +86,7 @@ fn a_devnet_pays_survives_a_stopped_member_and_resets() {
     devnet.assert_fails("cli 2 getblockhash 9999", 8, "Block height out of range");
     devnet.assert_fails("stop dave", 1, "Use alice, bob, carol, or a number from 1 to 3");
     devnet.assert_fails("up --members 5", 1, "is 2 of 3");
+    devnet.assert_fails("up --bare", 1, "is not bare");
     devnet.pay_from("carol");
     let rpc_address = report.lines().find(|line| line.contains("1  alice")).unwrap().split_whitespace().nth(4).unwrap();
     let occupant = TcpListener::bind(rpc_address).unwrap();
@@ -96,6 +105,25 @@ fn a_devnet_pays_survives_a_stopped_member_and_resets() {
 }
 
 #[test]
+fn deleting_all_data_starts_afresh_and_deleting_one_members_is_reported() {
+    let devnet = Devnet::new();
+    let delete = |member: &str| fs::remove_dir_all(devnet.0.path().join(member).join("regtest")).unwrap();
+    let report = devnet.run("up --bare --members 2");
+    devnet.run(&format!("cli bob generatetoaddress 1 {STRANGER}"));
+    devnet.run("down");
+    delete("node1");
+    delete("node2");
+    // The same ports, and height 0.
+    assert!(devnet.run("up").ends_with(&report));
+    devnet.run("cli bob createwallet fresh");
+
+    fs::remove_file(devnet.0.path().join("node2/regtest/bitcoind.pid")).unwrap();
+    devnet.run("stop bob");
+    delete("node2");
+    devnet.assert_fails("up", 1, "restore a backup of bob's share, or delete this devnet: keyless-devnet reset");
+}
+
+#[test]
 fn bad_commands_change_nothing() {
     let devnet = Devnet::new();
     fs::create_dir(devnet.0.path().join("node2")).unwrap();
@@ -104,6 +132,8 @@ fn bad_commands_change_nothing() {
         ("launch", 2, "unknown command 'launch'"),
         ("up --members", 2, "--members needs a value"),
         ("up --members=many", 2, "needs a number"),
+        ("run --", 2, "run needs a script"),
+        ("up --bare=0", 2, "takes no value"),
         ("stop", 2, "stop takes one member"),
         ("reset bob", 2, "does not take the argument 'bob'"),
         ("down --members 3", 2, "options of up"),

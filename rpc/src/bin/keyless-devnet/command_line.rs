@@ -14,8 +14,12 @@ Runs a quorum of keylessd processes on regtest, on this machine's loopback inter
 named quorum, mine each transaction at once, and each serve a web console. The members are named alice, bob, carol and
 so on. MEMBER is such a name, or a number from 1.
 
+A bare devnet is for existing regtest scripts: it starts at height 0 without a wallet, mines only when asked, and loads
+wallets as Bitcoin Core does. The script's bitcoin-cli and bitcoind lead to member 1.
+
 Commands:
   up                   create the devnet, or start its stopped members
+  run -- SCRIPT...     run a script on a temporary bare devnet, and exit with its status
   status               show the members, their RPC and console addresses, and the balance
   cli MEMBER ARG...    run keyless-cli on a member; the argument -ui prints a login link for its console
   stop MEMBER          stop one member
@@ -24,17 +28,20 @@ Commands:
   reset                stop all members, and delete their data
 
 Options:
-  --dir DIR            where the devnet keeps its data (default: $KEYLESS_DEVNET_DIR, or ~/.keyless-devnet)
-  --members N          for up: the number of members, from 2 to 15 (default: 3)
-  --threshold T        for up: how many must sign, more than half (default: the smallest majority)
-  --port PORT          for the first up: take free ports from PORT upward, ten a member (default: random ports)
+  --dir DIR            where the devnet keeps its data (default: $KEYLESS_DEVNET_DIR, or ~/.keyless-devnet);
+                       for run, where to make its temporary directory (default: $TMPDIR, or /tmp)
+  --bare               for the first up: make a bare devnet
+  --members N          for up and run: the number of members, from 2 to 15 (default: 3)
+  --threshold T        for up and run: how many must sign, more than half (default: the smallest majority)
+  --port PORT          for the first up, and run: take free ports from PORT upward, ten a member (default: random)
   -h, --help           print this help
   --version            print the version
 
 Examples:
   keyless-devnet up --members 5 --threshold 3
   keyless-devnet cli alice getbalance
-  keyless-devnet stop carol";
+  keyless-devnet stop carol
+  keyless-devnet run -- ./regtest-demo.sh";
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Invocation {
@@ -47,6 +54,7 @@ pub enum Command {
     Help,
     Version,
     Up(UpRequest),
+    Run { request: UpRequest, script: OsString, words: Vec<OsString> },
     Status,
     Cli { member: String, words: Vec<OsString> },
     Start(String),
@@ -60,13 +68,19 @@ pub struct UpRequest {
     pub members: Option<u8>,
     pub threshold: Option<u8>,
     pub port: Option<u16>,
+    pub bare: bool,
 }
 
 pub fn parse(mut words: impl Iterator<Item = OsString>) -> Result<Invocation> {
     let (mut dir, mut up, mut positional) = (None, UpRequest::default(), Vec::new());
+    let mut script = None;
     // What follows `cli MEMBER` belongs to keyless-cli.
     while !matches!(positional.as_slice(), [command, _] if command == "cli") {
         let Some(word) = words.next() else { break };
+        if positional == ["run"] && (word == "--" || !word.as_encoded_bytes().starts_with(b"-")) {
+            script = if word == "--" { words.next() } else { Some(word) };
+            break;
+        }
         let word = word.into_string().map_err(|word| format!("{} is not valid UTF-8", word.display()))?;
         if !word.starts_with('-') {
             positional.push(word);
@@ -82,6 +96,8 @@ pub fn parse(mut words: impl Iterator<Item = OsString>) -> Result<Invocation> {
             "h" | "help" | "?" => return Ok(Invocation { dir, command: Command::Help }),
             "version" => return Ok(Invocation { dir, command: Command::Version }),
             "dir" => dir = Some(value()?.into()),
+            "bare" if attached.is_none() => up.bare = true,
+            "bare" => return Err(format!("{option} takes no value")),
             "members" => up.members = Some(number(option, &value()?, "2 to 15")?),
             "threshold" => up.threshold = Some(number(option, &value()?, "2 to 15")?),
             "port" => up.port = Some(number(option, &value()?, "1024 to 65000")?),
@@ -90,9 +106,13 @@ pub fn parse(mut words: impl Iterator<Item = OsString>) -> Result<Invocation> {
     }
     let positional: Vec<&str> = positional.iter().map(String::as_str).collect();
     let command = match *positional {
-        [] => return Err("a command is needed: up, status, cli, stop, start, down or reset".to_owned()),
+        [] => return Err("a command is needed: up, run, status, cli, stop, start, down or reset".to_owned()),
         ["help", ..] => Command::Help,
         ["up"] => Command::Up(up),
+        ["run"] => {
+            let script = script.ok_or("run needs a script, such as: run -- ./regtest-demo.sh")?;
+            Command::Run { request: up, script, words: words.collect() }
+        }
         ["status"] => Command::Status,
         ["cli", member] => Command::Cli { member: member.to_owned(), words: words.collect() },
         ["start", member] => Command::Start(member.to_owned()),
@@ -110,8 +130,8 @@ pub fn parse(mut words: impl Iterator<Item = OsString>) -> Result<Invocation> {
         }
         [command, ..] => return Err(format!("unknown command '{command}'")),
     };
-    if up != UpRequest::default() && !matches!(command, Command::Up(_)) {
-        return Err("--members, --threshold and --port are options of up".to_owned());
+    if up != UpRequest::default() && !matches!(command, Command::Up(_) | Command::Run { .. }) {
+        return Err("--bare, --members, --threshold and --port are options of up and run".to_owned());
     }
     Ok(Invocation { dir, command })
 }

@@ -1,12 +1,14 @@
 //! The members' identities, ports and `bitcoin.conf`. They are written once, so the user may edit them.
 
+use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::RangeInclusive;
 
 use rand::Rng as _;
 
 use crate::Result;
-use crate::devnet::{Devnet, create_private_dir, write_whole};
+use crate::devnet::{Devnet, State};
+use crate::files::{cannot, create_private_dir, write_whole};
 use crate::member::Member;
 
 /// Below the ports that Linux gives to outgoing connections. With a random start, two devnets rarely get the same
@@ -37,11 +39,13 @@ struct Node {
     ports: Ports,
 }
 
-/// Does nothing once every member has its configuration.
+/// Does nothing once the devnet is set up.
 pub fn configure(devnet: &Devnet) -> Result<()> {
     let members = devnet.members();
-    let Some(unconfigured) = members.iter().find(|member| !member.config_file().exists()) else { return Ok(()) };
-    if devnet.state.funded {
+    let Some(unconfigured) = members.iter().find(|member| !member.config_file().exists()) else {
+        return if devnet.state.is_set_up { Ok(()) } else { update_peer_ids(&members) };
+    };
+    if devnet.state.is_set_up {
         return Err(format!(
             "{} is missing. Put it back, or delete this devnet: {} reset",
             unconfigured.config_file().display(),
@@ -56,13 +60,33 @@ pub fn configure(devnet: &Devnet) -> Result<()> {
         let ports = free.next().ok_or_else(|| format!("too few ports from {first} upward are free on 127.0.0.1"))?;
         nodes.push(Node { peer_id: member.peer_id()?, member, ports });
     }
-    nodes
-        .iter()
-        .try_for_each(|node| write_whole(&node.member.config_file(), &config(node, &nodes, devnet.state.threshold)))
+    nodes.iter().try_for_each(|node| write_whole(&node.member.config_file(), config(node, &nodes, &devnet.state)))
+}
+
+/// A member whose data was deleted gets a new identity. The ports and the user's edits stay.
+fn update_peer_ids(members: &[Member]) -> Result<()> {
+    let mut entries = Vec::new();
+    for member in members {
+        if let Some(address) = member.setting("cosignerbind") {
+            entries.push((format!("@{address}"), format!("cosigner={}@{address}\n", member.peer_id()?)));
+        }
+    }
+    for file in members.iter().map(Member::config_file) {
+        let mut updated = Vec::new();
+        for line in fs::read(&file).map_err(cannot("read", &file))?.split_inclusive(|byte| *byte == b'\n') {
+            let is_at =
+                |address: &str| line.starts_with(b"cosigner=") && line.trim_ascii().ends_with(address.as_bytes());
+            let entry = entries.iter().find(|(address, _)| is_at(address));
+            updated.extend_from_slice(entry.map_or(line, |(_, entry)| entry.as_bytes()));
+        }
+        write_whole(&file, updated)?;
+    }
+    Ok(())
 }
 
 /// `rpcbind` makes a port that is taken an error. Without it the node would start, and listen on `::1` alone.
-fn config(node: &Node, all: &[Node], threshold: u8) -> String {
+fn config(node: &Node, all: &[Node], &State { threshold, bare, .. }: &State) -> String {
+    let behaviour = if bare { "walletautoload=0\ntxindex=1" } else { "automine=1" };
     let (name, Ports { rpc, p2p, cosigner, console }) = (node.member.name, node.ports);
     let mut text = format!(
         "# A member of a keyless-devnet. Changes take effect at its next start.
@@ -70,7 +94,7 @@ regtest=1
 [regtest]
 cosignername={name}
 threshold={threshold}
-automine=1
+{behaviour}
 fallbackfee=0.0002
 rpcport={rpc}
 rpcbind=127.0.0.1

@@ -1,9 +1,8 @@
 //! The devnet's directory: `devnet.json`, and a data directory `node<number>` for each member.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind};
+use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -11,11 +10,13 @@ use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::encoding;
 use tss_wallet::{MemberId, Roster, Split};
 
-use crate::Result;
 use crate::command_line::UpRequest;
-use crate::member::Member;
+use crate::files::{cannot, create_private_dir, remove, write_whole};
+use crate::member::{self, Member, wait_for};
+use crate::{Result, process};
 
 pub const WALLET: &str = "quorum";
+pub const DIR_VARIABLE: &str = "KEYLESS_DEVNET_DIR";
 const STATE_FILE: &str = "devnet.json";
 const DEFAULT_MEMBERS: u8 = 3;
 /// Where the search for free ports may begin.
@@ -24,23 +25,6 @@ const NAMES: [&str; MAX_MEMBERS] = [
     "alice", "bob", "carol", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy", "kim", "leo", "maria", "niaj",
     "olivia",
 ];
-
-/// Makes the message for a failed file operation.
-pub fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> String {
-    let start = format!("cannot {action} {}", path.display());
-    move |error| format!("{start}: {error}")
-}
-
-/// Creates a directory and its parents, for this user only.
-pub fn create_private_dir(dir: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))
-}
-
-/// Replaces a file in one step, so that an interrupted command leaves no half of it.
-pub fn write_whole(file: &Path, text: &str) -> Result<()> {
-    let draft = file.with_extension("new");
-    fs::write(&draft, text).and_then(|()| fs::rename(&draft, file)).map_err(cannot("write", file))
-}
 
 pub struct Location {
     pub dir: PathBuf,
@@ -51,7 +35,7 @@ pub struct Location {
 impl Location {
     pub fn new(given: Option<&Path>) -> Result<Self> {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let dir = given.map(Path::to_owned).or_else(|| variable("KEYLESS_DEVNET_DIR"));
+        let dir = given.map(Path::to_owned).or_else(|| variable(DIR_VARIABLE));
         let dir = dir.or_else(|| Some(variable("HOME")?.join(".keyless-devnet")));
         let dir = dir.ok_or("HOME is not set. Choose a directory with --dir.")?;
         // The shell does not expand the tilde in --dir=~/name.
@@ -77,7 +61,7 @@ impl Location {
     }
 }
 
-fn shell_word(text: &str) -> String {
+pub fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
@@ -89,8 +73,12 @@ pub struct State {
     pub threshold: u8,
     /// Where the search for free ports begins.
     pub port: Option<u16>,
-    /// The wallet has been created and funded. Until then, `up` resumes that work.
-    pub funded: bool,
+    /// The members know each other, and the wallet has been created and funded. Until then, `up` resumes that work.
+    #[serde(rename = "funded")]
+    pub is_set_up: bool,
+    /// The devnet has no ready-made wallet, and does not mine by itself.
+    #[serde(default)]
+    pub bare: bool,
 }
 
 impl State {
@@ -131,12 +119,14 @@ impl Devnet {
             return Self::create(location, request);
         }
         let devnet = Self::open(location)?;
-        let State { members, threshold, .. } = devnet.state;
-        if request.members.unwrap_or(members) != members || request.threshold.unwrap_or(threshold) != threshold {
+        let State { members, threshold, bare, .. } = devnet.state;
+        let is_other_quorum =
+            request.members.unwrap_or(members) != members || request.threshold.unwrap_or(threshold) != threshold;
+        if is_other_quorum || (request.bare && !bare) {
             return Err(format!(
-                "the devnet in {} is {threshold} of {members}. Choose another directory with --dir, or delete this \
-                 devnet first: {} reset",
+                "the devnet in {} is {}. Choose another directory with --dir, or delete this devnet first: {} reset",
                 devnet.location.dir.display(),
+                if is_other_quorum { format!("{threshold} of {members}") } else { "not bare".to_owned() },
                 devnet.location.command
             ));
         }
@@ -146,7 +136,10 @@ impl Devnet {
     fn create(location: Location, request: UpRequest) -> Result<Self> {
         let members = request.members.unwrap_or(DEFAULT_MEMBERS);
         let threshold = request.threshold.unwrap_or_else(|| Roster::default_threshold(members.into()));
-        let devnet = Self { location, state: State { members, threshold, port: request.port, funded: false } };
+        let devnet = Self {
+            location,
+            state: State { members, threshold, port: request.port, is_set_up: false, bare: request.bare },
+        };
         devnet.state.check()?;
         if let Some(port) = request.port.filter(|port| !FIRST_PORTS.contains(port)) {
             return Err(format!("--port {port} is out of range. Use a port from 1024 to 65000."));
@@ -163,12 +156,19 @@ impl Devnet {
 
     pub fn save(&self) -> Result<()> {
         let text = serde_json::to_string(&self.state).map_err(|error| error.to_string())?;
-        write_whole(&self.location.state_file(), &format!("{text}\n"))
+        write_whole(&self.location.state_file(), format!("{text}\n"))
     }
 
     pub fn members(&self) -> Vec<Member> {
-        let member = |(number, name)| Member { number, name, dir: self.location.dir.join(format!("node{number}")) };
-        (1..=self.state.members).zip(NAMES).map(member).collect()
+        (1..=self.state.members).zip(NAMES).map(|(number, name)| self.numbered(number, name)).collect()
+    }
+
+    pub fn first_member(&self) -> Member {
+        self.numbered(1, NAMES[0])
+    }
+
+    fn numbered(&self, number: u8, name: &'static str) -> Member {
+        Member { number, name, dir: self.location.dir.join(format!("node{number}")) }
     }
 
     /// The member with this name or number.
@@ -180,12 +180,22 @@ impl Devnet {
         })
     }
 
+    /// Stops the members and a script's further nodes, and leaves the script's data directory.
+    pub fn stop(&self) -> Result<()> {
+        let files = self.first_member().script_files();
+        let program = files.outsider_program();
+        let outsiders = || process::with_arguments(|words| words.first() == Some(&program.as_os_str()));
+        process::signal("TERM", &outsiders());
+        member::stop(&self.members())?;
+        files.detach()?;
+        wait_for(|| {
+            outsiders().first().map_or(Ok(()), |pid| Err(format!("a node of the script (process {pid}) still runs")))
+        })
+    }
+
     /// Deletes the members' directories and the state file, and leaves everything else.
     pub fn delete(&self) -> Result<()> {
-        for member in self.members().iter().filter(|member| member.dir.exists()) {
-            fs::remove_dir_all(&member.dir).map_err(cannot("delete", &member.dir))?;
-        }
-        let file = self.location.state_file();
-        fs::remove_file(&file).map_err(cannot("delete", &file))
+        self.members().iter().try_for_each(|member| remove(&member.dir))?;
+        remove(&self.location.state_file())
     }
 }

@@ -1,26 +1,38 @@
 //! `keyless-devnet`: a quorum of `keylessd` processes on regtest and loopback.
 //!
-//! It drives the installed `keylessd` and `keyless-cli` as an operator would, and keeps no process of its own.
+//! It drives the installed `keylessd` and `keyless-cli` as an operator would. Only `run` keeps a process of its own.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | `command_line` | commands, options and help |
+//! | `files`, `process`, `node_options` | files, processes, and the options of a node |
+//! | `script_node` | member 1 as a script has started it |
 //! | `member` | one node: its data directory, process and RPC calls |
 //! | `devnet` | the directory and its state file |
 //! | `configure` | identities, ports and each member's `bitcoin.conf` |
 //! | `up` | starting members, and the funded wallet |
 //! | `status` | the table of members |
+//! | `stand_in` | a script's `bitcoind` and `bitcoin-cli` |
+//! | `run` | a devnet that lasts as long as one script |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
 mod command_line;
 mod configure;
 mod devnet;
+mod files;
 mod member;
+mod node_options;
+mod process;
+mod run;
+mod script_node;
+mod stand_in;
 mod status;
 mod up;
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use command_line::{Command, Invocation};
 use devnet::{Devnet, Location};
@@ -30,22 +42,40 @@ type Result<T> = std::result::Result<T, String>;
 
 const USAGE_ERROR: u8 = 2;
 
+/// Standard output belongs to a script.
+static QUIET: AtomicBool = AtomicBool::new(false);
+
 fn main() -> ExitCode {
-    let (code, message) = match command_line::parse(std::env::args_os().skip(1)).map(run) {
-        Ok(Ok(())) => return ExitCode::SUCCESS,
+    let mut words = std::env::args_os();
+    let called = PathBuf::from(words.next().unwrap_or_default());
+    let outcome = match called.file_name().and_then(|name| name.to_str()) {
+        Some(name) if stand_in::is_name(name) => {
+            QUIET.store(true, Ordering::Relaxed);
+            Ok(stand_in::run(name, &words.collect::<Vec<_>>()))
+        }
+        _ => command_line::parse(words).map(run),
+    };
+    let (code, message) = match outcome {
+        Ok(Ok(code)) => return code,
         Ok(Err(message)) => (ExitCode::FAILURE, message),
         Err(message) => (ExitCode::from(USAGE_ERROR), format!("{message}\nRun keyless-devnet --help for the usage.")),
     };
-    let _ = writeln!(std::io::stderr(), "error: {message}");
+    complain(&format!("error: {message}"));
     code
 }
 
 /// Prints a line. A closed pipe must not stop a command half way.
 fn say(line: &str) {
-    let _ = writeln!(std::io::stdout(), "{line}");
+    if !QUIET.load(Ordering::Relaxed) {
+        let _ = writeln!(std::io::stdout(), "{line}");
+    }
 }
 
-fn run(Invocation { dir, command }: Invocation) -> Result<()> {
+fn complain(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
+fn run(Invocation { dir, command }: Invocation) -> Result<ExitCode> {
     let location = || Location::new(dir.as_deref());
     match command {
         Command::Help => say(command_line::HELP),
@@ -56,7 +86,14 @@ fn run(Invocation { dir, command }: Invocation) -> Result<()> {
             let _lock = location.lock()?;
             let mut devnet = Devnet::open_or_create(location, request)?;
             up::up(&mut devnet)?;
+            if devnet.state.bare {
+                stand_in::install(&devnet)?;
+            }
             say(&format!("\n{}", status::report(&devnet)));
+        }
+        Command::Run { request, script, words } => {
+            QUIET.store(true, Ordering::Relaxed);
+            return run::run(dir.as_deref(), request, &script, &words);
         }
         Command::Status => say(&status::report(&Devnet::open(location()?)?)),
         Command::Cli { member, words } => {
@@ -65,7 +102,7 @@ fn run(Invocation { dir, command }: Invocation) -> Result<()> {
             if !member.is_running() {
                 return Err(format!("{0} is stopped. Run: {1} start {0}", member.name, devnet.location.command));
             }
-            return Err(member.exec_cli(&words));
+            return Err(process::exec(member.client_command()?.args(words)));
         }
         Command::Start(member) => {
             let devnet = Devnet::open(location()?)?;
@@ -80,7 +117,7 @@ fn run(Invocation { dir, command }: Invocation) -> Result<()> {
         Command::Down => down(location()?, false)?,
         Command::Reset => down(location()?, true)?,
     }
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Succeeds without a devnet too, so that a script can always clean up.
@@ -91,7 +128,7 @@ fn down(location: Location, delete: bool) -> Result<()> {
         return Ok(());
     };
     let _lock = devnet.location.lock()?;
-    member::stop(&devnet.members())?;
+    devnet.stop()?;
     if delete {
         devnet.delete()?;
         say(&format!("Deleted the devnet in {dir}."));

@@ -1,28 +1,47 @@
 //! One member: its data directory, its process and its RPC calls.
 
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tss_wallet::text::encoding::escape_invalid;
 
-use crate::{Result, say};
+use crate::files::write_link;
+use crate::node_options::{self, REGTEST};
+use crate::script_node::ScriptFiles;
+use crate::{Result, process, say};
 
+/// Marks the processes of a script under `run`. Members do not inherit it.
+pub const SCRIPT_VARIABLE: &str = "KEYLESS_DEVNET_SCRIPT";
+/// The settings that a member keeps when it runs with a script's configuration.
+const QUORUM_SETTINGS: [&str; 9] = [
+    "addnode",
+    "cosigner",
+    "cosignerbind",
+    "cosignerdiscovery",
+    "cosignername",
+    "threshold",
+    "uibind",
+    "walletautoload",
+    "whitelist",
+];
 const DEADLINE: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(40);
 
+pub fn wait_for(check: impl FnMut() -> Result<()>) -> Result<()> {
+    wait_up_to(DEADLINE, check)
+}
+
 /// Polls until `check` succeeds. After the deadline, returns its last error.
-pub fn wait_for(mut check: impl FnMut() -> Result<()>) -> Result<()> {
+pub fn wait_up_to(deadline: Duration, mut check: impl FnMut() -> Result<()>) -> Result<()> {
     let started = Instant::now();
     loop {
         match check() {
             Ok(()) => return Ok(()),
-            Err(error) if started.elapsed() > DEADLINE => return Err(format!("after {DEADLINE:?}, {error}")),
+            Err(error) if started.elapsed() > deadline => return Err(format!("after {deadline:?}, {error}")),
             Err(_) => std::thread::sleep(POLL),
         }
     }
@@ -40,50 +59,82 @@ impl Member {
         self.dir.join("bitcoin.conf")
     }
 
+    pub fn chain_dir(&self) -> PathBuf {
+        self.dir.join("regtest")
+    }
+
     pub fn log_file(&self) -> PathBuf {
-        self.dir.join("regtest/debug.log")
+        self.chain_dir().join("debug.log")
+    }
+
+    pub fn has_identity(&self) -> bool {
+        self.chain_dir().join("cosigner_identity").exists()
+    }
+
+    pub fn script_files(&self) -> ScriptFiles {
+        ScriptFiles::of(&self.dir)
     }
 
     /// An option's value in `bitcoin.conf`, which the user may have edited.
     pub fn setting(&self, option: &str) -> Option<String> {
-        let text = escape_invalid(&fs::read(self.config_file()).ok()?);
-        let mut options = text.lines().filter_map(|line| line.split('#').next()?.split_once('='));
-        options.find(|(name, _)| name.trim() == option).map(|(_, value)| value.trim().to_owned())
+        node_options::setting(&self.config_file(), option)
     }
 
-    /// A program beside this one, or else on the `PATH`, with this member's data directory.
-    fn command(&self, program: &str) -> Command {
-        let beside = std::env::current_exe().ok().map(|own| own.with_file_name(program));
-        let mut command = Command::new(beside.filter(|path| path.is_file()).unwrap_or_else(|| program.into()));
-        let mut datadir = OsString::from("-datadir=");
-        datadir.push(&self.dir);
-        command.arg(datadir).arg("-regtest");
-        command
+    pub fn rpc_port(&self) -> Option<String> {
+        self.script_files().node().map(|node| node.rpc_port()).or_else(|| self.setting("rpcport"))
     }
 
-    /// Runs a program to its end. Returns its standard output, or else its standard error.
-    fn output(&self, program: &str, words: &[&str]) -> Result<String> {
-        let output = self.command(program).args(words).stdin(Stdio::null()).output();
-        let output = output.map_err(|error| cannot_run(program, &error))?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    fn datadir_option(&self) -> String {
+        format!("-datadir={}", self.dir.display())
+    }
+
+    /// The options with which a client reaches this member.
+    pub fn connection(&self) -> Vec<String> {
+        self.script_files().node().map_or_else(|| vec![self.datadir_option()], |node| node.connection())
+    }
+
+    pub fn client_command(&self) -> Result<Command> {
+        let mut command = Command::new(process::program("keyless-cli")?);
+        command.args(self.connection());
+        // The user may repeat -regtest, which does not go with -chain.
+        command.args(if self.script_files().node().is_some() { &REGTEST[..] } else { &["-regtest"] });
+        Ok(command)
+    }
+
+    pub fn node_command(&self) -> Result<Command> {
+        let (files, keylessd) = (self.script_files(), process::program("keylessd")?);
+        let mut command;
+        if let Some(node) = files.node() {
+            write_link(&files.member_program(), &keylessd)?;
+            let mut quorum = node_options::settings(&self.config_file());
+            quorum.retain(|(name, _)| QUORUM_SETTINGS.contains(&name.as_str()));
+            command = Command::new(files.member_program());
+            command
+                .args(REGTEST)
+                .args(quorum.iter().map(|(name, value)| format!("-{name}={value}")))
+                .args(node.options);
+        } else {
+            command = Command::new(keylessd);
+            command.arg(self.datadir_option()).arg("-regtest");
+        }
+        command.env_remove(SCRIPT_VARIABLE);
+        Ok(command)
     }
 
     /// Creates the identity if there is none.
     pub fn peer_id(&self) -> Result<String> {
-        self.output("keylessd", &["-printcosignerid"])
+        output(Command::new(process::program("keylessd")?).args([
+            &self.datadir_option(),
+            "-regtest",
+            "-printcosignerid",
+        ]))
     }
 
     /// Calls keyless-cli. A result that is not JSON comes back as a string.
     pub fn call(&self, words: &[&str]) -> Result<Value> {
-        let text = self.output("keyless-cli", &[&["-rpcclienttimeout=120"], words].concat());
+        let text = output(self.client_command()?.args(["-rpcclienttimeout=120", "-rpcwait=0"]).args(words));
         let text = text.map_err(|error| format!("{} failed on {}: {error}", words.join(" "), self.name))?;
         Ok(serde_json::from_str(&text).unwrap_or(Value::String(text)))
-    }
-
-    /// Replaces this process with keyless-cli. Returns only the reason for a failure.
-    pub fn exec_cli(&self, words: &[OsString]) -> String {
-        cannot_run("keyless-cli", &self.command("keyless-cli").args(words).exec())
     }
 
     pub fn height(&self) -> Result<u64> {
@@ -91,11 +142,21 @@ impl Member {
     }
 
     pub fn is_running(&self) -> bool {
-        self.pid().is_some()
+        self.pid_from_file().is_some() || !self.started_processes().is_empty()
     }
 
-    fn pid(&self) -> Option<u32> {
-        let pid = fs::read_to_string(self.dir.join("regtest/bitcoind.pid")).ok()?.trim().parse().ok()?;
+    /// The processes of [`Self::node_command`]. They are found even if the user has deleted the pid file with the data.
+    fn started_processes(&self) -> Vec<u32> {
+        let (for_script, datadir) = (self.script_files().member_program(), self.datadir_option());
+        let own = [datadir.as_str(), "-regtest", "-daemonwait"].map(OsStr::new);
+        process::with_arguments(
+            |words| matches!(words, [program, rest @ ..] if *program == for_script || rest.starts_with(&own)),
+        )
+    }
+
+    /// Also finds a node that was started by hand.
+    fn pid_from_file(&self) -> Option<u32> {
+        let pid = fs::read_to_string(self.chain_dir().join("bitcoind.pid")).ok()?.trim().parse().ok()?;
         self.runs_as(pid).then_some(pid)
     }
 
@@ -111,7 +172,7 @@ impl Member {
     /// Returns when the node answers RPC calls.
     pub fn start(&self) -> Result<()> {
         let logged_before = fs::metadata(self.log_file()).map_or(0, |file| file.len());
-        let Err(printed) = self.output("keylessd", &["-daemonwait"]) else { return Ok(()) };
+        let Err(printed) = output(self.node_command()?.arg("-daemonwait")) else { return Ok(()) };
         // After the fork, errors reach only the log.
         let log = fs::read(self.log_file()).unwrap_or_default();
         let new = usize::try_from(logged_before).ok().and_then(|start| log.get(start..)).unwrap_or(&log);
@@ -129,23 +190,40 @@ impl Member {
 
 /// Stops the members that run, and waits for their processes to end.
 pub fn stop(members: &[Member]) -> Result<()> {
-    let running: Vec<(&Member, u32)> = members.iter().filter_map(|member| Some((member, member.pid()?))).collect();
-    for &(member, pid) in &running {
-        // A node that is starting or stopping refuses the call.
-        wait_for(|| if member.runs_as(pid) { member.call(&["stop"]).map(drop) } else { Ok(()) })
-            .map_err(|error| format!("{error}\nTo stop {} without RPC, run: kill {pid}", member.name))?;
+    let mut stopping = Vec::new();
+    for member in members {
+        let started = member.started_processes();
+        process::signal("TERM", &started);
+        let by_hand = member.pid_from_file().filter(|_| started.is_empty());
+        if let Some(pid) = by_hand {
+            // A node that is starting or stopping refuses the call.
+            wait_for(|| if member.runs_as(pid) { member.call(&["stop"]).map(drop) } else { Ok(()) })
+                .map_err(|error| format!("{error}\nTo stop {} without RPC, run: kill {pid}", member.name))?;
+        }
+        stopping.push((member, started, by_hand));
     }
-    for &(member, pid) in &running {
-        let still_runs = || format!("{} (process {pid}) still runs. See {}", member.name, member.log_file().display());
-        wait_for(|| if member.runs_as(pid) { Err(still_runs()) } else { Ok(()) })?;
+    for (member, mut signalled, by_hand) in stopping {
+        wait_for(|| {
+            // A node that was just becoming a daemon has a new process.
+            let started = member.started_processes();
+            if started != signalled {
+                process::signal("TERM", &started);
+                signalled.clone_from(&started);
+            }
+            let Some(pid) = started.first().copied().or(by_hand.filter(|pid| member.runs_as(*pid))) else {
+                return Ok(());
+            };
+            Err(format!("{} (process {pid}) still runs. See {}", member.name, member.log_file().display()))
+        })?;
+        say(&format!("{} is stopped", member.name));
     }
-    members.iter().for_each(|member| say(&format!("{} is stopped", member.name)));
     Ok(())
 }
 
-fn cannot_run(program: &str, error: &std::io::Error) -> String {
-    match error.kind() {
-        ErrorKind::NotFound => format!("{program} is neither beside keyless-devnet nor on the PATH. Install it there."),
-        _ => format!("cannot run {program}: {error}"),
-    }
+/// Runs a program to its end, even after Ctrl-C. Returns its standard output, or else its standard error.
+fn output(command: &mut Command) -> Result<String> {
+    let output = command.process_group(0).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

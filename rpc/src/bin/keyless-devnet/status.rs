@@ -1,11 +1,11 @@
 //! The report of `status`.
 
-use crate::devnet::{Devnet, State, WALLET};
+use crate::devnet::{DIR_VARIABLE, Devnet, State, WALLET, shell_word};
 use crate::member::Member;
 use crate::up::balance;
 
 pub fn report(devnet: &Devnet) -> String {
-    let State { members, threshold, .. } = devnet.state;
+    let State { members, threshold, bare, .. } = devnet.state;
     let (dir, command) = (devnet.location.dir.display(), &devnet.location.command);
     let mut lines = vec![
         format!("Devnet in {dir}: {threshold} of {members} members sign"),
@@ -22,20 +22,27 @@ pub fn report(devnet: &Devnet) -> String {
                 ("running", height.to_string())
             }
         };
-        let rpc = member.setting("rpcport").map_or("-".to_owned(), |port| format!("127.0.0.1:{port}"));
+        let rpc = member.rpc_port().map_or("-".to_owned(), |port| format!("127.0.0.1:{port}"));
         let console = member.setting("uibind").map_or("-".to_owned(), |address| format!("http://{address}/"));
         lines.push(row([&member.number.to_string(), member.name, state, &height, &rpc, &console]));
     }
     lines.push(String::new());
     if let Some(member @ Member { name, .. }) = answering.first() {
-        lines.push(match balance(member) {
-            Ok(btc) => format!("Wallet {WALLET}: {btc:.8} BTC"),
-            Err(_) => format!("Wallet {WALLET}: not loaded on {name}"),
+        lines.push(if bare {
+            let bin = devnet.first_member().script_files().bin();
+            let [dir, bin] = [&devnet.location.dir, &bin].map(|path| shell_word(&path.to_string_lossy()));
+            format!("Use it as bitcoind:   export {DIR_VARIABLE}={dir} PATH={bin}:\"$PATH\"")
+        } else {
+            match balance(member) {
+                Ok(btc) => format!("Wallet {WALLET}: {btc:.8} BTC"),
+                Err(_) => format!("Wallet {WALLET}: not loaded on {name}"),
+            }
         });
         if member.setting("uibind").is_some() {
             lines.push(format!("Log in to a console:  {command} cli {name} -ui"));
         }
-        lines.push(format!("Make an RPC call:     {command} cli {name} getnewaddress"));
+        let call = if bare { "listwallets" } else { "getnewaddress" };
+        lines.push(format!("Make an RPC call:     {command} cli {name} {call}"));
     }
     if answering.len() < usize::from(threshold) {
         lines.push(format!("Too few members run to sign. Run: {command} up"));

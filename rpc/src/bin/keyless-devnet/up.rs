@@ -2,7 +2,8 @@
 
 use crate::configure::configure;
 use crate::devnet::{Devnet, WALLET};
-use crate::member::{Member, wait_for};
+use crate::files::remove;
+use crate::member::{self, Member, wait_for};
 use crate::{Result, say};
 
 const FUNDS_BTC: u32 = 1_000;
@@ -10,18 +11,38 @@ const FUNDS_BTC: u32 = 1_000;
 const COIN_BTC: u32 = 200;
 
 pub fn up(devnet: &mut Devnet) -> Result<()> {
-    configure(devnet)?;
     let members = devnet.members();
-    start(devnet, &members)?;
-    if let (false, Some(first)) = (devnet.state.funded, members.first()) {
-        exchange_setup_codes(&members)?;
-        create_wallet(first, &members)?;
-        fund(first)?;
-        wait_for(|| same_height(&members))?;
-        devnet.state.funded = true;
-        devnet.save()?;
+    if devnet.state.is_set_up && !members.iter().any(Member::has_identity) {
+        say("The members' data has been deleted. Starting afresh");
+        forget_setup(devnet)?;
     }
-    Ok(())
+    configure(devnet)?;
+    start(devnet, &members)?;
+    if devnet.state.is_set_up {
+        return Ok(());
+    }
+    exchange_setup_codes(&members)?;
+    if !devnet.state.bare {
+        create_wallet(&devnet.first_member(), &members)?;
+        fund(&devnet.first_member())?;
+        wait_for(|| same_height(&members))?;
+    }
+    devnet.state.is_set_up = true;
+    devnet.save()
+}
+
+/// Deletes the chain and the wallets of all members, and starts them again.
+pub fn start_afresh(devnet: &mut Devnet) -> Result<()> {
+    forget_setup(devnet)?;
+    devnet.members().iter().try_for_each(|member| remove(&member.chain_dir()))?;
+    up(devnet)
+}
+
+fn forget_setup(devnet: &mut Devnet) -> Result<()> {
+    member::stop(&devnet.members())?;
+    devnet.first_member().script_files().detach()?;
+    devnet.state.is_set_up = false;
+    devnet.save()
 }
 
 /// Starts these members, and waits until all running members are connected and at one height.
@@ -29,6 +50,9 @@ pub fn start(devnet: &Devnet, members: &[Member]) -> Result<()> {
     let mut started = false;
     // One after another: each then finds the earlier ones at its first dial, and waits for no retry.
     for member in members {
+        if !member.has_identity() && member.is_running() {
+            member::stop(std::slice::from_ref(member))?;
+        }
         if !member.is_running() {
             member.start()?;
             started = true;
@@ -36,15 +60,36 @@ pub fn start(devnet: &Devnet, members: &[Member]) -> Result<()> {
         say(&format!("{} is running", member.name));
     }
     // The user may have disconnected running members on purpose.
-    if !started && devnet.state.funded {
+    if !started && devnet.state.is_set_up {
         return Ok(());
     }
     let running: Vec<Member> = devnet.members().into_iter().filter(Member::is_running).collect();
+    running.iter().try_for_each(|member| check_known(devnet, member, &running))?;
     running.iter().try_for_each(|member| wait_for(|| connected(member, running.len().saturating_sub(1))))?;
     wait_for(|| same_height(&running))
 }
 
-fn connected(member: &Member, others: usize) -> Result<()> {
+/// A member that has lost its data has a new identity, with which it would never connect.
+fn check_known(devnet: &Devnet, member: &Member, running: &[Member]) -> Result<()> {
+    let Some(other) = running.iter().find(|other| other.number != member.number) else { return Ok(()) };
+    // A member that is still starting is waited for later.
+    let (Ok(own), Ok(known)) = (member.call(&["getcosignerinfo"]), other.call(&["enumeratecosigners"])) else {
+        return Ok(());
+    };
+    if known.as_array().into_iter().flatten().any(|cosigner| cosigner["peerid"] == own["peerid"]) {
+        return Ok(());
+    }
+    Err(format!(
+        "{0} runs, but with an identity that {1} does not know. If {2} was deleted, restore a backup of {0}'s share, or \
+         delete this devnet: {3} reset",
+        member.name,
+        other.name,
+        member.chain_dir().display(),
+        devnet.location.command
+    ))
+}
+
+pub fn connected(member: &Member, others: usize) -> Result<()> {
     let cosigners = member.call(&["enumeratecosigners"])?;
     let rows = cosigners.as_array().into_iter().flatten();
     let online = rows.filter(|cosigner| cosigner["online"] == true).count();
@@ -59,7 +104,7 @@ fn connected(member: &Member, others: usize) -> Result<()> {
     ))
 }
 
-fn same_height(members: &[Member]) -> Result<()> {
+pub fn same_height(members: &[Member]) -> Result<()> {
     let heights = members.iter().map(Member::height).collect::<Result<Vec<u64>>>()?;
     if heights.iter().min() == heights.iter().max() {
         return Ok(());

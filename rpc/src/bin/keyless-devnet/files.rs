@@ -1,0 +1,41 @@
+//! File operations whose errors are messages for the user.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
+use std::path::Path;
+
+use crate::Result;
+
+/// Makes the message for a failed file operation.
+pub fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> String + use<> {
+    let start = format!("cannot {action} {}", path.display());
+    move |error| format!("{start}: {error}")
+}
+
+/// Creates a directory and its parents, for this user only.
+pub fn create_private_dir(dir: &Path) -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))
+}
+
+/// Replaces a file in one step, so that an interrupted command leaves no half of it.
+pub fn write_whole(file: &Path, content: impl AsRef<[u8]>) -> Result<()> {
+    let draft = file.with_extension("new");
+    fs::write(&draft, content).and_then(|()| fs::rename(&draft, file)).map_err(cannot("write", file))
+}
+
+/// Creates or replaces a symbolic link in the devnet's directory.
+pub fn write_link(link: &Path, target: &Path) -> Result<()> {
+    link.parent().map_or(Ok(()), create_private_dir)?;
+    let draft = link.with_extension("new");
+    remove(&draft)?;
+    symlink(target, &draft).and_then(|()| fs::rename(&draft, link)).map_err(cannot("create", link))
+}
+
+/// Deletes a file, link or directory, if it exists.
+pub fn remove(path: &Path) -> Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(cannot("delete", path)(error)),
+        _ => Ok(()),
+    }
+}

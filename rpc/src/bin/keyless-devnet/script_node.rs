@@ -1,0 +1,129 @@
+//! Member 1 as a script has started it with `bitcoind`, and the files in `node1/script` that record this.
+//!
+//! The node runs with the script's data directory and options. That directory's `regtest` is a link to the member's own, so
+//! the script finds the cookie, log and wallets where it expects them, and no share outlives its quorum.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Result;
+use crate::files::{cannot, remove, write_link, write_whole};
+use crate::node_options::{self, CONNECTION, is_one_of};
+
+const DEFAULT_RPC_PORT: u16 = 18_443;
+
+#[derive(Serialize, Deserialize)]
+pub struct ScriptNode {
+    /// The data directory that the script named.
+    pub datadir: PathBuf,
+    /// False if that directory had a `regtest` of its own, which the node does not use.
+    pub is_linked: bool,
+    /// The node's options, apart from those of the chain and the quorum.
+    pub options: Vec<String>,
+}
+
+impl ScriptNode {
+    pub fn connection(&self) -> Vec<String> {
+        self.options.iter().filter(|word| is_one_of(word, &CONNECTION)).cloned().collect()
+    }
+
+    pub fn setting(&self, name: &str) -> Option<String> {
+        let given = node_options::value(&self.options, name).map(str::to_owned);
+        given.or_else(|| node_options::setting(&self.config_file(), name))
+    }
+
+    pub fn rpc_port(&self) -> String {
+        self.setting("rpcport").unwrap_or_else(|| DEFAULT_RPC_PORT.to_string())
+    }
+
+    fn config_file(&self) -> PathBuf {
+        self.datadir.join(node_options::value(&self.options, "conf").unwrap_or("bitcoin.conf"))
+    }
+
+    /// Whether the script has deleted the node's data to start afresh.
+    pub fn is_deleted(&self) -> bool {
+        let chain = self.datadir.join("regtest");
+        if self.is_linked { !chain.join("cosigner_identity").exists() } else { chain.symlink_metadata().is_err() }
+    }
+}
+
+pub struct ScriptFiles {
+    dir: PathBuf,
+    member_chain: PathBuf,
+}
+
+impl ScriptFiles {
+    pub fn of(member_dir: &Path) -> Self {
+        Self { dir: member_dir.join("script"), member_chain: member_dir.join("regtest") }
+    }
+
+    /// The directory for the script's `PATH`.
+    pub fn bin(&self) -> PathBuf {
+        self.dir.join("bin")
+    }
+
+    /// The link to keylessd that the member runs as. Its path identifies the process, and `pgrep bitcoind` finds its name.
+    pub fn member_program(&self) -> PathBuf {
+        self.dir.join("member/bitcoind")
+    }
+
+    /// The same for the script's further nodes.
+    pub fn outsider_program(&self) -> PathBuf {
+        self.dir.join("outsider/bitcoind")
+    }
+
+    /// Exists from the member's start until the script's first call to it.
+    pub fn starting_marker(&self) -> PathBuf {
+        self.dir.join("starting")
+    }
+
+    fn record(&self) -> PathBuf {
+        self.dir.join("node.json")
+    }
+
+    pub fn node(&self) -> Option<ScriptNode> {
+        serde_json::from_slice(&fs::read(self.record()).ok()?).ok()
+    }
+
+    /// Makes the member the node of this data directory.
+    pub fn attach(&self, datadir: PathBuf, options: Vec<String>) -> Result<ScriptNode> {
+        self.detach()?;
+        self.unlink(&datadir)?;
+        let link = datadir.join("regtest");
+        // Scripts make these in advance. Only empty directories are removed.
+        if !link.is_symlink() && fs::read_dir(&link).is_ok_and(|entries| entries.count() <= 1) {
+            let _ = (fs::remove_dir(link.join("wallets")), fs::remove_dir(&link));
+        }
+        let mut node = ScriptNode { datadir, is_linked: link.symlink_metadata().is_err(), options };
+        if !node.is_linked && node.config_file().exists() {
+            node.options.push(format!("-conf={}", node.config_file().display()));
+        }
+        node.options.push(format!("-datadir={}", if node.is_linked { &node.datadir } else { &self.dir }.display()));
+        write_whole(&self.record(), serde_json::to_vec(&node).map_err(|error| error.to_string())?)?;
+        if node.is_linked {
+            symlink(&self.member_chain, &link).map_err(cannot("create", &link))?;
+        } else {
+            write_link(&self.dir.join("regtest"), &self.member_chain)?;
+        }
+        Ok(node)
+    }
+
+    /// Removes the link from the script's data directory. The member next starts with its own configuration.
+    pub fn detach(&self) -> Result<()> {
+        self.node().map_or(Ok(()), |node| self.unlink(&node.datadir))?;
+        remove(&self.record())
+    }
+
+    /// Whether a data directory leads to the member's data, also after the script has moved or copied it.
+    pub fn is_linked_from(&self, datadir: &Path) -> bool {
+        fs::read_link(datadir.join("regtest")).is_ok_and(|target| target == self.member_chain)
+    }
+
+    fn unlink(&self, datadir: &Path) -> Result<()> {
+        let link = datadir.join("regtest");
+        if self.is_linked_from(datadir) { fs::remove_file(&link).map_err(cannot("delete", &link)) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,208 @@
+//! The `bitcoind` and `bitcoin-cli` on a script's `PATH`. They are links to this program, and lead to member 1.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use crate::devnet::{Devnet, Location};
+use crate::files::{cannot, create_private_dir, remove, write_link, write_whole};
+use crate::member::{self, Member, wait_for, wait_up_to};
+use crate::node_options::{self, CONNECTION, REGTEST, is_one_of};
+use crate::script_node::ScriptNode;
+use crate::{Result, complain, process, up};
+
+const NODE_NAMES: [&str; 2] = ["bitcoind", "keylessd"];
+const CLIENT_NAMES: [&str; 2] = ["bitcoin-cli", "keyless-cli"];
+/// These change a node's clock or chain without its peers' knowledge, and co-signers sign only what fits their own chain.
+const CALLS_FOR_ALL: [&str; 4] = ["setmocktime", "invalidateblock", "reconsiderblock", "preciousblock"];
+/// How long a `bitcoind &` on the script's previous line may take to lock the devnet.
+const BACKGROUND_START: Duration = Duration::from_millis(500);
+/// How long a call waits for a state that the script may have prevented on purpose.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Creates the links.
+pub fn install(devnet: &Devnet) -> Result<()> {
+    let (files, own) = (devnet.first_member().script_files(), process::own_program()?);
+    for name in NODE_NAMES.into_iter().chain(CLIENT_NAMES).chain(["keyless-devnet"]) {
+        write_link(&files.bin().join(name), &own)?;
+    }
+    write_whole(&files.starting_marker(), "")
+}
+
+pub fn is_name(name: &str) -> bool {
+    NODE_NAMES.contains(&name) || CLIENT_NAMES.contains(&name)
+}
+
+pub fn run(name: &str, words: &[OsString]) -> Result<ExitCode> {
+    let is_node = NODE_NAMES.contains(&name);
+    let mut real = Command::new(process::program(if is_node { "keylessd" } else { "keyless-cli" })?);
+    real.arg0(name);
+    let (options, rest) =
+        words.split_at(words.iter().take_while(|word| word.as_encoded_bytes().starts_with(b"-")).count());
+    let text =
+        |word: &OsString| word.clone().into_string().map_err(|_| format!("{} is not valid UTF-8", word.display()));
+    let options = options.iter().map(text).collect::<Result<Vec<String>>>()?;
+    if options.iter().any(|word| is_one_of(word, &["version", "help", "help-debug", "h", "?"])) {
+        return Err(process::exec(real.args(words)));
+    }
+    let options = without_chain(options)?;
+    let mut devnet = Devnet::open(Location::new(None)?)?;
+    if !devnet.state.bare {
+        return Err(format!(
+            "this {name} belongs to a bare devnet. Set KEYLESS_DEVNET_DIR to that devnet's directory."
+        ));
+    }
+    if !is_node {
+        return call(&devnet, real, options, rest);
+    }
+    // Released when this process becomes the node.
+    let _lock = devnet.location.lock()?;
+    Err(process::exec(node_command(&mut devnet, options)?.args(rest)))
+}
+
+fn without_chain(mut options: Vec<String>) -> Result<Vec<String>> {
+    let is_other_chain = |word: &&String| match node_options::split(word) {
+        ("chain", chain) => chain != "regtest",
+        ("signet" | "testnet" | "testnet4", value) => value != "0",
+        _ => false,
+    };
+    if let Some(word) = options.iter().find(is_other_chain) {
+        return Err(format!(
+            "keyless-devnet runs only regtest. Remove {word}, or run the script without keyless-devnet."
+        ));
+    }
+    options.retain(|word| !is_one_of(word, &["chain", "regtest"]));
+    Ok(options)
+}
+
+/// The data directory of `-datadir`, or of the file of `-conf`.
+fn named_datadir(options: &[String]) -> Option<PathBuf> {
+    let configured = || node_options::setting(Path::new(node_options::value(options, "conf")?), "datadir");
+    let dir = node_options::value(options, "datadir").map(str::to_owned).or_else(configured)?;
+    fs::canonicalize(&dir).or_else(|_| std::path::absolute(&dir)).ok()
+}
+
+fn default_datadir() -> Result<PathBuf> {
+    let dir = std::env::home_dir().ok_or("HOME is not set. Give bitcoind a -datadir.")?.join(".bitcoin");
+    create_private_dir(&dir)?;
+    fs::canonicalize(&dir).map_err(cannot("find", &dir))
+}
+
+/// Prepares the quorum for the script's `bitcoind`, and returns the command that starts its node.
+fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
+    let datadir = named_datadir(&options).map_or_else(default_datadir, Ok)?;
+    if !datadir.is_dir() {
+        return Err(format!("Specified data directory \"{}\" does not exist.", datadir.display()));
+    }
+    let first = devnet.first_member();
+    let files = first.script_files();
+    let has_data = files.is_linked_from(&datadir) && first.has_identity();
+    match files.node() {
+        None => member::stop(std::slice::from_ref(&first))?,
+        Some(earlier) if !has_data && earlier.is_deleted() => {
+            up::start_afresh(devnet)?;
+            member::stop(std::slice::from_ref(&first))?;
+        }
+        Some(earlier) if !has_data && earlier.datadir != datadir => {
+            complain(&format!(
+                "keyless-devnet: member 1 is the node in {}. The node in {} has an embedded quorum.",
+                earlier.datadir.display(),
+                datadir.display()
+            ));
+            write_link(&files.outsider_program(), &process::program("keylessd")?)?;
+            let mut command = Command::new(files.outsider_program());
+            command.args(REGTEST).args(options);
+            return Ok(command);
+        }
+        // The node refuses a second start in Core's words.
+        Some(_) if answers_unless_stopped(&first)? => return first.node_command(),
+        Some(_) => {}
+    }
+    let node = files.attach(datadir, options)?;
+    if !node.is_linked {
+        complain(&format!(
+            "keyless-devnet: {}/regtest holds earlier data and is left alone. This node's data is in {}.",
+            node.datadir.display(),
+            first.chain_dir().display()
+        ));
+    }
+    if let Some(time) = node.setting("mocktime") {
+        repeat(&running_cosigners(devnet), &["setmocktime", &time]);
+    }
+    write_whole(&files.starting_marker(), "")?;
+    first.node_command()
+}
+
+/// Waits out a start or a shutdown. Returns whether the member runs.
+fn answers_unless_stopped(member: &Member) -> Result<bool> {
+    wait_for(|| if member.is_running() { member.height().map(drop) } else { Ok(()) })?;
+    Ok(member.is_running())
+}
+
+/// Once the script starts its own nodes, a call's options say which one it means.
+fn is_for_outsider(node: &ScriptNode, options: &[String]) -> bool {
+    match node_options::value(options, "rpcport") {
+        Some(port) => port != node.rpc_port(),
+        None => match (named_datadir(options), node_options::value(options, "conf")) {
+            (Some(datadir), _) => datadir != node.datadir,
+            (None, Some(file)) => {
+                node_options::setting(Path::new(file), "rpcport").is_some_and(|port| port != node.rpc_port())
+            }
+            (None, None) => false,
+        },
+    }
+}
+
+/// The script's `bitcoin-cli`.
+fn call(devnet: &Devnet, mut client: Command, mut options: Vec<String>, rest: &[OsString]) -> Result<ExitCode> {
+    let first = devnet.first_member();
+    wait_for_start(devnet, &first)?;
+    client.args(REGTEST);
+    if first.script_files().node().is_some_and(|node| is_for_outsider(&node, &options)) {
+        return Err(process::exec(client.args(options).args(rest)));
+    }
+    options.retain(|word| !is_one_of(word, &CONNECTION));
+    client.args(first.connection()).args(&options).args(rest);
+    let method = rest.first().and_then(|method| method.to_str()).unwrap_or_default();
+    if !CALLS_FOR_ALL.contains(&method) {
+        return Err(process::exec(&mut client));
+    }
+    let cosigners = running_cosigners(devnet);
+    if first.is_running() {
+        // Blocks on their way must arrive under the old clock, and before they are invalidated.
+        let _ = wait_up_to(PATIENCE, || up::same_height(&[std::slice::from_ref(&first), &cosigners].concat()));
+    }
+    let status = client.status().map_err(|error| format!("cannot run keyless-cli: {error}"))?;
+    if status.success() {
+        let words = options.iter().map(String::as_str).chain(rest.iter().filter_map(|word| word.to_str()));
+        repeat(&cosigners, &words.collect::<Vec<_>>());
+    }
+    Ok(process::exit_code(status).into())
+}
+
+/// A script sleeps for as long as bitcoind takes to start. A member takes longer, and also needs its links.
+fn wait_for_start(devnet: &Devnet, first: &Member) -> Result<()> {
+    let files = first.script_files();
+    if files.starting_marker().exists() && files.node().is_none() {
+        std::thread::sleep(BACKGROUND_START);
+    }
+    let _lock = devnet.location.lock()?;
+    if files.starting_marker().exists() && answers_unless_stopped(first) == Ok(true) {
+        let others = running_cosigners(devnet).len();
+        let _ = wait_up_to(PATIENCE, || up::connected(first, others));
+    }
+    remove(&files.starting_marker())
+}
+
+fn running_cosigners(devnet: &Devnet) -> Vec<Member> {
+    devnet.members().into_iter().skip(1).filter(Member::is_running).collect()
+}
+
+fn repeat(cosigners: &[Member], words: &[&str]) {
+    for error in cosigners.iter().filter_map(|member| member.call(words).err()) {
+        complain(&format!("keyless-devnet: {error}"));
+    }
+}

@@ -1,0 +1,108 @@
+//! Regtest scripts on a bare devnet.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
+use keyless_tests::daemon::free_port;
+
+use super::Devnet;
+
+/// Every script stops at its first failure, and shows its commands on standard error.
+const PRELUDE: &str = r#"set -eux; is() { [ "$1" = "$2" ]; }; fails() { ! "$@"; }"#;
+
+impl Devnet {
+    fn script(&self, options: &str, script: &str) -> Command {
+        let mut command = self.command(&format!("run {options} -- bash -c"));
+        command.arg(format!("{PRELUDE}\n{script}")).current_dir(self.0.path());
+        command.env("HOME", self.0.path()).env("TMPDIR", self.0.path());
+        command
+    }
+
+    #[track_caller]
+    fn assert_leaves_only(&self, expected: &[&str]) {
+        let mut files = self.files();
+        files.sort();
+        assert_eq!(files, expected);
+        for process in fs::read_dir("/proc").unwrap().flatten() {
+            let line = fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
+            assert!(!line.contains(self.0.path().to_str().unwrap()), "still running: {line}");
+        }
+    }
+}
+
+#[test]
+fn a_script_that_expects_a_running_node_pays_from_a_bare_quorum() {
+    let devnet = Devnet::new();
+    let script = r#"
+        cli() { bitcoin-cli -regtest -datadir="$HOME/absent" -rpcuser=a -rpcpassword=b "$@"; }
+        is "$(cli getblockcount) $(bitcoin-cli listwallets | tr -d '\n')" '0 []'
+        bitcoin-cli -testnet getblockcount 2>&1 | grep -q 'runs only regtest'
+        cli createwallet w >&2
+        cli setmocktime $(($(date +%s) + 86400))
+        cli -generate 102 >&2
+        cli invalidateblock "$(cli getbestblockhash)"
+        is "$(keyless-devnet cli bob getblockcount)" 101
+        keyless-devnet stop carol >&2
+        cli getmempoolentry "$(cli sendtoaddress "$(cli getnewaddress)" 1)" >&2
+        cli getblockcount
+        exit 7"#;
+    let output = devnet.script("", script).output().unwrap();
+    assert_eq!(output.status.code(), Some(7), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.stdout, b"101\n");
+    devnet.assert_leaves_only(&[]);
+}
+
+#[test]
+fn a_script_starts_restarts_and_deletes_its_own_node() {
+    let devnet = Devnet::new();
+    let script = r#"
+        cli() { bitcoin-cli -datadir=data "$@"; }
+        mkdir data other
+        printf '%s\n' regtest=1 [regtest] listen=0 "rpcport=$PORT" rpcuser=a rpcpassword=b > data/bitcoin.conf
+        bitcoind -datadir=data -daemon
+        cli createwallet w
+        cli -generate 3
+        test -s data/regtest/bitcoind.pid
+        fails bitcoind -datadir=data -daemonwait
+        cli stop
+        bitcoind -datadir=data -daemon
+        cli loadwallet w
+        keyless-devnet cli bob listwalletdir | grep '"w"'
+
+        bitcoind -regtest -datadir=other -listen=0 -rpcport="$OTHER_PORT" -daemonwait
+        is "$(cli getblockcount) $(bitcoin-cli -datadir=other -rpcport="$OTHER_PORT" getblockcount)" '3 0'
+
+        cli stop
+        rm -r data/regtest
+        bitcoind -datadir=data -daemon
+        is "$(cli getblockcount) $(keyless-devnet cli bob getblockcount)" '0 0'
+        cli createwallet w"#;
+    let ports = ["PORT", "OTHER_PORT"].map(|name| (name, free_port().to_string()));
+    let output = devnet.script("--members 2", script).envs(ports).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    devnet.assert_leaves_only(&["data", "other"]);
+    assert!(!devnet.0.path().join("data/regtest").is_symlink());
+}
+
+#[test]
+fn a_signal_ends_the_script_before_the_quorum_and_earlier_data_is_left_alone() {
+    let devnet = Devnet::new();
+    let earlier = devnet.0.path().join(".bitcoin/regtest");
+    fs::create_dir_all(earlier.join("blocks")).unwrap();
+    let script = r#"
+        bitcoind -regtest -listen=0 -rpcport="$PORT" -daemonwait >&2
+        trap 'bitcoin-cli getblockcount' EXIT
+        (trap '' HUP; echo started; exec -a "$HOME/background" sleep 600) &
+        wait"#;
+    let mut command = devnet.script("--members 2", script);
+    let mut run = command.env("PORT", free_port().to_string()).process_group(0).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(run.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "started");
+    assert!(Command::new("sh").args(["-c", &format!("kill -HUP {}", run.id())]).status().unwrap().success());
+    assert_eq!(run.wait().unwrap().code(), Some(128 + libc::SIGHUP));
+    assert_eq!(lines.next().unwrap(), "0");
+    devnet.assert_leaves_only(&[".bitcoin"]);
+    assert_eq!(fs::read_dir(earlier).unwrap().count(), 1);
+}
