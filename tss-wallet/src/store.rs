@@ -2,8 +2,10 @@
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
-//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`.
+//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`. `anchor` notices when its
+//! files are taken away.
 
+mod anchor;
 mod connection;
 mod failure;
 mod lock;
@@ -24,6 +26,7 @@ use rocksdb::{ErrorKind, IteratorMode};
 use thiserror::Error;
 
 pub use failure::{WriteFailure, reports_full_disk};
+pub use recovery::is_in_use;
 pub use schema::check_row_format;
 pub use shares::{Ban, ShareStore, ShareStoreError};
 pub use watermark::WATERMARK_FILE;
@@ -193,11 +196,7 @@ impl std::fmt::Debug for WalletDb {
 
 impl Drop for WalletDb {
     fn drop(&mut self) {
-        // A deleted wallet must not write files into a directory that a new wallet may be using.
-        if self.path().join("CURRENT").exists() {
-            // If this fails, the log still holds the writes, as after a crash.
-            let _ = self.flush();
-        }
+        self.close();
     }
 }
 
@@ -273,7 +272,49 @@ impl WalletDb {
     /// # Errors
     /// Fails while the database cannot be written.
     pub fn recover(&self) -> Result<(), StoreError> {
+        self.connection.check_anchor();
         self.connection.recover()
+    }
+
+    /// From now on, durable writes fail while the database's directory is not at its path. Ends [`Self::anchor_to_files`].
+    pub fn anchor_to_directory(&self) {
+        self.connection.anchor_to_directory();
+    }
+
+    /// For a database whose files the operator may handle while it is open: from now on, every write first checks that they
+    /// were not moved, deleted or overwritten.
+    pub fn anchor_to_files(&self) {
+        self.connection.anchor_to_files();
+    }
+
+    /// Whether the database is [anchored to its files](Self::anchor_to_files), and those are no longer at its path.
+    #[must_use]
+    pub fn is_displaced(&self) -> bool {
+        self.connection.watches_files() && !self.connection.is_in_place()
+    }
+
+    /// Whether a path leads to the directory of this open database, which may have been moved there.
+    #[must_use]
+    pub fn is_at(&self, path: &Path) -> bool {
+        self.connection.is_at(path)
+    }
+
+    /// Waits up to ten seconds until background work has stopped creating and deleting files.
+    ///
+    /// # Errors
+    /// Fails when the database does, or the time is over.
+    pub fn wait_for_compaction(&self) -> Result<(), StoreError> {
+        self.connection.wait_for_compaction()
+    }
+
+    /// Closes the database at once, whoever else holds it. All later reads and writes fail.
+    pub fn close(&self) {
+        // A deleted wallet must not write files into a directory that a new wallet may be using.
+        if self.connection.is_in_place() {
+            // If this fails, the log still holds the writes, as after a crash.
+            let _ = self.flush();
+        }
+        self.connection.close();
     }
 
     /// The value of a key.

@@ -18,6 +18,7 @@ use crate::context::parts::{
 };
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Environment};
+use crate::protocol::displaced;
 use crate::router;
 use crate::router::Router;
 use crate::schema::approval::{Answer, Approval};
@@ -31,7 +32,6 @@ use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
 use crate::share::journal::JournalFile;
 use crate::share::registry::Shares;
-use crate::timeouts::STOP_TIMEOUT;
 use crate::wire::{Message, SessionHeader};
 
 /// One co-signer. A node has one over libp2p; with `-devquorum`, a wallet has n of them over the in-memory hub.
@@ -73,11 +73,7 @@ impl Cosigner {
 
     /// Ends the sessions of one wallet and closes its share.
     pub async fn release(&self, wallet: WalletId) {
-        // A ceremony at its last step may put the next epoch in its place.
-        while let Some(share_state) = self.cx.shares.remove(&wallet) {
-            self.cx.sessions.stop_all(Some(wallet), STOP_TIMEOUT).await;
-            share_state.nonces().clear();
-        }
+        displaced::release(&self.cx.sessions, &self.cx.shares, wallet).await;
     }
 
     pub fn me(&self) -> MemberId {

@@ -2,6 +2,8 @@
 //! and a side that answers.
 
 pub mod address_lease;
+mod custody;
+pub mod displaced;
 pub mod epoch_retry;
 mod epochs;
 pub mod freeze;
@@ -12,6 +14,7 @@ pub mod keygen;
 pub mod link_wait;
 mod operator;
 pub mod policy_change;
+mod repair_wait;
 pub mod replication;
 pub mod requests;
 pub mod reshare;

@@ -17,7 +17,8 @@ use crate::protocol::gossip::{self, payments, without_facts};
 use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::signing::{approver, delegate, finished};
 use crate::protocol::{
-    address_lease, idempotency, keygen, policy_change, replication, reshare, rollback, status, suspension, warnings,
+    address_lease, displaced, idempotency, keygen, policy_change, replication, reshare, rollback, status, suspension,
+    warnings,
 };
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
@@ -50,6 +51,7 @@ impl Router {
             return;
         };
         warnings::maintain(cx.publishing());
+        displaced::maintain(cx.share_changes()).await;
         policy_change::maintain(cx.publishing());
         reshare::change::resume_all(cx.share_changes());
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
@@ -179,7 +181,10 @@ impl Router {
                 let status = status::status(cx.chain.as_ref(), &cx.peers, &cx.shares, &from);
                 cx.peers.send(&header, 0, from, &Message::Status(status));
             }
-            Message::Invite(invitation) => keygen::on_invitation(cx.key_generation(), from, header, invitation).await,
+            Message::Invite(invitation) => {
+                displaced::make_way_for_peer(cx.share_changes(), &invitation.name).await;
+                keygen::on_invitation(cx.key_generation(), from, header, invitation).await
+            }
             Message::AskOutcome(ceremony) => keygen::on_ask_outcome(cx.key_generation(), from, header, ceremony),
             Message::Lease(ranges) => address_lease::on_request(cx.address_leases(), from, header, &ranges),
             Message::Sign(request) => {
@@ -196,7 +201,10 @@ impl Router {
             Message::Labels { fill, labels } => {
                 without_facts::on_labels(&cx.shares, &cx.host, from, &header, fill, &labels)
             }
-            Message::Reshare(proposal) => reshare::on_proposal(cx.share_changes(), from, header, &proposal).await,
+            Message::Reshare(proposal) => {
+                displaced::make_way_for_peer(cx.share_changes(), &proposal.facts.name).await;
+                reshare::on_proposal(cx.share_changes(), from, header, &proposal).await
+            }
             Message::AskRepair { name, lost } => {
                 reshare::on_ask_repair(cx.resharing(), from, header, (&name, lost)).await
             }

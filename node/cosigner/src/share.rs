@@ -4,6 +4,7 @@ pub mod approvals;
 pub mod bans;
 pub mod blame;
 pub mod changes;
+pub(crate) mod closed;
 pub mod deferred;
 pub mod directory;
 pub mod enforcer;

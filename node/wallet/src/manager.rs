@@ -6,6 +6,7 @@
 
 pub(crate) mod allowlist;
 pub(crate) mod checks;
+mod copies;
 pub(crate) mod core_copy;
 pub(crate) mod core_files;
 pub(crate) mod create;
@@ -42,7 +43,6 @@ use crate::broadcast::evidence::MemberView;
 use crate::broadcast::gate::{Initiator, Verdict};
 use crate::chain_view::ChainView;
 use crate::disk::archive;
-use crate::disk::names::directories;
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::loaded_wallet::{LoadedWallet, NodeServices, REFILL_TIMEOUT};
 use crate::manager::allowlist::Allowlist;
@@ -159,7 +159,7 @@ impl WalletManager {
         self: &Arc<Self>,
         carrier: Option<(Arc<dyn Carrier>, cosigners::Events)>,
     ) -> Result<ChainFeed, StartError> {
-        let directories = directories(self.node.options.wallets_dir());
+        let directories = self.node.options.roots().directories();
         self.remove_unfinished(&directories).await;
         if let Some((carrier, events)) = carrier {
             self.join_network(carrier, events, directories).await;
@@ -212,7 +212,7 @@ impl WalletManager {
         let _changing = self.member.lock_changes().await;
         if let Some((network, events)) = self.setup().apply(request).await? {
             self.member.set_network(network.clone());
-            self.join_network(Arc::new(network), events, directories(self.node.options.wallets_dir())).await;
+            self.join_network(Arc::new(network), events, self.node.options.roots().directories()).await;
             self.schedule_first_loads();
             for name in self.member.take_restored() {
                 if let Err(error) = self.loader().load(&name).await {
@@ -260,8 +260,11 @@ impl WalletManager {
                 continue;
             }
             // A closed wallet that is half unpacked beside its file would be mistaken for a networked member's share.
-            if self.node.options.location(name).is_packed() {
-                archive::remove_failed(&dir).await;
+            let location = self.node.options.location(name);
+            if location.is_packed() {
+                if let Err(error) = location.clear().await {
+                    tracing::warn!(wallet = name, %error, "the leftovers beside a closed wallet could not be cleared away");
+                }
             } else if dir.join("identity").is_file() || archive::is_interrupted_restore(&dir) {
                 tracing::warn!(wallet = name, "discarding a wallet whose creation or restore was interrupted");
                 archive::remove_failed(&dir).await;

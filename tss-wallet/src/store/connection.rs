@@ -8,14 +8,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
-use rocksdb::{ColumnFamily, DB, ErrorKind, FlushOptions, WriteBatch, WriteOptions};
+use rocksdb::{ColumnFamily, DB, ErrorKind, FlushOptions, WaitForCompactOptions, WriteBatch, WriteOptions};
 
+use super::anchor::{self, Anchor};
 use super::failure::{self, WriteFailure};
 use super::lock::{ProcessLock, RecoveryLock};
 use super::recovery::{self, Creation};
 use super::schema::Migration;
 use super::watermark::Watermark;
 use super::{Batch, Family, StoreError, Sync};
+
+const DISPLACED: &str = "its directory was moved or deleted, or its files were replaced";
+const COMPACTION_TIMEOUT_MICROS: u64 = 10_000_000;
 
 /// An open RocksDB.
 pub(super) struct Handle {
@@ -71,8 +75,9 @@ struct Accepted {
 pub(super) struct Connection {
     /// Read-only after reopening has failed, or `None` if the database cannot even be read.
     handle: RwLock<Option<Handle>>,
-    /// Declared after `handle`, so that it is released only when RocksDB has closed.
-    lock: ProcessLock,
+    /// Declared after `handle`, so that it is released only when RocksDB has closed. `None` after [`Self::close`].
+    lock: Mutex<Option<ProcessLock>>,
+    anchor: Mutex<Anchor>,
     watermark: Watermark,
     path: PathBuf,
     outage: Mutex<Option<Outage>>,
@@ -94,11 +99,72 @@ impl Connection {
         };
         let handle = RwLock::new(Some(Handle { db, path: path.to_owned() }));
         let (outage, accepted) = (Mutex::default(), Mutex::default());
-        Ok(Self { handle, lock, watermark, path: path.to_owned(), outage, accepted })
+        let (lock, anchor) = (Mutex::new(Some(lock)), Mutex::new(Anchor::None));
+        Ok(Self { handle, lock, anchor, watermark, path: path.to_owned(), outage, accepted })
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub(super) fn anchor_to_directory(&self) {
+        *locked(&self.anchor) = Anchor::Directory;
+    }
+
+    pub(super) fn anchor_to_files(&self) {
+        let mut anchor = locked(&self.anchor);
+        *anchor = Anchor::to_files(&self.path);
+    }
+
+    pub(super) fn watches_files(&self) -> bool {
+        locked(&self.anchor).watches_files()
+    }
+
+    pub(super) fn is_at(&self, path: &Path) -> bool {
+        locked(&self.lock).as_ref().is_some_and(|lock| lock.is_of(path))
+    }
+
+    /// Whether the files at the database's path are the ones that it has open.
+    pub(super) fn is_in_place(&self) -> bool {
+        self.is_at(&self.path)
+            && !locked(&self.anchor).finds_change(&self.path, &self.watermark)
+            && self.path.join("CURRENT").exists()
+    }
+
+    fn has_lost_anchor(&self) -> bool {
+        let is_anchored = !matches!(*locked(&self.anchor), Anchor::None);
+        is_anchored && !self.is_in_place()
+    }
+
+    /// Begins an outage if an anchored database is not in place.
+    pub(super) fn check_anchor(&self) {
+        if self.has_lost_anchor() {
+            locked(&self.outage).get_or_insert_with(|| {
+                tracing::warn!(database = %self.path.display(), "the wallet database takes no writes: {DISPLACED}");
+                Outage { failure: WriteFailure::new(&DISPLACED), rejected: Vec::new() }
+            });
+        }
+    }
+
+    pub(super) fn wait_for_compaction(&self) -> Result<(), StoreError> {
+        let mut options = WaitForCompactOptions::default();
+        options.set_timeout(COMPACTION_TIMEOUT_MICROS);
+        self.with(|handle| Ok(handle.db.wait_for_compact(&options)?))
+    }
+
+    /// Closes the database for good.
+    pub(super) fn close(&self) {
+        let _no_recovery = locked(&self.accepted);
+        let handle = self.handle.write().unwrap_or_else(PoisonError::into_inner).take();
+        if handle.is_some() && self.has_lost_anchor() {
+            let set_aside = locked(&self.anchor).set_aside_stray_log(&self.path, &self.watermark);
+            if let Err(error) = anchor::close_sparing(&self.path, handle).and(set_aside) {
+                tracing::error!(database = %self.path.display(), %error, "a replaced wallet database could not be closed; restart the node");
+            }
+        } else {
+            drop(handle);
+        }
+        *locked(&self.lock) = None;
     }
 
     /// `work` must not use the connection: a recovery that waits for the handle would block it.
@@ -110,11 +176,11 @@ impl Connection {
     }
 
     pub(super) fn write(&self, batch: &Batch, sync: Sync) -> Result<(), StoreError> {
-        self.change(batch, |handle| handle.write(batch, sync, &self.watermark))
+        self.change(batch, sync, |handle| handle.write(batch, sync, &self.watermark))
     }
 
     pub(super) fn sync(&self) -> Result<(), StoreError> {
-        self.change(&Batch::new(), |handle| {
+        self.change(&Batch::new(), Sync::Yes, |handle| {
             let sequence = handle.db.latest_sequence_number();
             handle.db.flush_wal(true)?;
             self.watermark.advance(sequence);
@@ -123,7 +189,7 @@ impl Connection {
     }
 
     pub(super) fn flush(&self) -> Result<(), StoreError> {
-        self.change(&Batch::new(), |handle| {
+        self.change(&Batch::new(), Sync::Yes, |handle| {
             let all = Family::ALL.into_iter().map(|family| handle.family(family)).collect::<Result<Vec<_>, _>>()?;
             Ok(handle.db.flush_cfs_opt(&all, &FlushOptions::default())?)
         })
@@ -131,7 +197,16 @@ impl Connection {
 
     /// Runs an operation that writes to the disk. It gets a second attempt, because RocksDB also fails for an earlier
     /// error of its background work, whose cause may be gone.
-    fn change(&self, batch: &Batch, work: impl Fn(&Handle) -> Result<(), StoreError>) -> Result<(), StoreError> {
+    fn change(
+        &self,
+        batch: &Batch,
+        sync: Sync,
+        work: impl Fn(&Handle) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let watches_files = self.watches_files();
+        if watches_files || sync == Sync::Yes {
+            self.check_anchor();
+        }
         let attempt = || {
             self.with(|handle| {
                 self.check()?;
@@ -144,7 +219,12 @@ impl Connection {
                 return Err(error);
             }
             self.recover().and_then(|()| attempt())
-        })
+        })?;
+        if watches_files {
+            // Notes the files' new sizes.
+            self.check_anchor();
+        }
+        Ok(())
     }
 
     /// Begins an outage if the error is the disk's.
@@ -195,8 +275,8 @@ impl Connection {
 
     fn probe(&self) -> Result<(), StoreError> {
         // A deleted wallet must not touch a directory that a new wallet may be using.
-        if !self.lock.is_of(&self.path) || !self.path.join("CURRENT").exists() {
-            return Err(self.io_error(io::Error::other("its directory was moved or deleted")));
+        if !self.is_in_place() {
+            return Err(self.io_error(io::Error::other(DISPLACED)));
         }
         failure::probe(&self.path).map_err(|error| self.io_error(error))
     }
@@ -208,6 +288,8 @@ impl Connection {
             *accepted = Some(self.accepted_by(failed)?);
         }
         let Some(accepted) = accepted else { return self.check() };
+        // Held while reopening replaces the files.
+        let mut anchor = locked(&self.anchor);
         *slot = None;
         let handle = |db| Handle { db, path: self.path.clone() };
         let reopened = recovery::reopen(&self.path, &self.watermark, accepted.sequence).map(handle).and_then(|new| {
@@ -216,6 +298,9 @@ impl Connection {
             }
             Ok(new)
         });
+        if anchor.watches_files() {
+            *anchor = Anchor::to_files(&self.path);
+        }
         match reopened {
             Ok(new) => *slot = Some(new),
             Err(error) => {

@@ -52,6 +52,12 @@ impl Watermark {
         Ok(read(&self.open()?))
     }
 
+    /// Whether the file holds something else than what was last written to it.
+    pub(super) fn is_overwritten(&self) -> bool {
+        let current = self.sequence.lock().unwrap_or_else(PoisonError::into_inner);
+        self.read().is_ok_and(|stored| stored != Some(*current))
+    }
+
     /// Sets the number, to a lower one too. A missing or stale higher number could refuse a sound database after a power
     /// cut, so the first number and a lower one are synced.
     pub(super) fn reset(&self, sequence: u64) -> io::Result<()> {

@@ -26,6 +26,8 @@ pub trait Host: Send + Sync + 'static {
     /// Called when a key generation that this node was invited to has created a wallet.
     async fn wallet_created(&self, share_state: &Arc<EpochState>);
     fn is_loaded(&self, wallet: WalletId) -> bool;
+    /// Whether the directory of this name holds a member's finished wallet, which is neither loaded nor being loaded.
+    fn is_unloaded_share(&self, name: &str) -> bool;
     /// Makes another attempt at a wallet's creation, an import or this member's departure. Returns warnings.
     async fn continue_change(&self, name: &str, goal: &Goal) -> Result<Vec<String>, QuorumError>;
     /// Called when this node has left a wallet's quorum.

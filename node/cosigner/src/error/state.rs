@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use bitcoin::hex::DisplayHex;
-use tss_wallet::WalletDb;
 use tss_wallet::audit::AuditError;
 use tss_wallet::store::StoreError;
+use tss_wallet::{WalletDb, WalletId};
 
 /// Why a share could not be opened or a commitment could not be stored.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +24,8 @@ pub enum StateError {
     Guard(PathBuf, GuardError),
     #[error("{0}. {next}", next = crate::error::state::RECOVERY)]
     Row(#[from] crate::error::state::UnreadableRow),
+    #[error("it is a copy of the wallet \"{name}\", whose share is in use")]
+    CopyInUse { wallet: WalletId, name: String },
 }
 
 impl StateError {

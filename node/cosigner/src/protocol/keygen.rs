@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use futures::future::LocalBoxFuture;
 use tss_wallet::identity::SIGNATURE_BYTES;
@@ -90,28 +91,62 @@ pub fn create<'a>(
             .locks
             .try_lock(LockKey::WalletName(invitation.name.clone()))
             .ok_or_else(|| ceremony_failed(Refusal::NameTaken(invitation.name.clone())))?;
-        let session = cx.peers.fresh_session();
-        let wallet = DkgParams::wallet_id(&invitation.name, cx.chain.network(), &roster, &session);
-        let header = SessionHeader { wallet, epoch: Epoch(0), session };
-        let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
-        info.signers = roster.members().to_vec();
-        let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
-        let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
-        let result: Result<_, QuorumError> = async {
-            let parts = preflight(cx.transport(), &channel, &roster, &invitation).await?;
-            let (pending, acks) =
-                ceremony(cx, &channel, &roster, &invitation, (parts, EarlyMessages::default())).await?;
-            let share_state = finish(cx, &channel, &roster, pending, acks).await?;
-            await_live(&channel).await;
-            Ok(share_state)
+        let name = invitation.name.clone();
+        let created = coordinate(cx, &roster, (&name, &invitation)).await;
+        // A script that resets its wallet on one node expects a new one. Elsewhere, the operator must see that a share is lost.
+        if cx.chain.network() == Network::Regtest
+            && matches!(&created, Err(QuorumError::Absent { missing, .. }) if missing.0.iter().all(has_taken_name))
+            && let Some(spare) = spare_name(cx, &roster, &name).await
+        {
+            return coordinate(cx, &roster, (&name, &Invitation { name: spare, ..invitation })).await;
         }
-        .await;
-        if let Err(error) = &result {
-            tracing::warn!(wallet = invitation.name, %error, "key generation failed");
-            channel.abort(Refusal::Aborted(error.to_string()));
-        }
-        result
+        created
     })
+}
+
+/// Runs one key generation. This member stores the wallet as `name`, and the others under the invitation's name.
+async fn coordinate(
+    cx: KeyGeneration<'_>,
+    roster: &Roster,
+    (name, invitation): (&str, &Invitation),
+) -> Result<Arc<EpochState>, QuorumError> {
+    let session = cx.peers.fresh_session();
+    let wallet = DkgParams::wallet_id(&invitation.name, cx.chain.network(), roster, &session);
+    let header = SessionHeader { wallet, epoch: Epoch(0), session };
+    let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
+    info.signers = roster.members().to_vec();
+    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
+    let result: Result<_, QuorumError> = async {
+        let parts = preflight(cx.transport(), &channel, roster, invitation).await?;
+        let (pending, acks) =
+            ceremony(cx, &channel, roster, (name, invitation), (parts, EarlyMessages::default())).await?;
+        let share_state = finish(cx, &channel, roster, pending, acks).await?;
+        await_live(&channel).await;
+        Ok(share_state)
+    }
+    .await;
+    if let Err(error) = &result {
+        tracing::warn!(wallet = invitation.name, %error, "key generation failed");
+        channel.abort(Refusal::Aborted(error.to_string()));
+    }
+    result
+}
+
+fn has_taken_name(missing: &Missing) -> bool {
+    matches!(missing.why, Absence::Refused(Refusal::NameTaken(_)))
+}
+
+/// A name for the other members, if they hold a wallet `name` that this member belongs to and no longer has by that name.
+async fn spare_name(cx: KeyGeneration<'_>, roster: &Roster, name: &str) -> Option<String> {
+    if directory::is_ours(&cx.settings.layout.wallet_dir(name)) {
+        return None;
+    }
+    let surveyed = survey::probe(cx.transport(), &roster.members().iter().copied().collect()).await.ok()?;
+    let taken: BTreeSet<String> =
+        surveyed.ready.into_values().flat_map(|status| status.wallets).map(|row| row.name).collect();
+    let spare = (2..=taken.len() + 1).map(|number| format!("{name}~{number}")).find(|spare| !taken.contains(spare));
+    spare.filter(|spare| taken.contains(name) && is_safe_name(spare))
 }
 
 /// Whether this member takes part in another member's creation of this very wallet.
@@ -125,13 +160,13 @@ pub fn is_invited(cx: Transport<'_>, name: &str, roster: &Roster) -> bool {
 /// If a creation failed because its name was taken, as it is when another member creates the wallet at the same time: how
 /// long to stand back. The member with the lowest id goes first.
 pub fn collision_delay(peers: &Messenger, roster: &Roster, error: &QuorumError) -> Option<Duration> {
-    let is_taken = |missing: &Missing| matches!(missing.why, Absence::Refused(Refusal::NameTaken(_)));
     let ahead = match error {
         QuorumError::Ceremony(CeremonyFailure::Invalid(Refusal::NameTaken(_))) => 0,
         QuorumError::Absent { missing, .. }
-            if missing.0.iter().any(is_taken) && missing.0.iter().all(|row| is_taken(row) || row.awaits_operator()) =>
+            if missing.0.iter().any(has_taken_name)
+                && missing.0.iter().all(|row| has_taken_name(row) || row.awaits_operator()) =>
         {
-            missing.0.iter().filter(|missing| is_taken(missing) && missing.member < peers.me()).count()
+            missing.0.iter().filter(|missing| has_taken_name(missing) && missing.member < peers.me()).count()
         }
         _ => return None,
     };
@@ -195,7 +230,7 @@ pub async fn on_invitation(cx: KeyGeneration<'_>, from: MemberId, header: Sessio
         if !contributions::are_complete(&begun.0, roster.members(), &cx.me(), &part) {
             return Err(ceremony_failed(CeremonyFailure::ContributionDropped("the ceremony's ID")));
         }
-        let (pending, acks) = ceremony(cx, &channel, &roster, &invitation, begun).await?;
+        let (pending, acks) = ceremony(cx, &channel, &roster, (&invitation.name, &invitation), begun).await?;
         finish(cx, &channel, &roster, pending, acks).await
     }
     .await;
@@ -237,11 +272,11 @@ async fn ceremony(
     cx: KeyGeneration<'_>,
     channel: &Session<'_>,
     roster: &Roster,
-    invitation: &Invitation,
+    named: (&str, &Invitation),
     begun: (Contributions, EarlyMessages),
 ) -> Result<(Arc<Pending>, EarlyAcks), QuorumError> {
     let mut written = None;
-    let made = generate(cx, channel, roster, invitation, begun, &mut written).await;
+    let made = generate(cx, channel, roster, named, begun, &mut written).await;
     match (made, written) {
         (Ok(acks), Some(pending)) => Ok((pending, acks)),
         (Ok(_), None) => Err(ceremony_failed(CeremonyFailure::Internal("the machine lost its share"))),
@@ -256,7 +291,7 @@ async fn generate(
     cx: KeyGeneration<'_>,
     channel: &Session<'_>,
     roster: &Roster,
-    invitation: &Invitation,
+    (name, invitation): (&str, &Invitation),
     (parts, mut early): (Contributions, EarlyMessages),
     written: &mut Option<Arc<Pending>>,
 ) -> Result<EarlyAcks, QuorumError> {
@@ -287,8 +322,15 @@ async fn generate(
                             is_new = true;
                             // Store the share before sending this member's signature on the certificate.
                             if let Some(share) = dkg.pending().or(dkg.finished()).filter(|_| written.is_none()) {
-                                *written =
-                                    Some(store(cx.env, cx.settings, cx.peers, channel.header(), invitation, share)?);
+                                *written = Some(store(
+                                    cx.env,
+                                    cx.settings,
+                                    cx.peers,
+                                    channel.header(),
+                                    name,
+                                    invitation,
+                                    share,
+                                )?);
                             }
                             channel.post_to_all(&outgoing, |member| roster.index_of(member)).await;
                         }
@@ -369,13 +411,14 @@ fn store(
     settings: &Settings,
     peers: &Messenger,
     header: &SessionHeader,
+    name: &str,
     invitation: &Invitation,
     share: &Arc<KeyShare>,
 ) -> Result<Arc<Pending>, QuorumError> {
-    let dir = settings.layout.wallet_dir(&invitation.name);
+    let dir = settings.layout.wallet_dir(name);
     // A wallet may have taken the name between the earlier check and the reservation.
     if directory::is_ours(&dir) {
-        return Err(ceremony_failed(Refusal::NameTaken(invitation.name.clone())));
+        return Err(ceremony_failed(Refusal::NameTaken(name.to_owned())));
     }
     let mut unfinished = Unfinished { dir: dir.clone(), keep: false };
     let result = (|| {
@@ -384,7 +427,7 @@ fn store(
         let key = SealKey::load_or_create(&settings.layout.seal_key(), &entropy::bytes())?;
         ShareStore::new(Arc::clone(&db), peers.me()).put_pending(share, &key, &nonce())?;
         let made_by = (header.session, invitation);
-        Pending::new(peers.identity(), settings.layout.seal_key(), &invitation.name, &dir, db, header.wallet, made_by)
+        Pending::new(peers.identity(), settings.layout.seal_key(), name, &dir, db, header.wallet, made_by)
     })();
     let pending = result.map_err(storage)?;
     unfinished.keep = true;

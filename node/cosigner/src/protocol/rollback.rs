@@ -220,24 +220,33 @@ pub fn compare(cx: Transport<'_>, share_state: &EpochState, from: MemberId, mine
 /// Checks one of this member's own counters against its local state. Returns true if that newly reveals a rollback or
 /// the result could not be stored.
 fn detect_rollback(chain: &dyn Chain, share_state: &EpochState, from: MemberId, known: CounterValue) -> bool {
+    compare_with_own(chain, share_state, Some(from), known).unwrap_or_else(|error| {
+        tracing::error!(wallet = share_state.name(), %error, "the rollback protection state could not be stored");
+        true
+    })
+}
+
+/// Stops the share if it lacks what a counter covers, which `from` or this process has kept. Returns true if that is news.
+pub(crate) fn compare_with_own(
+    chain: &dyn Chain,
+    share_state: &EpochState,
+    from: Option<MemberId>,
+    known: CounterValue,
+) -> Result<bool, StateError> {
     let (wallet, CounterValue { epoch, count, .. }) = (share_state.name(), known);
-    match share_state.enforcer().change_counter(|counter| counter.compare(known, share_state.epoch())) {
-        Ok(false) => return false,
-        Ok(true) => {
-            tracing::error!(
-                wallet,
-                %epoch,
-                count,
-                "this member was rolled back: its disk lacks requests that it has signed; it does not sign until its \
-                 share is repaired"
-            );
-            let detail =
-                format!("it had signed {count} requests up to epoch {epoch}, and does not remember all of them");
-            note(chain, share_state, Some(from), "shut", detail);
-        }
-        Err(error) => tracing::error!(wallet, %error, "the rollback protection state could not be stored"),
+    let is_news = share_state.enforcer().change_counter(|counter| counter.compare(known, share_state.epoch()))?;
+    if is_news {
+        tracing::error!(
+            wallet,
+            %epoch,
+            count,
+            "this member was rolled back: its disk lacks requests that it has signed; it does not sign until its share \
+             is repaired"
+        );
+        let detail = format!("it had signed {count} requests up to epoch {epoch}, and does not remember all of them");
+        note(chain, share_state, from, "shut", detail);
     }
-    true
+    Ok(is_news)
 }
 
 /// Enables a rolled-back member again once it has received a new share.

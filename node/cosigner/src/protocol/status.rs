@@ -72,7 +72,9 @@ pub(crate) fn status(chain: &dyn Chain, peers: &Messenger, shares: &Shares, aske
         wallet_status(peers.me(), share_state, asker).inspect_err(left_out).ok()
     };
     let share_states = shares.all();
-    let shared = share_states.iter().filter(|share_state| share_state.index_of(asker).is_some());
+    let shared = share_states
+        .iter()
+        .filter(|share_state| share_state.index_of(asker).is_some() && !share_state.db().is_displaced());
     let wallets = shared.filter_map(|share_state| status_of(share_state)).collect();
     let buried = chain.active_hash(tip.height.saturating_sub(wire::MAX_FORK)).unwrap_or(tip.hash);
     let joining = join::promised_to(shares, peers.me(), asker);

@@ -33,9 +33,7 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         let recovered = share_state.db().recover();
         freezes::maintain(cx, &share_state);
         if recovered.is_err() {
-            if let Some(failure) = share_state.db().write_failure() {
-                send_unstored(cx, &share_state, &DiskFailure { cause: shortened(failure.cause()) });
-            }
+            send_write_failure(cx, &share_state);
             continue;
         }
         observe(cx, &share_state);
@@ -45,6 +43,13 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         if own_report::<DiskFailure>(cx.me(), &share_state).is_some() {
             publish::<DiskFailure>(cx, &share_state, None);
         }
+    }
+}
+
+/// Tells the other members why this one cannot write a wallet's database.
+pub(crate) fn send_write_failure(cx: Publishing<'_>, share_state: &EpochState) {
+    if let Some(failure) = share_state.db().write_failure() {
+        send_unstored(cx, share_state, &DiskFailure { cause: shortened(failure.cause()) });
     }
 }
 

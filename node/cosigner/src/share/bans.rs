@@ -77,6 +77,10 @@ impl PairBans {
         self.store_unwritten()
     }
 
+    pub(crate) fn unwritten(&self) -> Vec<Ban> {
+        self.unwritten.lock().values().cloned().collect()
+    }
+
     /// Stores the bans that are only in memory.
     pub(crate) fn store_unwritten(&self) -> Result<(), StateError> {
         let mut unwritten = self.unwritten.lock();

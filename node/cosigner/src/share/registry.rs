@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, WalletId};
 
+use crate::share::closed::ClosedShares;
 use crate::share::epoch::EpochState;
 use crate::share::joins::Join;
 use crate::share::pending::Pending;
@@ -20,6 +21,7 @@ pub struct Shares {
     unopened: Mutex<BTreeSet<String>>,
     /// Wallets that have not been loaded since they became active here.
     unloaded: Mutex<Vec<WalletId>>,
+    pub(crate) closed: ClosedShares,
 }
 
 impl Shares {

@@ -81,10 +81,10 @@ pub enum UnusableCause {
     Core(#[from] CoreWalletError),
     #[error("It is a wallet of another chain.")]
     OtherChain,
-    #[error("It is the backup of a share of wallet \"{0}\": restore it under that name.")]
-    OtherName(String),
-    #[error("This node holds the share of this wallet already.")]
-    AlreadyHeld,
+    #[error(
+        "It is a copy of the share of the loaded wallet \"{0}\". A node uses one copy at a time: unload that wallet first."
+    )]
+    AlreadyHeld(String),
     /// The other members' objection to a restored share.
     #[error("{0}")]
     NotAdmitted(String),
@@ -105,10 +105,10 @@ pub(crate) fn unusable(path: &Path, cause: impl Into<UnusableCause>) -> Unusable
 /// Rejects the wallet names that Core rejects, and paths of the node's own files.
 pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), VerificationError> {
     // A peer may have chosen the name, and what lies at that path must not keep the share from loading.
-    if is_share_by_path(options.wallets_dir(), name) {
+    if is_share_by_path(options.roots().of(name), name) {
         return Ok(());
     }
-    names::check(options.wallets_dir(), name)?;
+    names::check(options.roots().of(name), name)?;
     let dir = options.wallet_dir(name);
     if options.files.owns(&dir) || names::is_reserved(name) {
         return Err(VerificationError::NodeFile(name.to_owned()));

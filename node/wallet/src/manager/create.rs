@@ -220,6 +220,7 @@ impl Creator<'_> {
 
     async fn create_reserved(&self, request: &CreateWallet) -> Result<LoadOutcome, CreateError> {
         let name = request.name.as_str();
+        self.member.make_way(name).await;
         let has_no_keys = self.has_no_quorum(request);
         let networked = self.networked(request);
         // A networked key generation reserves the directory itself.
@@ -299,11 +300,20 @@ impl Creator<'_> {
                 self.options.wallet_dir(name).display()
             ));
         }
+        if let Some(Keys { quorum: Quorum::Network(_), share_state }) = loaded.keys()
+            && share_state.invitation().name != name
+        {
+            warnings.push(format!(
+                "Other members still hold an earlier wallet \"{name}\", so they have this one as \"{}\"",
+                share_state.invitation().name
+            ));
+        }
         if let Err(error) = loaded.pool.fill_initial().await {
             warnings.push(error.to_string());
         }
         if let Some(passphrase) = &request.passphrase {
             loaded.passphrase.encrypt(passphrase).await?;
+            loaded.checkpoint.update();
         }
         self.startup.set(name, on_startup, &mut warnings);
         // The refill continues in the background.

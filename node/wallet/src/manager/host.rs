@@ -7,7 +7,7 @@ use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::share::deferred::Awaited;
-use keyless_cosigner::share::joins;
+use keyless_cosigner::share::{directory, joins};
 use keyless_cosigner::wire::idempotency::PaymentClaim;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
 use keyless_cosigner::{EpochState, Host, QuorumError};
@@ -17,7 +17,7 @@ use crate::backup::last_backup;
 use crate::broadcast::evidence::MemberView;
 use crate::broadcast::gate::{Initiator, Verdict};
 use crate::broadcast::{self, Offered};
-use crate::disk::names;
+use crate::disk::{archive, names};
 use crate::imports::record;
 use crate::manager::WalletManager;
 use crate::payments::idempotent::find_claimed;
@@ -54,6 +54,12 @@ impl Host for WalletManager {
         self.registry.by_id(wallet).is_some()
     }
 
+    fn is_unloaded_share(&self, name: &str) -> bool {
+        let dir = self.node.options.wallet_dir(name);
+        let is_share = directory::is_complete(&dir) && directory::is_ours(&dir) && !archive::is_self_contained(&dir);
+        is_share && !self.registry.is_in_use(name)
+    }
+
     async fn continue_change(&self, name: &str, goal: &Goal) -> Result<Vec<String>, QuorumError> {
         self.attempt_change(name, goal).await
     }
@@ -73,7 +79,7 @@ impl Host for WalletManager {
     }
 
     fn name_is_free(&self, name: &str) -> bool {
-        names::is_free_for_share(self.node.options.wallets_dir(), name) && !self.registry.is_reserved(name)
+        names::is_free_for_share(self.node.options.roots().of(name), name) && !self.registry.is_in_use(name)
     }
 
     fn has_blocks(&self, earlier: Option<&Arc<WalletDb>>, birth_height: u32) -> bool {

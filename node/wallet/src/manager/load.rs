@@ -32,6 +32,7 @@ use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, ensure_vacant, unusable,
 };
+use crate::manager::copies::Replaced;
 use crate::manager::core_copy::{self, CopyError};
 use crate::manager::core_files;
 use crate::manager::last_version;
@@ -168,6 +169,7 @@ impl Loader<'_> {
             return Err(LoadError::AlreadyLoaded(name.to_owned()));
         }
         check_name(&self.node.options, name)?;
+        self.member.make_way(name).await;
         let location = self.node.options.location(name);
         let unlock = |wallet: &LoadedWallet| wallet.passphrase.unlock_from(&self.node.options.passphrase_files);
         let Some(file) = location.core_file() else {
@@ -227,7 +229,7 @@ impl Loader<'_> {
     }
 
     fn unusable(&self, name: &str, cause: UnusableCause) -> LoadError {
-        let mut path = self.node.options.wallets_dir().to_owned();
+        let mut path = self.node.options.roots().of(name).to_owned();
         if !name.is_empty() {
             path.push(name);
         }
@@ -246,7 +248,7 @@ impl Loader<'_> {
         if !location.is_taken() && !dir.exists() {
             return Err(missing(if name.is_empty() { UnusableCause::UnknownFormat } else { UnusableCause::Missing }));
         }
-        let unpacked = location.unpack().await.map_err(|error| match error {
+        let unpacked = location.unpack(self.node.chain.network()).await.map_err(|error| match error {
             ContainerError::Archive(ArchiveError::Newer(newer)) => {
                 VerificationError::NewerFormat { file: location.file.clone(), newer }.into()
             }
@@ -343,7 +345,14 @@ impl Loader<'_> {
         if cosigner.is_joining(name) {
             return Ok(None);
         }
-        let opened = keygen::open_one(cosigner.custody(), name, dir).await;
+        let mut opened = keygen::open_one(cosigner.custody(), name, dir).await;
+        if let Err(StateError::CopyInUse { wallet, .. }) = opened
+            && let Some(replaced) =
+                Replaced::close(cosigner, self.registry, wallet).await.map_err(|cause| self.unusable(name, cause))?
+        {
+            opened = keygen::open_one(cosigner.custody(), name, dir).await;
+            replaced.finish(self.startup).await;
+        }
         // If a concurrent caller opened the share meanwhile, use that instance.
         match (cosigner.state_by_name(name), opened) {
             (None, Err(error)) => Err(LoadError::Share(error)),
@@ -413,10 +422,6 @@ impl Loader<'_> {
         last_version::update(&db, name, &self.node.options.client_version).map_err(DatabaseError::from)?;
         let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
         loaded.pool.watch_leased_addresses()?;
-        loaded
-            .wallet()
-            .reconcile(|hash| self.node.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
-            .map_err(DatabaseError::from)?;
         let loadable = if is_stored && !self.is_starting { loaded.sync.ensure_last_block() } else { Ok(()) };
         loadable.and_then(|()| loaded.sync.catch_up_at_load()).map_err(|error| match error {
             SyncError::MissingBlock(hash) => match self.node.chain.background_sync_target(&hash) {
@@ -446,10 +451,15 @@ impl Loader<'_> {
             self.registry.discard(&loaded);
             return Err(error);
         }
+        if let Some(Keys { quorum: Quorum::Network(_), share_state }) = loaded.keys() {
+            share_state.db().anchor_to_directory();
+        }
         loaded.gossip.request_missed();
         loaded.importer.adopt_in_background();
         loaded.payments.resume_in_background();
         loaded.automatic_backup.start_if_due();
+        loaded.checkpoint.update();
+        self.node.options.roots().note_use();
         if let Some(keys) = loaded.keys() {
             last_backup::warn_if_outdated(&keys.share_state);
         }
@@ -505,6 +515,13 @@ impl Loader<'_> {
         }
         // No timeout is needed: no new payment can start, and each running one has its own deadlines.
         wallet.close(&self.node.options.location(name), Duration::MAX).await;
+        // The share stays open and co-signs, but the operator may now copy or remove its files.
+        if let Some(share_state) = self.member.core().and_then(|cosigner| cosigner.state_by_name(name)) {
+            if let Err(error) = share_state.db().wait_for_compaction() {
+                tracing::warn!(wallet = name, %error, "the files of the unloaded wallet may still change");
+            }
+            share_state.db().anchor_to_files();
+        }
         self.node.chain.release_memory();
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use keyless_cosigner::embedded::Devquorum;
 use keyless_cosigner::env::Environment;
-use keyless_cosigner::protocol::keygen;
+use keyless_cosigner::protocol::{displaced, keygen};
 use keyless_cosigner::share::journal::JournalFile;
 use keyless_cosigner::{Cosigner, CosignerConfig, Host, Layout, Lock, MembershipConfig};
 use keyless_p2p::cosigners::{self, Carrier, Identity, Member, Multiaddr, PeerStatus};
@@ -154,10 +154,7 @@ impl LocalMember {
         let replaced = self.incarnations().filter_map(|known| known.cosigner.get()).last();
         let config = CosignerConfig {
             identity: SigningIdentity::from_seed(self.identity().seed()),
-            layout: Layout::Node {
-                wallets: self.options.wallets_dir().to_owned(),
-                seal_key: self.options.files.seal_key(),
-            },
+            layout: Layout::Node { wallets: self.options.clone(), seal_key: self.options.files.seal_key() },
             policy: MembershipConfig {
                 cosigners: replaced
                     .map_or_else(|| self.options.cosigners.iter().copied().collect(), |old| old.membership().cosigners),
@@ -191,6 +188,13 @@ impl LocalMember {
     /// The current co-signer allow-list, excluding this node.
     pub(crate) fn allowed(&self) -> BTreeSet<MemberId> {
         self.core().map(|cosigner| cosigner.membership().cosigners).unwrap_or_default()
+    }
+
+    /// Closes the share of an unloaded wallet that the operator has moved to this name, or removed from it.
+    pub(crate) async fn make_way(&self, name: &str) {
+        if let Some(cosigner) = self.core() {
+            displaced::make_way(cosigner.share_changes(), name, &self.options.wallet_dir(name)).await;
+        }
     }
 
     /// Reserves a directory against ceremonies, whichever path names it. A ceremony creates its directory late, so

@@ -89,6 +89,11 @@ impl Registry {
         Ok(NameReservation { registry: self, name: name.to_owned() })
     }
 
+    /// Whether a wallet of this name is loaded, or the name is reserved.
+    pub fn is_in_use(&self, name: &str) -> bool {
+        self.is_reserved(name) || self.get(name).is_some()
+    }
+
     pub fn is_reserved(&self, name: &str) -> bool {
         self.reserved.lock().contains(name)
     }

@@ -61,6 +61,7 @@ impl ShareRepair<'_> {
         let cosigner = self.member.core().ok_or(RepairError::NoCosigners)?;
         let goal =
             Goal::Repair { lost: lost.transpose()?, fingerprint: fingerprint.map(parse_fingerprint).transpose()? };
+        self.member.make_way(name).await;
         let done = change::request(cosigner.share_changes(), name, cosigner.state_by_name(name), goal).await?;
         let mut repaired = ceremony_report(&done);
         if done.joined && !self.is_loaded_soon(cosigner, name).await {

@@ -38,12 +38,14 @@ use crate::core_wallet::Format;
 use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, Unpack};
 use crate::disk::container::Location;
-use crate::disk::names::{self, directories};
+use crate::disk::names;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::durable;
 use crate::manager::checks::{
-    UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, ensure_vacant, unusable,
+    UnusableCause, UnusableWallet, VerificationError, check_name, check_shared_name, ensure_same_chain, ensure_vacant,
+    unusable,
 };
+use crate::manager::copies::Replaced;
 use crate::manager::core_files;
 use crate::manager::load::{LoadError, Loader, UnloadError};
 use crate::manager::member::{DirectoryReserved, LocalMember};
@@ -136,6 +138,7 @@ impl Restorer<'_> {
         }
         check_name(self.options, name)?;
         let reservation = self.registry.reserve(name)?;
+        self.member.make_way(name).await;
         let mut location = self.options.location(name);
         if is_path(name) && !location.is_taken() && archive::holds_share(&request.file) {
             location = Location::of_share_by_path(self.options.wallets_dir(), name);
@@ -191,21 +194,24 @@ impl Restorer<'_> {
         let share = UnpackedShare::open(dir).map_err(|error| unusable(dir, error))?;
         ensure_same_chain(self.chain, &share.db).map_err(|error| unusable(dir, error))?;
         let facts = directory::stored_invitation(&share.db).map_err(|error| unusable(dir, error))?;
-        if let Some((_, facts)) = facts.filter(|(_, facts)| facts.name != request.name) {
-            // Other members know the wallet by its original name, and may have another wallet with the requested name.
-            return Err(unusable(dir, UnusableCause::OtherName(facts.name)).into());
+        let original_name = facts.map(|(_, facts)| facts.name).filter(|name| *name != request.name);
+        if original_name.is_some() {
+            check_shared_name(&request.name)?;
         }
         check_passphrase(dir, &share, request)?;
         let (wallet, is_own) = (share.keys.wallet, share.member.0 == self.member.identity().public_key());
         let mut loaded = if is_own && (self.member.core().is_some() || !self.member.has_new_identity()) {
-            self.activate(dir, share, request).await?;
-            self.load_restored(reservation, Some(wallet)).await?
+            self.restore_own(dir, share, reservation, request).await?
         } else {
             self.become_member(dir, share, reservation, request).await?
         };
         if self.is_unconfirmed(&wallet) {
             loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
         }
+        loaded.warnings.extend(
+            original_name
+                .map(|name| format!("The wallet was created as \"{name}\". Its new name applies only on this node")),
+        );
         loaded.warnings.push(OUTDATED_SETTINGS_WARNING.to_owned());
         self.startup.set(&request.name, self.options.share_on_startup(request.load_on_startup), &mut loaded.warnings);
         Ok(loaded)
@@ -253,13 +259,33 @@ impl Restorer<'_> {
         Ok(loaded?)
     }
 
-    /// Has this node's co-signer open its own restored share. A co-signer holds at most one share of a wallet.
+    /// Restores and loads this node's own share. It takes the place of an unloaded wallet's copy.
+    async fn restore_own(
+        &self,
+        dir: &Path,
+        share: UnpackedShare,
+        reservation: &NameReservation<'_>,
+        request: &RestoreWallet,
+    ) -> Result<LoadOutcome, RestoreError> {
+        let (cosigner, wallet) = (self.member.core().ok_or(LoadError::NoNetwork)?, share.keys.wallet);
+        let replaced = Replaced::close(cosigner, self.registry, wallet).await.map_err(|cause| unusable(dir, cause))?;
+        let mut loaded = match self.activate(dir, share, request).await {
+            Ok(()) => self.load_restored(reservation, Some(wallet)).await,
+            Err(error) => Err(error),
+        };
+        if let Some(replaced) = replaced {
+            let warnings = replaced.finish(self.startup).await;
+            if let Ok(loaded) = &mut loaded {
+                loaded.warnings.extend(warnings);
+            }
+        }
+        loaded
+    }
+
+    /// Has this node's co-signer open its own restored share.
     async fn activate(&self, dir: &Path, share: UnpackedShare, request: &RestoreWallet) -> Result<(), RestoreError> {
         let cosigner = self.member.core().ok_or(LoadError::NoNetwork)?;
         let wallet = share.keys.wallet;
-        if cosigner.state(&wallet).is_some() {
-            return Err(unusable(dir, UnusableCause::AlreadyHeld).into());
-        }
         let unconfirmed = restore::admit(cosigner.transport(), &share.keys, &request.name, request.force)
             .await
             .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
@@ -402,7 +428,7 @@ impl Restorer<'_> {
         }
         let is_active =
             self.member.core().is_some_and(|cosigner| !cosigner.states().is_empty() || !cosigner.sessions().is_empty());
-        let names = directories(self.options.wallets_dir()).into_iter().chain(names::list(self.options.wallets_dir()));
+        let names = self.options.roots().directories().into_iter().chain(names::list(self.options.wallets_dir()));
         let mut dirs = names.map(|name| self.options.wallet_dir(&name));
         let is_bound = |dir: &PathBuf| {
             dir != restored

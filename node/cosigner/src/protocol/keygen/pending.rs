@@ -18,7 +18,7 @@ use crate::env::open_when_free;
 use crate::error::state::StateError;
 use crate::protocol::reshare::join;
 use crate::protocol::share_log::note_once;
-use crate::protocol::{epochs, survey};
+use crate::protocol::{custody, survey};
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::directory;
@@ -49,7 +49,7 @@ pub(crate) fn activate(cx: Custody<'_>, pending: &Pending) -> Result<Arc<EpochSt
     let detail = format!("key generation: {} of {}, fingerprint {keys}", roster.threshold(), roster.count());
     note_once(cx.chain, &share_state, "made", detail)?;
     directory::set_complete(&pending.dir)?;
-    epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&share_state));
+    custody::take(cx, &share_state)?;
     tracing::info!(wallet = share_state.name(), id = %share_state.wallet(), %keys, "wallet created by the quorum");
     Ok(share_state)
 }
@@ -83,7 +83,10 @@ pub(crate) fn is_pending(shares: &Shares, name: &str) -> bool {
 pub fn on_ask_outcome(cx: KeyGeneration<'_>, from: MemberId, header: SessionHeader, ceremony: SessionId) {
     // Look in lifecycle order (running, pending, active), so that a wallet that advances concurrently is found by the
     // next lookup.
-    let running = cx.sessions.is_open(&ceremony) || cx.shutdown.is_stopping() || !cx.shares.are_all_open();
+    let running = cx.sessions.is_open(&ceremony)
+        || cx.shutdown.is_stopping()
+        || !cx.shares.are_all_open()
+        || cx.shares.closed.last_state(&header.wallet).is_some();
     let pending = cx.shares.pending().into_iter().find(|pending| pending.wallet == header.wallet);
     let making = match (pending, cx.shares.get(&header.wallet)) {
         (Some(pending), _) => pending.progress(),
@@ -175,22 +178,35 @@ pub(crate) async fn decide(cx: Transport<'_>, pending: &Pending) -> Option<Fate>
 }
 
 /// Opens the wallets on disk. Complete wallets are loaded, shares from unfinished key generations become pending, and
-/// other leftovers of those are removed. A wallet that cannot be opened is logged and left untouched.
+/// other leftovers of those are removed. A wallet that cannot be opened is logged and left untouched. Of several
+/// copies of one share, the one that has come furthest is used.
 pub async fn open_all(cx: Custody<'_>, names: &[String]) {
     for name in names {
         let dir = cx.settings.layout.wallet_dir(name);
         if !directory::is_ours(&dir) {
             continue;
         }
-        if let Err(error) = open_one(cx, name, &dir).await {
-            cx.shares.note_unopened(name);
-            tracing::error!(wallet = name, %error, "the share of a wallet cannot be opened");
+        match open(cx, name, &dir, true).await {
+            Ok(()) => {}
+            Err(StateError::CopyInUse { name: used, .. }) => log_unused_copy(name, &used),
+            Err(error) => {
+                cx.shares.note_unopened(name);
+                tracing::error!(wallet = name, %error, "the share of a wallet cannot be opened");
+            }
         }
     }
 }
 
-/// Opens one wallet's share.
+fn log_unused_copy(unused: &str, used: &str) {
+    tracing::warn!(used, unused, "two wallets are copies of one share; only one co-signs");
+}
+
+/// Opens one wallet's share, unless a copy of it is open: two databases would each miss what the other has signed.
 pub async fn open_one(cx: Custody<'_>, name: &str, dir: &Path) -> Result<(), StateError> {
+    open(cx, name, dir, false).await
+}
+
+async fn open(cx: Custody<'_>, name: &str, dir: &Path, is_starting: bool) -> Result<(), StateError> {
     let db = open_when_free(cx.env.store.as_ref(), &dir.join("db"), LET_GO).await?;
     let store = ShareStore::new(Arc::clone(&db), cx.me());
     // A crash may have interrupted an erasure. If the scrub fails, it is retried once the wallet is open.
@@ -216,13 +232,18 @@ pub async fn open_one(cx: Custody<'_>, name: &str, dir: &Path) -> Result<(), Sta
     if directory::has_share(&db, cx.me())? && store.has_share()? {
         let wallet = directory::wallet_of(&db, cx.me())?;
         let is_made = store.public()?.is_some_and(|keys| keys.epoch > Epoch(0));
-        if complete && !joins::is_unfinished(&db)? {
-            epochs::install(
-                cx.limits,
-                cx.shares,
-                cx.host,
-                Arc::new(EpochState::open(name, dir, db, &cx.settings.layout.seal_key(), cx.me())?),
-            );
+        let is_active = complete && !joins::is_unfinished(&db)?;
+        let read = || EpochState::open(name, dir, Arc::clone(&db), &cx.settings.layout.seal_key(), cx.me());
+        let _opening = cx.shares.closed.opening.lock();
+        if let Some(other) = cx.shares.get(&wallet) {
+            if !(is_starting && complete && custody::is_ahead(&read()?, &other)) {
+                return Err(StateError::CopyInUse { wallet, name: other.name().to_owned() });
+            }
+            log_unused_copy(other.name(), name);
+            cx.shares.forget(&wallet);
+        }
+        if is_active {
+            custody::take(cx, &Arc::new(read()?))?;
         } else if is_made {
             // A share that this member received in a reshare took effect just before the process exited. Activate it
             // without waiting for the outcome of any later epoch that this member has signed for.

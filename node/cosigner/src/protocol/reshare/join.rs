@@ -17,7 +17,7 @@ use crate::env::Environment;
 use crate::error::QuorumError;
 use crate::error::state::StateError;
 use crate::protocol::share_log::note_once;
-use crate::protocol::{address_lease, epochs};
+use crate::protocol::{address_lease, custody};
 use crate::schema::rows;
 use crate::share::directory::{self, remove_unfinished};
 use crate::share::epoch::EpochState;
@@ -141,6 +141,6 @@ pub(crate) fn activate(cx: Custody<'_>, join: &Join) -> Result<Arc<EpochState>, 
     let detail = format!("joined in epoch {epoch}: {} of {}", roster.threshold(), roster.count());
     note_once(cx.chain, &made, "dealt", detail)?;
     directory::set_complete(&join.dir)?;
-    epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&made));
+    custody::take(cx, &made)?;
     Ok(made)
 }

@@ -146,10 +146,8 @@ pub async fn on_ask_repair(
         cx.peers.send(&header, 0, from, &Message::Accept);
         return;
     };
-    let is_named = |share_state: &Arc<EpochState>| {
-        share_state.name() == name || (header.wallet != NO_WALLET && share_state.wallet() == header.wallet)
-    };
-    let named: Vec<_> = cx.shares.all().into_iter().filter(is_named).collect();
+    // The id comes first, because the requester's name for the wallet may be that of another one here.
+    let named = Vec::from_iter(cx.shares.get(&header.wallet).or_else(|| cx.shares.by_name(name)));
     let share_state = named.iter().find(|share_state| {
         let is_member = share_state.index_of(&from).is_some();
         lost.map_or(is_member, |lost| !is_member && lost != cx.me() && share_state.index_of(&lost).is_some())

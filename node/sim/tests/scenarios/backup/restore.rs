@@ -397,7 +397,7 @@ async fn corrupted_or_wrong_wallet_backup_is_refused_without_side_effects() {
     node.manager.load("v", None).await.unwrap();
     cluster.nodes.insert(0, node);
     let error = restore_error(&cluster.nodes[0], &other, true).await;
-    assert_cause!(error, UnusableCause::OtherName(name) if name == "v");
+    assert_cause!(error, UnusableCause::AlreadyHeld(name) if name == "v");
     assert!(cluster.nodes[0].wallet("v").quorum().await.unwrap().is_some());
 
     let bytes = std::fs::read(&good).unwrap();

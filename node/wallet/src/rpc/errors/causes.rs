@@ -303,7 +303,7 @@ impl Classify for UnusableCause {
         match self {
             Self::NotAdmitted(_) => Some(Reason::ShareOutdated.into()),
             Self::NotMigrated | Self::BackupNotMigrated => Some(Reason::Unsupported.into()),
-            Self::OtherChain | Self::OtherName(_) | Self::AlreadyHeld => Some(Reason::InvalidArgument.into()),
+            Self::OtherChain | Self::AlreadyHeld(_) => Some(Reason::InvalidArgument.into()),
             Self::UnknownFile | Self::Core(_) | Self::UnpackedShare(_) => Some(Reason::Failed.into()),
             Self::Share(_) | Self::Io(_) => Some(Reason::StorageFailed.into()),
             _ => None,
