@@ -4,6 +4,7 @@
 //! options ─► kernel prepared ─► fork ─► locks ─► kernel started ─► RPC (answers −28) ─► chain loaded
 //!   ─► co-signers, wallets ─► Bitcoin network ─► ready … asked to stop
 //!   ─► RPC refuses ─► Bitcoin network ─► wallets, co-signers ─► RPC ends ─► kernel flushed and closed
+//!   ─► `stop` is answered (before the kernel's flush, except on regtest)
 //! ```
 //!
 //! Exit codes and what goes to standard error are bitcoind's: 0 and nothing after a clean stop, 1 and one line
@@ -220,7 +221,7 @@ fn serve(args: &Args, cosigning: CosignerOptions, regtest: RegtestOptions, mut p
                 ready::tell_service_manager();
                 node.kernel().wait_for_shutdown();
             }
-            node.stop(&runtime)
+            return node.stop(args, runtime);
         }
         Err(InitError::Interrupted) => SUCCESS,
         Err(InitError::Refused(_)) => FAILURE,

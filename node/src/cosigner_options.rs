@@ -75,7 +75,12 @@ impl CosignerOptions {
 
 /// Loads the identity, or makes it.
 pub fn identity(args: &Args) -> Result<Identity, OptionError> {
-    let file = NodeFiles::new(args.datadir_net()).find_identity().map_err(|error| OptionError(error.to_string()))?;
+    let files = NodeFiles::new(args.datadir_net());
+    let is_member = !args.get_all("-cosigner").is_empty() || !members::binds(args).is_empty();
+    if args.chain() == Network::Regtest && !is_member {
+        files.adopt_copied_keys().map_err(|error| OptionError(error.to_string()))?;
+    }
+    let file = files.find_identity().map_err(|error| OptionError(error.to_string()))?;
     Identity::load_or_create(&file).map_err(|error| OptionError(error.to_string()))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Option names, defaults and messages follow Core (`wallet/init.cpp`, `wallet/load.cpp`, `wallet/wallet.cpp`).
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use bitcoin::{Amount, Denomination, Network};
@@ -10,7 +10,7 @@ use keyless_cosigner::embedded::Devquorum;
 use keyless_kernel::Args;
 use keyless_rpc::wallet::backend::PsbtVersion;
 use keyless_wallet::node_files::NodeFiles;
-use keyless_wallet::{PassphraseFile, WalletOptions};
+use keyless_wallet::{PassphraseFile, Roots, WalletOptions};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate;
@@ -63,8 +63,7 @@ const CROSSCHAIN_IGNORED: &str =
 pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, String> {
     let net_dir = args.datadir_net();
     let (wallets_dir, wallets_fallback) = wallets_dir(args)?;
-    let base = wallets_fallback.as_deref().filter(|_| !wallets_dir.is_dir()).unwrap_or(&wallets_dir);
-    let load = to_load(args, base);
+    let load = to_load(args, Roots { wallets: &wallets_dir, fallback: wallets_fallback.as_deref() });
     report_ignored(args);
     let keypool = keypool(args);
     // On regtest there is never enough data for an estimate, and no money to lose. A user who wrote a configuration
@@ -246,10 +245,10 @@ fn lists_wallets(args: &Args) -> bool {
 }
 
 /// The wallets to load at startup. Duplicates and missing wallets are skipped with a warning.
-fn to_load(args: &Args, wallets: &Path) -> Vec<String> {
+fn to_load(args: &Args, roots: Roots<'_>) -> Vec<String> {
     if !lists_wallets(args) {
         // The unnamed wallet, if it exists, is loaded unless other wallets are listed.
-        return if WalletOptions::has_unnamed_wallet(wallets) { vec![String::new()] } else { Vec::new() };
+        return if WalletOptions::has_unnamed_wallet(roots.of("")) { vec![String::new()] } else { Vec::new() };
     }
     let mut names: Vec<String> = Vec::new();
     let listed = |option: &str| if args.is_negated(option) { Vec::new() } else { args.get_all(option) };
@@ -258,6 +257,7 @@ fn to_load(args: &Args, wallets: &Path) -> Vec<String> {
     let of_bitcoind = settings_list(args, BITCOIND_WALLET_SETTING);
     own.retain(|name| !(of_bitcoind.contains(name) && shared.contains(name)));
     for name in shared.into_iter().chain(own) {
+        let wallets = roots.of(&name);
         let path = wallets.join(&name);
         if names.contains(&name) {
             args.init_warning(&format!("Ignoring duplicate -wallet {name}."));

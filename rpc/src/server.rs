@@ -3,7 +3,7 @@
 //! Owns the listening sockets, the cookie file and every connection's task. A request passes [`http1`] (bytes),
 //! `connection` (who, where, how many), [`envelope`] (JSON-RPC) and `dispatch` (jsonrpsee's module over the method
 //! table). `auth` knows the credentials and `roles` what they allow, `gate` is the work queue, `listen`
-//! opens the sockets, `rest` answers for `-rest`.
+//! opens the sockets, `rest` answers for `-rest`, `stop_answers` delays the answer to `stop`.
 //! HTTP is read here and not by a library, because Core's limits and status codes are part of what scripts see. Source:
 //! Core's `httpserver.cpp`, `httprpc.cpp`.
 
@@ -19,12 +19,13 @@ mod listen;
 mod psbt_size;
 mod rest;
 mod roles;
+mod stop_answers;
 mod url;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::net::TcpListener;
@@ -44,6 +45,7 @@ use dispatch::Dispatcher;
 use gate::Gate;
 pub use gateway::Gateway;
 pub use roles::{FORBIDDEN, RoleError, Roles};
+pub use stop_answers::StopAnswers;
 
 /// The user of the cookie file.
 pub const COOKIE_USER: &str = "__cookie__";
@@ -137,6 +139,7 @@ struct Shared {
     dispatcher: Dispatcher,
     gate: Gate,
     interrupted: AtomicBool,
+    stop_answers: OnceLock<Weak<stop_answers::Held>>,
     timeout: Duration,
     rest: bool,
 }
@@ -200,6 +203,7 @@ impl Server {
             allowed,
             gate: Gate::new(config.threads, config.work_queue),
             interrupted: AtomicBool::new(false),
+            stop_answers: OnceLock::new(),
             timeout: config.timeout,
             rest: config.rest,
         });
@@ -226,6 +230,14 @@ impl Server {
     /// A handle through which another listener uses this server's credentials and methods.
     pub fn gateway(&self) -> Gateway {
         Gateway::new(&self.shared)
+    }
+
+    /// Delays the answers to `stop` until the result is dropped, which may be after [`Self::stop`]. Only the first call has
+    /// an effect.
+    pub fn hold_stop_answers(&self) -> StopAnswers {
+        let answers = StopAnswers::new();
+        self.shared.stop_answers.get_or_init(|| answers.downgrade());
+        answers
     }
 
     /// Refuses new calls from now on (503); running ones go on.

@@ -9,6 +9,8 @@ mod from_bitcoind;
 mod housekeeping;
 #[path = "storage/recovery.rs"]
 mod recovery;
+#[path = "storage/snapshots.rs"]
+mod snapshots;
 #[path = "storage/startup.rs"]
 mod startup;
 #[path = "storage/upgrade.rs"]

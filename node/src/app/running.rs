@@ -10,7 +10,7 @@ use keyless_kernel::{Args, InitError, Kernel, memory};
 use keyless_p2p::bitcoin::Nets;
 use keyless_p2p::{bitcoin as net, cosigners};
 use keyless_rpc::backend::Services;
-use keyless_rpc::server::{Server, StartReason};
+use keyless_rpc::server::{Server, StartReason, StopAnswers};
 use keyless_rpc::wallet::backend::Wallets as _;
 use keyless_wallet::WalletManager;
 use keyless_wallet::node_files::NodeFiles;
@@ -52,6 +52,7 @@ pub struct Node {
     wallets: Option<Arc<WalletManager>>,
     /// With the threads that serve its connections, and wait for the kernel where the answer is a brief one.
     server: Option<(Runtime, Server)>,
+    stop_answers: Option<StopAnswers>,
     /// Runs on the RPC server's threads.
     console: Option<Console>,
     console_links: Arc<OnceLock<Links>>,
@@ -114,6 +115,7 @@ pub fn start(
         network_backend,
         wallets: None,
         server: None,
+        stop_answers: None,
         console: None,
         console_links: Arc::default(),
         up: false,
@@ -169,6 +171,7 @@ impl Node {
         }
         if args.get_bool("-server", false) {
             self.server = Some(self.start_server(args, runtime, rpc).map_err(&print)?);
+            self.stop_answers = self.server.as_ref().map(|(_, server)| server.hold_stop_answers());
         }
         self.start_console(args, cosigning.setup.names.clone()).map_err(&print)?;
         // The kernel prints its own errors.
@@ -308,7 +311,7 @@ impl Node {
     }
 
     /// Ends everything, in reverse order; the result is the exit code.
-    pub fn stop(mut self, runtime: &Runtime) -> i32 {
+    pub fn stop(mut self, args: &Args, runtime: Runtime) -> i32 {
         self.mining.abort_all();
         runtime.block_on(self.alerts.shutdown());
         if let Some((_, server)) = &self.server {
@@ -328,10 +331,17 @@ impl Node {
             threads.block_on(server.stop());
             threads.shutdown_timeout(LAST_TASKS);
         }
+        // Flushing a real chain can take minutes, so there `stop` is answered once the wallets are closed.
+        let stop_answers = self.stop_answers.take().filter(|_| args.chain() == bitcoin::Network::Regtest);
         let closed = self.kernel.shutdown();
         self.publisher.close();
         let clean = (self.up || self.interrupted) && interrupted.is_ok() && closed.is_ok();
-        if clean { self.kernel.exit_status() } else { self.kernel.exit_status().max(1) }
+        let code = if clean { self.kernel.exit_status() } else { self.kernel.exit_status().max(1) };
+        // The last users of the wallets' databases, which write when they close.
+        drop(self);
+        runtime.shutdown_timeout(LAST_TASKS);
+        drop(stop_answers);
+        code
     }
 }
 

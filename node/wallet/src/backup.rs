@@ -3,6 +3,7 @@
 //! Owns the record of the last backup. The file format is in [`crate::disk::archive`].
 
 pub(crate) mod automatic;
+pub(crate) mod checkpoint;
 pub(crate) mod last_backup;
 pub(crate) mod paper;
 
@@ -117,20 +118,33 @@ impl Backup {
         }
         // Taken first: if the share changes during the backup, the backup counts as outdated.
         let stamp = keys.as_ref().map(|keys| BackupStamp::of(&keys.share_state)).transpose()?;
+        let mut parts = self.read(&location.dir, keys.as_ref())?;
+        if let Some(own) = parts.first_mut() {
+            own.files.extend(own_seal);
+            if let Some((family, key, value)) = stamp.as_ref().map(BackupStamp::row) {
+                own.set(family, key, value);
+            }
+        }
+        durable::replace(destination, &[&archive::encode(parts)?]).map_err(archive::io(destination))?;
+        // The backup is valid even if it cannot be recorded on the wallet's own disk.
+        if let Some(Err(error)) = stamp.map(|stamp| stamp.record(self.ledger.db())) {
+            tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
+        }
+        Ok(())
+    }
+
+    /// Reads the wallet's own directory, then those of its embedded co-signers.
+    fn read(&self, dir: &Path, keys: Option<&Keys>) -> Result<Vec<Part>, BackupError> {
         // Store the wallet's current tip, so that the backup can be restored on a node that has pruned earlier blocks.
         // The locks keep a block from arriving between reading the rows and the tip, and a signing commitment from
         // being made between reading the share and the policy enforcer's state.
         let own = {
             let wallet = self.ledger.lock();
-            let read = || archive::read_part(&location.dir, "", self.ledger.db());
-            let mut own = match &keys {
+            let read = || archive::read_part(dir, "", self.ledger.db());
+            let mut own = match keys {
                 Some(keys) => keys.share_state.enforcer().with_writes_paused(read)?,
                 None => read()?,
             };
-            own.files.extend(own_seal);
-            if let Some((family, key, value)) = stamp.as_ref().map(BackupStamp::row) {
-                own.set(family, key, value);
-            }
             let best = wallet.tip_row()?;
             if let Some(value) = best.value {
                 own.set(best.table.into(), best.key, value);
@@ -138,10 +152,10 @@ impl Backup {
             own
         };
         let mut parts = vec![own];
-        if let Some(Keys { quorum: Quorum::Network(_), .. }) = &keys {
+        if let Some(Keys { quorum: Quorum::Network(_), .. }) = keys {
             parts.iter_mut().for_each(Part::remove_previous_epoch);
         }
-        if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = &keys {
+        if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = keys {
             for cosigner in embedded.cores().iter().skip(1) {
                 for share_state in cosigner.states() {
                     let name = share_state.dir().file_name().map(|name| name.to_string_lossy().into_owned());
@@ -152,12 +166,7 @@ impl Backup {
         }
         // The operator may yet cancel a scheduled loosening, and a restore must not bring it back.
         parts.iter_mut().for_each(|part| part.remove(Family::Claims, |key| key == SCHEDULED_POLICY));
-        durable::replace(destination, &[&archive::encode(parts)?]).map_err(archive::io(destination))?;
-        // The backup is valid even if it cannot be recorded on the wallet's own disk.
-        if let Some(Err(error)) = stamp.map(|stamp| stamp.record(self.ledger.db())) {
-            tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
-        }
-        Ok(())
+        Ok(parts)
     }
 
     /// Writes a watch-only wallet for the same addresses. The destination must not exist.

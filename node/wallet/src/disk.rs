@@ -2,7 +2,9 @@
 
 pub(crate) mod archive;
 pub(crate) mod container;
+mod intact;
 pub(crate) mod names;
+pub(crate) mod roots;
 pub(crate) mod unpacked;
 pub(crate) mod without_keys;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use parking_lot::Mutex;
@@ -72,6 +72,14 @@ pub fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
         let _ = fs::remove_file(&unfinished);
     }
     replaced
+}
+
+/// Restricts a file to this user, if it exists. Another user's file is replaced with a copy.
+pub(crate) fn make_private(path: &Path) -> io::Result<()> {
+    if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o077 != 0) {
+        return Ok(());
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).or_else(|_| replace(path, &[&fs::read(path)?]))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //! | Module | Owns |
 //! | --- | --- |
 //! | `durable` | atomic and synced file writes |
+//! | `set_aside` | moving files out of the way without deleting them |
 //! | `node_files` | the node's own files in the data directory |
 //! | `core_wallet` | the reader of Bitcoin Core's wallet files |
 //! | `chain_view` | the interface to the node's chain and mempool |
@@ -30,7 +31,7 @@
 //! | `signer` | signing requests for transactions, PSBTs and messages |
 //! | `fees` | fee rate selection |
 //! | `payments` | funding, sends, idempotent and background payments, fee bumps |
-//! | `backup` | backups, `-backupdir`, watch-only exports, and the records of the last backup and paper |
+//! | `backup` | backups, `-backupdir`, checkpoints, watch-only exports, and the records of the last backup and paper |
 //! | `passphrase` | encryption of the share and the relock timer |
 //! | `policy` | the signing policy and the audit log |
 //! | `approvals` | the operator's answers to requests |
@@ -74,11 +75,13 @@ mod policy;
 mod quorum;
 mod replication;
 mod rpc;
+mod set_aside;
 mod signer;
 mod status;
 mod warnings;
 
 pub use chain_view::ChainView;
+pub use disk::roots::Roots;
 pub use feed::{ChainFeed, FeedEvent};
 pub use imports::record::DescriptorRecord;
 pub use loaded_wallet::LoadedWallet;

@@ -11,6 +11,7 @@ use tss_wallet::wallet::Wallet;
 use crate::address_pool::AddressPool;
 use crate::backup::Backup;
 use crate::backup::automatic::AutomaticBackup;
+use crate::backup::checkpoint::Checkpoint;
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::ChainSync;
 use crate::chain_sync::coverage::ScanCoverage;
@@ -62,6 +63,7 @@ pub struct LoadedWallet {
     pub(crate) membership: Membership,
     pub(crate) backup: Arc<Backup>,
     pub(crate) automatic_backup: Arc<AutomaticBackup>,
+    pub(crate) checkpoint: Checkpoint,
 }
 
 impl LoadedWallet {
@@ -119,6 +121,7 @@ impl LoadedWallet {
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone()),
             membership: Membership::new(ledger.clone(), quorum.clone()),
             automatic_backup: Arc::new(AutomaticBackup::new(backup.clone())),
+            checkpoint: Checkpoint::new(backup.clone(), node.chain.network()),
             backup,
             ledger,
             quorum,
@@ -166,6 +169,7 @@ impl LoadedWallet {
         self.broadcaster.rebroadcast_if_due();
         self.payments.maintain();
         self.automatic_backup.start_if_due();
+        self.checkpoint.update();
     }
 
     /// Closes the wallet and, if it is self-contained, packs it into its file. Waits up to `timeout` for its payments.

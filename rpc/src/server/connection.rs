@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -72,7 +72,14 @@ pub async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: Arc<Shared>,
                 return;
             }
         };
-        let response = answer(&request, sender.take(), peer, &shared).await;
+        let mut stops = false;
+        let response = answer(&request, sender.take(), peer, &shared, &mut stops).await;
+        if stops && let Some(held) = shared.stop_answers.get().and_then(Weak::upgrade) {
+            if let Err(error) = held.add(stream, encode(&response, &request)) {
+                warn!(target: "http", %peer, %error, "the answer to stop cannot be sent");
+            }
+            return;
+        }
         if !write(&mut stream, &response, &request, shared.timeout).await || !request.keeps_alive() {
             return;
         }
@@ -87,9 +94,12 @@ async fn read_more(stream: &mut TcpStream, buffer: &mut Vec<u8>, limit: Duration
     matches!(count, Ok(1..))
 }
 
+fn encode(response: &Response, request: &Request) -> Vec<u8> {
+    response.encode(request, &httpdate::fmt_http_date(SystemTime::now()))
+}
+
 async fn write(stream: &mut TcpStream, response: &Response, request: &Request, limit: Duration) -> bool {
-    let date = httpdate::fmt_http_date(SystemTime::now());
-    let bytes = response.encode(request, &date);
+    let bytes = encode(response, request);
     let mut rest = bytes.as_slice();
     while !rest.is_empty() {
         let written = stream.write(rest);
@@ -112,8 +122,14 @@ fn user(request: &Request, shared: &Shared) -> Option<String> {
     shared.access.authenticate(request.header(AUTHORIZATION)?)
 }
 
-/// `sender` is who sent it, if the credentials are right.
-async fn answer(request: &Request, sender: Option<String>, peer: SocketAddr, shared: &Shared) -> Response {
+/// `sender` is who sent it, if the credentials are right. Sets `stops` if the request has begun the shutdown.
+async fn answer(
+    request: &Request,
+    sender: Option<String>,
+    peer: SocketAddr,
+    shared: &Shared,
+    stops: &mut bool,
+) -> Response {
     if !shared.allowed.iter().any(|subnet| subnet.contains(peer.ip())) {
         debug!(target: "http", %peer, "rejected: client network is not allowed RPC access");
         return Response::empty(403);
@@ -161,7 +177,7 @@ async fn answer(request: &Request, sender: Option<String>, peer: SocketAddr, sha
     };
     let ctx = Ctx { services: Arc::clone(shared.dispatcher.services()), user, wallet, uri: request.target.clone() };
     // Calls that wait for people, blocks or scans must not keep those out that would end them.
-    let mut reply = pin!(json_rpc(&request.body, &ctx, shared));
+    let mut reply = pin!(json_rpc(&request.body, &ctx, shared, stops));
     match timeout(LONG_CALL, &mut reply).await {
         Ok(reply) => reply,
         Err(_) => {
@@ -212,7 +228,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(move || ask(&services)).await.ok()
 }
 
-async fn json_rpc(body: &[u8], ctx: &Ctx, shared: &Shared) -> Response {
+async fn json_rpc(body: &[u8], ctx: &Ctx, shared: &Shared, stops: &mut bool) -> Response {
     let parsed = std::str::from_utf8(body).ok().and_then(|text| Value::parse(text).ok());
     let mut envelope = Envelope::default();
     let Some(parsed) = parsed else {
@@ -223,8 +239,8 @@ async fn json_rpc(body: &[u8], ctx: &Ctx, shared: &Shared) -> Response {
         return Response::empty(403);
     }
     match parsed {
-        request @ Value::Obj(_) => single(&mut envelope, request, ctx, shared).await,
-        Value::Arr(requests) => batch(envelope, requests, ctx, shared).await,
+        request @ Value::Obj(_) => single(&mut envelope, request, ctx, shared, stops).await,
+        Value::Arr(requests) => batch(envelope, requests, ctx, shared, stops).await,
         _ => failure(&envelope, RpcError::new(code::RPC_PARSE_ERROR, "Top-level object parse error")),
     }
 }
@@ -254,7 +270,13 @@ fn forbidden(envelope: &Envelope, method: &str, ctx: &Ctx, shared: &Shared) -> R
     }
 }
 
-async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Shared) -> Response {
+async fn call(envelope: &Envelope, ctx: &Ctx, shared: &Shared, stops: &mut bool) -> Result<String, Explained> {
+    let outcome = shared.call(&envelope.method, &envelope.params, ctx.clone()).await;
+    *stops |= outcome.is_ok() && envelope.method == "stop";
+    outcome
+}
+
+async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Shared, stops: &mut bool) -> Response {
     if let Err(error) = envelope.read(request) {
         return failure(envelope, error);
     }
@@ -262,7 +284,7 @@ async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Sha
     if !shared.access.may_call(&ctx.user, &envelope.method) {
         return forbidden(envelope, &envelope.method, ctx, shared);
     }
-    let outcome = shared.call(&envelope.method, &envelope.params, ctx.clone()).await;
+    let outcome = call(envelope, ctx, shared, stops).await;
     if envelope.is_notification() {
         return Response::empty(204);
     }
@@ -273,7 +295,7 @@ async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Sha
     }
 }
 
-async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: &Shared) -> Response {
+async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: &Shared, stops: &mut bool) -> Response {
     if shared.access.is_listed(&ctx.user)
         && let Some(refused) = whitelisted(&envelope, &requests, ctx, shared)
     {
@@ -285,7 +307,7 @@ async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: 
         let reply = match envelope.read(request) {
             Ok(()) => {
                 note(&envelope, ctx);
-                match shared.call(&envelope.method, &envelope.params, ctx.clone()).await {
+                match call(&envelope, ctx, shared, stops).await {
                     Ok(result) => envelope.reply(Ok(&result)),
                     Err(error) => envelope.reply(Err(&error)),
                 }

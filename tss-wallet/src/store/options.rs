@@ -9,6 +9,9 @@ use rocksdb::{BlockBasedOptions, Cache, DBRecoveryMode, InfoLogger, LogLevel, Op
 const WRITE_BUFFER_BYTES: usize = 2 << 20;
 /// RocksDB keeps ten fewer table files open than this.
 const MAX_OPEN_FILES: i32 = 32;
+/// The format of table files that release 0.2.0 writes. RocksDB's default rises with its version, and an older RocksDB
+/// refuses a newer format.
+const TABLE_FORMAT_VERSION: i32 = 7;
 
 /// One cache for all databases. By default, each column family has 32 MiB of its own.
 static BLOCK_CACHE: LazyLock<Cache> = LazyLock::new(|| Cache::new_lru_cache(8 << 20));
@@ -44,6 +47,7 @@ pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, roc
 pub(super) fn column_family() -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&BLOCK_CACHE);
+    table.set_format_version(TABLE_FORMAT_VERSION);
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);

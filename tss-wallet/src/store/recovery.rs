@@ -7,8 +7,9 @@
 use std::io;
 use std::path::Path;
 
-use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind};
+use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, InfoLogger, LogLevel};
 
+use super::lock::ProcessLock;
 use super::schema::{self, FORMAT_KEY, Migration};
 use super::watermark::Watermark;
 use super::{Family, StoreError, options};
@@ -58,6 +59,22 @@ pub(super) fn open(
         std::fs::remove_file(accept_loss).map_err(io_error)?;
     }
     Ok(db)
+}
+
+/// Whether this process or another has the database in a directory open. Changes none of its data.
+#[must_use]
+pub fn is_in_use(path: &Path) -> bool {
+    let _lock = match ProcessLock::acquire(path) {
+        Ok(lock) => lock,
+        Err(error) => return matches!(error, StoreError::InUse(_)),
+    };
+    // RocksDB takes its lock first. With these options it then fails, whether or not the database exists.
+    let opened = options::database(path, STRICT).and_then(|mut options| {
+        options.set_error_if_exists(true);
+        options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _: &str| {}));
+        DB::open(&options, path)
+    });
+    opened.is_err_and(|error| is_locked(&error))
 }
 
 /// Opens a database again that this process has closed after a failed write, at the sequence number `accepted`.

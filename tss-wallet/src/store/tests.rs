@@ -162,3 +162,13 @@ fn a_database_is_in_use_under_any_of_its_paths() {
     std::os::unix::fs::symlink(&path, &link).unwrap();
     assert!(matches!(WalletDb::open(&link), Err(StoreError::InUse(_))));
 }
+
+#[test]
+fn table_files_keep_the_format_that_releases_write() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(WalletDb::open(dir.path()).unwrap());
+    let mut files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let table = std::fs::read(files.find(|file| file.extension() == Some("sst".as_ref())).unwrap()).unwrap();
+    // The footer ends with the version and the magic number of block-based tables.
+    assert_eq!(table.last_chunk(), Some(b"\x07\0\0\0\xf7\xcf\xf4\x85\xb7\x41\xe2\x88"));
+}

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::env::Environment;
-use crate::share::names;
 
 /// The local configuration of which members this co-signer creates wallets with.
 #[derive(Debug, Clone)]
@@ -40,11 +40,16 @@ impl Default for MembershipConfig {
     }
 }
 
+/// Finds the directory of a node's share. The wallets directory can change while the node runs.
+pub trait ShareDirs: std::fmt::Debug + Send + Sync {
+    fn share_dir(&self, name: &str) -> PathBuf;
+}
+
 /// Where the shares are stored.
 #[derive(Debug, Clone)]
 pub enum Layout {
     /// Each wallet is in a directory named after it, and all use the node's seal key.
-    Node { wallets: PathBuf, seal_key: PathBuf },
+    Node { wallets: Arc<dyn ShareDirs>, seal_key: PathBuf },
     /// A single wallet in this directory, together with everything that it needs.
     Embedded { dir: PathBuf },
 }
@@ -52,7 +57,7 @@ pub enum Layout {
 impl Layout {
     pub fn wallet_dir(&self, name: &str) -> PathBuf {
         match self {
-            Self::Node { wallets, .. } => names::share_dir(wallets, name),
+            Self::Node { wallets, .. } => wallets.share_dir(name),
             Self::Embedded { dir } => dir.clone(),
         }
     }

@@ -28,6 +28,7 @@ use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::link_wait::{self, LinkWait, Need};
+use crate::protocol::repair_wait;
 use crate::protocol::{epochs, rollback};
 use crate::session::channel::{Received, Session};
 use crate::session::gather::{Gather, Reply};
@@ -139,7 +140,13 @@ pub async fn lease(
     counts: &[(ChainId, u32)],
 ) -> Result<Vec<LeaseRange>, QuorumError> {
     epoch_retry::across(cx.peers, cx.shares, share_state, async |share_state, other_epoch| {
-        lease_in(cx, share_state, counts, other_epoch).await
+        let result = lease_in(cx, share_state, counts, other_epoch).await;
+        if other_epoch.calls_for_repair(&result)
+            && repair_wait::until_repaired(cx.links(), cx.shares, share_state).await
+        {
+            other_epoch.note_repaired();
+        }
+        result
     })
     .await
 }

@@ -26,7 +26,7 @@ use crate::env::{Chain, Instant, entropy, sleep};
 use crate::error::QuorumError;
 use crate::error::state::StateError;
 use crate::protocol::gossip::{self, payments};
-use crate::protocol::link_wait;
+use crate::protocol::{link_wait, repair_wait};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
@@ -173,6 +173,8 @@ pub async fn lease<'a>(
     };
     let needed = usize::from(share_state.threshold());
     link_wait::for_threshold(cx.links(), share_state).await;
+    // A member that was rolled back learns meanwhile of the payments that it has forgotten.
+    repair_wait::until_repaired(cx.links(), cx.shares, share_state).await;
     let started = Instant::now();
     for looks in 0.. {
         if cx.shutdown.is_stopping() || is_over() {

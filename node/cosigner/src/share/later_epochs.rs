@@ -12,6 +12,8 @@ pub struct LaterEpochs {
     shown_later: AtomicU32,
     /// The quorum has continued without this member.
     out: AtomicBool,
+    /// The automatic request for a later epoch's share has failed, or waits for approval.
+    repair_stalled: AtomicBool,
     /// How many missed refreshes the log has reported.
     told_missed: AtomicU64,
     /// The highest later epoch that the log has reported.
@@ -20,8 +22,8 @@ pub struct LaterEpochs {
 
 impl LaterEpochs {
     pub(crate) fn new(own: Epoch) -> Self {
-        let (claimed, shown_later, out, told_missed, told_later) = Default::default();
-        Self { own, claimed, shown_later, out, told_missed, told_later }
+        let (claimed, shown_later, out, repair_stalled, told_missed, told_later) = Default::default();
+        Self { own, claimed, shown_later, out, repair_stalled, told_missed, told_later }
     }
 
     /// Records that another member claims to be in `epoch`.
@@ -42,6 +44,14 @@ impl LaterEpochs {
     /// Whether the quorum has moved to an epoch without this member.
     pub fn is_out(&self) -> bool {
         self.out.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_repair_stalled(&self, stalled: bool) {
+        self.repair_stalled.store(stalled, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_repair_stalled(&self) -> bool {
+        self.repair_stalled.load(Ordering::Relaxed)
     }
 
     /// Returns true once for each scheduled refresh missed in this epoch. `missed` is the total so far.

@@ -8,7 +8,7 @@
 //! checksum.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub(crate) const FILE_BESIDE_CORE: &str = "keyless.dat";
 pub(crate) const FORMAT: Format = Format::new("wallet file", "KLBACK", 2, 1);
 /// Marker file: the directory holds a complete wallet.
 const COMPLETE: &str = "complete";
+/// A file in the directory of an open wallet, with the id of its checkpoint.
+pub(crate) const CHECKPOINT_ID: &str = "checkpoint_id";
 /// Size limit for a backup file. A larger file is not read.
 const MAX_BYTES: u64 = 4 << 30;
 /// File name of an embedded co-signer's seal key, and of any seal key in a backup.
@@ -81,7 +83,7 @@ type Row = (Vec<u8>, Vec<u8>);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Part {
     /// Empty for the wallet's own directory, else `cosigner-2` and so on.
-    dir: String,
+    pub dir: String,
     pub files: Vec<(String, Vec<u8>)>,
     /// Rows grouped by column family number.
     rows: Vec<(u8, Vec<Row>)>,
@@ -101,6 +103,13 @@ impl Archive {
 }
 
 impl Part {
+    /// Marks a file that starts with this part as a checkpoint. The id is the content of the entry `complete`, which is
+    /// empty otherwise and which no release unpacks.
+    pub(crate) fn set_checkpoint_id(&mut self, id: Vec<u8>) {
+        self.files.retain(|(name, _)| name != COMPLETE);
+        self.files.push((COMPLETE.to_owned(), id));
+    }
+
     /// Omits the previous epoch's share, which stays on disk until all members have the current one. Any t backups with
     /// that epoch's shares would yield the key, and a refresh is meant to make those shares worthless.
     pub(crate) fn remove_previous_epoch(&mut self) {
@@ -171,6 +180,16 @@ fn read(file: &Path) -> Result<Archive, ArchiveError> {
     Ok(archive)
 }
 
+/// The id in a checkpoint; `None` for any other file. Reads only the start of the file.
+pub(crate) fn checkpoint_id(file: &Path) -> Option<Vec<u8>> {
+    /// The checksum, the number of parts, and the first part without its rows.
+    type Start<'a> = ([u8; 32], usize, &'a str, Vec<(&'a str, &'a [u8])>);
+    let mut bytes = Vec::new();
+    fs::File::open(file).ok()?.take(MAX_FILE_BYTES).read_to_end(&mut bytes).ok()?;
+    let ((.., files), _) = postcard::take_from_bytes::<Start<'_>>(bytes.strip_prefix(FORMAT.tag().as_bytes())?).ok()?;
+    files.into_iter().find(|(name, id)| *name == COMPLETE && !id.is_empty()).map(|(_, id)| id.to_vec())
+}
+
 /// Whether a file is the backup of a networked member's share.
 pub(crate) fn holds_share(file: &Path) -> bool {
     read(file).is_ok_and(|archive| !archive.is_self_contained())
@@ -228,6 +247,11 @@ pub(crate) enum Unpack {
 
 /// Unpacks a backup into a wallet directory, and returns its open databases. The caller writes the `complete` marker.
 pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc<WalletDb>>, ArchiveError> {
+    write_parts(&read_parts(file, purpose)?, dir)
+}
+
+/// Reads and checks a backup.
+pub(crate) fn read_parts(file: &Path, purpose: Unpack) -> Result<Vec<Part>, ArchiveError> {
     let archive = read(file)?;
     if purpose == Unpack::OpenClosed && !archive.is_self_contained() {
         return Err(ArchiveError::NotSelfContained);
@@ -237,13 +261,18 @@ pub(crate) fn unpack(file: &Path, dir: &Path, purpose: Unpack) -> Result<Vec<Arc
     if !archive.parts.iter().all(is_valid) {
         return Err(ArchiveError::Damaged);
     }
+    Ok(archive.parts)
+}
+
+/// The second half of [`unpack`].
+pub(crate) fn write_parts(parts: &[Part], dir: &Path) -> Result<Vec<Arc<WalletDb>>, ArchiveError> {
     let location = |part: &Part| dir.join(if part.dir.is_empty() { "db" } else { part.dir.as_str() });
-    if let Some(occupied) = archive.parts.iter().map(location).find(|location| holds_wallet(location)) {
+    if let Some(occupied) = parts.iter().map(location).find(|location| holds_wallet(location)) {
         return Err(ArchiveError::Occupied(occupied));
     }
     // Concurrently, because half of the time is spent waiting for the disk.
     std::thread::scope(|scope| {
-        let writers: Vec<_> = archive.parts.iter().map(|part| scope.spawn(|| write_part(part, dir))).collect();
+        let writers: Vec<_> = parts.iter().map(|part| scope.spawn(|| write_part(part, dir))).collect();
         writers
             .into_iter()
             .map(|writer| writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -306,7 +335,7 @@ pub(crate) fn parts_in(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
         if path.is_dir() {
             (name == "db" || (is_part(&name) && !name.is_empty())) && !holds_wallet(&path)
         } else {
-            name == RESTORE_MARKER || FILES.contains(&name.as_ref())
+            name == RESTORE_MARKER || name == CHECKPOINT_ID || FILES.contains(&name.as_ref())
         }
     });
     Ok(made.map(|entry| entry.path()).collect())
@@ -368,6 +397,16 @@ mod tests {
             "90aed7b6e6514c0751d5a7db16251382d7745620fd5e75fc7c9473691a6eb28b"
         );
         assert_eq!(encode(read_bytes(&bytes).unwrap().parts).unwrap(), bytes);
+    }
+
+    #[test]
+    fn the_place_of_a_checkpoint_id_is_pinned() {
+        let mut part = Part { dir: String::new(), files: Vec::new(), rows: Vec::new() };
+        part.set_checkpoint_id(vec![7, 8]);
+        let (file, bytes) = (tempfile::NamedTempFile::new().unwrap(), encode(vec![part]).unwrap());
+        assert_eq!(&bytes[40..], b"\x01\x00\x01\x08complete\x02\x07\x08\x00");
+        fs::write(&file, bytes).unwrap();
+        assert_eq!(checkpoint_id(file.path()), Some(vec![7, 8]));
     }
 
     #[test]

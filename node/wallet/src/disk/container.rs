@@ -8,6 +8,10 @@
 //! otherwise the file. `wallet.dat.part` exists during a transition. Without the marker it is the wallet; with the
 //! marker it is a leftover.
 //!
+//! On regtest the file stays while the wallet is open, as a checkpoint: a backup with an id that the directory has too. A copy
+//! made at any moment therefore holds the wallet. The checkpoint replaces directories that are damaged. A file without that id
+//! was put there by the user, and replaces the directories in any case (ADR 10).
+//!
 //! A `wallet.dat` in any other format, such as Bitcoin Core's, is never replaced. Beside it the file is `keyless.dat`.
 
 use std::fs;
@@ -16,15 +20,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_cosigner::env::{Disk, Instant, open_when_free};
+use bitcoin::Network;
+use keyless_cosigner::env::{Disk, Instant, entropy, open_when_free};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::{directory, names};
 use tss_wallet::WalletDb;
-use tss_wallet::store::StoreError;
+use tss_wallet::store::{StoreError, is_in_use};
 
 use crate::core_wallet::Format;
-use crate::disk::archive::{self, ArchiveError, FILE, FILE_BESIDE_CORE, FORMAT};
+use crate::disk::archive::{self, ArchiveError, CHECKPOINT_ID, FILE, FILE_BESIDE_CORE, FORMAT, Part, SEAL_KEY, Unpack};
+use crate::disk::intact;
 use crate::durable;
+use crate::set_aside::SetAside;
 
 /// The name of the file while the wallet is packed or unpacked.
 pub(crate) const PART: &str = "wallet.dat.part";
@@ -99,7 +106,7 @@ pub(crate) fn is_share_by_path(wallets: &Path, name: &str) -> bool {
 pub(crate) struct Location {
     /// The wallet's directory, used while it is open or if it is never packed.
     pub dir: PathBuf,
-    /// The wallet's file, used while it is closed.
+    /// The wallet's file, used while it is closed. On regtest it is a checkpoint while the wallet is open.
     pub file: PathBuf,
     /// A file in the wallet's place that Keyless did not write.
     foreign: Option<PathBuf>,
@@ -131,6 +138,11 @@ impl Location {
         self.foreign.as_deref()
     }
 
+    /// The directory that holds the file. It outlasts the unnamed wallet's own.
+    fn base(&self) -> &Path {
+        self.file.parent().unwrap_or(&self.dir)
+    }
+
     fn part(&self) -> PathBuf {
         self.file.with_file_name(PART)
     }
@@ -155,55 +167,162 @@ impl Location {
         !directory::is_complete(&self.dir) && (self.part().exists() || is_container(&self.file).unwrap_or(false))
     }
 
-    /// Recovers from a crash during packing or unpacking.
-    async fn recover(&self) -> Result<(), ContainerError> {
+    /// Whether the file is the checkpoint of the directories.
+    pub fn has_checkpoint(&self) -> bool {
+        fs::read(self.dir.join(CHECKPOINT_ID)).is_ok_and(|id| archive::checkpoint_id(&self.file) == Some(id))
+    }
+
+    /// Whether the user has put a file beside the directories of an open wallet.
+    pub fn has_other_file(&self) -> bool {
+        self.file.exists() && !self.has_checkpoint()
+    }
+
+    /// Replaces the file of an open wallet with a checkpoint.
+    pub fn write_checkpoint(&self, mut parts: Vec<Part>) -> Result<(), ArchiveError> {
+        let id_file = self.dir.join(CHECKPOINT_ID);
+        if !self.has_checkpoint() {
+            let id: [u8; 16] = entropy::bytes();
+            durable::write(&id_file, &[&id]).map_err(archive::io(&id_file))?;
+        }
+        if let Some(own) = parts.first_mut() {
+            own.set_checkpoint_id(fs::read(&id_file).map_err(archive::io(&id_file))?);
+        }
         let part = self.part();
-        if !part.exists() {
+        let written =
+            durable::write(&part, &[&archive::encode(parts)?]).and_then(|()| durable::rename(&part, &self.file));
+        if written.is_err() {
+            let _ = fs::remove_file(&part);
+        }
+        written.map_err(archive::io(&self.file))
+    }
+
+    fn set_aside(&self, paths: &[PathBuf], why: &str) -> Result<(), ContainerError> {
+        let base = self.base();
+        if !paths.is_empty() {
+            tracing::warn!("setting aside wallet files in {}: {why}", base.display());
+        }
+        let mut aside = SetAside::under(base);
+        paths.iter().try_for_each(|path| aside.take(path).map(drop).map_err(io(path)))
+    }
+
+    /// Sets the unpacked files aside. The databases go before the marker, without which they would count as leftovers.
+    fn set_directories_aside(&self, why: &str) -> Result<(), ContainerError> {
+        let mut paths = archive::parts_in(&self.dir).map_err(io(&self.dir))?;
+        paths.sort_by_key(|path| path.is_file());
+        self.set_aside(&paths, why)
+    }
+
+    fn is_in_use(&self) -> bool {
+        directory::is_ours(&self.dir) && is_in_use(&self.dir.join("db"))
+    }
+
+    /// Recovers from a crash during packing or unpacking.
+    fn recover(&self) -> Result<(), ContainerError> {
+        let part = self.part();
+        if !part.exists() || self.is_in_use() {
             return Ok(());
         }
         if directory::is_complete(&self.dir) {
             return fs::remove_file(&part).map_err(io(&part));
         }
-        self.clear().await?;
+        // A copy may have caught it half written, or a snapshot may have brought another file.
+        let is_newer = || self.has_checkpoint() && archive::read_parts(&part, Unpack::OpenClosed).is_ok();
+        if self.file.exists() && !is_newer() {
+            return self.set_aside(&[part], "the wallet's file takes precedence over an unfinished one");
+        }
         durable::rename(&part, &self.file).map_err(io(&part))
     }
 
-    /// Removes the unpacked files, unless the database is in use.
-    async fn clear(&self) -> Result<(), ContainerError> {
-        // Any other error comes from a database that a crash left half removed or half written.
-        if directory::is_ours(&self.dir) && matches!(WalletDb::open(&self.dir.join("db")), Err(StoreError::InUse(_))) {
+    /// Clears away the unpacked files beside a packed wallet, unless the database is in use.
+    pub async fn clear(&self) -> Result<(), ContainerError> {
+        if self.is_in_use() {
             return Err(ContainerError::InUse);
+        }
+        self.recover()?;
+        if archive::checkpoint_id(&self.file).is_some() {
+            self.set_directories_aside("they are incomplete, but may be newer than the wallet's file")?;
         }
         remove_parts(&self.dir).await
     }
 
     /// Unpacks the wallet into its directory if it is packed. Returns the databases that this has opened.
-    pub async fn unpack(&self) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+    pub async fn unpack(&self, network: Network) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+        let is_regtest = network == Network::Regtest;
         let usual = self.file.with_file_name(FILE);
-        if usual != self.file && is_container(&usual).unwrap_or(false) {
+        if usual == self.file || !is_container(&usual).unwrap_or(false) {
+            return self.unpack_file(is_regtest).await;
+        }
+        if !is_regtest || self.is_in_use() {
             return Err(ContainerError::TwoFiles(self.file.clone()));
         }
-        self.recover().await?;
-        if directory::is_complete(&self.dir) {
-            // No file should exist: a networked member's share has none, and a wallet that was not closed had its file
-            // removed when it was opened.
-            return if self.file.exists() { Err(ContainerError::Both(self.file.clone())) } else { Ok(Vec::new()) };
+        archive::read_parts(&usual, Unpack::OpenClosed)?;
+        self.set_aside(std::slice::from_ref(&self.file), "a Keyless wallet has replaced Bitcoin Core's wallet.dat")?;
+        Self { file: usual, ..self.clone() }.unpack_file(is_regtest).await
+    }
+
+    async fn unpack_file(&self, is_regtest: bool) -> Result<Vec<Arc<WalletDb>>, ContainerError> {
+        self.recover()?;
+        if directory::is_complete(&self.dir)
+            && let Some(databases) = self.keep_directories(is_regtest)?
+        {
+            return Ok(databases);
         }
         if !is_container(&self.file).map_err(io(&self.file))? {
             return Ok(Vec::new());
         }
+        let parts = archive::read_parts(&self.file, Unpack::OpenClosed)?;
         self.clear().await?;
-        let databases = match archive::unpack(&self.file, &self.dir, archive::Unpack::OpenClosed) {
+        let databases = match archive::write_parts(&parts, &self.dir) {
             Ok(databases) => databases,
             Err(error) => {
                 self.clear().await?;
                 return Err(error.into());
             }
         };
+        if is_regtest {
+            directory::set_complete(&self.dir)?;
+            if self.write_checkpoint(parts).is_ok() {
+                return Ok(databases);
+            }
+            // The wallet works without one. The loaded wallet tries again, and reports the error.
+        }
         let part = self.part();
         durable::rename(&self.file, &part).map_err(io(&part))?;
         directory::set_complete(&self.dir)?;
         fs::remove_file(&part).map_err(io(&part))?;
+        Ok(databases)
+    }
+
+    /// Decides between complete directories and the file. Returns the databases that this has opened, or `None` after setting
+    /// the directories aside.
+    fn keep_directories(&self, is_regtest: bool) -> Result<Option<Vec<Arc<WalletDb>>>, ContainerError> {
+        let is_share = directory::is_ours(&self.dir)
+            && !archive::is_self_contained(&self.dir)
+            && !self.dir.join(CHECKPOINT_ID).is_file();
+        if !is_regtest || is_share || self.is_in_use() {
+            return if self.has_other_file() {
+                Err(ContainerError::Both(self.file.clone()))
+            } else {
+                Ok(Some(Vec::new()))
+            };
+        }
+        // git and zip files lose the modes.
+        for (_, dir) in archive::part_dirs(&self.dir).map_err(io(&self.dir))? {
+            for key in ["identity", SEAL_KEY].map(|name| dir.join(name)) {
+                durable::make_private(&key).map_err(io(&key))?;
+            }
+        }
+        let parts = archive::read_parts(&self.file, Unpack::OpenClosed);
+        if self.has_other_file() {
+            parts?;
+            self.set_directories_aside("another wallet file was put beside a wallet that was not closed")?;
+            return Ok(None);
+        }
+        let Ok(checkpoint) = parts else { return Ok(Some(Vec::new())) };
+        let databases = intact::open(&self.dir, &checkpoint, SetAside::under(self.base()))?;
+        if databases.is_none() {
+            self.set_directories_aside("some are missing or damaged, so the wallet returns to its checkpoint")?;
+        }
         Ok(databases)
     }
 
@@ -224,6 +343,9 @@ impl Location {
             open.iter().map(|(name, dir, db)| archive::read_part(dir, name, db)).collect::<Result<Vec<_>, _>>()?;
         let part = self.part();
         durable::write(&part, &[&archive::encode(parts)?]).map_err(io(&part))?;
+        if self.has_other_file() {
+            self.set_aside(std::slice::from_ref(&self.file), "a file was put there while the wallet was loaded")?;
+        }
         // From here on the file is authoritative.
         directory::unset_complete(&self.dir)?;
         durable::rename(&part, &self.file).map_err(io(&part))?;

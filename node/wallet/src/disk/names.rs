@@ -11,6 +11,7 @@ use keyless_cosigner::share::names::{self as share_names, PATHS};
 use crate::core_wallet::Format;
 use crate::disk::archive::{FILE, FILE_BESIDE_CORE};
 use crate::disk::container::{self, Location};
+use crate::set_aside::SET_ASIDE;
 
 /// Maximum directory depth searched for wallets.
 const MAX_DEPTH: usize = 32;
@@ -156,7 +157,7 @@ fn scan(wallets: &Path, dir: &Path, depth: usize, found: &mut Vec<String>) -> st
 
 fn scan_entry(wallets: &Path, path: &Path, depth: usize, found: &mut Vec<String>) -> std::io::Result<()> {
     let name = path.strip_prefix(wallets).ok().and_then(Path::to_str);
-    let Some(name) = name.filter(|name| !is_reserved(name)) else { return Ok(()) };
+    let Some(name) = name.filter(|name| !is_reserved(name) && !path.ends_with(SET_ASIDE)) else { return Ok(()) };
     if !fs::metadata(path)?.is_dir() {
         // A legacy wallet can be a file of any name. Core does not list its own backups, which end in `.bak`.
         if depth == 0 && name != FILE && !name.ends_with(".bak") && Format::of(path) == Some(Format::Berkeley) {

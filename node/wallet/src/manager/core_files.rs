@@ -15,7 +15,7 @@ use crate::manager::checks::UnusableCause;
 use crate::manager::core_copy::{self, CopyState};
 
 /// The entries of `listwalletdir`. A wallet that cannot be loaded as it is has a warning.
-pub(crate) fn list(node: &NodeServices) -> Vec<WalletOnDisk> {
+pub(crate) fn list(node: &NodeServices, loaded: Vec<String>) -> Vec<WalletOnDisk> {
     let obstacle = |name: &str| {
         let location = node.options.location(name);
         let file = location.core_file().filter(|_| !location.has_wallet())?;
@@ -24,8 +24,12 @@ pub(crate) fn list(node: &NodeServices) -> Vec<WalletOnDisk> {
             Err(error) => Some(error.to_string()),
         }
     };
-    let names = names::list(node.options.wallets_dir()).into_iter();
-    names.map(|name| WalletOnDisk { warnings: obstacle(&name).into_iter().collect(), name }).collect()
+    let roots = node.options.roots();
+    let mut names = names::list(roots.current());
+    // Core lists no wallet that was created before `wallets/`, and cannot load one.
+    names.extend(loaded.into_iter().filter(|name| roots.of(name) != roots.current()));
+    names.sort();
+    names.into_iter().map(|name| WalletOnDisk { warnings: obstacle(&name).into_iter().collect(), name }).collect()
 }
 
 pub(crate) fn read(node: &NodeServices, file: &Path) -> Result<CoreWallet, CoreWalletError> {

@@ -11,6 +11,7 @@ use keyless_p2p::cosigners::PeerId;
 
 use crate::durable;
 use crate::node_files::{FORMAT, FORMAT_FILE, NodeFiles, NodeFilesError, io_error, resolved};
+use crate::set_aside::SetAside;
 
 /// One file and its new place.
 #[derive(Debug)]
@@ -25,6 +26,18 @@ impl NodeFiles {
         self.check_format()?;
         let unmoved = self.pending_moves()?.into_iter().find(|file| file.new == self.identity());
         Ok(unmoved.map_or_else(|| self.identity(), |file| file.old))
+    }
+
+    /// Makes the key files usable after git, a zip or a snapshot. Only for a node whose keys protect nothing.
+    pub fn adopt_copied_keys(&self) -> Result<(), NodeFilesError> {
+        self.check_format()?;
+        // A snapshot of the first release was unpacked over this directory.
+        let mut aside = SetAside::under(&self.dir);
+        while let Err(NodeFilesError::Conflict { new, .. }) = self.pending_moves() {
+            aside.take(&new).map_err(io_error(&new))?;
+        }
+        let keys = [self.find_identity()?, self.seal_key()];
+        keys.iter().try_for_each(|key| durable::make_private(key).map_err(io_error(key)))
     }
 
     /// Brings the files to this release's layout and returns what was moved. The caller holds the data directory's

@@ -261,6 +261,7 @@ impl WalletHandle for Handle {
         let passphrase = passphrase.to_owned();
         self.run(async move |loaded| {
             loaded.passphrase.encrypt(&passphrase).await?;
+            loaded.checkpoint.update();
             loaded.automatic_backup.run(Some(&passphrase)).await;
             Ok::<_, PassphraseError>(())
         })
@@ -286,6 +287,7 @@ impl WalletHandle for Handle {
         let (old, new) = (old.to_owned(), new.to_owned());
         self.run(async move |loaded| {
             loaded.passphrase.change_passphrase(&old, &new).await?;
+            loaded.checkpoint.update();
             loaded.automatic_backup.run(Some(&new)).await;
             Ok::<_, PassphraseError>(())
         })

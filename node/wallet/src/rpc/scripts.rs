@@ -26,7 +26,10 @@ impl ScriptWallet for Handle {
     }
 
     async fn import_descriptor(&self, request: DescriptorRequest) -> Result<Imports> {
-        self.run(async move |loaded| loaded.importer.import(request).await).await
+        self.run(async move |loaded| {
+            loaded.importer.import(request).await.inspect(|_| loaded.checkpoint.update_if_small())
+        })
+        .await
     }
 
     async fn add_hd_key(&self, xprv: Option<Zeroizing<String>>) -> Result<String> {

@@ -100,7 +100,7 @@ impl Wallets for WalletManager {
     }
 
     async fn list_dir(&self) -> Result<Vec<WalletOnDisk>> {
-        run(self, async move |this| Ok::<_, RpcError>(core_files::list(&this.node))).await
+        run(self, async move |this| Ok::<_, RpcError>(core_files::list(&this.node, this.registry.names()))).await
     }
 
     fn get(&self, name: &str) -> Option<Arc<dyn WalletHandle>> {

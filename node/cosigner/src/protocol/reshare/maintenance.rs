@@ -6,7 +6,7 @@ use crate::error::QuorumError;
 use crate::protocol::reshare::helpers::Helpers;
 use crate::protocol::reshare::reconcile::{self, Left};
 use crate::protocol::reshare::{bans, change, join, repair, restore, schedule};
-use crate::protocol::rollback;
+use crate::protocol::{repair_wait, rollback};
 use crate::session::admission::limits::Automatic;
 use crate::share::changes::{self, Goal};
 use crate::share::epoch::EpochState;
@@ -55,21 +55,20 @@ pub async fn reconcile_all(cx: ShareChanges<'_>) {
 /// Starts an automatic repair in the background when this member's share is stale, or unusable after a rollback. Does
 /// nothing if repairs are left to the operator, one is waiting for approval, or an attempt has just failed.
 fn catch_up(cx: ShareChanges<'_>, share_state: &EpochState, why: &str) {
-    let is_suspended = share_state.suspended().contains(&cx.me());
-    let waits_for_word = share_state.enforcer().awaits_operator(share_state.epoch());
-    if !cx.settings.membership().repairs_itself || share_state.share().is_none() || is_suspended || waits_for_word {
+    if !repair_wait::is_automatic(cx.settings, cx.me(), share_state) {
         return;
     }
     let is_current = cx.shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() == share_state.epoch());
     let is_requested = |change: changes::Change| change.is_waiting() && matches!(change.goal, Goal::Repair { .. });
     if !is_current || cx.changes.latest(share_state.name()).is_some_and(is_requested) {
-        return;
+        return share_state.later().set_repair_stalled(true);
     }
     // The previous attempt may still be running.
     let Some(one_at_a_time) = cx.locks.try_lock(LockKey::OwnRepair(share_state.wallet())) else { return };
     if !cx.limits.may_try(share_state.wallet(), Automatic::Repair) {
         return;
     }
+    share_state.later().set_repair_stalled(false);
     let (wallet, mine) = (share_state.name().to_owned(), share_state.epoch());
     tracing::warn!(wallet, %mine, why, "asking the others to deal this member a new share");
     cx.spawn(async move |cx| {
@@ -83,7 +82,11 @@ fn catch_up(cx: ShareChanges<'_>, share_state: &EpochState, why: &str) {
         };
         let goal = Goal::Repair { lost: None, fingerprint: None };
         let wait = |error| change::wait_if_unapproved(cx.tracking(), &wallet, own.as_deref(), goal, started, error);
-        match repair.await.map_err(wait) {
+        let repaired = repair.await.map_err(wait);
+        if let Some(own) = &own {
+            own.later().set_repair_stalled(repaired.is_err());
+        }
+        match repaired {
             Ok(done) => {
                 tracing::info!(wallet, epoch = %done.keys.epoch, "this member's share was repaired")
             }

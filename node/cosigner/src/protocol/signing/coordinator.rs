@@ -37,6 +37,7 @@ use crate::env::{Instant, caller, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::idempotency;
+use crate::protocol::repair_wait;
 use crate::protocol::signing::attempt::{members_of, needs_ecdsa, session_kind};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::chunks::CHUNK;
@@ -132,7 +133,9 @@ async fn coordinate(
     released: &Cell<bool>,
     tracker: &Tracker<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
-    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
+    if let Some(refusal) = share_state.own_refusal(&cx.me())
+        && !(refusal == Refusal::RolledBack && repair_wait::is_under_way(cx.links(), share_state))
+    {
         return Err(QuorumError::OwnRefusal(refusal));
     }
     let started = Instant::now();
@@ -160,7 +163,7 @@ async fn coordinate(
             Delegation::None | Delegation::ToOthers => (&[][..], tracker.begin(&checked, terms.approval_seconds)?),
         };
         let checked = Checked { request: repeated_id(&checked.request, repeat), ..checked };
-        let began = Instant::now();
+        let began = Cell::new(Instant::now());
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
         epoch_retry::across(cx.peers, cx.shares, share_state, async |share_state, other_epoch| {
@@ -176,7 +179,7 @@ async fn coordinate(
                 checked: checked.clone(),
                 terms,
                 time,
-                deadline: Cell::new(began + time),
+                deadline: Cell::new(began.get() + time),
                 answers_by: started + Duration::from_secs(terms.approval_seconds),
                 agreed: RefCell::default(),
                 approvals: RefCell::new(approvals.to_vec()),
@@ -192,7 +195,12 @@ async fn coordinate(
                 repeat,
                 is_last_chunk: number + 1 == count,
             };
-            request.run().await
+            let result = request.run().await;
+            if other_epoch.calls_for_repair(&result) && request.await_repair().await? {
+                other_epoch.note_repaired();
+                began.set(Instant::now());
+            }
+            result
         })
         .await
     };
@@ -265,6 +273,7 @@ struct Request<'a> {
 impl Request<'_> {
     async fn run(&self) -> Result<Vec<Signature>, QuorumError> {
         self.check_standing()?;
+        self.share_state.check_not_rolled_back().map_err(QuorumError::OwnRefusal)?;
         if self.terms.delegation == Delegation::ToOthers {
             return self.delegate().await;
         }

@@ -326,10 +326,12 @@ async fn wallet_file_survives_crash_while_opening_or_closing() {
     node.manager.unload("w", None).await.unwrap();
     node.manager.load("w", None).await.unwrap();
     assert_eq!(node.balance("w").await, Amount::from_int_btc(200));
-    // A wallet file placed next to a wallet that was not closed: there is no way to tell which one is intended.
+    // A wallet file placed next to a wallet that is loaded: closing sets it aside.
     std::fs::write(dir.join("wallet.dat"), &packed).unwrap();
     node.manager.unload("w", None).await.unwrap();
-    assert_eq!(entries(&dir), ["wallet.dat"], "closing replaces it");
+    assert_eq!(std::fs::read(dir.join(".set-aside/1/wallet.dat")).unwrap(), packed);
+    std::fs::remove_dir_all(dir.join(".set-aside")).unwrap();
+    assert_eq!(entries(&dir), ["wallet.dat"]);
     let mut damaged = packed.clone();
     *damaged.last_mut().unwrap() ^= 1;
     std::fs::write(dir.join("wallet.dat"), damaged).unwrap();

@@ -13,11 +13,11 @@ use tss_wallet::MemberId;
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, QuorumError};
-use crate::protocol::gossip;
 use crate::protocol::link_wait::{self, LinkWait, Need};
 use crate::protocol::signing::attempt::needs_ecdsa;
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
+use crate::protocol::{gossip, repair_wait};
 use crate::session::table::Inbound;
 use crate::timeouts::{CATCH_UP_GRACE, CATCH_UP_POLL, MAX_SIGNING_SESSION, gap_within};
 use crate::validate::mempool::{is_about_coins, may_need_a_block, unconfirmed_ancestors};
@@ -28,6 +28,7 @@ const MAX_RETRIES: u32 = 5;
 
 /// The states that `listsigningsessions` shows meanwhile.
 const FOR_COSIGNERS: &str = "waiting for co-signers";
+const FOR_REPAIR: &str = "waiting for a share repair";
 const QUEUED: &str = "queued";
 
 /// What one request knows about members that lag.
@@ -57,6 +58,12 @@ impl<'a> Request<'a> {
     /// Waits until enough members are online to sign, if they are expected.
     pub(super) async fn await_links(&self) -> Result<(), QuorumError> {
         self.unless_stopped(FOR_COSIGNERS, link_wait::for_threshold(self.cx.links(), self.share_state)).await
+    }
+
+    /// Waits for an automatic repair of this member's share. Returns whether there is a newer share.
+    pub(super) async fn await_repair(&self) -> Result<bool, QuorumError> {
+        self.unless_stopped(FOR_REPAIR, repair_wait::until_repaired(self.cx.links(), self.cx.shares, self.share_state))
+            .await
     }
 
     /// Waits for this member's earlier requests. That time does not count toward the signing timeout.
