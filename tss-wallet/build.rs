@@ -35,21 +35,39 @@ mod rocksdb {
         "HAVE_ALIGNED_NEW",
     ];
 
+    /// Only C functions that the store never calls refer to these, and the linker drops those functions.
+    const UNUSED: [&str; 9] = [
+        "utilities/backup/",
+        "utilities/blob_db/",
+        "utilities/cache_dump_load",
+        "utilities/checkpoint/",
+        "utilities/option_change_migration/",
+        "utilities/persistent_cache/",
+        "utilities/simulator_cache/",
+        "utilities/sorted_run_builder/",
+        "utilities/transactions/",
+    ];
+
+    /// The database itself needs this one.
+    const NEEDED: &str = "utilities/transactions/snapshot_checker.cc";
+
     pub fn build() -> Result<()> {
         let source = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
         // Unoptimized, most of a unit's time goes to its headers, so larger units pay.
-        let (opt_level, unit_bytes) = if env::var("PROFILE")? == "release" { (2, 250_000) } else { (0, 1_000_000) };
+        let is_release = env::var("PROFILE")? == "release";
+        let (opt_level, unit_bytes, left_out): (_, _, &[&str]) =
+            if is_release { (2, 250_000, &[]) } else { (0, 1_800_000, &UNUSED) };
         // Clippy and each set of features get an `OUT_DIR` of their own, `<profile>/build/<crate>/out`. They share one library.
         let out = PathBuf::from(env::var("OUT_DIR")?);
         let directory = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?.join("rocksdb");
         let stamp = directory.join("built-from");
-        let inputs = format!("{} -O{opt_level} {}\n", source.display(), DEFINES.join(" "));
+        let inputs = format!("{} -O{opt_level} {DEFINES:?} {left_out:?}\n", source.display());
         if !fs::read_to_string(&stamp).is_ok_and(|built| built == inputs) {
             if directory.exists() {
                 fs::remove_dir_all(&directory)?;
             }
             fs::create_dir_all(&directory)?;
-            let units = write_units(&source, &directory, unit_bytes)?;
+            let units = write_units(&source, &directory, unit_bytes, left_out)?;
             compiler(&source)?.opt_level(opt_level).files(units).out_dir(&directory).try_compile("rocksdb")?;
             fs::write(stamp, inputs)?;
         }
@@ -59,12 +77,15 @@ mod rocksdb {
     }
 
     /// Writes files that each include about `unit_bytes` of RocksDB's source.
-    fn write_units(source: &Path, directory: &Path, unit_bytes: u64) -> Result<Vec<PathBuf>> {
+    fn write_units(source: &Path, directory: &Path, unit_bytes: u64, left_out: &[&str]) -> Result<Vec<PathBuf>> {
         let mut texts = Vec::new();
         let mut text = format!("#include \"{}\"\n", source.join("build_version.cc").display());
         let mut bytes = 0;
         let list = fs::read_to_string(source.join("rocksdb_lib_sources.txt"))?;
         for file in list.split_whitespace().filter(|file| !file.contains("build_version")) {
+            if file != NEEDED && left_out.iter().any(|prefix| file.starts_with(prefix)) {
+                continue;
+            }
             if bytes >= unit_bytes {
                 texts.push(std::mem::take(&mut text));
                 bytes = 0;
@@ -83,7 +104,15 @@ mod rocksdb {
 
     fn compiler(source: &Path) -> Result<cc::Build> {
         let mut build = cc::Build::new();
-        build.cpp(true).std("c++20").debug(false).warnings(false).cargo_metadata(false).flags(["-w", "-include", "cstdint"]);
+        build
+            .cpp(true)
+            .std("c++20")
+            .debug(false)
+            .warnings(false)
+            .cargo_metadata(false)
+            .flags(["-w", "-include", "cstdint"]);
+        // Makes GCC collect its own garbage less often.
+        build.flag("--param=ggc-min-heapsize=1000000");
         build.includes([&source.join("rocksdb"), &source.join("rocksdb/include"), source]);
         build.include(env::var("DEP_LZ4_INCLUDE")?);
         for name in DEFINES {

@@ -53,6 +53,9 @@ fn main() -> Result<()> {
     println!("cargo:rerun-if-changed=cmake");
     println!("cargo:rerun-if-changed=shim");
     println!("cargo:rerun-if-env-changed=KEYLESS_CORE_BUILD");
+    if env::var("CARGO_CFG_TARGET_OS")? != "linux" {
+        return Err("Keyless runs only on Linux".into());
+    }
     let source = core_source()?;
     let build = core_build_dir()?;
     configure_core(&source, &build)?;
@@ -118,9 +121,6 @@ fn configure_core(source: &Path, build: &Path) -> Result<()> {
     command.arg(format!("-DKEYLESS_DEV_PROFILE={}", env::var("PROFILE")? != "release"));
     if !build.join("CMakeCache.txt").exists() && found("ninja") {
         command.args(["-G", "Ninja"]);
-    }
-    if found("ccache") {
-        command.args(["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]);
     }
     run(&mut command)
 }

@@ -1,7 +1,9 @@
 # Cargo's dev profile: the same sources, compiled as fast as possible. Hashes, ciphers and libsecp256k1 stay optimized.
 
-# Compiles all of a target's files that are in no group yet as one unit, except those named after the target.
-function(keyless_group_rest target)
+# Compiles a target as one unit, but for two kinds of file whose names would clash with the others'. The groups after SECOND
+# form a second unit, and each file after ALONE keeps an object of its own.
+function(keyless_merge target)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SECOND;ALONE")
   get_target_property(files ${target} SOURCES)
   get_target_property(directory ${target} SOURCE_DIR)
   set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
@@ -10,23 +12,28 @@ function(keyless_group_rest target)
     cmake_path(ABSOLUTE_PATH file BASE_DIRECTORY "${directory}" NORMALIZE)
     cmake_path(GET file STEM name)
     get_source_file_property(group "${file}" TARGET_DIRECTORY ${target} UNITY_GROUP)
-    if(NOT group AND NOT name IN_LIST ARGN)
-      set_source_files_properties("${file}" TARGET_DIRECTORY ${target} PROPERTIES UNITY_GROUP rest)
+    if(group IN_LIST arg_SECOND)
+      set_source_files_properties("${file}" TARGET_DIRECTORY ${target} PROPERTIES UNITY_GROUP second)
+    elseif(NOT name IN_LIST arg_ALONE)
+      set_source_files_properties("${file}" TARGET_DIRECTORY ${target} PROPERTIES UNITY_GROUP first)
     endif()
   endforeach()
 endfunction()
 
-# The shim defines dummywallet's symbols, so that file needs an object of its own.
-keyless_group_rest(bitcoin_node dummywallet)
-keyless_group_rest(bitcoin_common)
-keyless_group_rest(bitcoin_consensus)
-keyless_group_rest(bitcoin_util)
-keyless_group_rest(leveldb)
-keyless_group_rest(univalue)
+# The shim defines dummywallet's symbols.
+keyless_merge(bitcoin_node SECOND chain_rpc other_rpc startup network indexes ALONE dummywallet)
+keyless_merge(bitcoin_common SECOND signing)
+keyless_merge(bitcoin_consensus)
+keyless_merge(bitcoin_util)
+keyless_merge(leveldb)
+keyless_merge(univalue)
 
+# The parameter makes GCC collect its own garbage less often.
 foreach(target bitcoin_node bitcoin_common bitcoin_consensus bitcoin_util bitcoin_clientversion leveldb minisketch univalue
     keyless_shim bitcoind bitcoin-cli bitcoin_cli)
-  target_compile_options(${target} PRIVATE -O0 -w)
+  target_compile_options(${target} PRIVATE -O0 -w --param=ggc-min-heapsize=1000000)
 endforeach()
+# Without inlining, Core's hardening would guard every tiny accessor.
+target_compile_options(core_interface INTERFACE -fno-stack-protector -fcf-protection=none)
 target_compile_options(secp256k1 PRIVATE -g0)
 target_compile_options(secp256k1_precomputed PRIVATE -g0 -w)
