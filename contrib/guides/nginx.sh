@@ -1,4 +1,4 @@
-# The nginx configuration of access.md carries the console's pages and its WebSocket.
+# The nginx configuration of access.md carries the console's pages, its WebSocket and large backups.
 # shellcheck source=contrib/guides/common.bash
 . "$(dirname "$0")/common.bash"
 
@@ -23,3 +23,21 @@ handshake=$(browse --include --max-time 2 --header 'Connection: Upgrade' --heade
     --header 'Origin: https://treasury.example.com' --header 'Sec-WebSocket-Version: 13' \
     --header "Sec-WebSocket-Key: $(openssl rand -base64 16)" --user "$(cat node/.bitcoin/.cookie)" https://treasury.example.com/ws || true)
 prints '101 Switching Protocols' echo "$handshake"
+
+# A backup of 5 MB is verified and restored on a new machine.
+stop node
+new_quorum
+for _ in $(seq 70); do cli carol getnewaddress "$(openssl rand -base64 75000 | tr -d '\n')" >/dev/null; done
+cli carol backupwallet "$work/backup"
+[ "$(stat --format %s backup)" -ge 5000000 ] || fail "the backup is smaller than 5 MB"
+stop carol
+printf '%s\n' uibind=127.0.0.1:8337 uiorigin=https://treasury.example.com | sed 's/^/regtest./' | configure spare
+new_node spare
+browse --location --output page "$(cli spare -ui)"
+csrf=$(browse https://treasury.example.com/ | sed -n 's/.*name="csrf" value="\([0-9a-f]*\)".*/\1/p')
+upload() {
+    { echo "csrf=$csrf&$2"; cat backup; } |
+        browse --location --header 'Origin: https://treasury.example.com' --data-binary @- "https://treasury.example.com/recovery/$1"
+}
+prints 'The backup is valid' upload verify ''
+prints 'The backup is restored' upload restore "own_name=carol&bind=127.0.0.1:0&codes=$(code alice)%0A$(code bob)"

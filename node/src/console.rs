@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use keyless_console::{CallError, Config, Console, Feed, Node, Origin, StartError, Tls};
 use keyless_kernel::Args;
-use keyless_p2p::cosigners::{self, address};
+use keyless_p2p::cosigners::{self, Lookup, address};
 use keyless_rpc::error::{Cause, CoreCause, Explained, Reason};
 use keyless_rpc::server::Gateway;
 use keyless_rpc::subnet::parse_address;
@@ -149,5 +149,12 @@ impl Node for Backend {
 
     fn name(&self, peer_id: &str) -> Option<String> {
         self.1.label(&peer_id.parse().ok()?)
+    }
+
+    fn name_clashes(&self, peer_id: &str) -> bool {
+        self.name(peer_id).is_some_and(|name| match self.1.lookup(&name) {
+            Lookup::Member(peer) | Lookup::Announced(peer) => peer.to_string() != peer_id,
+            _ => true,
+        })
     }
 }

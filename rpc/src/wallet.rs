@@ -80,6 +80,7 @@ mod spending;
 mod stuck;
 mod sweep;
 mod unavailable;
+mod unusual;
 mod updating;
 
 #[cfg(test)]

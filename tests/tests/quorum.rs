@@ -1,6 +1,8 @@
 //! Three `keylessd` processes that are one wallet, beside a bitcoind that knows nothing of quorums.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "quorum/approving.rs"]
+mod approving;
 #[path = "quorum/bad_days.rs"]
 mod bad_days;
 #[path = "quorum/console.rs"]

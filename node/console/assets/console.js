@@ -1,4 +1,4 @@
-// Live updates, local times, copy buttons, file choosers and the theme switch. Every page is rendered by the node: this
+// Live updates, local times, copy buttons, file choosers, the theme and the unit. Every page is rendered by the node: this
 // script fetches the current page again when a subscription reports a change, and patches the differences into the
 // document.
 "use strict";
@@ -42,6 +42,21 @@
   }
 
   /**
+   * Rewrites times, and amounts for a reader who prefers sats. Fields of forms keep the unit that their label names.
+   * @param {Document} page
+   */
+  function localize(page) {
+    localizeTimes(page);
+    if (localStorage.getItem("unit") !== "sat") return;
+    page.querySelector("[data-switch-unit]")?.replaceChildren("Show BTC");
+    for (const figure of page.querySelectorAll("[data-sat]")) {
+      figure.textContent = Number(figure.getAttribute("data-sat")).toLocaleString("en").replace("-", "−");
+      figure.removeAttribute("data-zeros");
+      figure.closest(".amount")?.querySelector(".unit")?.replaceChildren("sats");
+    }
+  }
+
+  /**
    * Whether `current` may be updated to show `next`. A form is never changed in place, so that a button cannot come to
    * mean something else.
    * @param {Node} current
@@ -64,7 +79,7 @@
       if (current.nodeValue !== next.nodeValue) current.nodeValue = next.nodeValue;
       return;
     }
-    if (current.matches("form, #menu, #offline")) return;
+    if (current.matches("form, #menu, #offline, #failure")) return;
     for (const name of new Set([...current.getAttributeNames(), ...next.getAttributeNames()])) {
       const value = next.getAttribute(name);
       if (name === "open" || value === current.getAttribute(name)) continue;
@@ -99,7 +114,9 @@
         const response = await fetch(location.href);
         if (response.status === 401) return location.reload();
         const next = new DOMParser().parseFromString(await response.text(), "text/html");
-        localizeTimes(next);
+        // A proxy answers with a page of its own while the node is down.
+        if (!next.body.hasAttribute("data-live")) throw new Error(response.statusText);
+        localize(next);
         document.title = next.title;
         const requests = [...document.querySelectorAll(".request")];
         patch(document.body, next.body);
@@ -179,14 +196,28 @@
    */
   async function upload(form, file) {
     const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
-    try {
-      const response = await fetch(form.action, { method: "POST", body: new Blob([`${fields}\n`, file]) });
-      // Without a redirect the login has ended, which the page then says.
-      location.assign(response.redirected ? response.url : location.href);
-    } catch {
-      form.ariaBusy = null;
-      alert(`${file.name} could not be sent to the node. Try again.`);
-    }
+    const failure = document.getElementById("failure");
+    failure?.toggleAttribute("hidden", true);
+    const body = new Blob([`${fields}\n`, file]);
+    const response = await fetch(form.action, { method: "POST", body }).catch(() => undefined);
+    if (response?.redirected) return location.assign(response.url);
+    form.ariaBusy = null;
+    failure?.replaceChildren(`The upload of ${file.name} has failed. ${causeOf(response?.status)}`);
+    failure?.toggleAttribute("hidden", false);
+  }
+
+  /** @param {number | undefined} status The HTTP status of a failed upload, if there was an answer. */
+  function causeOf(status) {
+    const limit = "Raise the proxy's limit (client_max_body_size in nginx), and try again.";
+    if (status === undefined) return "The connection broke. Check the node, and the size limit of any proxy before it.";
+    if (status === 413) return `It is larger than the proxy before the node allows. ${limit}`;
+    if (status === 401 || status === 403) return "This login has ended, or may not do that. Reload the page.";
+    return `The answer was HTTP ${status}. Reload the page to see whether the node has acted on it.`;
+  }
+
+  function switchUnit() {
+    localStorage.setItem("unit", localStorage.getItem("unit") === "sat" ? "btc" : "sat");
+    void refresh();
   }
 
   function switchTheme() {
@@ -201,6 +232,7 @@
     else if (button.dataset.confirm && !confirm(button.dataset.confirm)) event.preventDefault();
     else if (button.hasAttribute("data-copy")) void copy(button);
     else if (button.hasAttribute("data-switch-theme")) switchTheme();
+    else if (button.hasAttribute("data-switch-unit")) switchUnit();
     else if (button.id === "menu") button.ariaExpanded = String(button.ariaExpanded !== "true");
   });
 
@@ -224,7 +256,7 @@
   });
 
   document.addEventListener("DOMContentLoaded", () => {
-    localizeTimes(document);
+    localize(document);
     if (!document.body.hasAttribute("data-live")) return;
     subscribe();
     setInterval(refresh, POLL_MS);

@@ -7,7 +7,8 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | `json` | accessors for RPC results |
+//! | `results` | the types of RPC results |
+//! | `wording` | the node's messages in the console's words |
 //! | `node`, `feed` | the interface to the node: calls and events |
 //! | `offers` | which pages and forms a role is offered |
 //! | `origin`, `tls`, `config` | the names under which the console is served, its certificate and its settings |
@@ -20,6 +21,7 @@
 //! | `cookie` | the session cookie |
 //! | `standalone` | pages without navigation: the login page and refusals |
 //! | `page` | the context of a page request: session, wallet, form and CSRF check |
+//! | `readiness` | a quorum, and whether it can sign |
 //! | `upload` | forms with a backup file |
 //! | `view` | the layout, and components that show a request or an RPC result |
 //! | `login` | logging in and out |
@@ -35,7 +37,6 @@ mod cookie;
 mod feed;
 mod form;
 mod guard;
-mod json;
 mod login;
 mod markup;
 mod node;
@@ -44,6 +45,8 @@ mod origin;
 mod outcome;
 mod page;
 mod pages;
+mod readiness;
+mod results;
 mod server;
 mod sessions;
 mod socket;
@@ -52,6 +55,7 @@ mod subscriptions;
 mod tls;
 mod upload;
 mod view;
+mod wording;
 
 pub use config::Config;
 pub use feed::Feed;

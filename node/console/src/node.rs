@@ -4,7 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+
+use crate::results::payment::Request;
 
 /// The node's RPC server, as the console uses it.
 #[async_trait]
@@ -35,6 +39,11 @@ pub trait Node: Send + Sync + 'static {
     /// The name of a member, if it has one.
     fn name(&self, _peer_id: &str) -> Option<String> {
         None
+    }
+
+    /// Whether a member's name could also mean another member.
+    fn name_clashes(&self, _peer_id: &str) -> bool {
+        false
     }
 }
 
@@ -90,7 +99,11 @@ impl CallError {
     }
 }
 
-pub(crate) type CallResult<T = Value> = Result<T, CallError>;
+pub(crate) type CallResult<T> = Result<T, CallError>;
+
+pub(crate) fn unreadable(error: serde_json::Error) -> CallError {
+    CallError::internal(format!("The console cannot read the node's answer: {error}. Please report this."))
+}
 
 /// Makes calls as one user, for one wallet or none.
 #[derive(Clone)]
@@ -113,39 +126,64 @@ impl Client {
         self.node.call(&self.user, self.wallet.as_deref(), method, params).await
     }
 
-    pub async fn call(&self, method: &str, params: Value) -> CallResult {
-        let result = self.call_raw(method, &params.to_string()).await?;
-        serde_json::from_str(&result).map_err(|error| CallError::internal(format!("Bad result of {method}: {error}")))
+    pub async fn call<T: DeserializeOwned>(&self, method: &str, params: Value) -> CallResult<T> {
+        serde_json::from_str(&self.call_raw(method, &params.to_string()).await?).map_err(unreadable)
     }
 
     /// Calls a method without parameters.
-    pub async fn get(&self, method: &str) -> CallResult {
+    pub async fn get<T: DeserializeOwned>(&self, method: &str) -> CallResult<T> {
         self.call(method, json!([])).await
+    }
+
+    /// Calls a method for its effect, and returns its warnings.
+    pub async fn act(&self, method: &str, params: Value) -> CallResult<Vec<String>> {
+        let result: Value = self.call(method, params).await?;
+        result.get("warnings").map_or(Ok(Vec::new()), Vec::deserialize).map_err(unreadable)
+    }
+
+    /// For a part of a page that a whitelist may leave out. Any other failure is an error.
+    pub async fn if_allowed<T: DeserializeOwned>(&self, method: &str, params: Value) -> CallResult<Option<T>> {
+        if self.may_call(method) { self.call(method, params).await.map(Some) } else { Ok(None) }
     }
 
     /// The loaded wallets. With `-disablewallet` there are none.
     pub async fn loaded_wallets(&self) -> CallResult<Vec<String>> {
         match self.get("listwallets").await {
-            Ok(names) => Ok(serde_json::from_value(names).unwrap_or_default()),
             Err(error) if error.code == CallError::UNKNOWN_METHOD => Ok(Vec::new()),
-            Err(error) => Err(error),
+            listed => listed,
         }
+    }
+
+    /// The requests of these wallets, and the invitations. With `review`, they say what is unusual, which takes longer.
+    pub async fn pending_approvals(&self, wallets: &[String], review: bool) -> CallResult<Vec<Request>> {
+        serde_json::from_value(self.pending_rows(wallets, true, review).await?.into()).map_err(unreadable)
     }
 
     /// The pending approvals of these wallets, each with a `wallet` field, and with `invitations` also the requests to
     /// join a wallet. The oldest comes first.
-    pub async fn pending_approvals(&self, wallets: &[String], invitations: bool) -> CallResult<Vec<Value>> {
+    pub async fn pending_rows(&self, wallets: &[String], invitations: bool, review: bool) -> CallResult<Vec<Value>> {
         let mut requests: Vec<Value> = Vec::new();
         // Without a wallet the call also lists the requests of the only loaded wallet, so it comes last.
         for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(invitations.then_some(None)) {
-            let rows = match self.for_wallet(wallet).get("listpendingapprovals").await {
-                Ok(Value::Array(rows)) => rows,
-                Err(error) if error.code == CallError::FORBIDDEN => return Err(error),
-                // A wallet without a share has no requests, and neither has a node without a wallet.
-                _ => continue,
-            };
+            let rows =
+                match self.for_wallet(wallet).call("listpendingapprovals", json!([review && wallet.is_some()])).await {
+                    Ok(Value::Array(rows)) => rows,
+                    Err(error) if error.code == CallError::FORBIDDEN => return Err(error),
+                    // The wallet has requests, and only their review has failed.
+                    Err(error)
+                        if review && self.for_wallet(wallet).get::<Value>("listpendingapprovals").await.is_ok() =>
+                    {
+                        return Err(error);
+                    }
+                    // A wallet without a share has no requests, and neither has a node without a wallet.
+                    _ => continue,
+                };
             for mut row in rows {
-                if !requests.iter().any(|known| known["id"] == row["id"]) {
+                // A wallet's request may have arrived since that wallet's turn, and is no invitation.
+                let is_late = wallet.is_none()
+                    && row["wallet"].as_str().is_some_and(|name| wallets.iter().any(|own| own == name))
+                    && row["txid"].is_string();
+                if !is_late && !requests.iter().any(|known| known["id"] == row["id"]) {
                     row["wallet"] = json!(wallet);
                     requests.push(row);
                 }

@@ -11,11 +11,10 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use bitcoin::Network;
 use maud::{Markup, html};
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::app::App;
 use crate::form::Form;
-use crate::json::Fields as _;
 use crate::markup::Tone;
 use crate::node::{CallError, CallResult, Client, ErrorKind};
 use crate::outcome::Outcome;
@@ -90,7 +89,7 @@ impl Page {
             return Ok(wallet);
         }
         // The list may be empty because it could not be read.
-        self.rpc.get("listwallets").await?;
+        self.rpc.get::<Vec<String>>("listwallets").await?;
         Err(CallError::new(CallError::NO_WALLET, "No wallet is loaded."))
     }
 
@@ -139,9 +138,9 @@ impl Page {
         self.query.get("page").parse::<u16>().map_or(0, usize::from)
     }
 
-    /// An outcome that shows a result beside the submitted fields.
-    pub fn preview(&self, result: Value) -> Outcome {
-        Outcome { notices: Vec::new(), fields: self.form.without_secrets(), result }
+    /// An outcome that shows the submitted fields again.
+    pub fn retyped(&self) -> Outcome {
+        Outcome { fields: self.form.without_secrets(), ..Outcome::default() }
     }
 
     /// Answers a form by a redirect to `path`, which shows the outcome or the error.
@@ -150,8 +149,7 @@ impl Page {
     }
 
     pub fn finish_with(&self, path: &str, pairs: &[(&str, &str)], outcome: CallResult<Outcome>) -> Response {
-        let outcome =
-            outcome.unwrap_or_else(|error| Outcome { notices: vec![notice(error)], ..self.preview(Value::Null) });
+        let outcome = outcome.unwrap_or_else(|error| Outcome { notices: vec![notice(error)], ..self.retyped() });
         let id = self.session.keep(outcome).to_string();
         self.redirect(path, &[pairs, &[("outcome", id.as_str())]].concat())
     }
@@ -168,18 +166,32 @@ pub fn download(name: &str, bytes: Vec<u8>) -> Response {
     ([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes).into_response()
 }
 
+/// The `data` of an error of the kind [`ErrorKind::AwaitingApproval`].
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Awaited {
+    waiting_for: Vec<String>,
+    missing: Vec<Absent>,
+}
+
+#[derive(Deserialize)]
+struct Absent {
+    peerid: String,
+    reason: String,
+}
+
 /// A change that waits for approval ends its call with an error, although nothing has gone wrong.
 fn notice(error: CallError) -> (Tone, String) {
     if error.kind != ErrorKind::AwaitingApproval {
         return (Tone::Bad, error.message);
     }
-    let data = error.data.unwrap_or_default();
+    let data: Awaited = error.data.and_then(|data| serde_json::from_value(*data).ok()).unwrap_or_default();
     let list = |label: &str, members: Vec<String>| {
         if members.is_empty() { String::new() } else { format!("; {label}: {}", members.join(", ")) }
     };
-    let awaited = list("waiting for", data["waiting_for"].items().iter().map(|id| id.text().to_owned()).collect());
-    let absent = data["missing"].items().iter();
-    let absent = absent.map(|one| format!("{} ({})", one["peerid"].text(), one["reason"].text().replace('_', " ")));
+    let awaited = list("waiting for", data.waiting_for);
+    let absent = data.missing.iter();
+    let absent = absent.map(|one| format!("{} ({})", one.peerid, one.reason.replace('_', " ")));
     let members = awaited + &list("missing", absent.collect());
     (Tone::Plain, format!("This needs approval{members}. It continues by itself once the operators have approved it."))
 }

@@ -100,6 +100,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/setup/name", post(setup::name))
         .route("/setup/add", post(setup::add))
         .route("/setup/remove", post(setup::remove))
+        .route("/setup/policy", post(setup::set_first_policy))
         .route("/setup/create", post(setup::create))
         .route("/setup/recover", post(recovery::takeover::recover_own));
     if app.config.network == Network::Regtest {

@@ -117,7 +117,9 @@ async fn send_states(topic: Topic, feed: &Feed, client: &Client, sink: &Subscrip
             None => client.loaded_wallets().await.unwrap_or_default(),
         };
         let state = match topic {
-            Topic::Approvals => client.pending_approvals(&wallets, client.wallet.is_none()).await.ok().map(Value::from),
+            Topic::Approvals => {
+                client.pending_rows(&wallets, client.wallet.is_none(), false).await.ok().map(Value::from)
+            }
             Topic::Members => members(client, &wallets).await,
             _ => progress(client, &wallets).await,
         };
@@ -131,10 +133,10 @@ async fn send_states(topic: Topic, feed: &Feed, client: &Client, sink: &Subscrip
 }
 
 async fn members(client: &Client, wallets: &[String]) -> Option<Value> {
-    let cosigners = client.get("enumeratecosigners").await.ok()?;
+    let cosigners = client.get::<Value>("enumeratecosigners").await.ok()?;
     let mut quorums = Vec::new();
     for wallet in wallets {
-        let Ok(mut quorum) = client.for_wallet(Some(wallet)).get("getquoruminfo").await else { continue };
+        let Ok(mut quorum) = client.for_wallet(Some(wallet)).get::<Value>("getquoruminfo").await else { continue };
         // This field changes every second.
         for member in quorum["members"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
             member.shift_remove("lastseen");
@@ -145,12 +147,12 @@ async fn members(client: &Client, wallets: &[String]) -> Option<Value> {
 }
 
 async fn progress(client: &Client, wallets: &[String]) -> Option<Value> {
-    let chain = client.get("getblockchaininfo").await.ok()?;
+    let chain = client.get::<Value>("getblockchaininfo").await.ok()?;
     let (mut rescans, mut sessions) = (Vec::new(), Vec::<Value>::new());
     // Without a wallet, `listsigningsessions` adds the sessions that create one.
     for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(client.wallet.is_none().then_some(None)) {
         let client = client.for_wallet(wallet);
-        if let Ok(Value::Array(rows)) = client.get("listsigningsessions").await {
+        if let Ok(Value::Array(rows)) = client.get::<Value>("listsigningsessions").await {
             for mut row in rows {
                 if !sessions.iter().any(|known| known["id"] == row["id"]) {
                     row["wallet"] = json!(wallet);
@@ -159,7 +161,7 @@ async fn progress(client: &Client, wallets: &[String]) -> Option<Value> {
             }
         }
         if wallet.is_some()
-            && let Ok(info) = client.get("getwalletinfo").await
+            && let Ok(info) = client.get::<Value>("getwalletinfo").await
             && info["scanning"].is_object()
         {
             rescans.push(json!({"wallet": wallet, "progress": info["scanning"]["progress"]}));

@@ -95,7 +95,11 @@ impl Node for ScriptedNode {
             "listremotewallets" => json!([{"wallet": MARKUP}]),
             "gettransaction" => json!({"comment": MARKUP, "details": [{"label": MARKUP}]}),
             "getaddressinfo" => json!({"ismine": true, "labels": [MARKUP]}),
-            "listpendingapprovals" => json!([{"id": "01", "message": MARKUP, "rule": MARKUP}]),
+            "listpendingapprovals" => json!([
+                {"id": "01", "message": MARKUP, "rule": MARKUP},
+                {"id": "02", "txid": "03", "comment": MARKUP, "user": MARKUP, "unusual": [{"message": MARKUP}],
+                 "payments": [{"label": {"text": MARKUP}}]},
+            ]),
             "getauditlog" => json!([{"detail": MARKUP}]),
             "getsigningpolicy" => {
                 json!({"policy": self.policy.lock().clone().unwrap_or_else(|| json!({"rules": [{"name": MARKUP}]}))})
@@ -103,10 +107,12 @@ impl Node for ScriptedNode {
             "setsigningpolicy" => {
                 let params: Value = serde_json::from_str(params).unwrap();
                 *self.policy.lock() = params[0].as_str().and_then(|text| serde_json::from_str(text).ok());
-                Value::Null
+                json!({})
             }
             "addcosigner" => return Err(CallError::invalid(MARKUP)),
-            _ => Value::Null,
+            "getreceivedbyaddress" => json!(0),
+            // An empty list, or a result whose fields all have their defaults.
+            _ => json!([]),
         };
         Ok(result.to_string())
     }

@@ -1,15 +1,18 @@
 //! The layout, and the components that several pages share and that show a request or an RPC result.
 
+pub mod balance;
 pub mod chart;
 pub mod fee;
 pub mod graph;
 pub mod history;
-pub mod label;
 pub mod layout;
 pub mod member;
+pub mod menu;
 pub mod notes;
+pub mod payment;
 pub mod quorum;
 pub mod replacement;
+pub mod sync;
 
 use maud::{Markup, html};
 

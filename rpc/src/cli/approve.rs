@@ -6,7 +6,7 @@ mod replaced;
 
 use super::format::now;
 use super::members::Members;
-use super::node::{Node, is_locked, text};
+use super::node::{Node, is_locked, items, text};
 use super::terminal::{StatusLine, confirm_or_skip, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
@@ -38,6 +38,12 @@ enum Answer {
 
 /// Shows one row of `listpendingapprovals`, asks, and passes the answer to the node.
 fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
+    let reviewed = if request.member("txid").is_null() {
+        Value::Null
+    } else {
+        node.call("listpendingapprovals", Value::arr([true]))?
+    };
+    let request = items(&reviewed).iter().find(|row| text(row, "id") == text(request, "id")).unwrap_or(request);
     say("");
     describe::lines(request, &Members::load(node)?, now()).iter().for_each(|line| say(line));
     let (method, answer, report) = match confirm_or_skip("Approve?")? {

@@ -30,7 +30,7 @@ pub use changes::{
 };
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
-pub use payments::{ApprovalWarnings, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
+pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
     LedgerInfo, Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,

@@ -36,9 +36,16 @@ pub(super) const METHODS: &[Method] = &[
             FROM,
             TO,
             Arg::opt("txid", Kind::Hex),
+            Arg::opt("grouped", Kind::Bool),
         ])],
         "Lists the wallet's transactions, newest first, with search and filters.",
         local!(listing::listhistory),
+    ),
+    Method::ours(
+        "getavailablebalance",
+        &[],
+        "Shows how much a new payment can spend now, and what holds the rest of the balance.",
+        local!(coins::getavailablebalance),
     ),
     Method::ours(
         "listcoins",

@@ -26,6 +26,9 @@ use super::backend::{
 /// them, and then its many addresses need no lookup.
 const RECENT_FOR_LABEL: usize = 1_000;
 
+/// How many entries of the address book on each side of an address are compared with it.
+const NEIGHBOURS: usize = 4;
+
 impl Ledger for Wallet {
     fn tip(&self) -> BlockRef {
         match Wallet::tip(self) {
@@ -99,6 +102,26 @@ impl Ledger for Wallet {
                 && !(ledger.is_immature(record) || self.locks().is_locked(*coin) || ledger.is_spent(*coin))
         });
         listed.filter_map(|(coin, record)| Some((coin, record.tx.output.get(coin.vout as usize)?.value))).collect()
+    }
+
+    fn reserved_and_locked(&self) -> (Amount, Amount) {
+        let (ledger, locks) = (self.ledger(), self.locks());
+        let value = |coin: OutPoint| {
+            let (record, output) = (ledger.get(&coin.txid)?, ledger.own_output(coin)?);
+            let is_used = self.avoid_reuse() && Wallet::address_book(self).is_spent(&output.script_pubkey);
+            (self.is_trusted(record) && !(is_used || ledger.is_immature(record) || ledger.is_spent(coin)))
+                .then_some(output.value)
+        };
+        let locked = locks.locked().filter(|coin| !locks.is_claimed(*coin));
+        (locks.claims().into_values().flatten().filter_map(value).sum(), locked.filter_map(value).sum())
+    }
+
+    fn recipients_named(&self, name: &str, count: usize) -> Vec<ScriptBuf> {
+        Wallet::address_book(self).recipients_named(name).take(count).cloned().collect()
+    }
+
+    fn book_neighbours(&self, script: &Script) -> Vec<ScriptBuf> {
+        Wallet::address_book(self).neighbours(script, NEIGHBOURS)
     }
 
     fn output_note(&self, output: &OutPoint) -> Option<String> {

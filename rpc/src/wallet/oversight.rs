@@ -1,11 +1,11 @@
 //! What an operator oversees: requests that wait for an answer, the audit log, accusations. Methods of ours.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::hex::DisplayHex;
-use bitcoin::{Network, Psbt};
+use bitcoin::{Amount, Network, Psbt};
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -21,7 +21,7 @@ use super::backend::{
 use super::manage::with_warnings;
 use super::params::address_of;
 use super::policy::payments_value;
-use super::{audit, prefix, replacements, select};
+use super::{audit, prefix, replacements, select, unusual};
 
 const NO_SUCH_REQUEST: &str = "no such request is waiting for an approval";
 const DEFAULT_ENTRIES: u64 = 100;
@@ -33,7 +33,7 @@ const PAGE: &[Arg] = &[Arg::opt("count", Kind::Num), Arg::opt("skip", Kind::Num)
 pub(super) const METHODS: &[Method] = &[
     Method::ours(
         "listpendingapprovals",
-        &[],
+        &[Arg::opt("review", Kind::Bool)],
         "Lists the requests that wait for this member's operator.",
         local!(listpendingapprovals),
     ),
@@ -112,17 +112,31 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
     Ok(rows)
 }
 
-async fn listpendingapprovals(ctx: Ctx, _args: Args) -> RpcResult {
-    let network = ctx.wallets()?.network();
-    let rows = Value::arr(pending(&ctx)?.into_iter().map(|row| {
-        let Some(wallet) = row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) else {
-            return pending_value(row, network);
-        };
-        let warnings = wallet.approval_warnings(&row.approval.id);
-        let replaces = replacements::of_request(wallet.as_ref(), &row, warnings.may_pay_twice, network);
-        with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), warnings.earlier_answers)
-    }));
-    super::shared::with_labels(&ctx, rows).await
+async fn listpendingapprovals(ctx: Ctx, args: Args) -> RpcResult {
+    let (network, reviews) = (ctx.wallets()?.network(), args.opt_bool(0)?.unwrap_or(false));
+    let rows = pending(&ctx)?.into_iter().map(|row| {
+        match row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) {
+            Some(wallet) => with_records(wallet.as_ref(), row, reviews, network),
+            None => Ok(pending_value(row, network)),
+        }
+    });
+    let rows = rows.collect::<Result<_, _>>()?;
+    super::shared::with_labels(&ctx, Value::Arr(rows)).await
+}
+
+/// A request, and what the wallet's own records add to it.
+fn with_records(wallet: &dyn WalletHandle, row: ApprovalRequest, reviews: bool, network: Network) -> RpcResult {
+    let known = wallet.approval_context(&row.approval.id);
+    let replaces = replacements::of_request(wallet, &row, known.may_pay_twice, network);
+    let reviewed = reviews.then(|| replacements::requested(&row)).flatten();
+    let (payments, fee) = (row.approval.payments.clone(), row.approval.fee);
+    let answers = (!known.answers.is_empty()).then(|| Value::arr(known.answers.into_iter().map(answer_value)));
+    let out = with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), known.earlier_answers);
+    let out = out.with_opt("comment", known.comment).with_opt("answers", answers);
+    let Some(tx) = reviewed else { return Ok(out) };
+    let total = payments.iter().map(|paid| paid.amount).chain(fee).try_fold(Amount::ZERO, Amount::checked_add);
+    let unusual = select::query(wallet, |ledger| unusual::describe(ledger, &tx, &payments, &BTreeMap::new(), network))?;
+    Ok(out.with_opt("user", known.user).with_opt("total", total).with("unusual", unusual))
 }
 
 /// The IDs of the recent payment requests that have ended, with their wallets.
@@ -277,7 +291,7 @@ fn with_earlier_answers(out: Value, earlier: Vec<EarlierAnswer>) -> Value {
 }
 
 fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value {
-    let PaymentRecord { course, earlier_answers, outcome, versions } = record;
+    let PaymentRecord { course, comment, earlier_answers, outcome, versions } = record;
     let version = |version: PaymentVersion| {
         let out = Value::obj().with("txid", version.txid).with("effect", replacements::effect_name(version.effect));
         out.with("status", version.status.as_str())
@@ -286,6 +300,7 @@ fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value 
     let out = match course.txid {
         Some(txid) => out
             .with_opt("user", course.user)
+            .with_opt("comment", comment)
             .with("txid", txid)
             .with("payments", payments_value(&course.payments, network))
             .with("fee", or_null(course.fee))

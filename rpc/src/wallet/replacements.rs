@@ -21,9 +21,13 @@ pub(super) struct Spenders {
     pub others: Vec<WalletTx>,
 }
 
+/// Whether a transaction has confirmed or still can.
+pub(super) fn is_live(found: &WalletTx) -> bool {
+    found.confirmations >= 0 && !found.abandoned && found.mempool_conflicts.is_empty()
+}
+
 pub(super) fn spenders(ledger: &dyn Ledger, tx: &Transaction) -> Spenders {
     let txids: BTreeSet<Txid> = tx.input.iter().flat_map(|input| ledger.spenders(&input.previous_output)).collect();
-    let is_live = |found: &WalletTx| found.confirmations >= 0 && !found.abandoned && found.mempool_conflicts.is_empty();
     let (mut spenders, own) = (Spenders::default(), unsigned_txid(tx));
     for found in txids.iter().filter_map(|txid| ledger.transaction(txid, false)).filter(is_live) {
         if unsigned_txid(&found.tx) == own { spenders.itself = Some(found) } else { spenders.others.push(found) }
@@ -84,6 +88,12 @@ pub(super) fn describe(
     Some(out.with_opt("extra_fee", fee.zip(old_fee).map(|(new, old)| entries::plus(new) - entries::plus(old))))
 }
 
+/// The transaction that a request is for, if any.
+pub(super) fn requested(request: &ApprovalRequest) -> Option<Transaction> {
+    let bytes = &request.approval.transaction;
+    Psbt::deserialize(bytes).map(|psbt| psbt.unsigned_tx).ok().or_else(|| deserialize(bytes).ok())
+}
+
 /// The `replaces` field of a request in `listpendingapprovals`.
 pub(super) fn of_request(
     wallet: &dyn WalletHandle,
@@ -92,10 +102,7 @@ pub(super) fn of_request(
     network: Network,
 ) -> Option<Value> {
     let approval = &request.approval;
-    let tx = match Psbt::deserialize(&approval.transaction) {
-        Ok(psbt) => psbt.unsigned_tx,
-        Err(_) => deserialize(&approval.transaction).ok()?,
-    };
+    let tx = requested(request)?;
     let describe = |ledger: &dyn Ledger| {
         describe(ledger, &spenders(ledger, &tx).others, &approval.payments, approval.fee, may_pay_twice, network)
     };

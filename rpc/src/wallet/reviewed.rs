@@ -1,6 +1,8 @@
 //! Payments that are reviewed before they are signed: `reviewpsbt` describes a PSBT from the wallet's own records, and
 //! `sendpsbt` has exactly its transaction signed and broadcast.
 
+use std::collections::BTreeMap;
+
 use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::wallet::spend::review::{Conflict, Review, ReviewError};
 
@@ -15,12 +17,15 @@ use super::backend::{CoinState, FeeChoice, FeeRate, Ledger, Payment, Result, Rev
 use super::books::memos::Memos;
 use super::policy::payments_value;
 use super::replacements::{self, Spenders};
-use super::{params, psbt, select, signing};
+use super::{params, psbt, select, signing, unusual};
 
 pub(super) const METHODS: &[Method] = &[
     Method::ours(
         "reviewpsbt",
-        &[Arg::req("psbt", Kind::Str)],
+        &[
+            Arg::req("psbt", Kind::Str),
+            Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[Arg::opt("names", Kind::Obj)]),
+        ],
         "Shows what sendpsbt would pay, at what fee, and what it would replace.",
         local!(reviewpsbt),
     ),
@@ -90,6 +95,12 @@ fn refusal(error: ReviewError) -> RpcError {
 async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
+    params::check_options(args.get(1), &[("names", Some("object"))])?;
+    let mut names = BTreeMap::new();
+    for (address, name) in args.get(1).member("names").as_obj().unwrap_or_default() {
+        let script = params::address_script(address, network, &format!("Invalid Bitcoin address: {address}"))?;
+        names.insert(script, args::str_of(name)?.to_owned());
+    }
     let Draft { tx, review, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
     let Review { coins, fee, vsize, .. } = review;
     let may_pay_twice = !spenders.others.is_empty() && wallet.may_pay_twice(&tx);
@@ -110,6 +121,7 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
             .with("fee", fee)
             .with("vsize", vsize)
             .with("locktime", if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 })
+            .with("unusual", unusual::describe(ledger, &tx, &payments, &names, network))
             .with_opt("sent", spenders.itself.as_ref().map(|sent| sent.txid()))
             .with_opt(
                 "replaces",

@@ -60,6 +60,13 @@ fn operators_verify_and_restore_a_backup_and_replace_a_member() {
     let backup = office.browser.download_bytes(&office.tabs[CAROL], "/share/backup");
     office.click(CAROL, "Recovery", "Check that the file that you keep opens");
     verify(&mut office, CAROL, &backup[..backup.len() / 2], PASSPHRASE, "This backup cannot be used");
+    // The answer of a proxy with a size limit.
+    let proxy = "window.fetch = (real => (url, init) => init ? Promise.resolve(new Response('', {status: 413})) : real(url))(fetch)";
+    office.browser.evaluate(&office.tabs[CAROL], proxy);
+    office.browser.attach(&office.tabs[CAROL], &backup);
+    office.browser.evaluate(&office.tabs[CAROL], "document.querySelector('[data-upload]').form.requestSubmit()");
+    office.read(CAROL, "#failure:not([hidden])", "larger than the proxy");
+    office.click(CAROL, "Recovery", "Nothing has happened yet");
     let page = verify(&mut office, CAROL, &backup, PASSPHRASE, "The backup is valid");
     assert!(!page.contains("Check that the file that you keep opens"), "{page}");
 
@@ -79,7 +86,11 @@ fn operators_verify_and_restore_a_backup_and_replace_a_member() {
     office.browser.attach(&office.tabs[CAROL], &backup);
     let fields =
         [("passphrase", PASSPHRASE), ("own_name", "carol"), ANY_PORT, ("codes", &codes.join("\n")), ("gone", "on")];
-    office.submit(CAROL, &fields, "Restore the backup", "The backup is restored");
+    let page = office.submit(CAROL, &fields, "Restore the backup", "The backup is restored");
+    assert!(
+        ["backupwallet", "getquoruminfo", "listtransactions"].iter().all(|method| !page.contains(method)),
+        "{page}"
+    );
     let to_restore = office.browser.submissions - before;
     let first_fingerprint = compare_fingerprints(&mut office, [CAROL, ALICE, BOB]);
     office.click(CAROL, "Overview", "3 of 3 members are ready");
@@ -118,7 +129,7 @@ fn operators_verify_and_restore_a_backup_and_replace_a_member() {
     office.quorum.sync_blocks();
     office.click(ALICE, "Share and backup", "New passphrase");
     office.submit(ALICE, &[("passphrase", PASSPHRASE), ("passphrase2", PASSPHRASE)], "Encrypt the share", "Locked");
-    office.click(DAVE, "Balance", "150.00 BTC");
+    office.click(DAVE, "Wallet", "150.00 BTC");
     office.click(DAVE, "Send", "New payment");
     office.submit(DAVE, &[("address", &payee(1)), ("amount", "1"), ("rate", "2")], "Review payment", "1.00 BTC");
     office.click(DAVE, "Sign and send", "View transaction");

@@ -29,6 +29,16 @@ pub fn login_link(node: &Daemon) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
+/// Clicks a link or a button. For the tab of a page, it first opens that page's section in the menu.
+pub fn click(browser: &mut Browser, tab: &Tab, control: &str) {
+    match control {
+        "Coins" | "Address book" | "Export and import" => browser.click(tab, "Wallet"),
+        "Policy" | "Share and backup" | "Recovery" | "Audit log" => browser.click(tab, "Quorum"),
+        _ => {}
+    }
+    browser.click(tab, control);
+}
+
 fn origin(node: &Daemon) -> String {
     login_link(node).split_once("/login/").unwrap().0.to_owned()
 }
@@ -106,7 +116,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
 
     // The other two members ask their operators about every payment.
     for tab in &tabs[1..] {
-        browser.click(tab, "Policy");
+        click(&mut browser, tab, "Policy");
         browser.click(tab, "Replace the policy");
         browser.wait_for(tab, "#notices", "The policy is in force");
         browser.click(tab, "Approvals");
@@ -116,7 +126,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
     browser.fill(first, "address", RECIPIENT);
     browser.fill(first, "amount", "1.25");
     browser.click(first, "Review payment");
-    browser.wait_for(first, "#fee", "sat/vB");
+    browser.wait_for(first, ".fee", "sat/vB");
     let review = browser.evaluate(first, "location.href");
     browser.click(first, "Sign and send");
     browser.wait_for(first, "#status header", "Waiting for approval");
@@ -141,9 +151,10 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
 
     browser.click(first, "Overview");
     browser.wait_for(first, ".checks", "3 of 3 members are ready");
+    browser.click(first, "Quorum");
     nodes[2].stop();
     browser.wait_for(first, ".graph .offline", "Offline");
-    browser.wait_for(first, "#quorum header", "Can sign");
+    browser.wait_for(first, "#members header", "Can sign");
     browser.until(&tabs[2], "!document.getElementById('offline').hidden");
     assert_eq!(browser.problems, Vec::<serde_json::Value>::new());
 
@@ -171,7 +182,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
     browser.fill(second, "password", "bitcoin");
     browser.click(second, "Log in");
     browser.wait_for(second, "#stats", "101");
-    browser.click(second, "Audit log");
+    click(&mut browser, second, "Audit log");
     browser.wait_for(second, "main", "does not allow the user user1 to call getauditlog");
 }
 

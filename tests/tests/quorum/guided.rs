@@ -136,8 +136,8 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
         setup.answer("Policy file", policy);
     }
     setups[2].answer("Policy [1]", "2");
-    setups[2].answer("Most BTC in one payment", "0,02");
-    assert!(setups[2].answer("Most BTC in one payment", "0.02").contains("is not an amount"));
+    setups[2].answer("Most BTC in one payment", "0,0,2");
+    assert!(setups[2].answer("Most BTC in one payment", "0,02").contains("is not an amount"));
     setups[2].answer("Most BTC in a day", "");
     for (setup, name) in setups.iter_mut().zip(NAMES) {
         set_passphrase(setup, &format!("secret of {name}"));

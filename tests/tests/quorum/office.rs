@@ -9,7 +9,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Quorum};
 use serde_json::json;
 
-use super::console::login_link;
+use super::console::{click, login_link};
 use super::{DEADLINE, INSTANT_RELAY, mine};
 
 const DAY_SECS: u32 = 86_400;
@@ -50,7 +50,7 @@ impl Office {
         office.tabs = office.quorum.members.iter().map(|member| office.browser.open(&login_link(member))).collect();
         office.click(0, "Set up a quorum", "Create the wallet");
         office.browser.select(&office.tabs[0], "threshold", &format!("{threshold} of 3"));
-        office.submit(0, &[("name", "w"), ("compared", "on")], "Create wallet", "The wallet is ready");
+        office.submit(0, &[("name", "w"), ("compared", "on")], "Create wallet", "The wallet is created");
         let address = office.new_address(0, "");
         mine_long_ago(&office.quorum.members[0], &address);
         mine(&office.quorum, 0, 2, &address);
@@ -71,7 +71,7 @@ impl Office {
     pub fn submit(&mut self, member: usize, fields: &[(&str, &str)], control: &str, expected: &str) -> String {
         let tab = &self.tabs[member];
         fields.iter().for_each(|(name, text)| self.browser.fill(tab, name, text));
-        self.browser.click(tab, control);
+        click(&mut self.browser, tab, control);
         self.browser.wait_for(tab, "main", expected)
     }
 

@@ -7,6 +7,7 @@ use keyless_tests::wait::until;
 use keyless_tests::{Quorum, RpcClient, sat};
 use serde_json::{Value, json};
 
+use super::console::click;
 use super::stuck::payee;
 use super::{DEADLINE, INSTANT_RELAY, address, mine};
 
@@ -46,7 +47,7 @@ impl Company {
         for (name, text) in fields {
             self.browser.fill(&self.tabs[member], name, text);
         }
-        self.browser.click(&self.tabs[member], control);
+        click(&mut self.browser, &self.tabs[member], control);
         self.browser.wait_for(&self.tabs[member], "main", expected)
     }
 

@@ -82,10 +82,10 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     assert!(review.contains("1.275 BTC") && review.contains("Person 50"), "{review}");
     office.sign(0, "0.05 BTC");
 
-    office.click(1, "Balance", "Unconfirmed");
+    office.click(1, "Wallet", "Unconfirmed");
     office.click(1, "Sent", "Not confirming?");
     let review = office.submit(1, &[("rate", "10")], "Speed up", "Nobody is paid twice");
-    assert!(review.contains("Person 50") && review.contains("Not confirmed by you"), "{review}");
+    assert!(review.contains("Person 50") && review.contains("unchecked name, by alice"), "{review}");
     office.sign(1, "at an extra fee of");
     mine(&office.quorum, 0, 1, &payee(0));
 
@@ -93,7 +93,7 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     office.click(0, "Coins", "3 coins");
     office.browser.until(&office.tabs[0], "document.querySelector('[name=coin]').checked = true");
     office.click(0, "Freeze", "Froze 1 coin");
-    office.click(0, "Send", "New payment");
+    office.click(0, "Send", "50.00 BTC in frozen coins");
     let link = format!("bitcoin:{}?label=Landlord", payee(60));
     office.submit(
         0,
@@ -107,27 +107,32 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     office.submit(0, &[("amount", ""), ("everything", "on")], "Review payment", "Landlord");
     let paid = office.sign(0, &payee(60));
     assert_eq!(sat(&wallets[0].call("getbalance", json!([]))), 50 * 100_000_000);
-    office.click(2, "Balance", "Unconfirmed");
+    office.click(2, "Wallet", "Unconfirmed");
     office.click(2, "Sent", &paid);
     office.submit(2, &[("rate", "20"), ("subtract", "on")], "Speed up", "amounts are different");
     office.click(2, "Edit", "Not confirming?");
     office.submit(2, &[], "Cancel the payment", "This cancels a payment");
     office.sign(2, "This cancels a payment");
+    office.click(2, "Wallet", "Cancelling");
     mine(&office.quorum, 0, 1, &payee(0));
 
-    office.click(0, "Balance", "History");
-    let history = office.browser.wait_for(&office.tabs[0], "#history tbody", "Cancellation");
-    assert!(history.contains("Cancelled") && history.contains("Replaced"), "{history}");
+    office.click(0, "Wallet", "History");
+    let history = office.browser.wait_for(&office.tabs[0], "#history tbody", "Cancelled");
+    // Each payment is one row, with its fee bump or its cancellation inside.
+    let counts = ["Payroll", "Fee raised", "Landlord", "Cancellation"].map(|text| history.matches(text).count());
+    assert_eq!(counts, [1, 1, 1, 0], "{history}");
     office.submit(0, &[("search", "landlord")], "Filter", "History");
     assert_eq!(office.browser.evaluate(&office.tabs[0], "document.querySelectorAll('#history tbody tr').length"), 1);
+    office.click(0, "Payment", "Versions");
+    office.read(0, "#versions", "Cancellation");
     office.click(0, "Approvals", "Recent requests");
     office.read(0, "#history tbody", "Cancelled");
 
     // A stuck deposit is sped up, and the members keep its books together.
     let invoice = office.new_address(0, "Customer");
     let deposit = office.deposit(&invoice);
-    office.click(1, "Balance", "Unconfirmed");
-    office.click(1, "Received", &deposit);
+    office.click(1, "Wallet", "Unconfirmed");
+    office.click(1, "Incoming", &deposit);
     office.submit(1, &[("note", HOSTILE)], "Save note", "The note is saved");
     office.submit(1, &[("rate", "15")], "Speed up", "Every output returns to this wallet");
     let child = office.sign(1, "Every output returns to this wallet");
@@ -146,15 +151,15 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
         records.each_ref().map(Value::to_string).join("\r\n").as_bytes(),
     );
     office.click(2, "Import labels", "Imported 1 label and 2 notes");
-    office.click(0, "Balance", "History");
+    office.click(0, "Wallet", "History");
     office.submit(0, &[("search", "order")], "Filter", HOSTILE);
     office.click(0, "Received", "Order 7");
-    office.read(0, "#notes p", &format!("{HOSTILE} bob ("));
-    office.read(0, "tbody", "Order 7 carol (");
+    office.read(0, "#notes p", &format!("{HOSTILE} bob"));
+    office.read(0, "tbody", "Order 7 carol");
     assert_eq!(office.browser.evaluate(&office.tabs[0], "document.querySelectorAll('main img').length"), 0);
     office.click(0, "Address book", "Entries");
     office.submit(0, &[("search", &payee(61))], "Filter", "Not confirmed by you");
-    assert!(office.read(0, "tbody", HOSTILE).contains("carol ("));
+    assert!(office.read(0, "tbody", HOSTILE).contains("carol"));
     office.click(0, "Confirm", "Saved");
     assert_eq!(wallets[0].call("getlabelinfo", json!([payee(61)]))["confirmed"], true);
 

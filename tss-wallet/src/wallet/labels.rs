@@ -3,7 +3,8 @@
 //! A script of ours without a label is change, as in Core. Keys are scripts, not address strings: one address, one
 //! entry, whatever network it is printed for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use bitcoin::{Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,18 @@ pub struct AddressEntry {
 #[derive(Debug, Clone, Default)]
 pub struct AddressBook {
     entries: BTreeMap<ScriptBuf, AddressEntry>,
+    /// The named recipients, by [`name_key`].
+    recipients: BTreeSet<(String, ScriptBuf)>,
+}
+
+/// A name without case, spaces, punctuation or invisible characters.
+fn name_key(name: &str) -> String {
+    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+fn recipient_key(script: &Script, entry: &AddressEntry) -> Option<(String, ScriptBuf)> {
+    let name = name_key(entry.label.as_deref().filter(|_| entry.purpose != Some(Purpose::Receive))?);
+    (!name.is_empty()).then(|| (name, script.to_owned()))
 }
 
 const CORRUPT: StorageError = StorageError::Corrupt { what: "label" };
@@ -49,7 +62,10 @@ impl AddressBook {
     pub(crate) fn load(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Result<Self, StorageError> {
         let entry =
             |(key, value): Row| Ok((ScriptBuf::from_bytes(key), postcard::from_bytes(&value).map_err(|_| CORRUPT)?));
-        Ok(Self { entries: rows.into_iter().map(entry).collect::<Result<_, StorageError>>()? })
+        let entries: BTreeMap<ScriptBuf, AddressEntry> =
+            rows.into_iter().map(entry).collect::<Result<_, StorageError>>()?;
+        let recipients = entries.iter().filter_map(|(script, entry)| recipient_key(script, entry)).collect();
+        Ok(Self { entries, recipients })
     }
 
     pub(crate) fn row(&self, script: &Script) -> Result<Write, StorageError> {
@@ -80,15 +96,38 @@ impl AddressBook {
         self.entries.iter().filter(|(_, entry)| entry.label.is_some())
     }
 
+    /// The recipients with this name, whatever its case, spacing and punctuation.
+    pub fn recipients_named(&self, name: &str) -> impl Iterator<Item = &ScriptBuf> + use<'_> {
+        let key = name_key(name);
+        let from = self.recipients.range((key.clone(), ScriptBuf::new())..);
+        from.take_while(move |(name, _)| *name == key).map(|(_, script)| script)
+    }
+
+    /// The entries on either side of a script, up to `count` on each. Their addresses start most like its own.
+    pub fn neighbours(&self, script: &Script, count: usize) -> Vec<ScriptBuf> {
+        let before = self.entries.range::<Script, _>((Bound::Unbounded, Bound::Excluded(script))).rev().take(count);
+        let after = self.entries.range::<Script, _>((Bound::Excluded(script), Bound::Unbounded)).take(count);
+        before.chain(after).map(|(script, _)| script.clone()).collect()
+    }
+
+    fn forget_name(&mut self, script: &Script) {
+        if let Some(key) = self.entries.get(script).and_then(|entry| recipient_key(script, entry)) {
+            self.recipients.remove(&key);
+        }
+    }
+
     pub(crate) fn set(&mut self, script: &Script, label: &str, purpose: Option<Purpose>) {
+        self.forget_name(script);
         let entry = self.entries.entry(script.to_owned()).or_default();
         entry.label = Some(label.to_owned());
         if purpose.is_some() {
             entry.purpose = purpose;
         }
+        self.recipients.extend(recipient_key(script, entry));
     }
 
     pub(crate) fn remove_label(&mut self, script: &Script) {
+        self.forget_name(script);
         if self.entries.remove(script).is_some_and(|entry| entry.spent) {
             self.set_spent(script, true);
         }

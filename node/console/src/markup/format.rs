@@ -31,8 +31,11 @@ pub fn btc_text(amount: SignedAmount) -> String {
     format!("{sign}{}.{:0<2}", grouped(sat / 100_000_000), decimals.trim_end_matches('0'))
 }
 
+/// The script rewrites it for a user who prefers sats. In a column, the style sheet adds the zeros that align the points.
 pub fn btc(amount: SignedAmount) -> Markup {
-    html! { span.amount { (btc_text(amount)) " " span.unit { "BTC" } } }
+    let text = btc_text(amount);
+    let zeros = "0".repeat(text.split_once('.').map_or(0, |(_, decimals)| 8 - decimals.len()));
+    html! { span.amount { span data-sat=(amount.to_sat()) data-zeros=(zeros) { (text) } " " span.unit { "BTC" } } }
 }
 
 /// A change of balance, with its sign.
@@ -113,17 +116,16 @@ pub fn capitalized(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
-    use crate::json::Fields as _;
+    use crate::results::from_btc;
 
     #[test]
     fn amounts_keep_every_satoshi() {
         for (btc, text) in
             [(0.0, "0.00"), (0.00000001, "0.00000001"), (-0.1, "−0.10"), (20_999_999.99999999, "20,999,999.99999999")]
         {
-            assert_eq!(btc_text(json!(btc).amount()), text);
+            assert_eq!(btc_text(from_btc(btc)), text);
         }
     }
 

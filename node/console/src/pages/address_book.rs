@@ -2,15 +2,15 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::address;
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge, card, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::wallet::{AddressBook, BookEntry};
 use crate::view::member::authorship;
 use crate::view::{layout, pager_with};
 
@@ -27,7 +27,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let purpose = if lists_own { "receive" } else { "send" };
     let options =
         json!({"purpose": purpose, "search": search, "count": PAGE_SIZE, "skip": page.page_number() * PAGE_SIZE});
-    let book = page.rpc.call("listaddressbook", json!([options])).await?;
+    let book = page.rpc.call::<AddressBook>("listaddressbook", json!([options])).await?;
     Ok(html! {
         p.lead {
             "All members share these names, and any of them can change one. An approver confirms a payer's or another \
@@ -43,12 +43,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 } }
                 button { "Filter" }
             }
-            @if book["addresses"].items().is_empty() { (empty(Icon::Book, "No entries", html! {})) } @else {
+            @if book.addresses.is_empty() { (empty(Icon::Book, "No entries", html! {})) } @else {
                 (table(&["Name", "Address", "Named by", ">Action"], html! {
-                    @for entry in book["addresses"].items() { (row(page, entry)) }
+                    @for entry in &book.addresses { (row(page, entry)) }
                 }))
             }
-            (pager_with(page, book["more"].is_true(), ["Previous", "Next"]))
+            (pager_with(page, book.more, ["Previous", "Next"]))
         })) }
         div #entry .narrow { (card("Add or rename", page.post(PATH, "stack", html! {
             label { "Name" input name="name" value=(page.typed("name")) required; }
@@ -58,15 +58,15 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-fn row(page: &Page, entry: &Value) -> Markup {
-    let (text, label, is_recipient) = (entry["address"].text(), &entry["label"], entry["purpose"] == "send");
-    let needs_check = is_recipient && !label["confirmed"].is_true();
-    let subject = html! { (hidden("address", text)) (hidden("name", label["text"].text())) };
+fn row(page: &Page, entry: &BookEntry) -> Markup {
+    let (text, label, is_recipient) = (&entry.address, &entry.label, entry.purpose == "send");
+    let needs_check = is_recipient && !label.confirmed;
+    let subject = html! { (hidden("address", text)) (hidden("name", &label.text)) };
     html! {
         tr id={ "entry-" (text) } {
-            td { strong { bdi { (label["text"].text()) } } }
+            td { strong { bdi { (label.text) } } }
             td { (address(text)) }
-            td { (authorship(page, label)) @if needs_check { " " (badge(Tone::Warn, "Not confirmed by you")) } }
+            td { (authorship(page, label.author.as_deref(), label.time)) @if needs_check { " " (badge(Tone::Warn, "Not confirmed by you")) } }
             td.right {
                 @if needs_check {
                     (page.post("/addresses/confirm", "inline", html! { (subject) button.small { "Confirm" } })) " "
@@ -83,17 +83,17 @@ fn row(page: &Page, entry: &Value) -> Markup {
 
 pub async fn act(page: Page) -> Response {
     let (name, said) = match page.form.get("action") {
-        "pay" => return page.finish("/send", Ok(page.preview(Value::Null))),
+        "pay" => return page.finish("/send", Ok(page.retyped())),
         "remove" => ("", "Removed."),
         _ if page.form.get("name").is_empty() => return page.finish(PATH, Err(CallError::invalid("Enter a name."))),
         // To confirm a name, it must be set exactly as it is.
         _ => (page.form.verbatim("name"), "Saved."),
     };
-    let result = page.rpc.call("setlabel", json!([page.form.get("address"), name])).await;
-    page.finish(PATH, result.map(|result| Outcome::done(said, &result)))
+    let result = page.rpc.act("setlabel", json!([page.form.get("address"), name])).await;
+    page.finish(PATH, result.map(|warnings| Outcome::done(said, &warnings)))
 }
 
 pub async fn confirm(page: Page) -> Response {
-    let result = page.rpc.call("confirmlabel", json!([page.form.get("address"), page.form.verbatim("name")])).await;
-    page.finish(PATH, result.map(|result| Outcome::done("Saved as confirmed.", &result)))
+    let result = page.rpc.act("confirmlabel", json!([page.form.get("address"), page.form.verbatim("name")])).await;
+    page.finish(PATH, result.map(|warnings| Outcome::done("Saved as confirmed.", &warnings)))
 }

@@ -4,124 +4,158 @@ mod history;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
+use super::setup;
 use crate::markup::format::{address, btc, relative_time};
 use crate::markup::icon::Icon;
-use crate::markup::{Tone, badge, banner, empty, hidden};
+use crate::markup::{Tone, banner, empty, hidden};
+use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::{Page, url};
-use crate::view::label::label;
-use crate::view::member::{Name, chip, prose};
-use crate::view::{layout, replacement};
+use crate::readiness::Quorum;
+use crate::results::payment::Request;
+use crate::results::wallet::WalletInfo;
+use crate::view::member::{Name, chip, person, prose, with_members};
+use crate::view::payment::{Summary, answers};
+use crate::view::{layout, quorum, replacement};
 
 pub async fn show(page: Page) -> Response {
-    let history = history::load(&page).await;
-    let content = page.rpc.pending_approvals(&page.wallets, true).await.map(|requests| {
-        html! {
-            @if requests.is_empty() {
-                div.card { (empty(Icon::Approvals, "Nothing is waiting for you", html! {
-                    p { "Payments that your policy asks about, and changes of members, appear here as they arrive." }
-                })) }
-            }
-            @for request in &requests { (card(&page, request, &history)) }
-            (history::table(&page, &history))
-        }
-    });
-    layout::page(&page, "Approvals", content).await
+    layout::page(&page, "Approvals", content(&page).await).await
 }
 
-fn card(page: &Page, request: &Value, history: &[Value]) -> Markup {
-    let (id, wallet) = (request["id"].text(), request["wallet"].as_str());
-    let (is_payment, is_message) = (request["txid"].is_string(), request["address"].is_string());
-    let asker = history.iter().find(|course| course["id"] == id && course["coordinator"] == request["coordinator"]);
-    let title = match wallet {
+async fn content(page: &Page) -> CallResult<Markup> {
+    let (requests, courses) = (page.rpc.pending_approvals(&page.wallets, true).await?, history::load(page).await);
+    let mut locked = Vec::new();
+    for wallet in &page.wallets {
+        if page.rpc.for_wallet(Some(wallet)).get::<WalletInfo>("getwalletinfo").await.is_ok_and(|info| info.is_locked())
+        {
+            locked.push(wallet);
+        }
+    }
+    // Loading the quorum asks the other members, and a slow one must not delay an answer.
+    let may_be_stalled = requests.is_empty() && courses.iter().any(|course| course.state == "waiting");
+    let quorum = if may_be_stalled { Quorum::load(page).await.ok().flatten() } else { None };
+    Ok(html! {
+        (setup::last_step(page).await)
+        @for wallet in &locked { (quorum::locked_banner(page, wallet)) }
+        @if requests.is_empty() && locked.is_empty() {
+            div.card { (empty(Icon::Approvals, "Nothing is waiting for you", html! {
+                p { "Payments that your policy asks about, and changes of members, appear here as they arrive." }
+            })) }
+        }
+        @for request in &requests { (card(page, request)) }
+        (history::table(page, &courses, quorum.as_ref()))
+    })
+}
+
+pub fn title(request: &Request) -> &'static str {
+    match request.wallet {
         None => "Invitation to a wallet",
-        Some(_) if is_payment => replacement::title(&request["replaces"]),
-        Some(_) if is_message => "Message to sign",
+        Some(_) if request.txid.is_some() => replacement::title(request.replaces.as_ref()),
+        Some(_) if request.address.is_some() => "Message to sign",
         Some(_) => "Change of shares",
+    }
+}
+
+fn is_for_signature(request: &Request) -> bool {
+    request.txid.is_some() || request.address.is_some()
+}
+
+pub fn may_answer(page: &Page, request: &Request) -> bool {
+    page.rpc.is_administrator() || (is_for_signature(request) && page.rpc.is_offered_form("/approvals/approve"))
+}
+
+fn card(page: &Page, request: &Request) -> Markup {
+    let summary = Summary {
+        page,
+        wallet: request.wallet.as_deref(),
+        payments: &request.payments,
+        fee: request.fee,
+        fee_remark: String::new(),
+        note: request.comment.as_deref().unwrap_or_default(),
+        replaces: request.replaces.as_ref(),
+        unusual: &request.unusual,
+        listed: &[],
+    };
+    let people = html! {
+        dt { "Asked by" } dd { (person(page, &request.coordinator, request.user.as_deref())) }
+        dt { "Answers" } dd { @if request.answers.is_empty() { span.muted { "None yet" } } (answers(page, &request.answers)) }
     };
     html! {
         // The ID keeps a live update from turning this card into another request's.
-        section id={ "request-" (id) } .card.request {
+        section id={ "request-" (request.id) } .card.request {
             header {
-                h2 { (title) @if let Some(wallet) = wallet { span.muted { " · " bdi { (wallet) } } } }
-                span.muted { "Asked " (relative_time(request["asked"].int())) }
+                h2 { (title(request)) @if let Some(wallet) = &request.wallet { span.muted { " · " bdi { (wallet) } } } }
+                span.muted { (relative_time(request.asked)) }
             }
-            (replacement::notice(wallet, &request["replaces"]))
-            @if !request["earlier_answers"].items().is_empty() {
-                (banner(Tone::Warn, html! {
-                    strong { "This payment was rejected before." } (history::answers(page, &request["earlier_answers"]))
-                }))
+            @if request.txid.is_some() { (summary.head(warnings(page, request), people)) } @else { (other_subject(page, request)) }
+            footer { (controls(page, request)) }
+            (summary.recipients())
+            dl.facts.fine {
+                dt { "Rule or reason" } dd { (prose(page, &request.rule)) }
+                @if request.txid.is_some() { dt { "Change" } dd { (btc(request.change)) } }
+                @if !request.agreed.is_empty() { dt { "Said to agree" } dd { @for member in &request.agreed { (chip(page, member)) " " } } }
+                dt { "You answer for" } dd { (chip(page, &request.member)) }
+                dt { "Expires" } dd { (relative_time(request.expires)) }
             }
-            @for payment in request["payments"].items() {
-                div {
-                    p.value { (btc(payment["amount"].amount())) }
-                    @match payment["address"].as_str() {
-                        Some(text) => p { "to " (address(text)) },
-                        None => p { "to the script " code { (payment["scriptPubKey"].text()) } },
-                    }
-                    (label(page, &payment["label"]))
-                }
-            }
-            @if is_payment && request["payments"].items().is_empty() { p { "Every output returns to this wallet." } }
-            @if is_message {
-                pre { (request["message"].text()) }
-            } @else if let Some(description) = request["message"].as_str() {
-                p { (prose(page, description)) }
-            }
-            @for input in request["sighash"].items() {
-                (banner(Tone::Bad, html! {
-                    "Input " (input["input"].int()) " uses the sighash type " (input["type"].text())
-                    ". Whoever has that signature can change the transaction afterwards."
-                }))
-            }
-            @for course in history.iter().filter(|course| course["id"] == id).take(1) { (history::answers(page, &course["answers"])) }
-            dl {
-                dt { "Requested by" } dd { (Name::of(page, request["coordinator"].text()).full_chip()) (asker.map(history::user).unwrap_or_default()) }
-                @if is_message { dt { "Signing address" } dd { (address(request["address"].text())) } }
-                @if is_payment {
-                    dt { "Fee" }
-                    dd {
-                        @if request["fee"].is_null() { (badge(Tone::Bad, "Unknown")) } @else {
-                            (btc(request["fee"].amount()))
-                        }
-                    }
-                    dt { "Change" } dd { (btc(request["change"].amount())) }
-                }
-                dt { "Rule or reason" } dd { (prose(page, request["rule"].text())) }
-                @if !request["agreed"].items().is_empty() {
-                    dt { "Said to have agreed" }
-                    dd { @for member in request["agreed"].items() { (chip(page, member.text())) " " } }
-                }
-                dt { "You answer for" } dd { (chip(page, request["member"].text())) }
-                dt { "Expires" } dd { (relative_time(request["expires"].int())) }
-            }
-            @if !is_payment && !is_message && !page.rpc.is_administrator() { footer { "An administrator answers this." } } @else { footer {
-                // The notice above says that such a replacement can never confirm.
-                @if !request["replaces"]["confirmed"].is_true() {
-                    (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
-                        (hidden("id", id)) button.primary { "Approve" }
-                    }))
-                }
-                (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
-                    (hidden("id", id))
-                    input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";
-                    button.danger { "Reject" }
-                }))
-            } }
         }
     }
 }
 
+fn warnings(page: &Page, request: &Request) -> Markup {
+    html! {
+        @for input in &request.sighash {
+            (banner(Tone::Bad, html! {
+                "Input " (input.input) " uses the sighash type " (input.kind)
+                ". Whoever has that signature can change the transaction afterwards."
+            }))
+        }
+        @if !request.earlier_answers.is_empty() {
+            (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, &request.earlier_answers)) }))
+        }
+    }
+}
+
+/// A message to sign, or a change of members, whose fingerprints the operator compares.
+fn other_subject(page: &Page, request: &Request) -> Markup {
+    let (text, asker) = (request.message.as_deref().unwrap_or_default(), Name::of(page, &request.coordinator));
+    html! {
+        @if let Some(signer) = &request.address {
+            pre { (text) }
+            dl.facts { dt { "Address" } dd { (address(signer)) } dt { "Asked by" } dd { (asker.chip()) } }
+        } @else {
+            p { (with_members(page, text, Name::full_chip)) }
+            dl.facts { dt { "Asked by" } dd { (asker.full_chip()) } }
+        }
+    }
+}
+
+fn controls(page: &Page, request: &Request) -> Markup {
+    if !may_answer(page, request) {
+        return html! { @if is_for_signature(request) { "An approver" } @else { "An administrator" } " answers this." };
+    }
+    let (id, wallet) = (hidden("id", &request.id), request.wallet.as_deref());
+    html! {
+        // The notice above says that such a replacement can never confirm.
+        @if request.replaces.as_ref().is_none_or(|replaces| !replaces.confirmed) {
+            (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! { (id) button.primary { "Approve" } }))
+        }
+        (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
+            (id)
+            input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";
+            button { "Reject" }
+        }))
+    }
+}
+
 pub async fn approve(page: Page) -> Response {
-    let result = page.rpc.call("approvesigning", json!([page.form.get("id")])).await;
-    page.finish("/approvals", result.map(|result| Outcome::done("Approved.", &result)))
+    let result = page.rpc.act("approvesigning", json!([page.form.get("id")])).await;
+    page.finish("/approvals", result.map(|warnings| Outcome::done("Approved.", &warnings)))
 }
 
 pub async fn reject(page: Page) -> Response {
-    let result = page.rpc.call("rejectsigning", json!([page.form.get("id"), page.form.get("reason")])).await;
+    let result = page.rpc.act("rejectsigning", json!([page.form.get("id"), page.form.get("reason")])).await;
     let message = "Rejected. The others can still sign without this node, unless a rule requires its approval.";
-    page.finish("/approvals", result.map(|result| Outcome::done(message, &result)))
+    page.finish("/approvals", result.map(|warnings| Outcome::done(message, &warnings)))
 }

@@ -2,16 +2,16 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::send::form::chosen_coins;
-use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, btc, count};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge, card_with, empty, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::wallet::Coins;
 use crate::view::{layout, pager_with};
 
 const PAGE_SIZE: usize = 100;
@@ -23,46 +23,47 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     page.require_wallet().await?;
     let skip = page.page_number() * PAGE_SIZE;
-    let coins =
-        |locked: bool| page.rpc.call("listcoins", json!([{"count": PAGE_SIZE, "skip": skip, "locked": locked}]));
+    let coins = |locked: bool| {
+        page.rpc.call::<Coins>("listcoins", json!([{"count": PAGE_SIZE, "skip": skip, "locked": locked}]))
+    };
     let (free, frozen) = (coins(false).await?, coins(true).await?);
-    let total = |coins: &Value| html! { span.muted { (count(coins["count"].int(), "coin")) " · " (btc(coins["total"].amount())) } };
+    let total = |coins: &Coins| html! { span.muted { (count(coins.count, "coin")) " · " (btc(coins.total)) } };
     Ok(html! {
         p.lead { "The wallet never chooses a frozen coin for a payment. A coin stays frozen across restarts." }
-        (card_with("Spendable", total(&free), html! {
-            @if free["count"] == 0 { (empty(Icon::Coins, "No spendable coins", html! {})) } @else {
+        (card_with("Not frozen", total(&free), html! {
+            @if free.count == 0 { (empty(Icon::Coins, "No coins", html! {})) } @else {
                 (list(page, "free", &free, html! {
                     button.primary name="action" value="spend" { "Pay with these coins" }
                     button name="action" value="freeze" { "Freeze" }
                 }))
             }
         }))
-        @if !frozen["coins"].items().is_empty() {
+        @if !frozen.coins.is_empty() {
             (card_with("Frozen", total(&frozen), list(page, "frozen", &frozen, html! {
                 button name="action" value="unfreeze" { "Unfreeze" }
             })))
         }
-        (pager_with(page, free["more"].is_true() || frozen["more"].is_true(), ["Previous", "Next"]))
+        (pager_with(page, free.more || frozen.more, ["Previous", "Next"]))
     })
 }
 
 /// The checkboxes stand outside their form, and each row has an ID, so a live update keeps every tick on its coin.
-fn list(page: &Page, form: &str, listed: &Value, buttons: Markup) -> Markup {
+fn list(page: &Page, form: &str, listed: &Coins, buttons: Markup) -> Markup {
     html! {
         (table(&["Coin", "Note, label or address", "Status", ">Amount"], html! {
-            @for coin in listed["coins"].items() {
-                @let outpoint = format!("{}:{}", coin["txid"].text(), coin["vout"]);
+            @for coin in &listed.coins {
+                @let outpoint = format!("{}:{}", coin.txid, coin.vout);
                 tr id={ (form) "-" (outpoint) } {
                     td { label.choice { input type="checkbox" form=(form) name="coin" value=(outpoint); (abbreviated(&outpoint)) } }
-                    td { a href=(page.url_with("/wallet/transaction", &[("txid", coin["txid"].text())])) {
-                        @match coin["note"].as_str().unwrap_or(coin["label"].text()) { "" => (abbreviated(coin["address"].text())), label => bdi { (label) } }
+                    td { a href=(page.url_with("/wallet/transaction", &[("txid", &coin.txid)])) {
+                        @match coin.note.as_deref().unwrap_or(&coin.label) { "" => (abbreviated(&coin.address)), label => bdi { (label) } }
                     } }
                     td {
-                        @if coin["confirmations"].int() > 0 { (badge(Tone::Good, "Confirmed")) } @else {
+                        @if coin.confirmations > 0 { (badge(Tone::Good, "Confirmed")) } @else {
                             (badge(Tone::Warn, "Unconfirmed"))
                         }
                     }
-                    td.right { (btc(coin["amount"].amount())) }
+                    td.right { (btc(coin.amount)) }
                 }
             }
         }))
@@ -83,10 +84,10 @@ pub async fn act(page: Page) -> Response {
             _ if coins.is_empty() => return Err(CallError::invalid("Tick at least one coin.")),
             "freeze" => (false, "Froze"),
             "unfreeze" => (true, "Unfroze"),
-            _ => return Ok(page.preview(Value::Null)),
+            _ => return Ok(page.retyped()),
         };
-        let result = page.rpc.call("lockunspent", json!([unlock, coins, true])).await?;
-        Ok(Outcome::done(format!("{verb} {}.", count(coins.len() as i64, "coin")), &result))
+        let warnings = page.rpc.act("lockunspent", json!([unlock, coins, true])).await?;
+        Ok(Outcome::done(format!("{verb} {}.", count(coins.len() as i64, "coin")), &warnings))
     };
     let outcome = done.await;
     page.finish(if action == "spend" && outcome.is_ok() { "/send" } else { "/coins" }, outcome)

@@ -2,27 +2,28 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, bytes, count, grouped, time};
 use crate::markup::{Tone, badge, card, card_with, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
+use crate::results::chain::{Block, ChainInfo, Header, Output, RawTransaction};
+use crate::results::wallet::CoreEntry;
 use crate::view::{layout, pager};
 
 const PAGE_SIZE: usize = 15;
 /// How many blocks are searched for a transaction that no index or wallet knows.
 const SEARCH_DEPTH: usize = 200;
 
-fn block_link(page: &Page, hash: &Value, text: Markup) -> Markup {
-    html! { a href=(page.url_with("/blocks/block", &[("hash", hash.text())])) { (text) } }
+fn block_link(page: &Page, hash: &str, text: Markup) -> Markup {
+    html! { a href=(page.url_with("/blocks/block", &[("hash", hash)])) { (text) } }
 }
 
-fn transaction_link(page: &Page, txid: &Value, block: &Value) -> Markup {
+fn transaction_link(page: &Page, txid: &str, block: &str) -> Markup {
     html! {
-        a href=(page.url_with("/blocks/transaction", &[("txid", txid.text()), ("block", block.text())])) {
-            (abbreviated(txid.text()))
+        a href=(page.url_with("/blocks/transaction", &[("txid", txid), ("block", block)])) {
+            (abbreviated(txid))
         }
     }
 }
@@ -32,13 +33,13 @@ pub async fn show_blocks(page: Page) -> Response {
 }
 
 async fn blocks(page: &Page) -> CallResult<Markup> {
-    let tip = page.rpc.get("getblockchaininfo").await?["blocks"].int();
+    let tip = page.rpc.get::<ChainInfo>("getblockchaininfo").await?.blocks;
     let mut headers = Vec::new();
     for height in (0..=tip).rev().skip(page.page_number() * PAGE_SIZE).take(PAGE_SIZE) {
-        let hash = page.rpc.call("getblockhash", json!([height])).await?;
-        headers.push(page.rpc.call("getblockheader", json!([hash])).await?);
+        let hash = page.rpc.call::<String>("getblockhash", json!([height])).await?;
+        headers.push(page.rpc.call::<Header>("getblockheader", json!([hash])).await?);
     }
-    let mempool = page.rpc.get("getrawmempool").await?;
+    let mempool = page.rpc.get::<Vec<String>>("getrawmempool").await?;
     Ok(html! {
         form.inline action="/blocks/search" role="search" {
             @if let Some(wallet) = &page.rpc.wallet { (hidden("wallet", wallet)) }
@@ -46,10 +47,10 @@ async fn blocks(page: &Page) -> CallResult<Markup> {
                 aria-label="Height, block hash or transaction ID" required;
             button { "Search" }
         }
-        @if !mempool.items().is_empty() {
-            (card_with("Mempool", badge(Tone::Warn, &count(mempool.items().len() as i64, "transaction")), html! {
+        @if !mempool.is_empty() {
+            (card_with("Mempool", badge(Tone::Warn, &count(mempool.len() as i64, "transaction")), html! {
                 div.actions {
-                    @for txid in mempool.items().iter().take(PAGE_SIZE) { (transaction_link(page, txid, &Value::Null)) }
+                    @for txid in mempool.iter().take(PAGE_SIZE) { (transaction_link(page, txid, "")) }
                 }
             }))
         }
@@ -57,14 +58,14 @@ async fn blocks(page: &Page) -> CallResult<Markup> {
             (table(&["Height", "Hash", "Time", ">Transactions"], html! {
                 @for header in &headers {
                     tr {
-                        td { (block_link(page, &header["hash"], html! { (grouped(header["height"].int())) })) }
-                        td { (abbreviated(header["hash"].text())) }
-                        td.muted { (time(header["time"].int())) }
-                        td.right data-label="Transactions" { (header["nTx"].int()) }
+                        td { (block_link(page, &header.hash, html! { (grouped(header.height)) })) }
+                        td { (abbreviated(&header.hash)) }
+                        td.muted { (time(header.time)) }
+                        td.right data-label="Transactions" { (header.transactions) }
                     }
                 }
             }))
-            (pager(page, headers.last().is_some_and(|header| header["height"] != 0)))
+            (pager(page, headers.last().is_some_and(|header| header.height != 0)))
         }))
     })
 }
@@ -72,41 +73,40 @@ async fn blocks(page: &Page) -> CallResult<Markup> {
 pub async fn search(page: Page) -> Response {
     let text = page.query.get("q");
     let block = match text.parse::<u32>() {
-        Ok(height) => page.rpc.call("getblockhash", json!([height])).await,
-        Err(_) => match page.rpc.call("getblockheader", json!([text])).await {
-            Ok(_) => Ok(json!(text)),
+        Ok(height) => page.rpc.call::<String>("getblockhash", json!([height])).await,
+        Err(_) => match page.rpc.call::<Header>("getblockheader", json!([text])).await {
+            Ok(_) => Ok(text.to_owned()),
             Err(_) => return page.redirect("/blocks/transaction", &[("txid", text)]),
         },
     };
     match block {
-        Ok(hash) => page.redirect("/blocks/block", &[("hash", hash.text())]),
+        Ok(hash) => page.redirect("/blocks/block", &[("hash", &hash)]),
         Err(error) => page.finish("/blocks", Err(error)),
     }
 }
 
 pub async fn show_block(page: Page) -> Response {
-    let content = page.rpc.call("getblock", json!([page.query.get("hash"), 2])).await.map(|block| {
-        let neighbours = [("previousblockhash", "Previous"), ("nextblockhash", "Next")];
+    let content = page.rpc.call::<Block>("getblock", json!([page.query.get("hash"), 2])).await.map(|block| {
+        let neighbours = [(&block.previousblockhash, "Previous"), (&block.nextblockhash, "Next")];
         html! {
-            (card(&format!("Height {}", grouped(block["height"].int())), html! { dl {
-                dt { "Hash" } dd { (copyable(block["hash"].text())) }
-                dt { "Time" } dd { (time(block["time"].int())) }
-                dt { "Confirmations" } dd { (grouped(block["confirmations"].int())) }
-                dt { "Size" } dd { (bytes(block["size"].int())) }
-                @for (key, name) in neighbours.into_iter().filter(|(key, _)| block[key].is_string()) {
-                    dt { (name) } dd { (block_link(&page, &block[key], abbreviated(block[key].text()))) }
+            (card(&format!("Height {}", grouped(block.height)), html! { dl {
+                dt { "Hash" } dd { (copyable(&block.hash)) }
+                dt { "Time" } dd { (time(block.time)) }
+                dt { "Confirmations" } dd { (grouped(block.confirmations)) }
+                dt { "Size" } dd { (bytes(block.size)) }
+                @for (hash, name) in neighbours {
+                    @if let Some(hash) = hash { dt { (name) } dd { (block_link(&page, hash, abbreviated(hash))) } }
                 }
             } }))
             (card("Transactions", table(&["ID", "Fee", ">Value of outputs"], html! {
-                @for tx in block["tx"].items() {
+                @for tx in &block.tx {
                     tr {
-                        td { (transaction_link(&page, &tx["txid"], &block["hash"])) }
+                        td { (transaction_link(&page, &tx.txid, &block.hash)) }
                         td.muted {
-                            @if tx["vin"][0]["coinbase"].is_string() { "Block reward" } @else {
-                                (btc(tx["fee"].amount()))
-                            }
+                            @if tx.vin.iter().any(|input| input.txid.is_none()) { "Block reward" }
+                            @if let Some(fee) = tx.fee { (btc(fee)) }
                         }
-                        td.right { (btc(tx["vout"].items().iter().map(|output| output["value"].amount()).sum())) }
+                        td.right { (btc(tx.vout.iter().map(|output| output.value).sum())) }
                     }
                 }
             })))
@@ -116,16 +116,16 @@ pub async fn show_block(page: Page) -> Response {
 }
 
 /// Looks in the given block, the mempool and the index, then in the wallet, then in the newest blocks.
-async fn find_transaction(page: &Page, txid: &str) -> CallResult {
-    let in_block = |hash: Value| page.rpc.call("getrawtransaction", json!([txid, 2, hash]));
-    match in_block(json!(page.query.find("block").filter(|hash| !hash.is_empty()))).await {
+async fn find_transaction(page: &Page, txid: &str) -> CallResult<RawTransaction> {
+    let in_block = |hash: Option<String>| page.rpc.call::<RawTransaction>("getrawtransaction", json!([txid, 2, hash]));
+    match in_block(page.query.find("block").filter(|hash| !hash.is_empty()).map(str::to_owned)).await {
         Err(error) if error.code == CallError::NOT_FOUND => {}
         found => return found,
     }
-    if let Ok(mut tx) = page.rpc.call("gettransaction", json!([txid])).await {
-        return in_block(tx["blockhash"].take()).await;
+    if let Ok(tx) = page.rpc.call::<CoreEntry>("gettransaction", json!([txid])).await {
+        return in_block(tx.blockhash).await;
     }
-    let tip = page.rpc.get("getblockchaininfo").await?["blocks"].int();
+    let tip = page.rpc.get::<ChainInfo>("getblockchaininfo").await?.blocks;
     for height in (0..=tip).rev().take(SEARCH_DEPTH) {
         if let Ok(tx) = in_block(page.rpc.call("getblockhash", json!([height])).await?).await {
             return Ok(tx);
@@ -137,26 +137,25 @@ async fn find_transaction(page: &Page, txid: &str) -> CallResult {
     )))
 }
 
-fn output(output: &Value) -> Markup {
-    let script = &output["scriptPubKey"];
+fn output(output: &Output) -> Markup {
+    let script = &output.script;
     html! {
         td {
-            @match script["address"].as_str() {
-                Some(text) => (address(text)), None => span.muted { (script["type"].text()) }
+            @match script.address.as_deref() {
+                Some(text) => (address(text)), None => span.muted { (script.kind) }
             }
         }
-        td.right { @if !output.is_null() { (btc(output["value"].amount())) } }
+        td.right { (btc(output.value)) }
     }
 }
 
 /// Adds the spent outputs, which `getrawtransaction` gives only for a confirmed transaction.
-async fn with_prevouts(page: &Page, txid: &str) -> CallResult {
+async fn with_prevouts(page: &Page, txid: &str) -> CallResult<RawTransaction> {
     let mut tx = find_transaction(page, txid).await?;
-    let inputs = tx["vin"].as_array_mut().into_iter().flatten();
-    for input in inputs.filter(|input| input["prevout"].is_null() && input["txid"].is_string()) {
-        input["prevout"] = match page.rpc.call("getrawtransaction", json!([input["txid"], 1])).await {
-            Ok(parent) => parent["vout"].items().iter().find(|output| output["n"] == input["vout"]).cloned().into(),
-            Err(_) => page.rpc.call("gettxout", json!([input["txid"], input["vout"], false])).await.unwrap_or_default(),
+    for input in tx.vin.iter_mut().filter(|input| input.prevout.is_none() && input.txid.is_some()) {
+        input.prevout = match page.rpc.call::<RawTransaction>("getrawtransaction", json!([input.txid, 1])).await {
+            Ok(parent) => parent.vout.into_iter().nth(input.vout),
+            Err(_) => page.rpc.call("gettxout", json!([input.txid, input.vout, false])).await.unwrap_or_default(),
         };
     }
     Ok(tx)
@@ -164,33 +163,32 @@ async fn with_prevouts(page: &Page, txid: &str) -> CallResult {
 
 pub async fn show_transaction(page: Page) -> Response {
     let content = with_prevouts(&page, page.query.get("txid")).await.map(|tx| {
-        let state = match tx["confirmations"].int() {
+        let state = match tx.confirmations {
             0 => badge(Tone::Warn, "Unconfirmed"),
             confirmations => badge(Tone::Good, &count(confirmations, "confirmation")),
         };
         html! {
             (card_with("Summary", state, html! { dl {
-                dt { "ID" } dd { (copyable(tx["txid"].text())) }
-                dt { "Size" } dd { (grouped(tx["vsize"].int())) " vB" }
-                @if !tx["fee"].is_null() { dt { "Fee" } dd { (btc(tx["fee"].amount())) } }
-                @if let Some(hash) = tx["blockhash"].as_str() {
-                    dt { "Block" } dd { (block_link(&page, &tx["blockhash"], abbreviated(hash))) }
+                dt { "ID" } dd { (copyable(&tx.txid)) }
+                dt { "Size" } dd { (grouped(tx.vsize)) " vB" }
+                @if let Some(fee) = tx.fee { dt { "Fee" } dd { (btc(fee)) } }
+                @if let Some(hash) = tx.blockhash.as_deref() {
+                    dt { "Block" } dd { (block_link(&page, hash, abbreviated(hash))) }
                 }
             } }))
             (card("Inputs", table(&["Spends", "Address", ">Amount"], html! {
-                @for input in tx["vin"].items() {
+                @for input in &tx.vin {
                     tr {
                         td.nowrap {
-                            @if input["coinbase"].is_string() { "Block reward" } @else {
-                                (transaction_link(&page, &input["txid"], &Value::Null)) ":" (input["vout"].int())
-                            }
+                            @if let Some(txid) = &input.txid { (transaction_link(&page, txid, "")) ":" (input.vout) }
+                            @else { "Block reward" }
                         }
-                        (output(&input["prevout"]))
+                        @if let Some(spent) = &input.prevout { (output(spent)) } @else { td {} td {} }
                     }
                 }
             })))
             (card("Outputs", table(&["No.", "Address", ">Amount"], html! {
-                @for entry in tx["vout"].items() { tr { td.muted { (entry["n"].int()) } (output(entry)) } }
+                @for (number, entry) in tx.vout.iter().enumerate() { tr { td.muted { (number) } (output(entry)) } }
             })))
         }
     });

@@ -4,12 +4,12 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use crate::json::Fields as _;
 use crate::markup::format::count;
 use crate::markup::{Tone, card, copyable, file_into};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::{Page, download};
+use crate::results::wallet::{Descriptor, Descriptors, ImportedLabels, Statement};
 use crate::view::layout;
 
 const PATH: &str = "/export";
@@ -20,8 +20,8 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     page.require_wallet().await?;
-    let descriptors = page.rpc.get("listdescriptors").await;
-    let is_receiving = |row: &&Value| row["active"].is_true() && !row["internal"].is_true();
+    let descriptors = page.rpc.get::<Descriptors<Descriptor>>("listdescriptors").await;
+    let is_receiving = |row: &&Descriptor| row.active && !row.internal;
     Ok(html! {
         div.columns {
             (card("Statement", page.post("/export/history", "stack", html! {
@@ -50,14 +50,14 @@ async fn content(page: &Page) -> CallResult<Markup> {
         }
         (card("Watch-only descriptors", html! {
             p.muted {
-                "Descriptors let another wallet see every address and payment. They cannot spend. The file is the \
-                 argument of importdescriptors in Bitcoin Core; below are the receiving descriptors, one for each \
+                "Descriptors let another wallet see every address and payment. They cannot spend. Bitcoin Core can \
+                 import the file; below are the receiving descriptors, one for each \
                  address type."
             }
             @match &descriptors {
                 Ok(listed) => {
                     (page.post("/export/descriptors", "stack", html! { button data-download { "Download descriptors" } }))
-                    @for row in listed["descriptors"].items().iter().filter(is_receiving) { (copyable(row["desc"].text())) }
+                    @for row in listed.descriptors.iter().filter(is_receiving) { (copyable(&row.desc)) }
                 },
                 Err(error) => p { (error.message) },
             }
@@ -75,33 +75,38 @@ fn file(page: &Page, name: &str, text: CallResult<String>) -> Response {
 
 pub async fn history(page: Page) -> Response {
     let (from, to) = (page.form.get("from"), page.form.get("to"));
-    let statement = page.rpc.call("exporthistory", json!([from, to])).await;
+    let statement = page.rpc.call::<Statement>("exporthistory", json!([from, to])).await;
     let parts: Vec<&str> = ["statement", from, to].into_iter().filter(|part| !part.is_empty()).collect();
     // Without a byte order mark, Excel does not read the file as UTF-8.
-    file(&page, &(parts.join("_") + ".csv"), statement.map(|statement| format!("\u{feff}{}", statement["csv"].text())))
+    file(&page, &(parts.join("_") + ".csv"), statement.map(|statement| format!("\u{feff}{}", statement.csv)))
 }
 
 pub async fn labels(page: Page) -> Response {
-    file(&page, "labels.jsonl", page.rpc.get("exportlabels").await.map(|labels| labels.text().to_owned()))
+    file(&page, "labels.jsonl", page.rpc.get::<String>("exportlabels").await)
 }
 
 pub async fn descriptors(page: Page) -> Response {
-    let requests = page.rpc.get("listdescriptors").await.map(|listed| format!("{:#}\n", listed["descriptors"]));
+    let requests = page
+        .rpc
+        .get::<Descriptors<Value>>("listdescriptors")
+        .await
+        .map(|listed| format!("{:#}\n", Value::Array(listed.descriptors)));
     file(&page, "descriptors.json", requests)
 }
 
 pub async fn import(page: Page) -> Response {
-    let imported = page.rpc.call("importlabels", json!([page.form.verbatim("labels")])).await.map(|result| {
-        let (labels, frozen) = (count(result["labels"].int(), "label"), count(result["locked"].int(), "coin"));
-        let notes = count(result["notes"].int(), "note");
-        let mut outcome = Outcome::done(
-            format!("Imported {labels} and {notes}, froze {frozen} and unfroze {}.", result["unlocked"]),
-            &result,
-        );
-        outcome.notices.extend(result["skipped"].items().iter().map(|skipped| {
-            (Tone::Warn, format!("Skipped {}: {}.", count(skipped["count"].int(), "record"), skipped["reason"].text()))
-        }));
-        outcome
-    });
+    let imported =
+        page.rpc.call::<ImportedLabels>("importlabels", json!([page.form.verbatim("labels")])).await.map(|result| {
+            let (labels, frozen) = (count(result.labels, "label"), count(result.locked, "coin"));
+            let notes = count(result.notes, "note");
+            let mut outcome = Outcome::done(
+                format!("Imported {labels} and {notes}, froze {frozen} and unfroze {}.", result.unlocked),
+                &result.warnings,
+            );
+            outcome.notices.extend(result.skipped.iter().map(|skipped| {
+                (Tone::Warn, format!("Skipped {}: {}.", count(skipped.count, "record"), skipped.reason))
+            }));
+            outcome
+        });
     page.finish(PATH, imported)
 }

@@ -2,14 +2,15 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::{btc, count, grouped};
 use crate::markup::{card, card_with};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::chain::{ChainInfo, MempoolInfo};
+use crate::results::wallet::Balances;
 use crate::view::layout;
 
 const FUNDING_BTC: u32 = 50;
@@ -22,13 +23,14 @@ pub async fn show(page: Page) -> Response {
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    let (chain, mempool) = (page.rpc.get("getblockchaininfo").await?, page.rpc.get("getmempoolinfo").await?);
-    let balance = page.rpc.get("getbalances").await.ok().map(|balances| balances["mine"]["trusted"].amount());
+    let (chain, mempool) =
+        (page.rpc.get::<ChainInfo>("getblockchaininfo").await?, page.rpc.get::<MempoolInfo>("getmempoolinfo").await?);
+    let balance = page.rpc.get::<Balances>("getbalances").await.ok().map(|balances| balances.mine.trusted);
     Ok(html! {
         div.columns {
             div.stack {
-                (card_with("Mine", html! { span.muted { "Height " (grouped(chain["blocks"].int())) } }, html! {
-                    p.muted { (count(mempool["size"].int(), "transaction")) " in the mempool." }
+                (card_with("Mine", html! { span.muted { "Height " (grouped(chain.blocks)) } }, html! {
+                    p.muted { (count(mempool.size, "transaction")) " in the mempool." }
                     (page.post("/faucet/mine", "inline", html! {
                         input name="blocks" type="number" min="1" max=(MAX_BLOCKS) value="1"
                             aria-label="Number of blocks" required;
@@ -66,17 +68,17 @@ pub async fn mine(page: Page) -> Response {
     let mined = async {
         let blocks = page.form.number("blocks").ok().filter(|blocks| (1..=MAX_BLOCKS).contains(blocks));
         let blocks = blocks.ok_or_else(|| CallError::invalid(format!("Enter from 1 to {MAX_BLOCKS} blocks.")))?;
-        page.rpc.call("generatetodescriptor", json!([blocks, NOBODY])).await?;
-        Ok(Outcome::done(format!("Mined {}.", count(blocks.into(), "block")), &Value::Null))
+        page.rpc.act("generatetodescriptor", json!([blocks, NOBODY])).await?;
+        Ok(Outcome::done(format!("Mined {}.", count(blocks.into(), "block")), &[]))
     };
     page.finish("/faucet", mined.await)
 }
 
 pub async fn fund(page: Page) -> Response {
     let funded = async {
-        let address = page.rpc.call("getnewaddress", json!(["Faucet"])).await?;
-        page.rpc.call("faucet", json!([address, FUNDING_BTC])).await?;
-        Ok(Outcome::done(format!("Added {FUNDING_BTC} BTC to the wallet."), &Value::Null))
+        let address = page.rpc.call::<String>("getnewaddress", json!(["Faucet"])).await?;
+        page.rpc.call::<String>("faucet", json!([address, FUNDING_BTC])).await?;
+        Ok(Outcome::done(format!("Added {FUNDING_BTC} BTC to the wallet."), &[]))
     };
     page.finish("/faucet", funded.await)
 }
@@ -84,8 +86,8 @@ pub async fn fund(page: Page) -> Response {
 pub async fn pay(page: Page) -> Response {
     let paid = async {
         let amount = page.form.btc("amount")?;
-        let txid = page.rpc.call("faucet", json!([page.form.get("address"), amount])).await?;
-        Ok(Outcome::done(format!("Paid {amount} BTC in transaction {}.", txid.text()), &Value::Null))
+        let txid = page.rpc.call::<String>("faucet", json!([page.form.get("address"), amount])).await?;
+        Ok(Outcome::done(format!("Paid {amount} BTC in transaction {txid}."), &[]))
     };
     page.finish("/faucet", paid.await)
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::markup::card;
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::view::quorum::Quorum;
+use crate::readiness::Quorum;
 
 const DEFAULT_REASON: &str = "emergency stop in the console";
 
@@ -36,11 +36,11 @@ pub fn control(page: &Page, quorum: &Quorum) -> Markup {
 
 pub async fn freeze(page: Page) -> Response {
     let reason = Some(page.form.get("reason")).filter(|reason| !reason.is_empty()).unwrap_or(DEFAULT_REASON);
-    let result = page.rpc.call("freezewallet", json!([reason])).await;
-    page.finish("/", result.map(|result| Outcome::done("The wallet is frozen.", &result)))
+    let result = page.rpc.act("freezewallet", json!([reason])).await;
+    page.finish("/", result.map(|warnings| Outcome::done("The wallet is frozen.", &warnings)))
 }
 
 pub async fn unfreeze(page: Page) -> Response {
-    let result = page.rpc.get("unfreezewallet").await;
-    page.finish("/", result.map(|result| Outcome::done("The freeze is lifted on this node.", &result)))
+    let result = page.rpc.act("unfreezewallet", json!([])).await;
+    page.finish("/", result.map(|warnings| Outcome::done("The freeze is lifted on this node.", &warnings)))
 }

@@ -2,17 +2,18 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::{grouped, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with, hidden, table};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::{MemberState, Quorum};
+use crate::results::quorum::{Member, NewShares};
 use crate::view::layout;
 use crate::view::member::{Name, chip, prose};
-use crate::view::quorum::{self, MemberState, Quorum};
+use crate::view::{graph, quorum, sync};
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Members", content(&page).await).await
@@ -26,18 +27,22 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
     Ok(html! {
         div #members { (card_with(&title, badge(tone, verdict), html! {
-            (table(&["Fingerprint", "State", "Link", "Block", "Version", ">Action"], rows))
+            (table(&["Member", "State", "Link", "Block", "Version", ">Action"], rows))
             p.muted {
-                "Epoch " (quorum.info["epoch"].int()) ". The quorum's fingerprint is "
-                code { (quorum.info["fingerprint"].text()) }
+                "Epoch " (quorum.info.epoch) ". The quorum's fingerprint is "
+                code { (quorum.info.fingerprint) }
                 ". It must be the same on every member."
             }
-            (quorum.warning_banners(page))
+            (quorum::warning_banners(page, &quorum))
             @if backup_tone != Tone::Good {
                 (banner(backup_tone, html! { (backup) " " a href=(page.url("/share")) { "Open Share and backup" } }))
             }
         })) }
         (quorum::sessions(page).await)
+        div #network .columns.wide-first {
+            (card("Links between the members", graph::draw(page, &quorum)))
+            div.stack { (sync::stats(page).await.unwrap_or_else(|error| banner(Tone::Plain, prose(page, &error.message)))) }
+        }
         div #changes .columns {
             (card("Change the members", reshare_form(page, &quorum)))
             div.stack {
@@ -60,30 +65,30 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-fn row(page: &Page, quorum: &Quorum, member: &Value) -> Markup {
-    let (id, state) = (member["peerid"].text(), quorum.state(member));
-    let own = quorum.members().iter().find(|own| own["self"].is_true() && *own != member);
+fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
+    let (id, state) = (&member.peerid, quorum.state(member));
+    let own = quorum.members().iter().find(|own| own.is_self && !member.is_self);
     let (tone, text) = state.describe();
     html! {
         tr id={ "member-" (id) } {
             td { (Name::of(page, id).full_chip()) }
             td {
                 (badge(tone, text))
-                @if let (MemberState::Offline, Some(seen)) = (state, member["lastseen"].as_i64()) {
+                @if let (MemberState::Offline, Some(seen)) = (state, member.lastseen) {
                     p.muted { "Seen " (relative_time(seen)) }
                 }
                 @if let Some(reason) = quorum.refusal(member) { p.muted { (prose(page, reason)) } }
-                @for other in member["suspended_by"].items() { p.muted { "Suspended by " (chip(page, other.text())) } }
+                @for other in &member.suspended_by { p.muted { "Suspended by " (chip(page, other)) } }
             }
             td {
                 @match own {
                     None => "This node",
                     Some(_) if quorum.is_embedded() => "In process",
-                    Some(own) => (quorum.link(own, member).label())
+                    Some(own) => (quorum::link(quorum, own, member).label())
                 }
             }
-            td data-label="Block" { @if let Some(height) = member["blocks"].as_i64() { (grouped(height)) } }
-            td.muted data-label="Version" { (quorum.cosigner(member)["software_version"].text()) }
+            td data-label="Block" { @if let Some(height) = member.blocks { (grouped(height)) } }
+            td.muted data-label="Version" { @if let Some(peer) = quorum.cosigner(member) { (peer.software_version) } }
             td.right {
                 @if state == MemberState::Suspended {
                     (page.post("/members/resume", "", html! { (hidden("peerid", id)) button.small { "Resume" } }))
@@ -107,13 +112,12 @@ fn row(page: &Page, quorum: &Quorum, member: &Value) -> Markup {
 }
 
 fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
-    let members: Vec<&str> = quorum.members().iter().map(|member| member["peerid"].text()).collect();
-    let newcomers =
-        quorum.cosigners.items().iter().map(|peer| peer["peerid"].text()).filter(|id| !members.contains(id));
+    let members: Vec<&str> = quorum.members().iter().map(|member| member.peerid.as_str()).collect();
+    let newcomers = quorum.cosigners.iter().map(|peer| peer.peerid.as_str()).filter(|id| !members.contains(id));
     // A reshare that needs approval is submitted twice, so the form keeps its choices.
     let retyped: Vec<&str> = page.outcome.fields.all("member").collect();
     let chosen = if retyped.is_empty() { &members } else { &retyped };
-    let own = quorum.members().iter().find(|member| member["self"].is_true()).map(|member| member["peerid"].text());
+    let own = quorum.members().iter().find(|member| member.is_self).map(|member| member.peerid.as_str());
     page.post("/members/reshare", "stack", html! {
         p.muted {
             "Addresses stay the same. To offer a new member here, first " a href=(page.url("/setup")) { "add its code" }
@@ -141,21 +145,21 @@ fn reshare_form(page: &Page, quorum: &Quorum) -> Markup {
     })
 }
 
-pub fn new_epoch(result: &Value) -> Outcome {
+pub fn new_epoch(result: &NewShares) -> Outcome {
     Outcome::done(
-        format!("The shares of epoch {} are in force. Make a new backup on every member.", result["epoch"]),
-        result,
+        format!("The shares of epoch {} are in force. Make a new backup on every member.", result.epoch),
+        &result.warnings,
     )
 }
 
 pub async fn suspend(page: Page) -> Response {
-    let result = page.rpc.call("suspendcosigner", json!([page.form.get("peerid"), page.form.get("reason")])).await;
-    page.finish("/members", result.map(|result| Outcome::done("The member is suspended on this node.", &result)))
+    let result = page.rpc.act("suspendcosigner", json!([page.form.get("peerid"), page.form.get("reason")])).await;
+    page.finish("/members", result.map(|warnings| Outcome::done("The member is suspended on this node.", &warnings)))
 }
 
 pub async fn resume(page: Page) -> Response {
-    let result = page.rpc.call("resumecosigner", json!([page.form.get("peerid")])).await;
-    page.finish("/members", result.map(|result| Outcome::done("The suspension has ended.", &result)))
+    let result = page.rpc.act("resumecosigner", json!([page.form.get("peerid")])).await;
+    page.finish("/members", result.map(|warnings| Outcome::done("The suspension has ended.", &warnings)))
 }
 
 pub async fn refresh(page: Page) -> Response {

@@ -1,114 +1,116 @@
-//! The node and the current wallet's quorum at a glance.
+//! The home page: the balance, what needs this user, recent activity, and the quorum's health.
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::Value;
+use serde_json::json;
 
-use super::freeze;
 use super::recovery::steps;
-use crate::json::Fields as _;
-use crate::markup::format::{btc, bytes, count, grouped, relative_time};
-use crate::markup::{Tone, badge, banner, card, card_with, progress, stat};
+use super::{approvals, freeze, setup};
+use crate::markup::format::{btc, count, relative_time};
+use crate::markup::{Tone, badge, banner, card, card_with, progress};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::view::member::prose;
-use crate::view::quorum::{self, Quorum};
-use crate::view::{graph, layout};
+use crate::readiness::Quorum;
+use crate::results::chain::ChainInfo;
+use crate::results::payment::{Request, sum};
+use crate::results::wallet::{History, Scanning};
+use crate::view::balance::Funds;
+use crate::view::member::{chip, prose};
+use crate::view::{history, layout, quorum, sync};
+
+/// How many transactions, and how many requests, are shown.
+const RECENT: usize = 5;
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Overview", content(&page).await).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    let chain = page.rpc.get("getblockchaininfo").await?;
-    let (network, mempool) = (page.rpc.get("getnetworkinfo").await?, page.rpc.get("getmempoolinfo").await?);
-    let quorum = Quorum::load(page).await;
-    let wallet_warnings = quorum
-        .as_ref()
-        .ok()
-        .and_then(Option::as_ref)
-        .map(|quorum| html! { (quorum.warning_banners(page)) (steps::pointer(page, quorum)) });
-    let (quorum, balances) = match quorum {
-        Ok(Some(quorum)) => {
-            let section = quorum_section(page, &quorum).await;
-            (html! { (section) (freeze::control(page, &quorum)) }, page.rpc.get("getbalances").await.ok())
-        }
-        Ok(None) => (layout::watch_only(), page.rpc.get("getbalances").await.ok()),
-        Err(error) if error.code == CallError::NO_WALLET && page.rpc.wallet.is_none() => {
-            (html! { div.card { (layout::no_wallet(page)) } }, None)
-        }
-        Err(error) if error.code == CallError::UNKNOWN_METHOD => (html! {}, None),
-        Err(error) => (banner(Tone::Warn, prose(page, &error.message)), None),
+    let chain: ChainInfo = page.rpc.get("getblockchaininfo").await?;
+    let pending = page.rpc.pending_approvals(&page.wallets, false).await.unwrap_or_default();
+    let requests = requests(page, &pending);
+    let body = match Quorum::load(page).await {
+        Ok(quorum) => wallet(page, quorum.as_ref(), requests).await?,
+        Err(error) => html! {
+            (requests)
+            @if error.code == CallError::NO_WALLET && page.rpc.wallet.is_none() { div.card { (layout::no_wallet(page)) } }
+            @else if error.code != CallError::UNKNOWN_METHOD { (banner(Tone::Warn, prose(page, &error.message))) }
+            (quorum::sessions(page).await)
+            (sync::stats(page).await?)
+        },
     };
-    // Core's permanent note on its own version would teach operators to ignore warnings.
-    let (notes, warnings): (Vec<&str>, Vec<&str>) =
-        chain["warnings"].items().iter().map(|warning| warning.text()).partition(|text| text.contains("pre-release"));
-    let pending = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
     Ok(html! {
-        (wallet_warnings.unwrap_or_default())
-        @if !pending.is_empty() {
-            (banner(Tone::Warn, html! {
-                @if page.rpc.is_offered_form("/approvals/approve") { "Waiting for your answer: " } @else { "Waiting for an approver: " }
-                a href=(page.url("/approvals")) { (count(pending.len() as i64, "request")) }
-            }))
+        @for warning in chain.warnings.all().iter().filter(|text| !sync::is_version_note(text)) { (banner(Tone::Warn, html! { (warning) })) }
+        @if sync::is_syncing(page, &chain) && page.rpc.wallet.is_some() {
+            (banner(Tone::Warn, html! { p { "The balance may be out of date until the node has caught up." } (sync::state(page, &chain)) }))
         }
-        @for warning in warnings { (banner(Tone::Warn, html! { (warning) })) }
-        div #stats .stats {
-            @if let Some(balances) = balances {
-                @let incoming = balances["mine"]["untrusted_pending"].amount();
-                (stat("Balance", btc(balances["mine"]["trusted"].amount()), html! {
-                    @if incoming.is_positive() { (btc(incoming)) " incoming" } @else { "Available to spend" }
-                }))
-            }
-            (stat("Block height", html! { (grouped(chain["blocks"].int())) }, sync_state(page, &chain)))
-            (stat("Bitcoin peers", html! { (network["connections"].int()) }, html! {
-                (network["connections_out"].int()) " outbound, " (network["connections_in"].int()) " inbound"
-            }))
-            (stat("Mempool", html! { (grouped(mempool["size"].int())) " " span.unit { "tx" } }, html! {
-                (bytes(mempool["bytes"].int()))
-            }))
-        }
-        (quorum)
-        (quorum::sessions(page).await)
-        @for note in notes { p { small { "Bitcoin Core: " (note) } } }
+        (body)
     })
 }
 
-fn sync_state(page: &Page, chain: &Value) -> Markup {
-    let behind = chain["headers"].int() - chain["blocks"].int();
-    let fraction = chain["verificationprogress"].as_f64().unwrap_or_default();
+async fn wallet(page: &Page, quorum: Option<&Quorum>, requests: Markup) -> CallResult<Markup> {
+    let funds = if page.rpc.may_call("getbalances") { Some(Funds::load(page).await?) } else { None };
+    let recent: Option<History> =
+        page.rpc.if_allowed("listhistory", json!([{"count": RECENT, "grouped": true}])).await?;
+    Ok(html! {
+        @if let Some(funds) = &funds { section #money .card { (funds.header(page, quorum)) } }
+        (setup::last_step(page).await)
+        @if let Some(quorum) = quorum { div #alerts .stack { (alerts(page, quorum)) } }
+        (requests)
+        (quorum::sessions(page).await)
+        @if let Some(recent) = &recent {
+            div #recent { (card_with("Recent activity", html! { a href=(page.url("/wallet")) { "All transactions" } }, html! {
+                @if recent.transactions.is_empty() { p.muted { "Payments to and from this wallet will appear here." } }
+                @else { (history::list(page, &recent.transactions)) }
+            })) }
+        }
+        @if let Some(quorum) = quorum { (health(page, quorum)) (freeze::control(page, quorum)) }
+        @else { (layout::watch_only()) (sync::stats(page).await?) }
+    })
+}
+
+fn alerts(page: &Page, quorum: &Quorum) -> Markup {
     html! {
-        @if behind > 1 || chain["initialblockdownload"].is_true() && !page.is_regtest() {
-            (progress("Sync progress", fraction))
-            (format!("Syncing, {:.1}%", fraction * 100.0))
-            @if behind > 0 { ", " (count(behind, "block")) " to go" }
-        } @else if chain["blocks"] == 0 {
-            "No blocks yet"
-        } @else {
-            "Synced, " (relative_time(chain["time"].int()))
+        (quorum::warning_banners(page, quorum))
+        (steps::pointer(page, quorum))
+        @if quorum.is_locked() { (quorum::locked_banner(page, &quorum.info.wallet)) }
+        @if !quorum.can_sign() && !quorum.is_frozen() {
+            (banner(Tone::Warn, html! { strong { "Too few members are ready to sign." } (quorum::absentees(page, quorum)) }))
+        }
+        @if let Some(Scanning::Running { progress: fraction }) = quorum.wallet.scanning {
+            (banner(Tone::Plain, html! { (format!("Rescanning the chain, {:.0}%", fraction * 100.0)) (progress("Rescan", fraction)) }))
         }
     }
 }
 
-async fn quorum_section(page: &Page, quorum: &Quorum) -> Markup {
-    let (tone, verdict) = quorum.verdict();
-    let total = quorum.members().len();
-    let signing = match quorum.info["refuses"].as_str() {
+fn requests(page: &Page, pending: &[Request]) -> Markup {
+    let is_asked = pending.iter().any(|request| approvals::may_answer(page, request));
+    let rows = html! {
+        @for request in pending.iter().take(RECENT) {
+            div.todo {
+                div {
+                    strong { (approvals::title(request)) @if !request.payments.is_empty() { " of " (btc(sum(&request.payments))) } }
+                    @if request.payments.len() > 1 { " to " (count(request.payments.len() as i64, "recipient")) }
+                    p.muted { "Asked by " (chip(page, &request.coordinator)) " " (relative_time(request.asked)) }
+                }
+                a.button.primary[is_asked] href={ (page.url("/approvals")) "#request-" (request.id) } { "Review" }
+            }
+        }
+        @if pending.len() > RECENT { a href=(page.url("/approvals")) { "All " (pending.len()) " requests" } }
+    };
+    let title = if is_asked { "Waiting for your answer" } else { "Waiting for a colleague's answer" };
+    html! { @if !pending.is_empty() { div #requests { (card(title, rows)) } } }
+}
+
+fn health(page: &Page, quorum: &Quorum) -> Markup {
+    let ((tone, verdict), total) = (quorum.verdict(), quorum.members().len());
+    let signing = match &quorum.info.refuses {
         Some(reason) => (Tone::Bad, format!("This node signs nothing: {reason}")),
         None => {
-            let short = quorum.ready() < total as i64 && tone == Tone::Good;
+            let is_short = quorum.ready() < total && tone == Tone::Good;
             let text = format!("{} of {total} members are ready; {} must sign.", quorum.ready(), quorum.threshold());
-            (if short { Tone::Warn } else { tone }, text)
+            (if is_short { Tone::Warn } else { tone }, text)
         }
-    };
-    let policy = match page.rpc.get("getsigningpolicy").await {
-        Ok(policy) if policy["policy"].is_null() => (Tone::Bad, "None is set, so this node signs nothing.".to_owned()),
-        Ok(policy) if policy["version"] == 0 => (Tone::Warn, "The regtest default signs every payment.".to_owned()),
-        Ok(policy) => {
-            let rules = count(policy["policy"]["rules"].items().len() as i64, "rule");
-            (Tone::Good, format!("Version {}, with {rules}.", policy["version"]))
-        }
-        Err(error) => (Tone::Plain, error.message),
     };
     let passphrase = match (quorum.is_encrypted(), quorum.is_locked()) {
         (false, _) => (Tone::Warn, "The share is stored without one."),
@@ -117,31 +119,18 @@ async fn quorum_section(page: &Page, quorum: &Quorum) -> Markup {
     };
     let checks = [
         ("Members", "/members", signing),
-        ("Policy", "/policy", policy),
+        ("Policy", "/policy", quorum.policy_state()),
         ("Passphrase", "/share", (passphrase.0, passphrase.1.to_owned())),
         ("Backup", "/share", quorum.backup_state()),
     ];
     html! {
-        div #quorum .columns.wide-first {
-            @let title = format!("{}-of-{total} quorum", quorum.threshold());
-            (card_with(&title, badge(tone, verdict), graph::draw(page, quorum)))
-            (card("Health", html! {
-                div.checks {
-                    @for (title, path, (tone, text)) in &checks {
-                        a class=(tone.class()) href=(page.url(path)) {
-                            (tone.icon()) div { strong { (title) } p.muted { (prose(page, text)) } }
-                        }
-                    }
+        div #quorum { (card_with(&format!("{}-of-{total} quorum", quorum.threshold()), badge(tone, verdict), html! {
+            div.checks {
+                @for (title, path, (tone, text)) in &checks {
+                    a class=(tone.class()) href=(page.url(path)) { (tone.icon()) div { strong { (title) } p.muted { (prose(page, text)) } } }
                 }
-                @if let Some(fraction) = quorum.wallet["scanning"]["progress"].as_f64() {
-                    p.muted {
-                        (format!("Rescanning the chain, {:.0}%", fraction * 100.0)) (progress("Rescan", fraction))
-                    }
-                }
-                @if quorum.is_embedded() {
-                    (banner(Tone::Plain, html! { "All members run in this process, which protects nothing." }))
-                }
-            }))
-        }
+            }
+            @if quorum.is_embedded() { (banner(Tone::Plain, html! { "All members run in this process, which protects nothing." })) }
+        })) }
     }
 }

@@ -7,17 +7,18 @@ pub mod rule;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::change::{Current, propose, question, scheduled};
-use crate::json::Fields as _;
 use crate::markup::format::{btc, duration};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge, banner, card, card_with, empty, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::payment::Funded;
+use crate::results::policy::{Decision, Policy, Rule};
 use crate::view::member::{Name, chip, prose};
-use crate::view::quorum::Quorum;
 use crate::view::{fee, layout};
 
 const DAY_SECS: u32 = 86_400;
@@ -28,14 +29,13 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
-    let current = page.rpc.get("getsigningpolicy").await?;
-    let policy = &current["policy"];
-    let editable = Current::of(page, &current);
-    let version = html! { span.muted { "Version " (current["version"].int()) } };
+    let editable = Current::load(page).await?;
+    let (current, policy) = (&editable.info, editable.info.policy.as_ref());
+    let version = html! { span.muted { "Version " (current.version) } };
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own." }
-        @if page.outcome.result["proposed"].is_string() { (question(page, &page.outcome.result)) }
-        @if current["scheduled"].is_object() { (scheduled(page, &current["scheduled"])) }
+        @if let Some(proposal) = page.outcome.shown() { (question(page, proposal)) }
+        @if let Some(change) = &current.scheduled { (scheduled(page, change)) }
         (card_with("Rules in force", version, html! {
             (summary(page, &quorum, policy))
             @if may_change(page) {
@@ -45,7 +45,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 }
             }
         }))
-        (limits::usage(current["limits_used"].items()))
+        (limits::usage(&current.limits_used))
         div.columns {
             (card("Set a simple policy", page.post("/policy/template", "stack", html! {
                 p.muted {
@@ -68,8 +68,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
                         label { "Amount in BTC" input name="amount" inputmode="decimal" value=(page.typed("amount")); }
                         label { "Requested by" select name="coordinator" {
                             option value="" { "This node" }
-                            @for member in quorum.members().iter().filter(|member| !member["self"].is_true()) {
-                                @let id = member["peerid"].text();
+                            @for member in quorum.members().iter().filter(|member| !member.is_self) {
+                                @let id = &member.peerid;
                                 option value=(id) selected[page.typed("coordinator") == id] {
                                     (Name::of(page, id).short())
                                 }
@@ -78,7 +78,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     }
                     button { "Test without signing" }
                 }))
-                @if page.outcome.result["decision"].is_string() { (decision(page, &page.outcome.result)) }
+                @if let Some(tested) = page.outcome.shown() { (decision(page, tested)) }
             }))
         }
         details.card open[!page.typed("policy").is_empty()] {
@@ -98,19 +98,19 @@ fn may_change(page: &Page) -> bool {
     page.rpc.may_call("setsigningpolicy")
 }
 
-fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
-    if policy.is_null() {
+fn summary(page: &Page, quorum: &Quorum, policy: Option<&Policy>) -> Markup {
+    let Some(policy) = policy else {
         return empty(
             Icon::Policy,
             "No policy is set",
             html! { p { "This node signs nothing until you add a rule, or set a simple policy below." } },
         );
-    }
-    let last_tried = policy["rules"].items().iter().position(rule::matches_everything);
+    };
+    let last_tried = policy.rules.iter().position(Rule::matches_everything);
     html! {
         (table(&["Rule", "Applies to", ">Action"], html! {
-            @for (place, rule) in policy["rules"].items().iter().enumerate() {
-                @let name = rule["name"].text();
+            @for (place, rule) in policy.rules.iter().enumerate() {
+                @let name = &rule.name;
                 tr {
                     td { strong {
                         @if may_change(page) {
@@ -122,12 +122,12 @@ fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
                         @if last_tried.is_some_and(|last| place > last) {
                             p { (badge(Tone::Warn, "Never reached: an earlier rule matches everything")) }
                         }
-                        (approvers(page, quorum, rule["approvals"].items()))
+                        (approvers(page, quorum, &rule.approvals))
                     }
                     td.right {
-                        @if rule["action"] == "sign" && rule["approvals"].is_array() {
+                        @if rule.action == "sign" && !rule.approvals.is_empty() {
                             (badge(Tone::Warn, "Sign once approved"))
-                        } @else { (action(rule["action"].text())) }
+                        } @else { (action(&rule.action)) }
                     }
                 }
             }
@@ -135,26 +135,26 @@ fn summary(page: &Page, quorum: &Quorum, policy: &Value) -> Markup {
         }))
         dl {
             dt { "Highest fee" }
-            dd { @if policy["max_fee"].is_null() { "No cap" } @else { (btc(policy["max_fee"].amount())) } }
+            dd { @match policy.max_fee { Some(fee) => (btc(fee)), None => "No cap" } }
             dt { "Highest fee rate" }
-            dd { @match policy["max_feerate"].as_f64() { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
-            @for cap in policy["limits"].items() { dt { "Total limit" } dd { (limits::describe(cap)) } }
-            @if let Some(seconds) = policy["loosening_delay"].as_i64() { dt { "Loosening delay" } dd { (duration(seconds)) } }
+            dd { @match policy.max_feerate { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
+            @for cap in &policy.limits { dt { "Total limit" } dd { (limits::describe(cap)) } }
+            @if let Some(seconds) = policy.loosening_delay { dt { "Loosening delay" } dd { (duration(seconds)) } }
             dt { "Signature schemes" }
-            dd { @if limits::is_on(policy, "cross_scheme") { "Either key may sign by either scheme" } @else { "Each key signs only by its own" } }
-            @if policy["distinct_approver"].is_true() { dt { "Approver" } dd { "Not the user who asks" } }
+            dd { @if policy.cross_scheme != Some(false) { "Either key may sign by either scheme" } @else { "Each key signs only by its own" } }
+            @if policy.distinct_approver { dt { "Approver" } dd { "Not the user who asks" } }
         }
     }
 }
 
-fn approvers(page: &Page, quorum: &Quorum, approvers: &[Value]) -> Markup {
+fn approvers(page: &Page, quorum: &Quorum, approvers: &[String]) -> Markup {
     html! {
         @if !approvers.is_empty() {
             p {
                 "Needs the approval of "
                 @for id in approvers {
-                    (chip(page, id.text())) " "
-                    @if quorum.members().iter().all(|member| member["peerid"] != *id) {
+                    (chip(page, id)) " "
+                    @if !quorum.has_member(id) {
                         (badge(Tone::Bad, "No longer a member")) " "
                     }
                 }
@@ -171,40 +171,34 @@ fn action(name: &str) -> Markup {
     }
 }
 
-fn conditions(page: &Page, rule: &Value) -> Markup {
+fn conditions(page: &Page, rule: &Rule) -> Markup {
     html! {
-        @if rule["max_amount"].is_null() { "Payments of any amount" } @else {
-            "Payments of up to " (btc(rule["max_amount"].amount()))
-        }
-        @if rule["limit"].is_object() { ", within " (limits::describe(&rule["limit"])) }
-        @if let Some(hours) = rule["hours"].as_str() { ", during " (hours) " UTC" }
-        @if rule["coordinators"].is_array() {
-            ", requested by " @for id in rule["coordinators"].items() { (chip(page, id.text())) " " }
-        }
-        @if rule["recipients"].is_array() {
-            ", to:" @for recipient in rule["recipients"].items() { br; code { (recipient.text()) } }
-        }
+        @match rule.max_amount { Some(most) => { "Payments of up to " (btc(most)) }, None => "Payments of any amount" }
+        @if let Some(limit) = &rule.limit { ", within " (limits::describe(limit)) }
+        @if let Some(hours) = &rule.hours { ", during " (hours) " UTC" }
+        @if let Some(members) = &rule.coordinators { ", requested by " @for id in members { (chip(page, id)) " " } }
+        @if let Some(recipients) = &rule.recipients { ", to:" @for recipient in recipients { br; code { (recipient) } } }
     }
 }
 
 /// The result of `testsigningpolicy` in words.
-pub fn decision(page: &Page, result: &Value) -> Markup {
-    let (tone, text) = match result["decision"].text() {
+pub fn decision(page: &Page, result: &Decision) -> Markup {
+    let (tone, text) = match result.decision.as_str() {
         "sign" => (Tone::Good, "This node would sign"),
-        "ask" => (Tone::Warn, "This node would ask you first"),
-        "wait" => (Tone::Warn, "This node would wait for other members"),
+        "ask" => (Tone::Plain, "This node would ask its approver first"),
+        "wait" => (Tone::Plain, "This node would wait for other members"),
         _ => (Tone::Bad, "This node would refuse"),
     };
     banner(
         tone,
         html! {
             strong { (text) }
-            @if let Some(rule) = result["rule"].as_str() { ", by the rule “" bdi { (rule) } "”" }
+            @if let Some(rule) = result.rule.as_deref() { ", by the rule “" bdi { (rule) } "”" }
             "."
-            @if result["approvals"].is_array() {
-                p { "It needs the approval of " @for id in result["approvals"].items() { (chip(page, id.text())) " " } }
+            @if !result.approvals.is_empty() {
+                p { "It needs the approval of " @for id in &result.approvals { (chip(page, id)) " " } }
             }
-            @if let Some(reason) = result["reason"].as_str().filter(|_| result["decision"] != "wait") { p { (prose(page, reason)) } }
+            @if let Some(reason) = result.reason.as_deref().filter(|_| result.decision != "wait") { p { (prose(page, reason)) } }
         },
     )
 }
@@ -214,20 +208,20 @@ pub async fn dry_run(page: Page) -> Response {
         let subject = page.form.get("subject");
         // Every PSBT starts with these magic bytes, in base64.
         let psbt = if subject.starts_with("cHNidP8") {
-            json!(subject)
+            subject.to_owned()
         } else {
             let outputs = json!({subject: page.form.btc("amount")?});
-            let funded = match page.rpc.call("walletcreatefundedpsbt", json!([[], outputs])).await {
+            let funded = match page.rpc.call::<Funded>("walletcreatefundedpsbt", json!([[], outputs])).await {
                 // This form has no field for a fee, and nothing is sent.
                 Err(error) if fee::is_missing_estimate(&error) => {
-                    page.rpc.call("walletcreatefundedpsbt", json!([[], outputs, 0, {"fee_rate": 1}])).await
+                    page.rpc.call::<Funded>("walletcreatefundedpsbt", json!([[], outputs, 0, {"fee_rate": 1}])).await
                 }
                 funded => funded,
             };
-            funded?["psbt"].take()
+            funded?.psbt
         };
         let coordinator = Some(page.form.get("coordinator")).filter(|id| !id.is_empty());
-        Ok(page.preview(page.rpc.call("testsigningpolicy", json!([psbt, coordinator])).await?))
+        Ok(page.retyped().showing(page.rpc.call::<Decision>("testsigningpolicy", json!([psbt, coordinator])).await?))
     };
     page.finish("/policy", tested.await)
 }

@@ -5,12 +5,13 @@ use bitcoin::Denomination;
 use maud::{Markup, html};
 use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::{self, btc};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, banner, card, empty, qr};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
+use crate::results::from_btc;
+use crate::results::wallet::{AddressInfo, ReceiveRequest};
 use crate::view::layout;
 
 const ADDRESS_TYPES: [(&str, &str); 5] = [
@@ -59,8 +60,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
 
 async fn request(page: &Page, address: &str) -> CallResult<Markup> {
     // The address comes from the URL, which anyone could have written.
-    let info = page.rpc.call("getaddressinfo", json!([address])).await?;
-    if !info["ismine"].is_true() {
+    let info = page.rpc.call::<AddressInfo>("getaddressinfo", json!([address])).await?;
+    if !info.ismine {
         return Err(CallError::invalid("This address does not belong to the wallet."));
     }
     let amount = match page.query.btc("amount") {
@@ -69,8 +70,9 @@ async fn request(page: &Page, address: &str) -> CallResult<Markup> {
     };
     let uri =
         format!("bitcoin:{address}{}", amount.as_ref().map_or(String::new(), |amount| format!("?amount={amount}")));
-    let received = page.rpc.call("getreceivedbyaddress", json!([address, 0])).await.unwrap_or_default().amount();
-    let label = info["labels"][0].text();
+    let paid = |confirmations: u32| page.rpc.if_allowed("getreceivedbyaddress", json!([address, confirmations]));
+    let [seen, received] = [paid(0).await?, paid(1).await?].map(|btc| from_btc(btc.unwrap_or_default()));
+    let label = info.labels.first().map_or("", String::as_str);
     Ok(html! {
         div.centered {
             h2 #label { @if label.is_empty() { "Your address" } @else { bdi { (label) } } }
@@ -83,13 +85,14 @@ async fn request(page: &Page, address: &str) -> CallResult<Markup> {
             }
         }
         @if received.is_positive() { (banner(Tone::Good, html! { "Received " (btc(received)) })) }
+        @if seen > received { (banner(Tone::Warn, html! { (btc(seen - received)) " is incoming. Its sender can take it back until it confirms." })) }
     })
 }
 
 /// The amount that any member has requested for an address.
 async fn requested(page: &Page, address: &str) -> Option<String> {
-    let requests = page.rpc.get("listreceiverequests").await.ok()?;
-    let amount = requests.items().iter().find(|request| request["address"] == address)?["amount"].amount();
+    let requests = page.rpc.get::<Vec<ReceiveRequest>>("listreceiverequests").await.ok()?;
+    let amount = requests.iter().find(|request| request.address == address)?.amount?;
     amount.is_positive().then(|| amount.to_string_in(Denomination::Bitcoin))
 }
 
@@ -97,11 +100,11 @@ pub async fn create(page: Page) -> Response {
     let created = async {
         let amount = if page.form.get("amount").is_empty() { String::new() } else { page.form.btc("amount")? };
         let kind = Some(page.form.get("type")).filter(|kind| !kind.is_empty());
-        let address = page.rpc.call("getnewaddress", json!([page.form.get("label"), kind])).await?;
+        let address = page.rpc.call::<String>("getnewaddress", json!([page.form.get("label"), kind])).await?;
         if !amount.is_empty() && page.rpc.may_call("setreceiverequest") {
-            page.rpc.call("setreceiverequest", json!([address, amount])).await?;
+            page.rpc.act("setreceiverequest", json!([address, amount])).await?;
         }
-        Ok(page.redirect("/receive", &[("address", address.text()), ("amount", &amount)]))
+        Ok(page.redirect("/receive", &[("address", &address), ("amount", &amount)]))
     };
     created.await.unwrap_or_else(|error| page.finish("/receive", Err(error)))
 }

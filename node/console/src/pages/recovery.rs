@@ -8,13 +8,14 @@ pub mod takeover;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use crate::json::Fields as _;
 use crate::markup::{card, copyable};
 use crate::node::CallResult;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::quorum::OwnInfo;
 use crate::view::layout;
 use crate::view::member::Name;
-use crate::view::quorum::{self, Quorum};
+use crate::view::quorum;
 
 const PATH: &str = "/recovery";
 /// How long a recovery unlocks a share for, so that its ceremony can run.
@@ -25,7 +26,7 @@ pub async fn show(page: Page) -> Response {
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    let own = page.rpc.get("getcosignerinfo").await?;
+    let own = page.rpc.get::<OwnInfo>("getcosignerinfo").await?;
     let quorum = if page.rpc.wallet.is_some() { Quorum::load(page).await? } else { None };
     let quorum = quorum.filter(|quorum| !quorum.is_embedded());
     let link = |path: &str, text: &str| html! { a.button href=(page.url(path)) { (text) } };
@@ -40,8 +41,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
                      have the old disk or the backup, replace the member instead."
                 }
                 @if quorum.is_some() {
-                    p { "Send this code of " (Name::of(page, own["peerid"].text()).full_chip()) " to its operator:" }
-                    div #code { (copyable(own["setupcode"].text())) }
+                    p { "Send this code of " (Name::of(page, &own.peerid).full_chip()) " to its operator:" }
+                    div #code { (copyable(&own.setupcode)) }
                 }
                 div.actions { (link(backup::RESTORE, "Restore a backup here")) }
             }))

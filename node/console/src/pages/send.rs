@@ -1,48 +1,56 @@
 //! A payment in three steps: a form, a review, and the progress of signing, which this module shows.
 
 mod by_address;
+pub mod draft;
 pub mod form;
 pub mod review;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::relative_time;
 use crate::markup::{Tone, badge, banner, card_with, copyable, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::payment::Request;
+use crate::results::quorum::Session;
 use crate::view::layout;
 use crate::view::member::{chip, prose};
+use crate::view::quorum::absentees;
 
 pub async fn show_status(page: Page) -> Response {
     layout::page(&page, "Payment", status(&page).await).await
 }
 
 async fn status(page: &Page) -> CallResult<Markup> {
-    let (sessions, id) = (page.rpc.get("listsigningsessions").await?, page.query.get("id"));
-    let payment = sessions.items().iter().find(|session| session["id"] == id && session["kind"] == "payment");
+    let (sessions, id) = (page.rpc.get::<Vec<Session>>("listsigningsessions").await?, page.query.get("id"));
+    let payment = sessions.iter().find(|session| session.id == id && session.kind == "payment");
     let payment =
         payment.ok_or_else(|| CallError::invalid("This payment is no longer listed. Look for it in the history."))?;
-    let is_signing = |session: &&Value| session["kind"] == "transaction" && session["txid"] == payment["txid"];
-    let step = sessions.items().iter().find(is_signing).map(|session| session["state"].text());
-    let (current, tone, state) = match (payment["state"].text(), step) {
+    let is_signing = |session: &&Session| session.kind == "transaction" && session.txid == payment.txid;
+    let step = sessions.iter().find(is_signing).map(|session| session.state.as_str());
+    // Between two attempts a payment has no signing session, so only the quorum's state says what it waits for.
+    let quorum = if payment.state == "under way" { Quorum::load(page).await.ok().flatten() } else { None };
+    let lacking = quorum.filter(|quorum| quorum.unready().next().is_some());
+    let (current, tone, state) = match (payment.state.as_str(), step) {
         ("done", _) => (4, Tone::Good, "Sent"),
         ("failed", _) => (0, Tone::Bad, "Failed"),
+        (_, None) if lacking.is_some() => (1, Tone::Warn, "Waiting for members"),
         (_, None) => (0, Tone::Plain, "Preparing"),
         (_, Some("signing")) => (2, Tone::Plain, "Signing"),
         (_, Some("waiting for approval")) => (1, Tone::Warn, "Waiting for approval"),
         (_, Some(_)) => (1, Tone::Plain, "Asking the members"),
     };
     let steps = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
-    let txid = payment["txid"].text();
-    let requests = page.rpc.get("listpendingapprovals").await.unwrap_or_default();
-    let asks_operator = requests.items().iter().any(|request| request["txid"] == txid);
+    let txid = payment.txid.as_deref().unwrap_or_default();
+    let requests = page.rpc.get::<Vec<Request>>("listpendingapprovals").await.unwrap_or_default();
+    let asks_operator = requests.iter().any(|request| request.txid.as_deref() == Some(txid));
     Ok(html! {
         div #status .narrow { (card_with("Progress", html! { div role="status" { (badge(tone, state)) } }, html! {
-            @if let Some(error) = payment["error"].as_str() {
+            @if let Some(error) = payment.error.as_deref() {
                 (banner(Tone::Bad, prose(page, error)))
                 p {
                     "Look at the history before you pay again. If this was to speed up or cancel a payment, the original \
@@ -57,10 +65,10 @@ async fn status(page: &Page) -> CallResult<Markup> {
                     @for (index, name) in steps.into_iter().enumerate() {
                         li.done[index < current] aria-current=[(index == current).then_some("step")] {
                             strong { (name) }
-                            @if index == current && !payment["waiting_for"].items().is_empty() {
+                            @if index == current && !payment.waiting_for.is_empty() {
                                 p.muted {
                                     "Waiting for "
-                                    @for member in payment["waiting_for"].items() { (chip(page, member.text())) " " }
+                                    @for member in &payment.waiting_for { (chip(page, member)) " " }
                                 }
                             }
                         }
@@ -74,6 +82,13 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         }
                     }
                 } @else {
+                    @if let Some(quorum) = &lacking {
+                        (banner(if quorum.can_sign() { Tone::Plain } else { Tone::Warn }, html! {
+                            strong { "Not ready to sign" }
+                            (absentees(page, quorum))
+                            p { "The payment goes on by itself once the members that it needs are ready." }
+                        }))
+                    }
                     @if asks_operator {
                         (banner(Tone::Warn, html! {
                             "This node's policy asks you too. " a href=(page.url("/approvals")) { "Answer the request" }
@@ -81,7 +96,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                     }
                     p.muted {
                         "You can leave this page. The payment stays open and expires "
-                        (relative_time(payment["expires"].int())) "."
+                        (relative_time(payment.expires)) "."
                     }
                     (page.post("/sessions/abort", "actions", html! {
                         (hidden("id", id)) button.danger { "Cancel payment" }
@@ -93,6 +108,6 @@ async fn status(page: &Page) -> CallResult<Markup> {
 }
 
 pub async fn abort(page: Page) -> Response {
-    let result = page.rpc.call("abortsigningsession", json!([page.form.get("id")])).await;
-    page.finish("/", result.map(|result| Outcome::done("The session has ended on this node.", &result)))
+    let result = page.rpc.act("abortsigningsession", json!([page.form.get("id")])).await;
+    page.finish("/", result.map(|warnings| Outcome::done("The session has ended on this node.", &warnings)))
 }

@@ -1,14 +1,17 @@
-//! Setting up a quorum: exchange codes, compare fingerprints, create the wallet.
+//! Setting up a quorum: exchange codes, compare fingerprints, create the wallet, and give it a first policy.
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
+use super::policy::change::Current;
 use crate::markup::{Tone, badge, banner, card, copyable, hidden, table};
-use crate::node::CallResult;
+use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::policy::PolicyInfo;
+use crate::results::quorum::{Cosigner, OwnInfo, Peer};
+use crate::results::wallet::Loaded;
 use crate::view::member::Name;
 use crate::view::{layout, quorum};
 
@@ -17,14 +20,16 @@ pub async fn show(page: Page) -> Response {
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    let (info, cosigners) = (page.rpc.get("getcosignerinfo").await?, page.rpc.get("enumeratecosigners").await?);
-    let (listening, cosigners) = (info["listening"].is_true(), cosigners.items());
-    let invitations = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
+    let (info, cosigners) =
+        (page.rpc.get::<OwnInfo>("getcosignerinfo").await?, page.rpc.get::<Vec<Cosigner>>("enumeratecosigners").await?);
+    let (listening, cosigners) = (info.listening, &cosigners);
+    let invitations = page.rpc.pending_approvals(&page.wallets, false).await.unwrap_or_default();
     Ok(html! {
+        (last_step(page).await)
         @if listening {
             p.lead { "Every operator does steps 1 and 2. One of you then creates the wallet for all." }
         }
-        @if invitations.iter().any(|request| request["wallet"].is_null()) {
+        @if invitations.iter().any(|request| request.wallet.is_none()) {
             (banner(Tone::Warn, html! {
                 "Another member invites this node to a wallet. "
                 a href=(page.url("/approvals")) { "Review the invitation" }
@@ -38,7 +43,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 (page.post("/setup/add", "stack", html! {
                     input.mono name="code" value=(page.typed("code")) placeholder="keyless1…"
                         aria-label="Another member's code" required spellcheck="false";
-                    @if cosigners.iter().any(|peer| !peer["wallets"].items().is_empty()) {
+                    @if cosigners.iter().any(|peer| !peer.wallets.is_empty()) {
                         label.choice {
                             input type="checkbox" name="replace"; "This machine replaces a lost member of the same name"
                         }
@@ -61,20 +66,20 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-pub fn own_code(page: &Page, info: &Value) -> Markup {
-    if !info["listening"].is_true() {
+pub fn own_code(page: &Page, info: &OwnInfo) -> Markup {
+    if !info.listening {
         return html! {
             p.muted { "Choose the name that the other members will see. This also opens the port that they connect to." }
             (name_form(page, info))
         };
     }
     html! {
-        (copyable(info["setupcode"].text()))
+        (copyable(&info.setupcode))
         p.muted {
-            "You are " (Name::of(page, info["peerid"].text()).full_chip())
+            "You are " (Name::of(page, &info.peerid).full_chip())
             ". Read the fingerprint to the others in person or by voice."
         }
-        @if info["name"].is_null() { (name_form(page, info)) } @else {
+        @if info.name.is_none() { (name_form(page, info)) } @else {
             details open[!page.typed("own_name").is_empty()] {
                 summary { "Change the name or address" }
                 (name_form(page, info))
@@ -83,25 +88,25 @@ pub fn own_code(page: &Page, info: &Value) -> Markup {
     }
 }
 
-fn name_form(page: &Page, info: &Value) -> Markup {
+fn name_form(page: &Page, info: &OwnInfo) -> Markup {
     page.post(
         "/setup/name",
         "stack",
         html! {
             (hidden("back", &page.path))
             (name_fields(page, info))
-            @if info["listening"].is_true() { button { "Save" } } @else { button.primary { "Get a setup code" } }
+            @if info.listening { button { "Save" } } @else { button.primary { "Get a setup code" } }
         },
     )
 }
 
 /// The fields that [`save_name`] reads.
-pub fn name_fields(page: &Page, info: &Value) -> Markup {
-    let listening = info["listening"].is_true();
+pub fn name_fields(page: &Page, info: &OwnInfo) -> Markup {
+    let listening = info.listening;
     html! {
         label {
             "This node's name"
-            input name="own_name" value=(page.typed_or("own_name", info["name"].text())) maxlength="32" required;
+            input name="own_name" value=(page.typed_or("own_name", info.name.as_deref().unwrap_or_default())) maxlength="32" required;
         }
         div.pair {
             label {
@@ -118,23 +123,23 @@ pub fn name_fields(page: &Page, info: &Value) -> Markup {
     }
 }
 
-fn cosigner_row(page: &Page, peer: &Value) -> Markup {
-    let id = peer["peerid"].text();
+fn cosigner_row(page: &Page, peer: &Cosigner) -> Markup {
+    let id = &peer.peerid;
     html! {
         tr id={ "cosigner-" (id) } {
             td { (Name::of(page, id).full_chip()) }
             td {
-                @if peer["online"].is_true() { (badge(Tone::Good, "Connected")) } @else {
+                @if peer.online { (badge(Tone::Good, "Connected")) } @else {
                     (badge(Tone::Warn, "Not connected")) span.muted { " It must be running and have your code." }
                 }
             }
             td.right {
-                @if peer["wallets"].items().is_empty() {
+                @if peer.wallets.is_empty() {
                     (page.post("/setup/remove", "", html! { (hidden("peerid", id)) button.small { "Remove" } }))
                 } @else {
                     span.muted {
                         "Member of "
-                        bdi { (peer["wallets"].items().iter().map(|name| name.text()).collect::<Vec<_>>().join(", ")) }
+                        bdi { (peer.wallets.join(", ")) }
                     }
                 }
             }
@@ -142,7 +147,7 @@ fn cosigner_row(page: &Page, peer: &Value) -> Markup {
     }
 }
 
-fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
+fn create_form(page: &Page, cosigners: &[Cosigner], standalone: bool) -> Markup {
     if cosigners.is_empty() && !standalone {
         return html! {
             p.muted {
@@ -166,7 +171,7 @@ fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
             }
         }
         // The wallet gets exactly the members that the operator saw.
-        @for peer in cosigners { (hidden("member", peer["peerid"].text())) }
+        @for peer in cosigners { (hidden("member", &peer.peerid)) }
         @if !standalone {
             label.choice {
                 input type="checkbox" name="compared" required; "I have compared every fingerprint with its operator"
@@ -176,31 +181,28 @@ fn create_form(page: &Page, cosigners: &[Value], standalone: bool) -> Markup {
     })
 }
 
-pub async fn save_name(page: &Page) -> CallResult {
-    page.rpc.call("setupcosigner", json!(["own_name", "bind", "address"].map(|field| page.form.get(field)))).await
+pub async fn save_name(page: &Page) -> CallResult<Vec<String>> {
+    page.rpc.act("setupcosigner", json!(["own_name", "bind", "address"].map(|field| page.form.get(field)))).await
 }
 
 pub async fn name(page: Page) -> Response {
     let saved =
-        save_name(&page).await.map(|result| Outcome::done("Saved. Give the code below to the others.", &result));
+        save_name(&page).await.map(|warnings| Outcome::done("Saved. Give the code below to the others.", &warnings));
     page.finish(page.back(&["/setup", "/recovery/takeover"]), saved)
 }
 
 pub async fn add(page: Page) -> Response {
     let result =
-        page.rpc.call("addcosigner", json!([page.form.get("code"), page.form.find("replace").is_some()])).await;
-    let done = |result: Value| {
-        Outcome::done(
-            format!("Added {}. Compare this fingerprint with its operator.", result["peerid"].text()),
-            &result,
-        )
+        page.rpc.call::<Peer>("addcosigner", json!([page.form.get("code"), page.form.find("replace").is_some()])).await;
+    let done = |result: Peer| {
+        Outcome::done(format!("Added {}. Compare this fingerprint with its operator.", result.peerid), &result.warnings)
     };
     page.finish("/setup", result.map(done))
 }
 
 pub async fn remove(page: Page) -> Response {
-    let result = page.rpc.call("removecosigner", json!([page.form.get("peerid")])).await;
-    page.finish(page.back(&["/setup", "/recovery"]), result.map(|result| Outcome::done("Removed.", &result)))
+    let result = page.rpc.act("removecosigner", json!([page.form.get("peerid")])).await;
+    page.finish(page.back(&["/setup", "/recovery"]), result.map(|warnings| Outcome::done("Removed.", &warnings)))
 }
 
 pub async fn create(mut page: Page) -> Response {
@@ -210,14 +212,43 @@ pub async fn create(mut page: Page) -> Response {
         if !members.is_empty() {
             params["quorum"] = json!({"threshold": page.form.number("threshold")?, "members": members});
         }
-        page.rpc.for_wallet(None).call("createwallet", params).await
+        page.rpc.for_wallet(None).call::<Loaded>("createwallet", params).await
     };
     match created.await {
         Ok(result) => {
-            page.rpc.wallet = Some(result["name"].text().to_owned());
-            let message = "The wallet is ready. On every member, set a policy and a passphrase, then make a backup.";
-            page.finish("/", Ok(Outcome::done(message, &result)))
+            page.rpc.wallet = Some(result.name);
+            let message = "The wallet is created. Every member now needs a policy, a passphrase and a backup.";
+            page.finish("/", Ok(Outcome::done(message, &result.warnings)))
         }
         Err(error) => page.finish("/setup", Err(error)),
     }
+}
+
+/// Outside regtest a new share has no policy, and signs nothing. Every page on which set-up can end offers one.
+pub async fn last_step(page: &Page) -> Markup {
+    let lacks_policy = page.rpc.get::<PolicyInfo>("getsigningpolicy").await.is_ok_and(|info| info.policy.is_none());
+    html! {
+        @if lacks_policy && page.rpc.is_administrator() {
+            div #unfinished { (card("Last step: let this node sign", html! {
+                p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
+                (page.post("/setup/policy", "actions", html! {
+                    button.primary { "Ask me about every payment" }
+                    a.button href=(page.url("/policy")) { "Write other rules" }
+                }))
+            })) }
+        }
+    }
+}
+
+pub async fn set_first_policy(page: Page) -> Response {
+    let set = async {
+        let mut current = Current::load(&page).await?;
+        if current.info.policy.is_some() {
+            return Err(CallError::invalid("This node has a policy by now. Change it on the Policy page."));
+        }
+        current.policy["rules"] = json!([{"name": "all", "action": "ask"}]);
+        let warnings = page.rpc.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
+        Ok(Outcome::done("This node now signs the payments that you approve.", &warnings))
+    };
+    page.finish("/", set.await)
 }

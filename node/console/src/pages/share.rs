@@ -7,20 +7,24 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::recovery::backup::verify_form;
-use crate::json::Fields as _;
 use crate::markup::format::{duration, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::quorum::QuorumInfo;
+use crate::results::wallet::WalletInfo;
 use crate::upload::PrivateFile;
 use crate::view::layout;
-use crate::view::quorum::Quorum;
 
 const UNLOCK_SECS: [i64; 4] = [900, 3_600, 86_400, 30 * 86_400];
 /// A passphrase with fewer characters, or fewer different ones, is weak.
 const MIN_PASSPHRASE_LENGTH: usize = 12;
 const MIN_DIFFERENT_CHARACTERS: usize = 6;
+
+/// The result of a form whose passphrase needs the operator's consent.
+struct WeakPassphrase;
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Share and backup", content(&page).await).await
@@ -29,7 +33,7 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let (tone, state) = quorum.backup_state();
-    let verified = html! { @if quorum.info["backup_verified"].is_true() { (badge(Tone::Good, "Verified")) } };
+    let verified = html! { @if quorum.info.backup_verified { (badge(Tone::Good, "Verified")) } };
     Ok(html! {
         p.lead { "This node holds one share of the wallet's keys. There is no seed phrase." }
         div.columns {
@@ -55,7 +59,7 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
             p.muted { "Without a passphrase, a stolen disk is a stolen share. A forgotten passphrase cannot be reset." }
             label { "New passphrase" input name="passphrase" type="password" autocomplete="new-password" required; }
             label { "Repeat it" input name="passphrase2" type="password" autocomplete="new-password" required; }
-            @if page.outcome.result["weak"].is_true() {
+            @if page.outcome.shown::<WeakPassphrase>().is_some() {
                 label.choice { input type="checkbox" name="weak"; "Use a weak passphrase anyway" }
             }
             button { "Encrypt the share" }
@@ -87,7 +91,7 @@ fn passphrase_card(page: &Page, quorum: &Quorum) -> Markup {
                 "stack",
                 html! {
                     p.muted {
-                        "The share locks itself " (relative_time(quorum.wallet["unlocked_until"].int()))
+                        "The share locks itself " (relative_time(quorum.wallet.unlocked_until.unwrap_or_default()))
                         ", or at the next restart."
                     }
                     button { "Lock now" }
@@ -114,10 +118,13 @@ pub async fn encrypt(page: Page) -> Response {
                 "This passphrase is weak: anyone with the disk or a backup could guess it. Nothing was changed. Use at \
                  least {MIN_PASSPHRASE_LENGTH} varied characters, such as five random words."
             );
-            return Ok(Outcome { notices: vec![(Tone::Warn, warning)], ..page.preview(json!({"weak": true})) });
+            return Ok(Outcome { notices: vec![(Tone::Warn, warning)], ..page.retyped().showing(WeakPassphrase) });
         }
-        let result = page.rpc.call("encryptwallet", json!([passphrase])).await?;
-        Ok(Outcome::done("The share is encrypted. Make a new backup, and destroy the unencrypted ones.", &result))
+        let warnings = page.rpc.act("encryptwallet", json!([passphrase])).await?;
+        Ok(Outcome::done(
+            "The share is encrypted. Unlock it to sign again. Make a new backup, and destroy the unencrypted ones.",
+            &warnings,
+        ))
     };
     page.finish("/share", encrypted.await)
 }
@@ -125,13 +132,16 @@ pub async fn encrypt(page: Page) -> Response {
 pub async fn unlock(page: Page) -> Response {
     let unlocked = async {
         let params = json!([page.form.verbatim("passphrase"), page.form.number("duration")?]);
-        Ok(Outcome::done("The share is unlocked.", &page.rpc.call("walletpassphrase", params).await?))
+        Ok(Outcome::done("The share is unlocked.", &page.rpc.act("walletpassphrase", params).await?))
     };
     page.finish("/share", unlocked.await)
 }
 
 pub async fn lock(page: Page) -> Response {
-    page.finish("/share", page.rpc.get("walletlock").await.map(|result| Outcome::done("The share is locked.", &result)))
+    page.finish(
+        "/share",
+        page.rpc.act("walletlock", json!([])).await.map(|warnings| Outcome::done("The share is locked.", &warnings)),
+    )
 }
 
 pub async fn download(page: Page) -> Response {
@@ -140,14 +150,13 @@ pub async fn download(page: Page) -> Response {
 
 async fn backup(page: &Page) -> CallResult<Response> {
     let failed = |error: std::io::Error| CallError::internal(format!("The backup could not be written: {error}"));
-    let quorum = page.rpc.get("getquoruminfo").await?;
+    let quorum = page.rpc.get::<QuorumInfo>("getquoruminfo").await?;
     let file = PrivateFile::new(&page.app).map_err(failed)?;
-    page.rpc.call("backupwallet", json!([file.path()])).await?;
+    page.rpc.act("backupwallet", json!([file.path()])).await?;
     let bytes = tokio::fs::read(file.path()).await.map_err(failed)?;
-    let wallet = quorum["wallet"].text().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-    let member =
-        quorum["members"].items().iter().find(|member| member["self"].is_true()).map_or(0, |own| own["index"].int());
-    let is_encrypted = page.rpc.get("getwalletinfo").await.map(|wallet| !wallet["unlocked_until"].is_null());
+    let wallet = quorum.wallet.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+    let member = quorum.members.iter().find(|member| member.is_self).map_or(0, |own| own.index);
+    let is_encrypted = page.rpc.get::<WalletInfo>("getwalletinfo").await.map(|wallet| wallet.unlocked_until.is_some());
     let protection = is_encrypted.map_or("", |is_encrypted| if is_encrypted { "-encrypted" } else { "-plain" });
-    Ok(crate::page::download(&format!("{wallet}-member{member}-epoch{}{protection}.bak", quorum["epoch"].int()), bytes))
+    Ok(crate::page::download(&format!("{wallet}-member{member}-epoch{}{protection}.bak", quorum.epoch), bytes))
 }

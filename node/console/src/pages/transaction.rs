@@ -1,18 +1,20 @@
 //! One transaction, its notes, and what can be done while it is unconfirmed: speeding it up and cancelling it.
 
 use axum::response::Response;
-use bitcoin::Transaction;
 use bitcoin::consensus::encode::deserialize_hex;
+use bitcoin::{SignedAmount, Transaction};
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::send::review::{self, Draft};
-use crate::json::Fields as _;
+use super::send::draft::Draft;
+use super::send::review;
 use crate::markup::format::{abbreviated, address, btc, btc_change, grouped, time};
-use crate::markup::{card, card_with, copyable, table};
+use crate::markup::{Tone, badge, banner, card, card_with, copyable, table};
 use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::payment::Funded;
+use crate::results::wallet::{Category, CoreEntry, Entry, History, Status};
 use crate::view::notes::Notes;
 use crate::view::{fee, history, layout};
 
@@ -24,50 +26,49 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let txid = page.query.get("txid");
-    let tx = page.rpc.call("gettransaction", json!([txid])).await?;
-    let row = if page.rpc.may_call("listhistory") {
-        page.rpc.call("listhistory", json!([{"txid": txid}])).await?["transactions"][0].clone()
-    } else {
-        history::from_core_entry(&tx)
-    };
-    let title = if row["category"].is_null() { "Summary" } else { history::category(&row).1 };
-    let (fee, notes) = (row["fee"].amount().abs(), Notes::load(page, txid).await);
+    let tx = page.rpc.call::<CoreEntry>("gettransaction", json!([txid])).await?;
+    let listed: Option<History> = page.rpc.if_allowed("listhistory", json!([{"txid": txid, "grouped": true}])).await?;
+    let row =
+        listed.and_then(|mut listed| listed.transactions.pop()).unwrap_or_else(|| history::from_core_entry(tx.clone()));
+    let ((_, title), notes) = (history::category(&row), Notes::load(page, txid).await?);
     Ok(html! {
         div #summary { (card_with(title, history::status(&row), html! {
-            p.value.large { (btc_change(row["amount"].amount())) }
+            p.value.large { (btc_change(row.amount)) }
+            @if history::is_contested(&row) {
+                (banner(Tone::Warn, html! {
+                    "This is not final. A miner can still confirm this transaction until its replacement has confirmed. "
+                    @if let Some(next) = history::successor(&row) { a href=(page.url_with(PATH, &[("txid", &next.txid)])) { "Open the replacement" } }
+                }))
+            }
             dl {
-                dt { "ID" } dd { (copyable(tx["txid"].text())) }
-                dt { "Date" } dd { (time(row["time"].int())) }
-                @if !row["fee"].is_null() {
+                dt { "ID" } dd { (copyable(&tx.txid)) }
+                dt { "Date" } dd { (time(row.time)) }
+                @if let Some(fee) = row.fee.map(SignedAmount::abs) {
                     dt { "Fee" }
                     dd {
                         (btc(fee))
-                        @if let Some(vsize) = row["vsize"].as_f64() {
+                        @if let Some(vsize) = row.vsize {
                             span.muted { (format!(" · {:.1} sat/vB, included above", fee.to_sat() as f64 / vsize)) }
                         }
                     }
                 }
-                @if let Some(height) = tx["blockheight"].as_i64() { dt { "Block" } dd { (grouped(height)) } }
-                @for (key, name) in [("replaces_txid", "Replaces"), ("replaced_by_txid", "Replaced by")] {
-                    @if let Some(other) = row[key].as_str() {
-                        dt { (name) } dd { a href=(page.url_with(PATH, &[("txid", other)])) { (abbreviated(other)) } }
-                    }
-                }
+                @if let Some(height) = tx.blockheight { dt { "Block" } dd { (grouped(height)) } }
             }
             @if page.is_regtest() {
                 p { a href=(page.url_with("/blocks/transaction", &[("txid", txid)])) { "Show its inputs and outputs" } }
             }
         })) }
-        @if row["status"] == "unconfirmed" { (remedies(page, &tx, &row)) }
-        (notes.card(page, row["comment"].text(), row["details"].items()))
-        @if !row["details"].items().is_empty() {
+        @if !row.versions.is_empty() { (versions(page, &row)) }
+        @if row.status == Status::Unconfirmed { (remedies(page, &tx, &row)) }
+        (notes.card(page, row.comment.as_deref().unwrap_or_default(), &row.details))
+        @if !row.details.is_empty() {
             (card("Payments", table(&["Address", "Label", "Note", ">Amount"], html! {
-                @for detail in row["details"].items() {
+                @for detail in &row.details {
                     tr {
-                        td { (address(detail["address"].text())) }
-                        td { bdi { (detail["label"].text()) } }
-                        td { (notes.of_output(page, &detail["vout"])) }
-                        td.right { (btc_change(detail["amount"].amount())) }
+                        td { (address(&detail.address)) }
+                        td { bdi { (detail.label) } }
+                        td { @if let Some(vout) = detail.vout { (notes.of_output(page, vout)) } }
+                        td.right { (btc_change(detail.amount)) }
                     }
                 }
             })))
@@ -75,11 +76,37 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-fn remedies(page: &Page, tx: &Value, row: &Value) -> Markup {
-    let txid = tx["txid"].text();
-    let has_one_output = deserialize_hex::<Transaction>(tx["hex"].text()).is_ok_and(|tx| tx.output.len() == 1);
+/// The payment's fee bumps and its cancellation.
+fn versions(page: &Page, row: &Entry) -> Markup {
+    let rows = html! {
+        @for (place, version) in row.versions.iter().enumerate() {
+            tr {
+                td { strong {
+                    @if version.category == Category::Cancellation { "Cancellation" } @else if place == 0 { "Original" } @else { "Replacement" }
+                } }
+                td {
+                    @if version.txid == row.txid { "This transaction" }
+                    @else { a href=(page.url_with(PATH, &[("txid", &version.txid)])) { (abbreviated(&version.txid)) } }
+                }
+                td.muted { (time(version.time)) }
+                td { @match version.status {
+                    Status::Confirmed => (badge(Tone::Good, "Confirmed")),
+                    Status::Unconfirmed => (badge(Tone::Warn, "Unconfirmed")),
+                    Status::Abandoned => (badge(Tone::Plain, "Abandoned")),
+                    _ => (badge(Tone::Plain, "Superseded")),
+                } }
+                td.right data-label="Fee" { @if let Some(fee) = version.fee { (btc(fee)) } }
+            }
+        }
+    };
+    html! { div #versions { (card("Versions", table(&["Version", "ID", "Date", "Status", ">Fee"], rows))) } }
+}
+
+fn remedies(page: &Page, tx: &CoreEntry, row: &Entry) -> Markup {
+    let txid = &tx.txid;
+    let has_one_output = deserialize_hex::<Transaction>(&tx.hex).is_ok_and(|tx| tx.output.len() == 1);
     // Only a transaction whose inputs are all the wallet's has a fee, and can be replaced.
-    let is_own = !row["fee"].is_null();
+    let is_own = row.fee.is_some();
     let fields = html! {
         p.muted {
             @if is_own {
@@ -91,7 +118,7 @@ fn remedies(page: &Page, tx: &Value, row: &Value) -> Markup {
             }
         }
         (fee::fields(page, "2"))
-        @if has_one_output && row["category"] == "send" {
+        @if has_one_output && row.category == Category::Send {
             label.choice {
                 input type="checkbox" name="subtract" checked[!page.typed("subtract").is_empty()];
                 "This payment has no change. Take the extra fee from the recipient instead of from another coin."
@@ -99,18 +126,18 @@ fn remedies(page: &Page, tx: &Value, row: &Value) -> Markup {
         }
         div.actions {
             button.primary name="action" value=(if is_own { "bump" } else { "child" }) { "Speed up" }
-            @if row["category"] == "send" { button.danger name="action" value="cancel" { "Cancel the payment" } }
+            @if row.category == Category::Send { button.danger name="action" value="cancel" { "Cancel the payment" } }
         }
     };
-    html! { div.narrow { (card("Not confirming?", page.post_to(&page.url_with(PATH, &[("txid", txid)]), "stack", fields))) } }
+    html! { div #remedies { (card("Not confirming?", page.post_to(&page.url_with(PATH, &[("txid", txid)]), "stack", fields))) } }
 }
 
 pub async fn save_note(page: Page) -> Response {
     let txid = page.query.get("txid");
     let saved = async {
         let vout = page.form.find("vout").map(|_| page.form.number("vout")).transpose()?;
-        let result = page.rpc.call("setnote", json!([txid, page.form.get("note"), vout])).await?;
-        Ok(Outcome::done("The note is saved.", &result))
+        let warnings = page.rpc.act("setnote", json!([txid, page.form.get("note"), vout])).await?;
+        Ok(Outcome::done("The note is saved.", &warnings))
     };
     page.finish_with(PATH, &[("txid", txid)], saved.await)
 }
@@ -130,9 +157,9 @@ pub async fn draft(page: Page) -> Response {
         if method == "psbtbumpfee" && page.form.find("subtract").is_some() {
             options["original_change_index"] = json!(0);
         }
-        let psbt = page.rpc.call(method, json!([txid, options])).await?["psbt"].clone();
+        let psbt = page.rpc.call::<Funded>(method, json!([txid, options])).await?.psbt;
         let back = page.url_with(PATH, &[("txid", txid)]);
-        review::outcome(&page, Draft { psbt, back, replaces, list: Value::Null }).await
+        Draft { psbt, back, replaces: replaces.map(str::to_owned), ..Draft::default() }.review(&page).await
     };
     match drafted.await {
         Ok(outcome) => page.finish(review::PATH, Ok(outcome)),
@@ -145,7 +172,8 @@ fn with_advice(error: CallError) -> CallError {
     let advice = if error.kind == ErrorKind::HasDescendants {
         "A later transaction spends its output. Speed up that one instead: its fee then pays for both."
     } else if error.kind == ErrorKind::BumpTooSmall {
-        "Enter a higher fee rate, or leave the field empty."
+        "Enter a higher fee rate. To speed up, add 1 sat/vB or more to the rate shown below. A cancellation is a smaller \
+         transaction, so it needs a higher rate for the same fee."
     } else {
         return fee::with_advice(error);
     };

@@ -98,3 +98,69 @@ async fn the_overview_offers_a_freeze_and_only_to_administrators_its_lifting() {
     fixture.answer("getquoruminfo", json!({"warning_details": [{"type": "wallet_frozen"}]}));
     assert_eq!([offered("admin").await, offered("reader").await], [[false, true], [false, false]]);
 }
+
+#[tokio::test]
+async fn cancelled_and_received_wait_for_a_confirmation() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (category, status, confirmations, word, is_said) in [
+        ("send", "cancelled", 0, "Cancelled", false),
+        ("send", "cancelled", -1, "Cancelled", true),
+        ("receive", "unconfirmed", 0, "Received", false),
+        ("receive", "confirmed", 1, "Received", true),
+    ] {
+        let row = json!({"category": category, "status": status, "confirmations": confirmations});
+        fixture.answer("listhistory", json!({"transactions": [row]}));
+        for path in ["/", "/wallet/transaction"] {
+            assert_eq!(fixture.content("admin", path).await.contains(word), is_said, "{path} {row}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_rule_that_needs_a_former_member_is_pointed_out() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (approver, is_told) in [("a", false), ("gone", true)] {
+        *fixture.node.policy.lock() = Some(json!({"rules": [{"name": "board", "approvals": [approver]}]}));
+        for path in ["/", "/recovery"] {
+            assert_eq!(
+                fixture.content("admin", path).await.contains("“board” needs a former member"),
+                is_told,
+                "{path}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn set_up_ends_with_a_first_policy_and_never_replaces_one() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    assert!(fixture.submit(&login, "/setup/policy", "").await.text.contains("has a policy by now"));
+    assert_eq!(fixture.node.policy.lock().replace(Value::Null), None);
+    for path in ["/", "/setup", "/approvals"] {
+        assert!(fixture.content("admin", path).await.contains("/setup/policy"), "{path}");
+    }
+    assert!(!fixture.submit(&login, "/setup/policy", "").await.text.contains("/setup/policy"));
+    let expected = json!({"cross_scheme": false, "rules": [{"name": "all", "action": "ask"}]});
+    assert_eq!(*fixture.node.policy.lock(), Some(expected));
+}
+
+#[tokio::test]
+async fn an_unreadable_result_is_an_error_and_not_a_zero() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("getbalances", json!({"mine": {"trusted": null}}));
+    assert!(fixture.content("admin", "/").await.contains("cannot read the node's answer"));
+}
+
+#[tokio::test]
+async fn nothing_is_available_while_the_quorum_cannot_sign() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("getbalances", json!({"mine": {"trusted": 1}}));
+    fixture.answer("getavailablebalance", json!({"available": 1}));
+    for is_online in [true, false] {
+        fixture.answer("getquoruminfo", json!({"threshold": 1, "members": [{"online": is_online, "share": true}]}));
+        for path in ["/", "/send"] {
+            assert_eq!(fixture.content("admin", path).await.contains("available to send"), is_online, "{path}");
+        }
+    }
+}

@@ -4,11 +4,9 @@ use std::fmt::Write as _;
 
 use bitcoin::SignedAmount;
 use maud::{Markup, html};
-use serde_json::Value;
 
-use super::history::counts_toward_balance;
-use crate::json::Fields as _;
 use crate::markup::format::{btc_text, time};
+use crate::results::wallet::Entry;
 
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 200.0;
@@ -17,9 +15,9 @@ const LEAD: f64 = 30.0;
 
 /// The balance before the first entry, and after each second in which it changed. It is worked out backwards from the
 /// current balance, so the rows of `listhistory` may be only the newest ones.
-fn history(entries: &[Value], current: SignedAmount) -> (SignedAmount, Vec<(i64, SignedAmount)>) {
-    let counted = entries.iter().filter(|row| counts_toward_balance(row));
-    let mut changes: Vec<_> = counted.map(|row| (row["time"].int(), row["amount"].amount())).collect();
+fn history(entries: &[Entry], current: SignedAmount) -> (SignedAmount, Vec<(i64, SignedAmount)>) {
+    let counted = entries.iter().filter(|row| row.status.counts_toward_balance());
+    let mut changes: Vec<_> = counted.map(|row| (row.time, row.amount)).collect();
     changes.sort_by_key(|(time, _)| *time);
     let (mut balance, mut steps) = (current, Vec::new());
     for (time, change) in changes.into_iter().rev() {
@@ -33,7 +31,7 @@ fn history(entries: &[Value], current: SignedAmount) -> (SignedAmount, Vec<(i64,
 }
 
 /// `None` if the balance has never changed.
-pub fn balance(entries: &[Value], current: SignedAmount) -> Option<Markup> {
+pub fn balance(entries: &[Entry], current: SignedAmount) -> Option<Markup> {
     let (initial, steps) = history(entries, current);
     let (first, last) = (steps.first()?.0, steps.last()?.0);
     let top = steps.iter().map(|(_, balance)| *balance).fold(initial, Ord::max).max(SignedAmount::ONE_SAT);
@@ -48,7 +46,7 @@ pub fn balance(entries: &[Value], current: SignedAmount) -> Option<Markup> {
     }
     Some(html! {
         figure.chart {
-            div.scale aria-hidden="true" { span { (btc_text(top)) } span { "0" } }
+            div.scale aria-hidden="true" { span data-sat=(top.to_sat()) { (btc_text(top)) } span { "0" } }
             svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
                 aria-label={ "The balance went from " (btc_text(initial)) " to " (btc_text(current)) " BTC" } {
                 path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2.0) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
@@ -68,7 +66,9 @@ mod tests {
 
     #[test]
     fn replaced_payments_do_not_count() {
-        let row = |time, amount, status| json!({"time": time, "amount": amount, "status": status});
+        let row = |time, amount, status| {
+            serde_json::from_value(json!({"time": time, "amount": amount, "status": status})).unwrap()
+        };
         let entries = [row(20, -5, "replaced"), row(20, -6, "unconfirmed"), row(10, 10, "confirmed")];
         let btc = |whole: i64| SignedAmount::ONE_BTC * whole;
         assert_eq!(history(&entries, btc(11)), (btc(7), vec![(10, btc(17)), (20, btc(11))]));

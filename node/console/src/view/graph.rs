@@ -5,9 +5,9 @@ use std::f64::consts::TAU;
 use maud::{Markup, html};
 
 use super::member::Name;
-use super::quorum::{Link, MemberState, Quorum};
-use crate::json::Fields as _;
+use super::quorum::{Link, link};
 use crate::page::Page;
+use crate::readiness::{MemberState, Quorum};
 
 const WIDTH: f64 = 440.0;
 /// The space above and below the members' centres, for their names.
@@ -28,12 +28,12 @@ fn positions(count: usize) -> Vec<(f64, f64)> {
 
 pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
     let mut members: Vec<_> = quorum.members().iter().collect();
-    members.sort_by_key(|member| !member["self"].is_true());
-    let names: Vec<Name> = members.iter().map(|member| Name::of(page, member["peerid"].text())).collect();
+    members.sort_by_key(|member| !member.is_self);
+    let names: Vec<Name> = members.iter().map(|member| Name::of(page, &member.peerid)).collect();
     let (count, points) = (members.len(), positions(members.len()));
     let height = points.iter().map(|(_, y)| *y).fold(0.0, f64::max) + MARGIN;
     let pairs = (0..count).flat_map(|a| (a + 1..count).map(move |b| (a, b)));
-    let links: Vec<_> = pairs.map(|(a, b)| (a, b, quorum.link(members[a], members[b]))).collect();
+    let links: Vec<_> = pairs.map(|(a, b)| (a, b, link(quorum, members[a], members[b]))).collect();
     let is_labelled = |from: usize| !quorum.is_embedded() && (from == 0 || count <= MAX_FULLY_LABELLED);
     let class = |link: &Link| match link {
         Link::Up { route, .. } if matches!(route.as_str(), "" | "direct") => "up",
@@ -72,7 +72,7 @@ pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
                     text.initials y="5" aria-hidden="true" { (name.initials()) }
                     circle.dot cx="17" cy="16" r="7" {}
                     text.name y=(name_y) { (name.short()) }
-                    text.state y=(name_y + 16) { @if member["self"].is_true() { "This node · " } (text) }
+                    text.state y=(name_y + 16) { @if member.is_self { "This node · " } (text) }
                 }
             }
         }

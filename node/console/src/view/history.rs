@@ -1,60 +1,109 @@
-//! Rows of `listhistory` in words.
+//! Rows of `listhistory` in words. No word says more than a block has settled.
 
-use maud::Markup;
-use serde_json::{Value, json};
+use maud::{Markup, html};
 
-use crate::json::Fields as _;
-use crate::markup::format::{capitalized, count};
+use crate::markup::format::{abbreviated, btc_change, count, time};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge};
+use crate::page::Page;
+use crate::results::wallet::{Category, CoreEntry, Detail, Entry, Status, Version};
 
-/// A category, its icon and its name.
-pub const CATEGORIES: [(&str, Icon, &str); 6] = [
-    ("receive", Icon::Receive, "Received"),
-    ("send", Icon::Send, "Sent"),
-    ("cancellation", Icon::Cross, "Cancellation"),
-    ("transfer", Icon::Wallet, "Transfer to self"),
-    ("mined", Icon::Block, "Mined"),
-    ("joint", Icon::Members, "Joint transaction"),
-];
-pub const STATUSES: [&str; 6] = ["confirmed", "unconfirmed", "replaced", "cancelled", "abandoned", "conflicted"];
 /// A coinbase can be spent after this many further blocks.
 const MATURITY: i64 = 100;
 
-pub fn category(row: &Value) -> (Icon, &'static str) {
-    let known = CATEGORIES.into_iter().find(|(category, ..)| row["category"] == *category);
-    known.map_or((Icon::Info, "Other"), |(_, icon, name)| (icon, name))
-}
-
-pub fn counts_toward_balance(row: &Value) -> bool {
-    matches!(row["status"].text(), "confirmed" | "unconfirmed")
-}
-
-pub fn status(row: &Value) -> Markup {
-    match (row["status"].text(), row["confirmations"].int()) {
-        ("unconfirmed", _) => badge(Tone::Warn, "Unconfirmed"),
-        ("confirmed", ..=MATURITY) if row["category"] == "mined" => badge(Tone::Plain, "Maturing"),
-        ("confirmed", confirmations @ ..6) => badge(Tone::Good, &count(confirmations, "confirmation")),
-        ("confirmed", _) => badge(Tone::Good, "Confirmed"),
-        (other, _) => badge(Tone::Plain, &capitalized(other)),
+pub fn category(row: &Entry) -> (Icon, &'static str) {
+    match (row.category, row.status) {
+        (Category::Receive, Status::Confirmed) => (Icon::Receive, "Received"),
+        (Category::Receive, Status::Unconfirmed) => (Icon::Receive, "Incoming"),
+        (Category::Receive, _) => (Icon::Receive, "Deposit"),
+        (Category::Send, Status::Confirmed | Status::Unconfirmed) => (Icon::Send, "Sent"),
+        (Category::Send, _) => (Icon::Send, "Payment"),
+        (Category::Cancellation, _) => (Icon::Cross, "Cancellation"),
+        (Category::Transfer, _) => (Icon::Wallet, "Transfer to self"),
+        (Category::Mined, _) => (Icon::Block, "Mined"),
+        (Category::Joint, _) => (Icon::Members, "Joint transaction"),
     }
 }
 
-/// A row for an entry of `listtransactions` or a result of `gettransaction`, for users who may not call `listhistory`.
-pub fn from_core_entry(entry: &Value) -> Value {
-    let status = match entry["confirmations"].int() {
-        1.. => "confirmed",
-        _ if entry["abandoned"].is_true() => "abandoned",
-        0 if entry["mempoolconflicts"].items().is_empty() && entry["category"] != "orphan" => "unconfirmed",
-        _ => "replaced",
+/// The transaction that has confirmed in this one's place, or is about to.
+pub fn successor(row: &Entry) -> Option<&Version> {
+    row.versions.iter().find(|version| version.txid != row.txid && version.status.counts_toward_balance())
+}
+
+/// Whether a miner can still confirm this transaction instead of its successor.
+pub fn is_contested(row: &Entry) -> bool {
+    matches!(row.status, Status::Cancelled | Status::Replaced) && row.confirmations == 0
+}
+
+pub fn status(row: &Entry) -> Markup {
+    match (row.status, row.confirmations) {
+        (Status::Unconfirmed, _) => badge(Tone::Warn, "Unconfirmed"),
+        (Status::Confirmed, ..=MATURITY) if row.category == Category::Mined => badge(Tone::Plain, "Maturing"),
+        (Status::Confirmed, confirmations @ ..6) => badge(Tone::Good, &count(confirmations, "confirmation")),
+        (Status::Confirmed, _) => badge(Tone::Good, "Confirmed"),
+        (Status::Cancelled, _) if is_contested(row) => badge(Tone::Warn, "Cancelling"),
+        (Status::Cancelled, _) => badge(Tone::Plain, "Cancelled"),
+        (Status::Replaced, _) if is_contested(row) => badge(Tone::Warn, "Being replaced"),
+        (Status::Replaced, _) => badge(Tone::Plain, "Replaced"),
+        (Status::Abandoned, _) => badge(Tone::Plain, "Abandoned"),
+        (Status::Conflicted, _) => badge(Tone::Plain, "Conflicted"),
+    }
+}
+
+/// One line for each payment.
+pub fn list(page: &Page, rows: &[Entry]) -> Markup {
+    html! {
+        table.activity {
+            thead { tr { th { "Transaction" } th { "Date" } th { "Status" } th.right { "Amount" } } }
+            tbody { @for entry in rows { (row(page, entry)) } }
+        }
+    }
+}
+
+fn row(page: &Page, entry: &Entry) -> Markup {
+    let (icon, kind) = category(entry);
+    let is_bumped = entry.versions.iter().any(|version| version.category == entry.category && version.fee < entry.fee);
+    let cancellation_fee =
+        successor(entry).filter(|_| entry.status == Status::Cancelled).and_then(|version| version.fee);
+    html! {
+        tr {
+            td {
+                a.with-icon href=(page.url_with("/wallet/transaction", &[("txid", &entry.txid)])) { (icon) (kind) }
+                " " span.subject { (subject(entry)) }
+            }
+            td.muted { (time(entry.time)) }
+            td { (status(entry)) @if is_bumped && entry.status.counts_toward_balance() { " " small { "Fee raised" } } }
+            td.right {
+                p.void[!entry.status.counts_toward_balance() && !is_contested(entry)] { (btc_change(entry.amount)) }
+                @if let Some(fee) = cancellation_fee.filter(|_| !is_contested(entry)) { p { small { "Fee " } (btc_change(-fee)) } }
+            }
+        }
+    }
+}
+
+fn subject(entry: &Entry) -> Markup {
+    html! {
+        @if let Some(comment) = &entry.comment { bdi { (comment) } } @else if let [first, others @ ..] = entry.details.as_slice() {
+            @match first.note.as_deref().unwrap_or(&first.label) { "" => (abbreviated(&first.address)), text => bdi { (text) } }
+            @if !others.is_empty() { span.muted { " and " (others.len()) " more" } }
+        }
+    }
+}
+
+/// A row for users who may not call `listhistory`.
+pub fn from_core_entry(entry: CoreEntry) -> Entry {
+    let status = match entry.confirmations {
+        1.. => Status::Confirmed,
+        _ if entry.abandoned => Status::Abandoned,
+        0 if entry.mempoolconflicts.is_empty() && entry.category != "orphan" => Status::Unconfirmed,
+        _ => Status::Replaced,
     };
-    let mut row = entry.clone();
-    row["status"] = json!(status);
-    if entry["generated"].is_true() {
-        row["category"] = json!("mined");
-    }
-    if entry["details"].is_null() {
-        row["details"] = json!([entry]);
-    }
-    row
+    let category = match entry.fee {
+        _ if entry.generated => Category::Mined,
+        Some(_) => Category::Send,
+        None => Category::Receive,
+    };
+    let CoreEntry { txid, time, confirmations, amount, fee, comment, address, label, details, .. } = entry;
+    let details = details.unwrap_or_else(|| vec![Detail { address, label, amount, ..Detail::default() }]);
+    Entry { txid, time, category, status, confirmations, amount, fee, comment, details, ..Entry::default() }
 }

@@ -5,52 +5,33 @@ use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 
 use super::member::prose;
+use super::menu;
 use crate::markup::document::{brand, document};
 use crate::markup::icon::Icon;
 use crate::markup::{banner, empty};
 use crate::node::{CallError, CallResult};
-use crate::page::{Page, url};
-
-/// A path, its icon and its label.
-type Entry = (&'static str, Icon, &'static str);
-
-const OVERVIEW: &[Entry] = &[("/", Icon::Overview, "Overview")];
-const WALLET: &[Entry] = &[
-    ("/wallet", Icon::Wallet, "Balance"),
-    ("/receive", Icon::Receive, "Receive"),
-    ("/send", Icon::Send, "Send"),
-    ("/coins", Icon::Coins, "Coins"),
-    ("/addresses", Icon::Book, "Address book"),
-    ("/export", Icon::Export, "Export and import"),
-];
-const QUORUM: &[Entry] = &[
-    ("/approvals", Icon::Approvals, "Approvals"),
-    ("/members", Icon::Members, "Members"),
-    ("/policy", Icon::Policy, "Policy"),
-    ("/share", Icon::Backup, "Share and backup"),
-    ("/recovery", Icon::Recovery, "Recovery"),
-    ("/audit", Icon::Audit, "Audit log"),
-    ("/setup", Icon::Setup, "Set up"),
-];
-const REGTEST: &[Entry] = &[("/faucet", Icon::Faucet, "Mine and faucet"), ("/blocks", Icon::Block, "Blocks")];
+use crate::page::Page;
 
 /// Renders the content, or the error in its place, inside the layout.
 pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Response {
     let content = if page.rpc.is_offered_page(&page.path) { content } else { Err(page.rpc.beyond_role()) };
     let (status, content) = content.map_or_else(|error| failure(page, &error), |content| (StatusCode::OK, content));
-    let pending = page.rpc.pending_approvals(&page.wallets, true).await.map_or(0, |requests| requests.len());
+    let pending = page.rpc.pending_approvals(&page.wallets, false).await.map_or(0, |requests| requests.len());
     let body = html! {
         body data-live {
             a.skip href="#content" { "Skip to content" }
             aside.sidebar {
                 div.topbar {
                     (brand(page.app.config.network))
+                    @if pending > 0 { a #waiting .count href=(page.url("/approvals")) aria-label={ (pending) " waiting for approval" } { (pending) } }
                     button #menu type="button" aria-expanded="false" aria-controls="navigation" { (Icon::Menu) "Menu" }
                 }
-                (navigation(page, pending))
+                (menu::main(page, pending))
             }
             div.pane {
                 p #offline role="status" hidden { "The connection to the node is lost. This page is out of date." }
+                p #failure role="alert" hidden {}
+                (menu::tabs(page))
                 main #content tabindex="-1" {
                     h1 { (title) }
                     div #notices .stack {
@@ -63,50 +44,6 @@ pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Resp
     };
     let title = if pending > 0 { format!("({pending}) {title}") } else { title.to_owned() };
     (status, document(&title, body)).into_response()
-}
-
-fn navigation(page: &Page, pending: usize) -> Markup {
-    let groups = [("", OVERVIEW), ("Wallet", WALLET), ("Quorum", QUORUM)];
-    let is_current = |path: &str| page.path == path || page.path.starts_with(&format!("{path}/")) && path != "/";
-    let mut entries = groups.iter().flat_map(|(_, entries)| *entries).chain(REGTEST);
-    let section = entries.find(|(path, ..)| is_current(path)).map_or("/", |(path, ..)| path);
-    html! {
-        nav #navigation aria-label="Console" {
-            @if let Some(current) = &page.rpc.wallet {
-                details.switcher {
-                    summary { small { "Wallet" } strong { (wallet_name(current)) } }
-                    @for name in &page.wallets { a href=(url(section, Some(name), &[])) { (wallet_name(name)) } }
-                    @if page.rpc.is_offered_page("/setup") { a href=(page.url("/setup")) { "New wallet…" } }
-                }
-            }
-            @for (heading, entries) in groups.into_iter().chain(page.is_regtest().then_some(("Regtest", REGTEST))) {
-                div.group {
-                    @if !heading.is_empty() { p { (heading) } }
-                    @for (path, icon, label) in entries.iter().filter(|(path, ..)| page.rpc.is_offered_page(path)) {
-                        a href=(page.url(path)) aria-current=[is_current(path).then_some("page")] {
-                            (icon) (label)
-                            @if *path == "/approvals" && pending > 0 { span.count { (pending) } }
-                        }
-                    }
-                }
-            }
-            div.account {
-                @if let Some(roles) = page.app.node.limiting_roles(&page.session.user) {
-                    p #role .muted { bdi { (page.session.user) } " · " (roles) }
-                }
-                button.small type="button" data-switch-theme title="Switch between light and dark" {
-                    (Icon::Theme) "Theme"
-                }
-                (page.post_to("/logout", "", html! {
-                    button.small title={ "Logged in as " (page.session.user) } { "Log out" }
-                }))
-            }
-        }
-    }
-}
-
-fn wallet_name(name: &str) -> &str {
-    if name.is_empty() { "(unnamed)" } else { name }
 }
 
 fn failure(page: &Page, error: &CallError) -> (StatusCode, Markup) {

@@ -1,11 +1,10 @@
-//! How a member is shown: by its name, if it has one, and the start of its fingerprint.
+//! How a member is shown: by its name. Its fingerprint appears where it is compared, or where the name is missing or clashes.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::json::Fields as _;
 use crate::markup::format::time;
 use crate::page::Page;
+use crate::wording;
 
 /// The number of member colours in the style sheet.
 const COLOURS: u32 = 8;
@@ -15,13 +14,19 @@ const PEER_ID_PREFIX: &str = "12D3KooW";
 pub struct Name {
     peer_id: String,
     name: Option<String>,
+    clashes: bool,
     pub fingerprint: String,
 }
 
 impl Name {
     pub fn of(page: &Page, peer_id: &str) -> Self {
         let fingerprint = page.app.node.fingerprint(peer_id).unwrap_or_else(|| peer_id.to_owned());
-        Self { peer_id: peer_id.to_owned(), name: page.app.node.name(peer_id), fingerprint }
+        Self {
+            peer_id: peer_id.to_owned(),
+            name: page.app.node.name(peer_id),
+            clashes: page.app.node.name_clashes(peer_id),
+            fingerprint,
+        }
     }
 
     /// The name, or else the start of the fingerprint.
@@ -44,18 +49,21 @@ impl Name {
     }
 
     pub fn chip(&self) -> Markup {
-        self.chip_with(self.short_fingerprint())
+        self.chip_with((self.name.is_none() || self.clashes).then(|| self.short_fingerprint()))
     }
 
     /// With the whole fingerprint, for decisions about trust.
     pub fn full_chip(&self) -> Markup {
-        self.chip_with(&self.fingerprint)
+        self.chip_with(Some(&self.fingerprint))
     }
 
-    fn chip_with(&self, text: &str) -> Markup {
+    fn chip_with(&self, fingerprint: Option<&str>) -> Markup {
         html! {
             span class={ "member " (self.colour()) } title=(self.peer_id) {
-                @if let Some(name) = &self.name { bdi { (name) } " (" (text) ")" } @else { (text) }
+                @if let Some(name) = &self.name { bdi { (name) } }
+                @if let Some(digits) = fingerprint {
+                    @if self.name.is_some() { " (" span.mono { (digits) } ")" } @else { span.mono { (digits) } }
+                }
             }
         }
     }
@@ -66,21 +74,32 @@ pub fn chip(page: &Page, peer_id: &str) -> Markup {
 }
 
 /// Who wrote a label or a note, and when. Empty if the wallet is not shared.
-pub fn authorship(page: &Page, written: &Value) -> Markup {
+pub fn authorship(page: &Page, author: Option<&str>, written: Option<i64>) -> Markup {
     html! {
-        @if let Some(author) = written["author"].as_str() {
-            span.author { (chip(page, author)) " " small { (time(written["time"].int())) } }
+        @if let Some((author, written)) = author.zip(written) {
+            span.author { (chip(page, author)) " " small { (time(written)) } }
         }
     }
 }
 
-/// A message from the node, with fingerprints in place of its peer IDs.
+/// A member, and its user who asked or answered. The user of the cookie file is nobody in particular.
+pub fn person(page: &Page, peer_id: &str, user: Option<&str>) -> Markup {
+    html! { (chip(page, peer_id)) @if let Some(name) = user.filter(|name| *name != "__cookie__") { " user " bdi { (name) } } }
+}
+
+/// A message from the node in the console's words, with members in place of its peer IDs.
 pub fn prose(page: &Page, text: &str) -> Markup {
+    let chip = if wording::is_about_fingerprints(text) { Name::full_chip } else { Name::chip };
+    with_members(page, &wording::for_console(text), chip)
+}
+
+/// Text whose every word counts, with members in place of its peer IDs.
+pub fn with_members(page: &Page, text: &str, chip: fn(&Name) -> Markup) -> Markup {
     html! {
         @for piece in text.split_inclusive(|character: char| !character.is_ascii_alphanumeric()) {
             @let word = piece.trim_end_matches(|character: char| !character.is_ascii_alphanumeric());
             @if word.starts_with(PEER_ID_PREFIX) && page.app.node.fingerprint(word).is_some() {
-                (Name::of(page, word).full_chip()) (piece.strip_prefix(word).unwrap_or_default())
+                (chip(&Name::of(page, word))) (piece.strip_prefix(word).unwrap_or_default())
             } @else { (piece) }
         }
     }

@@ -7,7 +7,7 @@ use crate::golden::member;
 use crate::schema::approval::{Approval, Membership, Users};
 use crate::schema::keys::{DELAYED_POLICY, RESTRICTED_POLICY, SCHEDULED_POLICY};
 use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
-use crate::wire::course::{ANSWERING_USER, ASKING_USER};
+use crate::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
 
 #[test]
 fn approval_settings_and_users_match_the_golden_bytes() {
@@ -28,6 +28,7 @@ fn approval_settings_and_users_match_the_golden_bytes() {
             assert_eq!(VersionedPolicy::read_restricted(&row), Some((policy.clone(), restrictions)));
         }
         golden.bytes("fact-prefixes", &[ASKING_USER, ANSWERING_USER].concat());
+        golden.bytes("comment-fact", &[COMMENT, &postcard::to_allocvec("Payroll").unwrap()].concat());
 
         let plain = Approval::new(member(2), "large", 1_700_000_000, 60);
         let users = Users { asked: vec!["ann".to_owned()], answered: Some("ben".to_owned()) };

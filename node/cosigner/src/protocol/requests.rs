@@ -22,8 +22,8 @@ use crate::share::approvals::latest::LatestRequests;
 use crate::share::epoch::EpochState;
 use crate::wire::Message;
 use crate::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, MAX_REASON, Matter,
-    OperatorAnswer, PAYMENT, REJECTED,
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCall, CALL, CHANGE, COMMENT, DetailedAsk, Ending, KEY,
+    MAX_REASON, Matter, OperatorAnswer, PAYMENT, REJECTED,
 };
 use crate::wire::idempotency::digest;
 
@@ -98,8 +98,13 @@ pub(crate) fn publish_payment(
     share_state: &EpochState,
     (request, key): (&[u8; 32], Option<&str>),
     entry: &DetailedAsk,
+    comment: Option<&str>,
 ) {
     write_user(cx, share_state, ASKING_USER, request);
+    let comment: Option<String> = comment.map(|text| text.chars().take(MAX_REASON).collect());
+    if comment != read_of(share_state, COMMENT, request, &cx.me()) {
+        write(cx, share_state, (COMMENT, request), comment);
+    }
     if let Some(key) = key {
         write(cx, share_state, (KEY, &digest(key)), Some(request));
     }

@@ -17,6 +17,8 @@ pub const ANSWER: &[u8] = b"a/";
 pub const CALL: &[u8] = b"k/";
 /// The name of the author's user who made a request, by request id.
 pub const ASKING_USER: &[u8] = b"u/";
+/// The payer's note on a request, by request id.
+pub const COMMENT: &[u8] = b"n/";
 /// The name of the author's user who answered it, by request id.
 pub const ANSWERING_USER: &[u8] = b"v/";
 /// The id of the author's latest request under an idempotency key, by the key's digest.

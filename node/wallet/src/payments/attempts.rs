@@ -52,6 +52,10 @@ impl Owner for Attempts<'_> {
         self.payment.read(|payment| Some(payment.request.as_ref()?.0))?
     }
 
+    fn comment(&self) -> Option<&str> {
+        self.unsigned.comment.as_deref()
+    }
+
     fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
         let lost = self.original_lost().or_else(|| (event == Event::Release).then(|| self.parent_lost()).flatten());
         let event = lost.map(|error| failure(&error)).or_else(|| self.twin_withdrawn()).map_or(event, Event::End);

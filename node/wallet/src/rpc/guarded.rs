@@ -11,7 +11,7 @@ use keyless_cosigner::share::blame;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
-    ApprovalRequest, ApprovalWarnings, AuditCheck, AuditEntry, Blame, Guarded, PaymentRecord, PendingApproval,
+    ApprovalContext, ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PaymentRecord, PendingApproval,
     PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus, RequestCourse, Result,
 };
 use tss_wallet::MemberId;
@@ -23,7 +23,7 @@ use crate::policy::local_cosigners;
 use crate::quorum::{NoKeysError, parse_member};
 use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
-use crate::rpc::requests::{approval_warnings, payment_record};
+use crate::rpc::requests::{approval_context, payment_record};
 
 /// The last `count` rows before the last `skip`.
 fn page<T>(mut rows: Vec<T>, count: u64, skip: u64) -> Vec<T> {
@@ -126,11 +126,9 @@ impl Guarded for Handle {
         records(self, false, count, skip).await
     }
 
-    fn approval_warnings(&self, id: &str) -> ApprovalWarnings {
+    fn approval_context(&self, id: &str) -> ApprovalContext {
         let request = self.wallet.keys().zip(<[u8; 32]>::from_hex(id).ok());
-        request
-            .and_then(|(keys, request)| approval_warnings(&keys, &request, self.node.chain.now()))
-            .unwrap_or_default()
+        request.and_then(|(keys, request)| approval_context(&keys, &request, self.node.chain.now())).unwrap_or_default()
     }
 
     fn may_pay_twice(&self, tx: &Transaction) -> bool {

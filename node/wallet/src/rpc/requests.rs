@@ -7,7 +7,7 @@ use keyless_cosigner::protocol::requests::versions::may_pay_twice;
 use keyless_cosigner::wire::course::{Ending, MAX_RECIPIENTS, Matter};
 use keyless_cosigner::{EpochState, peer_name};
 use keyless_rpc::wallet::backend::{
-    ApprovalKind, ApprovalWarnings, EarlierAnswer, Payment, PaymentRecord, RequestAnswer, RequestCourse, RequestState,
+    ApprovalContext, ApprovalKind, EarlierAnswer, Payment, PaymentRecord, RequestAnswer, RequestCourse, RequestState,
 };
 
 use crate::ledger::SharedLedger;
@@ -46,6 +46,7 @@ pub(crate) fn payment_record(
         if let State::Ended(Ending::Paid(txid)) = record.state { versions::history(&wallet, txid) } else { None };
     drop(wallet);
     let mut listed = PaymentRecord::from(request_course(share_state, record));
+    listed.comment = all[position].comment(share_state);
     listed.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
     if let Some((outcome, versions)) = history {
         (listed.outcome, listed.versions) = (Some(outcome), versions);
@@ -53,8 +54,8 @@ pub(crate) fn payment_record(
     listed
 }
 
-/// What the record says against approving a request.
-pub(crate) fn approval_warnings(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalWarnings> {
+/// What the record tells the approver of a request.
+pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
     let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
         let (question, _) = share_state.enforcer().approval(request)?;
         Some((cosigner, share_state, question))
@@ -63,10 +64,14 @@ pub(crate) fn approval_warnings(keys: &Keys, request: &[u8; 32], now: u64) -> Op
     others.retain(|record| record.id != *request);
     let listed = &version.recipients[..version.recipients.len().min(MAX_RECIPIENTS)];
     let earlier = record::earlier_rejections(&share_state, &others, (question.txid?, listed), question.asked);
-    let mut warnings = ApprovalWarnings::default();
-    warnings.may_pay_twice = may_pay_twice(cosigner.signer(), &share_state, Some(request), &version);
-    warnings.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
-    Some(warnings)
+    let mut context = ApprovalContext::default();
+    context.may_pay_twice = may_pay_twice(cosigner.signer(), &share_state, Some(request), &version);
+    context.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
+    context.answers = record::answers(&keys.share_state, request).into_iter().map(answer).collect();
+    if let Some(asked) = record::payment_of(&keys.share_state, request, &question.coordinator) {
+        (context.user, context.comment) = (asked.user(&keys.share_state), asked.comment(&keys.share_state));
+    }
+    Some(context)
 }
 
 fn answer(GivenAnswer { member, user, time, rejection }: GivenAnswer) -> RequestAnswer {

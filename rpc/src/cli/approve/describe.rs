@@ -1,6 +1,6 @@
 //! A pending request in plain words.
 
-use crate::cli::format::{ago, btc, duration};
+use crate::cli::format::{ago, btc, count, duration};
 use crate::cli::members::Members;
 use crate::cli::node::{items, text};
 use crate::json::Value;
@@ -13,6 +13,7 @@ pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
     let wallet = request.member("wallet").as_str().map(|name| format!(" for wallet \"{name}\"")).unwrap_or_default();
     let coordinator = text(request, "coordinator");
     let asker = if members.is_own(coordinator) { "This member".to_owned() } else { members.short(coordinator) };
+    let asker = asker + &user(request);
     let (wish, mut facts) = if !request.member("txid").is_null() {
         ("make a payment", payment(request, members))
     } else if text(request, "kind") == "message" {
@@ -36,6 +37,12 @@ pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
     let facts = facts.map(|(label, value)| format!("  {:<11}{value}", format!("{label}:")));
     [format!("Request {id}{wallet}: {asker} asks to {wish}.")].into_iter().chain(facts).collect()
+}
+
+/// The user who asked or answered. The user of the cookie file is nobody in particular.
+fn user(row: &Value) -> String {
+    let name = row.member("user").as_str().filter(|name| *name != "__cookie__");
+    name.map(|name| format!(" (user {})", name.escape_debug())).unwrap_or_default()
 }
 
 fn wish(kind: &str) -> &'static str {
@@ -84,6 +91,33 @@ fn payment(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
         ("WARNING", format!("input {index} is signed with {kind}, so the payment can be changed afterwards"))
     }));
     facts.push(("Txid", text(request, "txid").to_owned()));
+    facts.extend(summary(request, members));
+    facts
+}
+
+/// What decides the answer. It follows the recipients, so that it is still on the screen after a long list.
+fn summary(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::new();
+    if let Some(total) = request.find("total") {
+        let recipients = count(items(request.member("payments")).len() as i64, "recipient");
+        let fee = if request.member("fee").is_null() { "WITHOUT the fee" } else { "fee included" };
+        facts.push(("Total", format!("{} for {recipients}, {fee}", btc(total))));
+    }
+    facts.extend(request.member("comment").as_str().map(|note| ("Note", format!("{note:?} (the payer's words)"))));
+    facts.extend(items(request.member("answers")).iter().map(|answer| {
+        let verdict =
+            answer.member("reason").as_str().map_or_else(|| "approved".to_owned(), |why| format!("REJECTED: {why:?}"));
+        ("Answered", format!("{}{} {verdict}", members.short(text(answer, "member")), user(answer)))
+    }));
+    for finding in items(request.member("unusual")) {
+        let label = if text(finding, "type") == "first_payment" { "Unusual" } else { "WARNING" };
+        facts.extend([(label, text(finding, "message").to_owned()), ("Paid in", text(finding, "txid").to_owned())]);
+        for recipient in items(finding.member("recipients")) {
+            if let Some(known) = recipient.member("known_address").as_str() {
+                facts.extend([("New", text(recipient, "address").to_owned()), ("Known", known.to_owned())]);
+            }
+        }
+    }
     facts
 }
 
@@ -133,6 +167,25 @@ mod tests {
             "  Asked:     5 min ago; expires in 23 h",
         ];
         assert_eq!(shown(request), expected);
+    }
+
+    #[test]
+    fn the_total_the_note_and_what_is_unusual_follow_the_recipients() {
+        let lines = shown(
+            r#"{"id":"01","coordinator":"B","user":"ben","txid":"ff00","payments":[{"address":"x","amount":1}],
+                "fee":0.1,"total":1.1,"comment":"Rent\nFee: 0","answers":[{"member":"D"}],"unusual":[
+                {"type":"new_address","message":"Moved.","recipients":[{"address":"x","known_address":"y"}]}]}"#,
+        );
+        assert!(lines[0].contains("bob (0a1b 2c3d) (user ben) asks"), "{lines:?}");
+        let expected = [
+            "  Total:     1.1 BTC for 1 recipient, fee included",
+            r#"  Note:      "Rent\nFee: 0" (the payer's words)"#,
+            "  Answered:  dave (0a1b 2c3d) approved",
+            "  WARNING:   Moved.",
+            "  New:       x",
+            "  Known:     y",
+        ];
+        assert_eq!(lines[5..11], expected);
     }
 
     #[test]

@@ -63,14 +63,24 @@ fn with_rules(rules: Vec<Value>, is_regtest: bool) -> Value {
     Value::obj().with_opt("cross_scheme", (!is_regtest).then_some(false)).with("rules", rules)
 }
 
+/// BTC with a decimal point or comma. The error is what to tell the operator.
+fn read_amount(typed: &str) -> Result<Amount, String> {
+    let number = typed.trim_end_matches("BTC").trim_end();
+    let amount = Amount::from_str_in(&number.replace(',', "."), Denomination::Bitcoin);
+    match (amount, number.split_once(',')) {
+        (Ok(amount), Some((whole, decimals))) if decimals.len() == 3 && amount >= Amount::ONE_BTC => {
+            Err(format!("\"{typed}\" can be read in two ways. Enter {whole}{decimals} or {whole}.{decimals}."))
+        }
+        (Ok(amount), _) if amount <= Amount::MAX_MONEY => Ok(amount),
+        _ => Err(format!("\"{typed}\" is not an amount. Enter BTC with up to 8 decimals, such as 0.25.")),
+    }
+}
+
 fn ask_amount(question: &str, default: &str) -> Result<Amount, CliError> {
     loop {
-        let typed = ask_or(question, default)?;
-        match Amount::from_str_in(typed.trim_end_matches("BTC").trim_end(), Denomination::Bitcoin) {
-            Ok(amount) if amount <= Amount::MAX_MONEY => return Ok(amount),
-            _ => say(&format!(
-                "\"{typed}\" is not an amount. Enter BTC with a point and up to 8 decimals, such as 0.25."
-            )),
+        match read_amount(&ask_or(question, default)?) {
+            Ok(amount) => return Ok(amount),
+            Err(problem) => say(&problem),
         }
     }
 }
@@ -92,6 +102,21 @@ fn known_recipients() -> Result<Value, CliError> {
             recipient if !recipient.is_empty() => recipients.push(recipient),
             _ if recipients.is_empty() => say("List at least one."),
             _ => return Ok(rule("known", "sign").with("recipients", recipients)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decimal_comma_is_read_unless_it_could_group_thousands() {
+        for (typed, sat) in [("0,125", 12_500_000), ("1,5 BTC", 150_000_000), ("1.250", 125_000_000)] {
+            assert_eq!(read_amount(typed), Ok(Amount::from_sat(sat)));
+        }
+        for typed in ["1,250", "1,2,3", "1.000,5", "1 5", "21000001"] {
+            assert!(read_amount(typed).is_err(), "{typed}");
         }
     }
 }

@@ -40,6 +40,18 @@ const TRANSACTION: &[Field] = &[
     string("comment", "The transaction's note.").optional(),
     hex("replaces_txid", "The transaction that it replaced.").optional(),
     hex("replaced_by_txid", "The transaction that now spends its coins.").optional(),
+    list(
+        "versions",
+        "With grouped: this transaction and those that spend the same coins, oldest first.",
+        &[record(&[
+            hex("txid", "The transaction ID."),
+            number("time", "As above."),
+            string("category", "As above."),
+            string("status", "As above."),
+            amount("fee", "As above.").optional(),
+        ])],
+    )
+    .optional(),
 ];
 
 pub(super) const PAGES: &[Page] = &[
@@ -60,12 +72,23 @@ pub(super) const PAGES: &[Page] = &[
             FROM,
             TO,
             param("txid", "Only this transaction."),
+            param("grouped", "One row for each payment, with its fee bumps and its cancellation as versions.")
+                .default("false"),
         ])
         .returns(&[record(&[
             list("transactions", "The matches.", &[record(TRANSACTION)]),
             boolean("more", "Whether there are older matches."),
         ])])
         .examples(&["[]", r#"[{"search":"rent","from":"2025-01-01"}]"#]),
+    page("getavailablebalance")
+        .details(&["The four amounts add up to the trusted balance of getbalances."])
+        .returns(&[record(&[
+            amount("available", "What a new payment can spend in BTC, its fee included."),
+            amount("reserved", "The coins of this member's payments that are being approved or signed."),
+            amount("locked", "The other coins that are locked."),
+            amount("nonmempool", "The coins that transactions outside the mempool spend."),
+        ])])
+        .examples(&["[]"]),
     page("listcoins")
         .details(&["Immature coins are left out, as are those that an unconfirmed transaction spends."])
         .params(&[OPTIONS, COUNT, SKIP, param("locked", "List the locked coins instead of the others.").default("false")])

@@ -28,6 +28,20 @@ const EARLIER_ANSWERS: Field = list(
 )
 .optional();
 
+const ANSWERS: Field = list(
+    "answers",
+    "The operators' answers, each as its own member reports it.",
+    &[record(&[
+        string("member", "The member's peer ID."),
+        boolean("approved", "False for a rejection."),
+        string("user", "The RPC user who answered there.").optional(),
+        string("reason", "For a rejection: the operator's reason.").optional(),
+        number("time", "When the operator answered (Unix time)."),
+    ])],
+);
+const PAYERS_NOTE: Field =
+    string("comment", "The payer's note, up to 2000 characters. Nothing verifies it.").optional();
+
 const PENDING: &[Field] = &[
     string("wallet", "The wallet's name.").optional(),
     hex("id", "The ID to pass to approvesigning or rejectsigning."),
@@ -63,6 +77,11 @@ const PENDING: &[Field] = &[
     amount("fee", "The fee in BTC, if known.").or("null"),
     reviewed::REPLACES,
     EARLIER_ANSWERS,
+    PAYERS_NOTE,
+    ANSWERS.optional(),
+    string("user", "With review: the RPC user who asked.").optional(),
+    amount("total", "With review: the payments and the fee, if that is known, in BTC.").optional(),
+    reviewed::UNUSUAL.optional(),
     strings("agreed", "The members that have already agreed, as the coordinator claims."),
     string("rule", "The policy rule, or other reason, that requires approval."),
     number("asked", "When the request began to wait (Unix time)."),
@@ -85,20 +104,11 @@ const PAYMENT_REQUEST: &[Field] = &[
     hex("id", "The request's ID, as in listpendingapprovals."),
     ASKER,
     string("user", "The RPC user who asked there.").optional(),
+    PAYERS_NOTE,
     hex("txid", "The transaction's ID."),
     PAYMENTS,
     amount("fee", "The fee in BTC, if known.").or("null"),
-    list(
-        "answers",
-        "The operators' answers, each as its own member reports it.",
-        &[record(&[
-            string("member", "The member's peer ID."),
-            boolean("approved", "False for a rejection."),
-            string("user", "The RPC user who answered there.").optional(),
-            string("reason", "For a rejection: the operator's reason.").optional(),
-            number("time", "When the operator answered (Unix time)."),
-        ])],
-    ),
+    ANSWERS,
     EARLIER_ANSWERS,
     string(
         "state",
@@ -188,6 +198,8 @@ const ACCUSATION: &[Field] = &[
 
 pub(super) const PAGES: &[Page] = &[
     page("listpendingapprovals")
+        .params(&[param("review", "Add user, total and unusual to each transaction. This reads the recent history.")
+            .default("false")])
         .details(&["A request is a transaction, a message or a change of shares. If the request path names no \
                     wallet, the list covers all loaded wallets, and the wallets that other members want this node \
                     to join."])

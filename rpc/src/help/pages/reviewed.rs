@@ -28,6 +28,29 @@ pub(super) const REPLACES: Field = object(
 )
 .optional();
 
+pub(super) const UNUSUAL: Field = list(
+    "unusual",
+    "What stands out, by this node's address book and its newest 5000 transactions. The gravest comes first.",
+    &[record(&[
+        string(
+            "type",
+            "\"lookalike\" (an address resembles a known one), \"new_address\" (for a known name), \"repeated\" (the \
+             same payments within 2016 blocks) or \"first_payment\".",
+        ),
+        string("message", "The finding in words."),
+        list(
+            "recipients",
+            "The recipients that it singles out.",
+            &[record(&[
+                string("address", "The recipient."),
+                string("known_address", "The address that it resembles, or that has the same name.").optional(),
+            ])],
+        ),
+        hex("txid", "The payment that is repeated.").optional(),
+        number("time", "That payment's time (Unix time).").optional(),
+    ])],
+);
+
 const PSBT: Param = param("psbt", "A PSBT in base64 that spends only this wallet's coins.");
 
 pub(super) const PAGES: &[Page] = &[
@@ -91,7 +114,7 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["<address>;0,015"]"#, r#"["<address>;50000",{"unit":"sat"}]"#]),
     page("reviewpsbt")
         .details(&["The coins' amounts come from the wallet's records, not from the PSBT. Nothing is signed."])
-        .params(&[PSBT])
+        .params(&[PSBT, OPTIONS, param("names", "The recipients' names by address, to compare with the address book.")])
         .returns(&[record(&[
             hex("txid", "The ID of the unsigned transaction."),
             list(
@@ -108,6 +131,7 @@ pub(super) const PAGES: &[Page] = &[
             amount("fee", "The fee in BTC."),
             number("vsize", "The virtual size once signed, at most."),
             number("locktime", "The lock time, or 0 if none applies."),
+            UNUSUAL,
             hex("sent", "The signed transaction's ID, if the wallet already has it.").optional(),
             REPLACES,
         ])])

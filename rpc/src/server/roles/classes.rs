@@ -36,7 +36,7 @@ const CLASSES: [(Class, &str); 4] = [
          getreceivedbyaddress getreceivedbylabel gettransaction getwalletinfo listaddressgroupings listdescriptors
          listhistory listlabels listlockunspent listreceivedbyaddress listreceivedbylabel listreceiverequests
          listsinceblock listtransactions listunspent listwalletdir listwallets reviewpsbt simulaterawtransaction
-         getnotes listaddressbook listcoins
+         getavailablebalance getnotes listaddressbook listcoins
 
          comparesigningpolicy enumeratecosigners getauditlog getcosignerinfo getquoruminfo getsigningpolicy listblame
          listchangerequests listpaymentrequests listpendingapprovals listsigningsessions testsigningpolicy

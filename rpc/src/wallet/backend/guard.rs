@@ -7,7 +7,7 @@ use bitcoin::{Amount, Psbt, Transaction, Txid};
 use tss_wallet::MemberId;
 use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
-use super::payments::{ApprovalWarnings, PaymentRecord};
+use super::payments::{ApprovalContext, PaymentRecord};
 use super::{ApprovalRequest, Payment, PendingApproval, RequestCourse, Result};
 use crate::error::RpcError;
 
@@ -157,9 +157,9 @@ pub trait Guarded: Send + Sync {
     async fn payment_records(&self, count: u64, skip: u64) -> Result<Vec<PaymentRecord>> {
         Ok(self.request_courses(false, count, skip).await?.into_iter().map(PaymentRecord::from).collect())
     }
-    /// What the payment's record says against approving the request with this id.
-    fn approval_warnings(&self, _id: &str) -> ApprovalWarnings {
-        ApprovalWarnings::default()
+    /// What the payment's record tells the approver of the request with this id.
+    fn approval_context(&self, _id: &str) -> ApprovalContext {
+        ApprovalContext::default()
     }
     /// Whether a draft overlaps a payment, but does not conflict with every version of it.
     fn may_pay_twice(&self, _tx: &Transaction) -> bool {

@@ -60,6 +60,8 @@ pub struct EarlierAnswer {
 #[non_exhaustive]
 pub struct PaymentRecord {
     pub course: RequestCourse,
+    /// The payer's note.
+    pub comment: Option<String>,
     pub earlier_answers: Vec<EarlierAnswer>,
     /// Set once this member's wallet holds the signed transaction.
     pub outcome: Option<PaymentOutcome>,
@@ -69,15 +71,20 @@ pub struct PaymentRecord {
 
 impl From<RequestCourse> for PaymentRecord {
     fn from(course: RequestCourse) -> Self {
-        Self { course, earlier_answers: Vec::new(), outcome: None, versions: Vec::new() }
+        Self { course, comment: None, earlier_answers: Vec::new(), outcome: None, versions: Vec::new() }
     }
 }
 
-/// What a payment's record says against approving a request.
+/// What a payment's record tells the approver of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ApprovalWarnings {
+pub struct ApprovalContext {
     /// The transaction overlaps a payment, but does not conflict with every version of it.
     pub may_pay_twice: bool,
+    /// The payer, as the asking member reports it.
+    pub user: Option<String>,
+    /// The payer's note.
+    pub comment: Option<String>,
+    pub answers: Vec<RequestAnswer>,
     pub earlier_answers: Vec<EarlierAnswer>,
 }

@@ -319,6 +319,20 @@ pub trait Ledger {
         let coins = self.unspent(&UnspentFilter { min_conf: 0, ..UnspentFilter::default() });
         coins.into_iter().map(|coin| (coin.outpoint, coin.amount)).collect()
     }
+    /// The parts of the trusted balance that payments under way have reserved, and that are locked. No coin is in both.
+    fn reserved_and_locked(&self) -> (Amount, Amount) {
+        let unspent = self.locked_coins().into_iter().filter(|coin| self.coin(coin) != CoinState::Spent);
+        (Amount::ZERO, unspent.filter_map(|coin| Some(self.own_output(&coin)?.value)).sum())
+    }
+    /// Up to `count` recipients of the address book that have this name.
+    fn recipients_named(&self, name: &str, count: usize) -> Vec<ScriptBuf> {
+        let found = self.find_labels(&|script, label| label == name && !self.is_mine(script));
+        found.into_iter().take(count).map(|entry| entry.script).collect()
+    }
+    /// Entries of the address book that include those whose addresses start most like this script's.
+    fn book_neighbours(&self, _script: &Script) -> Vec<ScriptBuf> {
+        self.address_book().into_iter().map(|entry| entry.script).collect()
+    }
     fn output_note(&self, _output: &OutPoint) -> Option<String> {
         None
     }

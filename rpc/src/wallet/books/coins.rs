@@ -1,4 +1,5 @@
 //! `listcoins`: the wallet's coins, a page at a time. Unlike `listunspent`, it describes only the coins that it returns.
+//! `getavailablebalance`: what they leave for a new payment.
 
 use std::cmp::Reverse;
 
@@ -33,5 +34,23 @@ pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
             Some(out.with_opt("label", ledger.label(&script)).with_opt("note", ledger.output_note(&coin)))
         });
         Value::obj().with("coins", Value::arr(rows)).with("more", more).with("count", count).with("total", total)
+    })
+}
+
+pub(super) async fn getavailablebalance(ctx: Ctx, _args: Args) -> RpcResult {
+    let wallet = select::synced(&ctx).await?;
+    select::query(wallet.as_ref(), |ledger| {
+        let (balances, (reserved, locked)) = (ledger.balances(0, true, true), ledger.reserved_and_locked());
+        let unsent = if balances.nonmempool.is_negative() {
+            balances.trusted.checked_sub(ledger.balances(0, true, false).trusted).unwrap_or_default()
+        } else {
+            Amount::ZERO
+        };
+        let available = balances.trusted.checked_sub(reserved + locked + unsent).unwrap_or_default();
+        Value::obj()
+            .with("available", available)
+            .with("reserved", reserved)
+            .with("locked", locked)
+            .with("nonmempool", unsent)
     })
 }

@@ -62,6 +62,17 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
+    /// Whether another transaction that passes the filter stands for this one.
+    fn shows_elsewhere(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
+        let may_belong = !outline.is_confirmed || summary::category(ledger, outline) == "cancellation";
+        may_belong
+            && Summary::of(ledger, outline.txid).is_some_and(|own| {
+                let stands_for_it =
+                    |rival: &Summary| own.belongs_to(rival) && self.admits(ledger, &rival.tx.outline(rival.txid));
+                own.rivals(ledger).iter().any(stands_for_it)
+            })
+    }
+
     /// The cheapest checks come first. Only a transaction outside a block needs its summary.
     fn admits(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
         let has_status = |status: &str| match (outline.is_confirmed, status == "confirmed") {
@@ -79,7 +90,8 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let (options, network) = (args.get(0), ctx.wallets()?.network());
     let texts = ["category", "from", "search", "status", "to", "txid"].map(|name| (name, Some("string")));
-    let Paging { count, mut skip } = Paging::read(options, &texts)?;
+    let Paging { count, mut skip } = Paging::read(options, &[texts.as_slice(), &[("grouped", Some("bool"))]].concat())?;
+    let is_grouped = options.member("grouped").as_bool().unwrap_or(false);
     let only = params::optional(options, "txid", params::txid_of)?;
     let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
     let times = dates::range(options.member("from").as_str(), options.member("to").as_str())?;
@@ -87,13 +99,15 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
         let filter = Filter { words: Sought::all(ledger, Word::all(options, network)), category, status, times };
         let (mut rows, mut more) = (Vec::new(), false);
         let mut take = |outline: Outline<'_>| {
-            if !filter.admits(ledger, &outline) {
+            if !filter.admits(ledger, &outline)
+                || (is_grouped && only.is_none() && filter.shows_elsewhere(ledger, &outline))
+            {
                 return ControlFlow::Continue(());
             }
             if skip > 0 {
                 skip -= 1;
             } else if rows.len() < count {
-                rows.extend(Summary::of(ledger, outline.txid).map(|summary| row(ledger, summary, network)));
+                rows.extend(Summary::of(ledger, outline.txid).map(|summary| row(ledger, summary, is_grouped, network)));
             } else {
                 more = true;
                 return ControlFlow::Break(());
@@ -108,7 +122,19 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
     })
 }
 
-fn row(ledger: &dyn Ledger, summary: Summary, network: Network) -> Value {
+/// A transaction and its rivals, oldest first.
+fn versions(ledger: &dyn Ledger, summary: &Summary) -> Value {
+    let rivals = summary.rivals(ledger);
+    let mut all = Vec::from_iter(rivals.iter().chain([summary]));
+    all.sort_by_key(|version| version.age());
+    Value::arr(all.into_iter().map(|version| {
+        let out = Value::obj().with("txid", version.txid).with("time", version.time());
+        out.with("category", version.category).with("status", version.status).with_opt("fee", version.fee)
+    }))
+}
+
+fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network) -> Value {
+    let versions = (is_grouped && !summary.tx.wallet_conflicts.is_empty()).then(|| versions(ledger, &summary));
     let flows = summary.flows.iter().map(|Flow { script, vout, amount }| {
         Value::obj()
             .with_opt("vout", *vout)
@@ -130,4 +156,5 @@ fn row(ledger: &dyn Ledger, summary: Summary, network: Network) -> Value {
         .with_opt("comment", summary.tx.comment)
         .with_opt("replaces_txid", summary.replaces)
         .with_opt("replaced_by_txid", summary.replaced_by)
+        .with_opt("versions", versions)
 }

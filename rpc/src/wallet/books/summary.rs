@@ -1,5 +1,7 @@
 //! What one transaction means for the wallet's balance.
 
+use std::collections::BTreeSet;
+
 use bitcoin::{Amount, ScriptBuf, SignedAmount, TxOut, Txid};
 
 use crate::wallet::backend::{Ledger, Outline, WalletTx};
@@ -98,6 +100,25 @@ impl Summary {
             replaced_by: winner.map(WalletTx::txid),
             tx,
         })
+    }
+
+    /// The transactions that spend one of the same coins.
+    pub(super) fn rivals(&self, ledger: &dyn Ledger) -> Vec<Self> {
+        self.tx.wallet_conflicts.iter().filter_map(|txid| Self::of(ledger, *txid)).collect()
+    }
+
+    /// Orders the versions of a payment, oldest first. Within a second, the replacement is the one with the higher fee.
+    pub(super) fn age(&self) -> (u64, Option<Amount>, Txid) {
+        (self.tx.time_received, self.fee, self.txid)
+    }
+
+    /// Whether the row of a rival stands for this transaction too: as the payment that this one cancels, or as the
+    /// version of the same payment that counts or came last.
+    pub(super) fn belongs_to(&self, rival: &Self) -> bool {
+        let payees = |of: &Self| BTreeSet::from_iter(of.flows.iter().map(|flow| flow.script.clone()));
+        let is_superseded = !can_confirm(&self.tx) && (can_confirm(&rival.tx) || rival.age() > self.age());
+        (self.category == "cancellation" && rival.category == "send")
+            || (is_superseded && self.category == rival.category && payees(self) == payees(rival))
     }
 
     /// The change in balance, if the transaction confirms.

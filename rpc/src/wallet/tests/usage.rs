@@ -94,6 +94,7 @@ fn what_is_ours_is_marked_so() {
             "reviewpsbt",
             "sendpsbt",
             "listhistory",
+            "getavailablebalance",
             "listcoins",
             "listaddressbook",
             "setnote",

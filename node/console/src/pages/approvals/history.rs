@@ -1,36 +1,47 @@
 //! The recent requests of all members: who asked, who answered what, and how each ended.
 
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
 use crate::markup::format::{abbreviated, address, btc, capitalized, count, relative_time};
 use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
-use crate::view::member::{chip, prose};
+use crate::readiness::Quorum;
+use crate::results::payment::{Course, Effect, sum};
+use crate::view::member::{chip, person, prose};
+use crate::view::payment::{answers, note};
+use crate::view::quorum::absentees;
 
 /// How many requests of each kind are shown.
 const RECENT: usize = 25;
+/// The record of a request lists no more recipients than this.
+const RECORDED_RECIPIENTS: usize = 100;
 
 /// The newest comes first. Empty if there is no wallet, or the user may not list them.
-pub async fn load(page: &Page) -> Vec<Value> {
+pub async fn load(page: &Page) -> Vec<Course> {
     let mut courses = Vec::new();
     for method in ["listpaymentrequests", "listchangerequests"] {
-        let listed = page.rpc.for_wallet(None).call(method, json!([RECENT])).await.unwrap_or_default();
-        courses.extend_from_slice(listed.items());
+        let listed = page.rpc.for_wallet(None).call::<Vec<Course>>(method, json!([RECENT])).await.unwrap_or_default();
+        courses.extend(listed);
     }
-    courses.sort_by_key(|course| course["asked"].int());
+    courses.sort_by_key(|course| course.asked);
     courses.reverse();
     courses
 }
 
-pub fn table(page: &Page, courses: &[Value]) -> Markup {
+pub fn table(page: &Page, courses: &[Course], quorum: Option<&Quorum>) -> Markup {
     let rows = html! {
         @for course in courses {
             tr {
-                td { (subject(course)) @if page.wallets.len() > 1 { p.muted { bdi { (course["wallet"].text()) } } } }
-                td { (chip(page, course["coordinator"].text())) (user(course)) p.muted { (relative_time(course["asked"].int())) } }
-                td { (state(page, course)) (answers(page, &course["answers"])) }
+                td { (subject(course)) @if page.wallets.len() > 1 { p.muted { bdi { (course.wallet) } } } }
+                td { (person(page, &course.coordinator, course.user.as_deref())) p.muted { (relative_time(course.asked)) } }
+                td {
+                    (state(page, course))
+                    @if let Some(quorum) = quorum.filter(|quorum| course.state == "waiting" && quorum.info.wallet == course.wallet) {
+                        (absentees(page, quorum))
+                    }
+                    (answers(page, &course.answers))
+                }
             }
         }
     };
@@ -41,59 +52,56 @@ pub fn table(page: &Page, courses: &[Value]) -> Markup {
     }
 }
 
-fn subject(course: &Value) -> Markup {
+fn subject(course: &Course) -> Markup {
     html! {
-        @match (course["kind"].as_str(), course["payments"].items()) {
-            (Some("reshare"), _) => { "Change the quorum to " (course["threshold"].int()) " of " (course["members"].items().len()) },
+        @match (course.kind.as_deref(), course.payments.as_slice()) {
+            (Some("reshare"), _) => { "Change the quorum to " (course.threshold) " of " (course.members.len()) },
             (Some(kind), _) => (capitalized(kind)),
             (None, []) => { "Payment back to this wallet" },
             (None, [payment]) => {
-                (btc(payment["amount"].amount()))
-                @if let Some(text) = payment["address"].as_str() { p { "to " (address(text)) } }
+                (btc(payment.amount))
+                @if let Some(text) = payment.address.as_deref() { p { "to " (address(text)) } }
             },
-            (None, payments) => { "Payment to " (count(payments.len() as i64, "recipient")) },
+            (None, payments) => {
+                @let is_cut = payments.len() >= RECORDED_RECIPIENTS;
+                @if is_cut { "At least " } (btc(sum(payments))) " to " (count(payments.len() as i64, "recipient")) @if is_cut { " or more" }
+            },
         }
+        @if let Some(comment) = &course.comment { div.muted { (note(comment)) } }
     }
 }
 
-fn state(page: &Page, course: &Value) -> Markup {
+fn state(page: &Page, course: &Course) -> Markup {
     let stands = |status: &str| matches!(status, "pending" | "confirmed");
-    let state = course["outcome"].as_str().filter(|outcome| !stands(outcome)).unwrap_or(course["state"].text());
-    let current = course["versions"].items().iter().rfind(|version| stands(version["status"].text()));
+    let state = course.outcome.as_deref().filter(|outcome| !stands(outcome)).unwrap_or(&course.state);
+    let current = course.versions.iter().rfind(|version| stands(&version.status));
+    let state = match current {
+        Some(version) if state == "paid" && version.status == "pending" => {
+            if version.effect == Effect::Cancellation && !course.payments.is_empty() {
+                "cancelling"
+            } else {
+                "paid, unconfirmed"
+            }
+        }
+        _ => state,
+    };
     let tone = match state {
         "paid" | "signed" | "done" => Tone::Good,
-        "waiting" | "partially_signed" => Tone::Warn,
+        "waiting" | "partially_signed" | "cancelling" | "paid, unconfirmed" => Tone::Warn,
         "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" => Tone::Plain,
         _ => Tone::Bad,
     };
     // The answers of a rejected payment already say why.
-    let reason = course["reason"].as_str().filter(|_| state != "rejected" || course["answers"].items().is_empty());
+    let reason = course.reason.as_deref().filter(|_| state != "rejected" || course.answers.is_empty());
     html! {
         (badge(tone, &capitalized(&state.replace('_', " "))))
-        @if let Some(txid) = current.map(|version| version["txid"].text()).filter(|txid| course["txid"] != *txid) {
-            @let link = url("/wallet/transaction", course["wallet"].as_str(), &[("txid", txid)]);
+        @if let Some(txid) = current.map(|version| &version.txid).filter(|txid| course.txid.as_ref() != Some(*txid)) {
+            @let link = url("/wallet/transaction", Some(&course.wallet), &[("txid", txid)]);
             p.muted { "by " a href=(link) { (abbreviated(txid)) } }
         }
         @if let Some(reason) = reason { p.muted { (prose(page, &capitalized(reason))) } }
-        @if !course["waiting_for"].items().is_empty() {
-            p.muted { "for " @for member in course["waiting_for"].items() { (chip(page, member.text())) " " } }
-        }
-    }
-}
-
-/// The user who asked or answered, after the member's name. The user of the cookie file is nobody in particular.
-pub fn user(row: &Value) -> Markup {
-    html! { @if let Some(name) = row["user"].as_str().filter(|name| *name != "__cookie__") { " user " bdi { (name) } } }
-}
-
-pub fn answers(page: &Page, answers: &Value) -> Markup {
-    html! {
-        @for answer in answers.items() {
-            p {
-                (chip(page, answer["member"].text())) (user(answer))
-                @if answer["approved"].is_true() { " approved" } @else { " " strong { "rejected" } }
-                @if !answer["reason"].text().is_empty() { ": " bdi { (answer["reason"].text()) } }
-            }
+        @if !course.waiting_for.is_empty() {
+            p.muted { "for " @for member in &course.waiting_for { (chip(page, member)) " " } }
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The fields that the policy's forms share: how a value is shown in them, and how it is read back.
 
-use bitcoin::{Amount, Denomination};
+use bitcoin::{Amount, Denomination, SignedAmount};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::form::Form;
-use crate::json::Fields as _;
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
+use crate::results::policy::Limit;
 
 const UNITS: [(&str, i64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes", 60), ("seconds", 1)];
 
@@ -16,26 +16,28 @@ const UNITS: [(&str, i64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes",
 pub struct Initial(Vec<(String, String)>);
 
 impl Initial {
-    /// Adds a string or a number. Null leaves the field empty.
-    pub fn set(&mut self, name: &str, value: &Value) {
-        match value {
-            Value::Null => {}
-            Value::String(text) => self.0.push((name.to_owned(), text.clone())),
-            other => self.0.push((name.to_owned(), other.to_string())),
+    pub fn set(&mut self, name: &str, value: impl ToString) {
+        self.0.push((name.to_owned(), value.to_string()));
+    }
+
+    /// `None` leaves the field empty.
+    pub fn set_amount(&mut self, name: &str, amount: Option<SignedAmount>) {
+        if let Some(amount) = amount {
+            self.set(name, amount.to_string_in(Denomination::Bitcoin));
         }
     }
 
-    pub fn set_limit(&mut self, prefix: &str, limit: &Value) {
-        self.set(&format!("{prefix}_amount"), &limit["amount"]);
-        self.set_duration(prefix, limit["seconds"].int());
+    pub fn set_limit(&mut self, prefix: &str, limit: &Limit) {
+        self.set_amount(&format!("{prefix}_amount"), Some(limit.amount));
+        self.set_duration(prefix, limit.seconds);
     }
 
     pub fn set_duration(&mut self, prefix: &str, seconds: i64) {
         let Some((unit, length)) = UNITS.into_iter().find(|(_, length)| seconds > 0 && seconds % length == 0) else {
             return;
         };
-        self.set(&format!("{prefix}_length"), &json!(seconds / length));
-        self.set(&format!("{prefix}_unit"), &json!(unit));
+        self.set(&format!("{prefix}_length"), seconds / length);
+        self.set(&format!("{prefix}_unit"), unit);
     }
 
     pub fn into_form(self) -> Form {

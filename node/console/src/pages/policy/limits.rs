@@ -1,19 +1,20 @@
 //! The settings that bind every request, whichever rule matches: their form, and how much of each limit is used.
 
 use axum::response::Response;
+use bitcoin::SignedAmount;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, duration_fields, limit_fields};
-use crate::json::Fields as _;
 use crate::markup::format::{btc, duration};
 use crate::markup::{Tone, badge, card, progress};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::policy::{Limit, LimitUse, Policy};
 use crate::view::layout;
-use crate::view::quorum::Quorum;
 
 pub const PATH: &str = "/policy/limits";
 
@@ -26,28 +27,23 @@ const SWITCHES: [(&str, &str); 3] = [
     ("messages", "Let the rules decide on signing messages too"),
 ];
 
-/// Whether a switch is on. Only `cross_scheme` is on in a policy that omits it.
-pub fn is_on(policy: &Value, switch: &str) -> bool {
-    policy[switch].as_bool().unwrap_or(switch == "cross_scheme")
-}
-
-pub fn describe(limit: &Value) -> Markup {
-    html! { (btc(limit["amount"].amount())) " in " (duration(limit["seconds"].int())) }
+pub fn describe(limit: &Limit) -> Markup {
+    html! { (btc(limit.amount)) " in " (duration(limit.seconds)) }
 }
 
 /// The `limits_used` of `getsigningpolicy`, each with a bar.
-pub fn usage(limits: &[Value]) -> Markup {
-    let bar = |limit: &Value| {
-        let (most, used) = (limit["amount"].amount(), limit["used"].amount());
-        let is_used_up = !limit["remaining"].amount().is_positive();
+pub fn usage(limits: &[LimitUse]) -> Markup {
+    let bar = |limit: &LimitUse| {
+        let (most, used) = (limit.amount, limit.used);
+        let is_used_up = !limit.remaining.is_positive();
         html! {
             div {
                 p {
-                    strong { @match limit["rule"].as_str() { Some(rule) => { "Rule “" bdi { (rule) } "”" }, None => "Total" } }
-                    ": " (describe(limit)) " " @if is_used_up { (badge(Tone::Warn, "Used up")) }
+                    strong { @match limit.rule.as_deref() { Some(rule) => { "Rule “" bdi { (rule) } "”" }, None => "Total" } }
+                    ": " (describe(&Limit { amount: most, seconds: limit.seconds })) " " @if is_used_up { (badge(Tone::Warn, "Used up")) }
                 }
                 (progress("Part of the limit that is used", if is_used_up { 1.0 } else { used.to_btc() / most.to_btc() }))
-                p.muted { (btc(used)) " used, " (btc(limit["remaining"].amount())) " left" }
+                p.muted { (btc(used)) " used, " (btc(limit.remaining)) " left" }
             }
         }
     };
@@ -70,16 +66,23 @@ async fn content(page: &Page) -> CallResult<Markup> {
         return Ok(layout::watch_only());
     }
     let current = Current::load(page).await?;
-    let (policy, mut values) = (&current.policy, Initial::default());
     // A member without a policy starts from the node's defaults.
-    for (name, default) in [("max_fee", json!(0.1)), ("max_feerate", json!(1_000))] {
-        values.set(name, policy.get(name).unwrap_or(&default));
-    }
-    for (number, limit) in policy["limits"].items().iter().enumerate() {
+    let policy = current.info.policy.clone().unwrap_or_else(|| Policy {
+        max_fee: Some(SignedAmount::ONE_BTC / 10),
+        max_feerate: Some(1_000.0),
+        cross_scheme: Some(page.is_regtest()),
+        ..Policy::default()
+    });
+    let mut values = Initial::default();
+    values.set_amount("max_fee", policy.max_fee);
+    policy.max_feerate.into_iter().for_each(|rate| values.set("max_feerate", rate));
+    for (number, limit) in policy.limits.iter().enumerate() {
         values.set_limit(&format!("limit{number}"), limit);
     }
-    SWITCHES.iter().filter(|(name, _)| is_on(policy, name)).for_each(|(name, _)| values.set(name, &json!("on")));
-    values.set_duration("delay", policy["loosening_delay"].int());
+    let switches =
+        SWITCHES.into_iter().zip([policy.cross_scheme != Some(false), policy.distinct_approver, policy.messages]);
+    switches.filter(|(_, is_on)| *is_on).for_each(|((name, _), _)| values.set(name, "on"));
+    values.set_duration("delay", policy.loosening_delay.unwrap_or_default());
     let values = values.or_typed(page);
     let form = html! {
         (current.version_field())
@@ -87,7 +90,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (decimal_field(&values, "max_fee", "Highest fee in BTC", "No cap"))
             (decimal_field(&values, "max_feerate", "Highest fee rate in sat/vB", "No cap"))
         }
-        @for number in 0..MAX_LIMITS.min(policy["limits"].items().len() + 2) {
+        @for number in 0..MAX_LIMITS.min(policy.limits.len() + 2) {
             fieldset { legend { "Total limit " (number + 1) } (limit_fields(&values, &format!("limit{number}"))) }
         }
         p.muted { "This node refuses a payment beyond a cap or a total limit. No approval overrides that." }
@@ -105,7 +108,7 @@ async fn apply(page: &Page) -> CallResult<Outcome> {
     let form = &page.form;
     let mut current = Current::at(page, form.number("version")?.into()).await?;
     let limits = (0..MAX_LIMITS).filter_map(|number| fields::limit(form, &format!("limit{number}")).transpose());
-    current.policy["limits"] = limits.collect::<CallResult>()?;
+    current.policy["limits"] = limits.collect::<CallResult<Value>>()?;
     current.policy["max_fee"] = json!(fields::amount(form, "max_fee")?);
     current.policy["max_feerate"] = json!(form.decimal("max_feerate")?);
     for (name, _) in SWITCHES {

@@ -7,34 +7,24 @@ use serde_json::{Value, json};
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, limit_fields};
 use crate::form::Form;
-use crate::json::Fields as _;
 use crate::markup::{Tone, badge, card};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::policy::Rule;
 use crate::view::layout;
 use crate::view::member::chip;
-use crate::view::quorum::Quorum;
 
 pub const PATH: &str = "/policy/rule";
 
 const ACTIONS: [(&str, &str); 3] = [("ask", "Ask me"), ("sign", "Sign"), ("refuse", "Refuse")];
-const CONDITIONS: [&str; 5] = ["max_amount", "limit", "recipients", "hours", "coordinators"];
 
-/// Whether a rule has no condition, so that no later rule is ever tried.
-pub fn matches_everything(rule: &Value) -> bool {
-    CONDITIONS.iter().all(|condition| rule[condition].is_null())
-}
-
-/// Takes the rule that the URL names out of the list, and returns it with its place. Without a name the rule is new, and its
-/// place is the last at which it has an effect.
-fn take(page: &Page, rules: &mut Vec<Value>) -> CallResult<(usize, Value)> {
-    let Some(name) = page.query.find("name") else {
-        return Ok((rules.iter().position(matches_everything).unwrap_or(rules.len()), Value::Null));
-    };
-    let place = rules.iter().position(|rule| rule["name"] == name);
-    let place = place.ok_or_else(|| CallError::invalid(format!("The policy has no rule \"{name}\".")))?;
-    Ok((place, rules.remove(place)))
+/// The place of the rule that the URL names. Without a name the rule is new.
+fn named(page: &Page, rules: &[Rule]) -> CallResult<Option<usize>> {
+    let Some(name) = page.query.find("name") else { return Ok(None) };
+    let place = rules.iter().position(|rule| rule.name == name);
+    place.map(Some).ok_or_else(|| CallError::invalid(format!("The policy has no rule \"{name}\".")))
 }
 
 fn query(page: &Page) -> Vec<(&str, &str)> {
@@ -45,31 +35,32 @@ pub async fn show(page: Page) -> Response {
     layout::page(&page, "Rule", content(&page).await).await
 }
 
-fn initial(rule: &Value, place: usize) -> Initial {
+fn initial(rule: &Rule, place: usize) -> Initial {
     let mut values = Initial::default();
-    values.set("place", &json!(place));
-    for name in ["name", "action", "max_amount"] {
-        values.set(name, &rule[name]);
-    }
-    values.set_limit("limit", &rule["limit"]);
-    let recipients: Vec<&str> = rule["recipients"].items().iter().map(Value::text).collect();
-    values.set("recipients", &json!(recipients.join("\n")));
-    if let Some((from, to)) = rule["hours"].text().split_once('-') {
-        values.set("from", &json!(from));
+    values.set("place", place);
+    values.set("name", &rule.name);
+    values.set("action", &rule.action);
+    values.set_amount("max_amount", rule.max_amount);
+    rule.limit.iter().for_each(|limit| values.set_limit("limit", limit));
+    values.set("recipients", rule.recipients.as_deref().unwrap_or_default().join("\n"));
+    if let Some((from, to)) = rule.hours.as_ref().and_then(|hours| hours.split_once('-')) {
+        values.set("from", from);
         // A browser's time field ends at 23:59.
-        values.set("to", &json!(to.replace("24:00", "00:00")));
+        values.set("to", to.replace("24:00", "00:00"));
     }
-    for name in ["coordinators", "approvals"] {
-        rule[name].items().iter().for_each(|member| values.set(name, member));
-    }
+    rule.coordinators.iter().flatten().for_each(|member| values.set("coordinators", member));
+    rule.approvals.iter().for_each(|member| values.set("approvals", member));
     values
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let current = Current::load(page).await?;
-    let mut others = current.policy["rules"].items().to_vec();
-    let (place, rule) = take(page, &mut others)?;
+    let mut others = current.rules().to_vec();
+    let existing = named(page, &others)?;
+    let rule = existing.map(|place| others.remove(place)).unwrap_or_default();
+    // A new rule starts at the last place at which it has an effect.
+    let place = existing.or_else(|| others.iter().position(Rule::matches_everything)).unwrap_or(others.len());
     let values = initial(&rule, place).or_typed(page);
     let form = html! {
         (current.version_field())
@@ -98,7 +89,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 option value="0" { "First" }
                 @for (number, before) in (1..).zip(&others) {
                     option value=(number) selected[values.number("place") == Ok(number)] {
-                        "After “" (before["name"].text()) "”"
+                        "After “" (before.name) "”"
                     }
                 }
             }
@@ -106,12 +97,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div.actions {
             button.primary { "Save rule" }
             a.button href=(page.url("/policy")) { "Cancel" }
-            @if rule.is_object() {
+            @if existing.is_some() {
                 button.danger name="remove" value="yes" formnovalidate data-confirm="Remove this rule?" { "Remove rule" }
             }
         }
     };
-    let title = if rule.is_object() { "Change a rule" } else { "New rule" };
+    let title = if existing.is_some() { "Change a rule" } else { "New rule" };
     Ok(html! { div.narrow { (card(title, page.post_to(&page.url_with(PATH, &query(page)), "stack", form))) } })
 }
 
@@ -141,16 +132,15 @@ fn conditions(page: &Page, quorum: &Quorum, values: &Form) -> Markup {
 
 /// A checkbox for each member, and for each former member that the rule still names.
 fn member_choices(page: &Page, quorum: &Quorum, values: &Form, name: &str) -> Markup {
-    let is_member = |id: &&str| quorum.members().iter().any(|member| member["peerid"] == *id);
     let choice = |id: &str, note: Markup| {
         let is_ticked = values.all(name).any(|ticked| ticked == id);
         html! { label.choice { input type="checkbox" name=(name) value=(id) checked[is_ticked]; (chip(page, id)) (note) } }
     };
     html! {
         @for member in quorum.members() {
-            (choice(member["peerid"].text(), html! { @if member["self"].is_true() { "This node" } }))
+            (choice(&member.peerid, html! { @if member.is_self { "This node" } }))
         }
-        @for id in values.all(name).filter(|id| !is_member(id)) { (choice(id, badge(Tone::Bad, "No longer a member"))) }
+        @for id in values.all(name).filter(|id| !quorum.has_member(id)) { (choice(id, badge(Tone::Bad, "No longer a member"))) }
     }
 }
 
@@ -178,8 +168,10 @@ fn read(form: &Form) -> CallResult<Value> {
 
 async fn apply(page: &Page) -> CallResult<Outcome> {
     let mut current = Current::at(page, page.form.number("version")?.into()).await?;
-    let mut rules = current.policy["rules"].items().to_vec();
-    take(page, &mut rules)?;
+    let mut rules = current.policy["rules"].as_array().cloned().unwrap_or_default();
+    if let Some(place) = named(page, current.rules())? {
+        rules.remove(place);
+    }
     if page.form.find("remove").is_none() {
         rules.insert(rules.len().min(page.form.number("place")? as usize), read(&page.form)?);
     }
@@ -205,7 +197,9 @@ mod tests {
             "recipients": ["address", "wpkh(key/*)#sum"], "hours": "22:00-24:00", "coordinators": ["A"], "approvals": ["B", "C"],
         });
         for rule in [full, json!({"name": "rest", "action": "refuse"})] {
-            assert_eq!(read(&initial(&rule, 0).into_form()), Ok(rule));
+            // The node takes amounts as strings, and reports them as numbers.
+            let reported = rule.to_string().replace("\"0.00000001\"", "0.00000001").replace("\"2\"", "2");
+            assert_eq!(read(&initial(&serde_json::from_str(&reported).unwrap(), 0).into_form()), Ok(rule));
         }
         assert!(read(&Form::parse(b"name=a&action=ask&from=08:00")).is_err());
         assert!(read(&Form::parse(b"name=a&action=ask&limit_amount=1&limit_length=0&limit_unit=days")).is_err());

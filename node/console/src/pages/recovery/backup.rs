@@ -2,15 +2,15 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{UNLOCK_SECS, pasted_lines};
-use crate::json::Fields as _;
 use crate::markup::{Tone, card, hidden};
 use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::pages::setup;
+use crate::results::quorum::{BackupCheck, OwnInfo, Peer};
 use crate::upload::Upload;
 use crate::view::layout;
 
@@ -35,19 +35,19 @@ fn passphrase(page: &Page) -> Option<&str> {
     Some(page.form.verbatim("passphrase")).filter(|typed| !typed.is_empty())
 }
 
-async fn check(page: &Page, path: &str) -> CallResult {
+async fn check(page: &Page, path: &str) -> CallResult<BackupCheck> {
     page.rpc.for_wallet(None).call("verifysharebackup", json!([path, passphrase(page)])).await
 }
 
-fn unusable(checked: &Value) -> CallError {
+fn unusable(checked: &BackupCheck) -> CallError {
     // The reason for an outdated backup has advice for the command line.
-    CallError::invalid(if checked["outdated"].is_true() {
+    CallError::invalid(if checked.outdated {
         format!(
             "This backup is outdated: it is of epoch {}, and the shares have changed since. Make a new one on its member.",
-            checked["epoch"]
+            checked.epoch
         )
     } else {
-        format!("This backup cannot be used: {}. Check the file and its passphrase.", checked["reason"].text())
+        format!("This backup cannot be used: {}. Check the file and its passphrase.", checked.reason)
     })
 }
 
@@ -56,19 +56,21 @@ pub async fn verify(mut upload: Upload) -> Response {
     let verified = async {
         let file = file?;
         let checked = check(&page, &file.path()).await?;
-        if !checked["valid"].is_true() {
+        if !checked.valid {
             return Err(unusable(&checked));
         }
-        let (wallet, member) = (checked["wallet"].text(), checked["peerid"].text());
+        let (wallet, member) = (checked.wallet.unwrap_or_default(), checked.peerid);
         let said = format!(
             "The backup is valid. It holds the share of {member} in the wallet \"{wallet}\", of epoch {}.",
-            checked["epoch"]
+            checked.epoch
         );
-        let mut outcome = Outcome::done(said, &checked);
-        if page.rpc.get("getcosignerinfo").await.is_ok_and(|own| own["peerid"] != member) {
-            let warning = "It is not this node's backup. Compare its fingerprint with its operator, and keep it apart from \
-                           the other members' backups.";
-            outcome.notices.push((Tone::Warn, warning.to_owned()));
+        let mut outcome = Outcome::done(said, &[]);
+        if page.rpc.get::<OwnInfo>("getcosignerinfo").await.is_ok_and(|own| own.peerid != member) {
+            let warning = format!(
+                "It is not this node's backup. Compare the fingerprint of {member} with its operator, and keep the file \
+                 apart from the other members' backups."
+            );
+            outcome.notices.push((Tone::Warn, warning));
         }
         Ok(outcome)
     };
@@ -76,10 +78,10 @@ pub async fn verify(mut upload: Upload) -> Response {
 }
 
 pub async fn show(page: Page) -> Response {
-    let content = page.rpc.get("getcosignerinfo").await.map(|own| {
+    let content = page.rpc.get::<OwnInfo>("getcosignerinfo").await.map(|own| {
         let form = page.post(RESTORE, "stack", html! {
             (file_fields())
-            @if !own["listening"].is_true() { (setup::name_fields(&page, &own)) }
+            @if !own.listening { (setup::name_fields(&page, &own)) }
             label {
                 "The other members' setup codes"
                 small { "One on each line. Each operator finds theirs under Recovery." }
@@ -120,10 +122,10 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
     let node = page.rpc.for_wallet(None);
     let checked = check(page, path).await?;
     // An outdated backup still restores the member's identity, with which it asks for a repair.
-    let wallet = checked["wallet"].as_str().ok_or_else(|| unusable(&checked))?;
+    let wallet = checked.wallet.as_deref().ok_or_else(|| unusable(&checked))?;
     let mut codes = Vec::new();
     for code in pasted_lines(page.form.get("codes")) {
-        if node.call("decodesetupcode", json!([code])).await?["peerid"] != checked["peerid"] {
+        if node.call::<Peer>("decodesetupcode", json!([code])).await?.peerid != checked.peerid {
             codes.push(code);
         }
     }
@@ -131,19 +133,19 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
         setup::save_name(page).await?;
     }
     for code in codes {
-        node.call("addcosigner", json!([code])).await?;
+        node.call::<Peer>("addcosigner", json!([code])).await?;
     }
     let force = page.form.find("force").is_some();
     let params = json!({"wallet_name": wallet, "backup_file": path, "force": force, "passphrase": passphrase(page)});
-    let result = node.call("restorewallet", params).await.map_err(|error| match error.kind {
+    let warnings = node.act("restorewallet", params).await.map_err(|error| match error.kind {
         ErrorKind::PassphraseNeeded => {
             CallError::invalid("This backup has a passphrase. Enter it, and choose the file again.")
         }
         _ => error,
     })?;
-    let mut outcome = Outcome::done("The backup is restored.", &result);
+    let mut outcome = Outcome::done("The backup is restored.", &warnings);
     if let Some(passphrase) = passphrase(page) {
-        let unlocked = node.for_wallet(Some(wallet)).call("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await;
+        let unlocked = node.for_wallet(Some(wallet)).act("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await;
         outcome.notices.extend(unlocked.err().map(|error| (Tone::Warn, error.message)));
     }
     Ok((wallet.to_owned(), outcome))

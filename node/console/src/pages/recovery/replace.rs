@@ -2,17 +2,17 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{UNLOCK_SECS, fingerprint_field};
-use crate::json::Fields as _;
 use crate::markup::{Tone, banner, card, copyable, hidden};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::quorum::Admission;
 use crate::view::layout;
 use crate::view::member::Name;
-use crate::view::quorum::Quorum;
 
 pub const PATH: &str = "/recovery/replace";
 
@@ -22,9 +22,9 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
-    let admitted = &page.outcome.result;
+
     Ok(html! {
-        @if admitted["line"].is_string() { div #line .narrow { (next(page, &quorum, admitted)) } } @else {
+        @if let Some(admitted) = page.outcome.shown() { div #line .narrow { (next(page, &quorum, admitted)) } } @else {
             p.lead {
                 "Every member that stays does this. The new machine's operator first opens Recovery there, chooses \
                  \"This is the new machine\", and sends you its setup code."
@@ -35,11 +35,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
 }
 
 fn form(page: &Page, quorum: &Quorum) -> Markup {
-    let others = quorum.members().iter().filter(|member| !member["self"].is_true());
+    let others = quorum.members().iter().filter(|member| !member.is_self);
     page.post(PATH, "stack", html! {
         label { "The member that leaves" select name="member" required {
             option value="" { "Choose…" }
-            @for id in others.map(|member| member["peerid"].text()) {
+            @for id in others.map(|member| member.peerid.as_str()) {
                 @let name = Name::of(page, id);
                 option value=(id) selected[page.typed("member") == id] { (name.short()) " (" (name.fingerprint) ")" }
             }
@@ -63,9 +63,9 @@ fn form(page: &Page, quorum: &Quorum) -> Markup {
     })
 }
 
-fn next(page: &Page, quorum: &Quorum, admitted: &Value) -> Markup {
-    let newcomer = Name::of(page, admitted["peerid"].text());
-    if quorum.members().iter().any(|member| member["peerid"] == admitted["peerid"]) {
+fn next(page: &Page, quorum: &Quorum, admitted: &Admission) -> Markup {
+    let newcomer = Name::of(page, &admitted.peerid);
+    if quorum.has_member(&admitted.peerid) {
         return banner(
             Tone::Good,
             html! {
@@ -77,14 +77,14 @@ fn next(page: &Page, quorum: &Quorum, admitted: &Value) -> Markup {
         "What to do next",
         html! {
             p { "Send this line to the operator of " (newcomer.full_chip()) ":" }
-            (copyable(admitted["line"].text()))
+            (copyable(&admitted.line))
             p {
                 "Read the wallet's fingerprint to them, in person or by voice: "
-                code #fingerprint { (admitted["wallet_fingerprint"].text()) }
+                code #fingerprint { (admitted.wallet_fingerprint) }
             }
             p.muted { "They need a line from every member that stays. This page shows when they have finished." }
             (page.post("/recovery/withdraw", "actions", html! {
-                @for field in ["id", "peerid", "replaces"] { (hidden(field, admitted[field].text())) }
+                (hidden("id", &admitted.id)) (hidden("peerid", &admitted.peerid)) (hidden("replaces", &admitted.replaces))
                 button.danger data-confirm="Take back your approval, and work with the old member again?" { "Take it back" }
             }))
         },
@@ -94,22 +94,21 @@ fn next(page: &Page, quorum: &Quorum, admitted: &Value) -> Markup {
 pub async fn submit(page: Page) -> Response {
     let admitted = async {
         if let Some(passphrase) = page.form.find("passphrase") {
-            page.rpc.call("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await?;
+            page.rpc.act("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await?;
         }
         let params = ["member", "code", "fingerprint"].map(|field| page.form.get(field));
-        let result = page.rpc.call("replacemember", json!(params)).await?;
-        let outcome = Outcome::done("You have approved the replacement.", &result);
-        Ok(Outcome { result, ..outcome })
+        let result = page.rpc.call::<Admission>("replacemember", json!(params)).await?;
+        Ok(Outcome::done("You have approved the replacement.", &result.warnings).showing(result))
     };
     page.finish(PATH, admitted.await)
 }
 
 pub async fn withdraw(page: Page) -> Response {
     let withdrawn = async {
-        page.rpc.call("rejectsigning", json!([page.form.get("id"), "the approval was taken back"])).await?;
-        page.rpc.call("resumecosigner", json!([page.form.get("replaces")])).await?;
-        let result = page.rpc.call("removecosigner", json!([page.form.get("peerid")])).await?;
-        Ok(Outcome::done("Your approval is taken back, and the suspension has ended.", &result))
+        page.rpc.act("rejectsigning", json!([page.form.get("id"), "the approval was taken back"])).await?;
+        page.rpc.act("resumecosigner", json!([page.form.get("replaces")])).await?;
+        let warnings = page.rpc.act("removecosigner", json!([page.form.get("peerid")])).await?;
+        Ok(Outcome::done("Your approval is taken back, and the suspension has ended.", &warnings))
     };
     page.finish(super::PATH, withdrawn.await)
 }

@@ -2,14 +2,13 @@
 //! member sees its own part of a recovery that another has begun.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::replace;
-use crate::json::Fields as _;
 use crate::markup::{self, Tone, banner, hidden};
 use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::quorum::{Cosigner, Member, Session};
 use crate::view::member::{Name, chip, prose};
-use crate::view::quorum::Quorum;
 
 struct Step {
     tone: Tone,
@@ -31,25 +30,29 @@ impl Step {
 
 /// The steps of a recovery that is under way in the quorum.
 fn under_way(page: &Page, quorum: &Quorum) -> Vec<Step> {
-    if quorum.info["removed"].is_true() {
+    if quorum.info.removed {
         let text = html! { "The others go on without it, so its share signs nothing. Destroy its backups." };
         return vec![Step::new(Tone::Bad, "This node is no longer a member", text)];
     }
-    let behind = quorum.info["behind"].is_true().then(|| {
+    let behind = quorum.info.behind.then(|| {
         let text = html! {
             "It signs nothing until the others have dealt it a new one. Unlock it, and have every operator approve the \
              repair under Approvals. If no repair is in progress, ask for one."
         };
         Step::new(Tone::Warn, "This node's share is out of date", text).leading_to(page, "/members", "Repair the share")
     });
-    let others = quorum.members().iter().filter(|member| !member["self"].is_true());
-    behind.into_iter().chain(others.filter_map(|member| about_member(page, quorum, member))).collect()
+    let others = quorum.members().iter().filter(|member| !member.is_self);
+    let blocked = quorum.blocked_rules().map(|(rule, member)| {
+        let text = html! { "This node signs no payment under that rule, because " (chip(page, member)) " can no longer approve." };
+Step::new(Tone::Bad, format!("The rule “{}” needs a former member", rule.name), text).leading_to(page, "/policy", "Change the rule")
+});
+    behind.into_iter().chain(others.filter_map(|member| about_member(page, quorum, member))).chain(blocked).collect()
 }
 
-fn about_member(page: &Page, quorum: &Quorum, member: &Value) -> Option<Step> {
-    let name = Name::of(page, member["peerid"].text());
+fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
+    let name = Name::of(page, &member.peerid);
     let short = name.short();
-    Some(if member["suspended"].is_true() {
+    Some(if member.suspended {
         let text = html! {
             "If a new machine takes its place, every member that stays must let it in and send it a line. Its operator \
              then finishes the replacement."
@@ -59,14 +62,15 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Value) -> Option<Step> {
             replace::PATH,
             "Make the line again",
         )
-    } else if let [suspender, ..] = member["suspended_by"].items() {
-        let text = html! { "Ask " (chip(page, suspender.text())) " why. If a new machine takes its place, let that in here too." };
+    } else if let [suspender, ..] = member.suspended_by.as_slice() {
+        let text =
+            html! { "Ask " (chip(page, suspender)) " why. If a new machine takes its place, let that in here too." };
         let title = format!("Another operator has suspended {short}");
         Step::new(Tone::Warn, title, text).leading_to(page, replace::PATH, "Replace a member")
-    } else if quorum.cosigner(member).is_null() && !quorum.is_embedded() {
+    } else if quorum.cosigner(member).is_none() && !quorum.is_embedded() {
         let text = html! { "This node cannot connect to " (name.full_chip()) " without it." };
         Step::new(Tone::Warn, format!("Add the setup code of {short}"), text).leading_to(page, "/setup", "Add a code")
-    } else if member["share"] == false {
+    } else if !member.share {
         let text = html! { "Its operator must unlock it and open Recovery there. Then approve its repair here." };
         Step::new(Tone::Warn, format!("{short} needs a new share"), text)
     } else {
@@ -75,9 +79,9 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Value) -> Option<Step> {
 }
 
 /// What every member does after it has got a share, and after each change of shares.
-async fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
+fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
     let mut steps = Vec::new();
-    if page.rpc.get("getsigningpolicy").await.is_ok_and(|policy| policy["version"] == 0) {
+    if quorum.policy.as_ref().is_some_and(|policy| policy.version == 0) {
         let text = html! { "A new share starts without one of your own." };
         steps.push(Step::new(Tone::Warn, "Set a policy", text).leading_to(page, "/policy", "Choose the policy"));
     }
@@ -91,17 +95,17 @@ async fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
             "Choose a passphrase",
         ));
     }
-    if quorum.info["backup_outdated"].is_true() {
+    if quorum.info.backup_outdated {
         steps.push(share(
             "Make a new backup",
             "No backup holds the current share. Destroy the older ones.",
             "Get the backup",
         ));
-    } else if !quorum.info["backup_verified"].is_true() {
+    } else if !quorum.info.backup_verified {
         steps.push(share("Verify the backup", "Check that the file that you keep opens.", "Choose the file"));
     }
-    let is_replaced = |peer: &&Value| peer["suspended"].is_true() && peer["wallets"].items().is_empty();
-    for id in quorum.cosigners.items().iter().filter(is_replaced).map(|peer| peer["peerid"].text()) {
+    let is_replaced = |peer: &&Cosigner| peer.suspended && peer.wallets.is_empty();
+    for id in quorum.cosigners.iter().filter(is_replaced).map(|peer| peer.peerid.as_str()) {
         let text =
             html! { (Name::of(page, id).full_chip()) " is no longer a member, but may still connect to this node." };
         let fields = html! { (hidden("peerid", id)) (hidden("back", super::PATH)) button.small { "Remove it" } };
@@ -119,30 +123,26 @@ async fn all(page: &Page, quorum: Option<&Quorum>) -> Vec<Step> {
         let text = html! { "A locked share takes no part in a recovery." };
         steps.push(Step::new(Tone::Warn, "Unlock the share", text).leading_to(page, "/share", "Enter the passphrase"));
     }
-    let pending = page.rpc.pending_approvals(&page.wallets, true).await.unwrap_or_default();
-    for request in pending.iter().filter(|request| !matches!(request["kind"].text(), "transaction" | "message")) {
-        let step = Step::new(Tone::Warn, "Answer a request", prose(page, request["message"].text()));
+    let pending = page.rpc.pending_approvals(&page.wallets, false).await.unwrap_or_default();
+    for request in pending.iter().filter(|request| !matches!(request.kind.as_str(), "transaction" | "message")) {
+        let step =
+            Step::new(Tone::Warn, "Answer a request", prose(page, request.message.as_deref().unwrap_or_default()));
         steps.push(step.leading_to(page, "/approvals", "Review it"));
     }
-    let sessions = page.rpc.get("listsigningsessions").await.unwrap_or_default();
-    let latest = sessions.items().iter().rfind(|session| session["kind"] == "change");
-    if let Some(error) = latest.and_then(|change| change["error"].as_str()) {
+    let sessions = page.rpc.get::<Vec<Session>>("listsigningsessions").await.unwrap_or_default();
+    let latest = sessions.iter().rfind(|session| session.kind == "change");
+    if let Some(error) = latest.and_then(|change| change.error.as_deref()) {
         steps.push(Step::new(Tone::Bad, "The last change of shares has failed", prose(page, error)));
     }
     if let Some(quorum) = quorum {
         steps.extend(under_way(page, quorum));
-        for member in quorum.members().iter().filter(|member| member["online"] == false && member["suspended"] == false)
-        {
+        for member in quorum.members().iter().filter(|member| !member.online && !member.suspended) {
             let text =
                 html! { "If it stays away, choose a recovery below. If it has moved, add its new code under Set up." };
-            steps.push(Step::new(
-                Tone::Plain,
-                format!("{} is offline", Name::of(page, member["peerid"].text()).short()),
-                text,
-            ));
+            steps.push(Step::new(Tone::Plain, format!("{} is offline", Name::of(page, &member.peerid).short()), text));
         }
-        if !quorum.info["removed"].is_true() {
-            steps.extend(housekeeping(page, quorum).await);
+        if !quorum.info.removed {
+            steps.extend(housekeeping(page, quorum));
         }
     }
     steps
@@ -158,7 +158,7 @@ pub async fn card(page: &Page, quorum: Option<&Quorum>) -> Markup {
         @if steps.is_empty() { (banner(Tone::Good, html! { "Nothing. This member is in order." })) }
         @if let Some(quorum) = quorum {
             p {
-                "The wallet's fingerprint is " code #fingerprint { (quorum.info["fingerprint"].text()) }
+                "The wallet's fingerprint is " code #fingerprint { (quorum.info.fingerprint) }
                 ". Read it to each other after every recovery: it must be the same on every member."
             }
         }

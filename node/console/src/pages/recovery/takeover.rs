@@ -5,13 +5,13 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::{fingerprint_field, pasted_lines};
-use crate::json::Fields as _;
 use crate::markup::icon::Icon;
 use crate::markup::{card, empty, hidden};
 use crate::node::{CallError, CallResult, ErrorKind};
 use crate::page::Page;
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
+use crate::results::quorum::{NewShares, OwnInfo, RemoteWallet};
 use crate::view::layout;
 use crate::view::member::chip;
 
@@ -19,12 +19,12 @@ pub const PATH: &str = "/recovery/takeover";
 pub const OWN_SHARE: &str = "/recovery/share";
 
 pub async fn show(page: Page) -> Response {
-    let content = page.rpc.get("getcosignerinfo").await.map(|own| {
+    let content = page.rpc.get::<OwnInfo>("getcosignerinfo").await.map(|own| {
         html! {
             p.lead { "This machine takes the place of a member. It may have the same name." }
             div.narrow.stack {
                 div #codes { (card("1. Send your code to the members that stay", setup::own_code(&page, &own))) }
-                @if own["listening"].is_true() {
+                @if own.listening {
                     div #lines { (card("2. Enter their answers", page.post(PATH, "stack", html! {
                         label {
                             "Their lines"
@@ -42,7 +42,7 @@ pub async fn show(page: Page) -> Response {
 }
 
 /// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
-async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult) -> Response {
+async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult<NewShares>) -> Response {
     let goes_on = repaired.as_ref().err().is_none_or(|error| error.kind == ErrorKind::AwaitingApproval);
     // The wallet may still be scanning the chain.
     if page.rpc.loaded_wallets().await.is_ok_and(|loaded| loaded.iter().any(|name| name == wallet)) {
@@ -53,8 +53,8 @@ async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult) 
 
 pub async fn submit(page: Page) -> Response {
     let params = json!([pasted_lines(page.form.get("lines")), page.form.get("fingerprint")]);
-    let repaired = page.rpc.for_wallet(None).call("recovershare", params).await;
-    let wallet = repaired.as_ref().map(|result| result["wallet"].text().to_owned()).unwrap_or_default();
+    let repaired = page.rpc.for_wallet(None).call::<NewShares>("recovershare", params).await;
+    let wallet = repaired.as_ref().map(|result| result.wallet.clone()).unwrap_or_default();
     finish(page, PATH, &wallet, repaired).await
 }
 
@@ -63,19 +63,19 @@ pub async fn show_own(page: Page) -> Response {
 }
 
 async fn own_places(page: &Page) -> CallResult<Markup> {
-    let places = page.rpc.get("listremotewallets").await?;
+    let places = page.rpc.get::<Vec<RemoteWallet>>("listremotewallets").await?;
     Ok(html! {
-        @if places.items().is_empty() {
+        @if places.is_empty() {
             div.card { (empty(Icon::Members, "No share is missing", html! {
                 p { "No connected member reports a wallet in which this node lacks its share." }
                 a.button href=(page.url(PATH)) { "This is a new machine" }
             })) }
         }
-        @for place in places.items() {
-            div.narrow { (card(place["wallet"].text(), html! {
-                p { "Reported by " @for member in place["reported_by"].items() { (chip(page, member.text())) " " } }
+        @for place in &places {
+            div.narrow { (card(&place.wallet, html! {
+                p { "Reported by " @for member in &place.reported_by { (chip(page, member)) " " } }
                 (page.post("/setup/recover", "stack", html! {
-                    (hidden("recovered", place["wallet"].text()))
+                    (hidden("recovered", &place.wallet))
                     (fingerprint_field(page, "The wallet's fingerprint, which the others see under Recovery"))
                     button.primary { "Ask for a new share" }
                 }))

@@ -2,13 +2,15 @@
 //!
 //! The wallet selects the coins again when it pays, so the fee is an estimate. An idempotency key makes two confirmations pay once.
 
-use axum::response::Response;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::json::Fields as _;
+use super::draft::{Draft, Reviewed};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::results::chain::Analysis;
+use crate::results::from_btc;
+use crate::results::payment::{Funded, Payment, Review};
 use crate::sessions::random_token;
 use crate::view::fee;
 
@@ -25,9 +27,10 @@ pub async fn draft(page: &Page) -> CallResult<Outcome> {
     let mut params = fee::options(form)?;
     let mut options = params.clone();
     options["subtractFeeFromOutputs"] = json!(if subtract { vec![0] } else { Vec::new() });
-    let funded = page.rpc.call("walletcreatefundedpsbt", json!([[], {recipient: amount}, 0, options])).await?;
-    let analysis = page.rpc.call("analyzepsbt", json!([funded["psbt"]])).await.unwrap_or_default();
-    let paid = json!(amount.parse::<f64>().ok()).amount() - funded["fee"].amount() * i64::from(subtract);
+    let funded =
+        page.rpc.call::<Funded>("walletcreatefundedpsbt", json!([[], {recipient: amount}, 0, options])).await?;
+    let analysis: Analysis = page.rpc.call("analyzepsbt", json!([funded.psbt])).await.unwrap_or_default();
+    let paid = from_btc(amount.parse().unwrap_or_default()) - funded.fee * i64::from(subtract);
     for (name, value) in [
         ("address", json!(recipient)),
         ("amount", json!(amount)),
@@ -38,20 +41,13 @@ pub async fn draft(page: &Page) -> CallResult<Outcome> {
     ] {
         params[name] = value;
     }
-    Ok(page.preview(json!({
-        "wallet": page.rpc.wallet,
-        "back": page.url(&page.path),
-        "policy": page.rpc.call("testsigningpolicy", json!([funded["psbt"]])).await.ok(),
-        "review": {
-            "payments": [{"address": recipient, "amount": paid.to_btc()}],
-            "fee": funded["fee"],
-            "vsize": analysis["estimated_vsize"],
-        },
-        "sendtoaddress": params,
-    })))
-}
-
-pub async fn send(page: &Page, params: &Value) -> CallResult<Response> {
-    let started = page.rpc.call("sendtoaddress", params.clone()).await?;
-    Ok(page.redirect("/send/status", &[("id", started["session"].text())]))
+    let payments = vec![Payment { address: Some(recipient.to_owned()), amount: paid, ..Payment::default() }];
+    Ok(page.retyped().showing(Reviewed {
+        wallet: page.rpc.wallet.clone(),
+        draft: Draft { back: page.url(&page.path), ..Draft::default() },
+        review: Review { payments, fee: funded.fee, vsize: analysis.estimated_vsize, ..Review::default() },
+        policy: page.rpc.call("testsigningpolicy", json!([funded.psbt])).await.ok(),
+        by_address: Some(params),
+        ..Reviewed::default()
+    }))
 }

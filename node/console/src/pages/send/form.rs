@@ -6,14 +6,18 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::by_address;
-use super::review::{self, Draft};
-use crate::json::Fields as _;
-use crate::markup::format::{btc, count};
+use super::draft::Draft;
+use super::review;
+use crate::markup::format::count;
 use crate::markup::{Tone, banner, card_with, file_into, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::view::quorum::{self, Quorum};
+use crate::readiness::Quorum;
+use crate::results::payment::{Funded, Question, Recipient, RecipientList};
+use crate::results::wallet::{Balances, Unspent};
+use crate::view::balance::Funds;
+use crate::view::quorum;
 use crate::view::{fee, layout};
 
 const ONE: &str = "/send";
@@ -26,8 +30,8 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
-    let balances = page.rpc.get("getbalances").await?;
-    let available = html! { span.muted { (btc(balances["mine"]["trusted"].amount())) " available" } };
+    let funds = Funds::load(page).await?;
+    let available = html! { span.muted { (funds.available(&quorum)) } };
     let has_coins = page.outcome.fields.find("coin").is_some();
     let kept: &[(&str, &str)] = if has_coins { &[("outcome", page.query.get("outcome"))] } else { &[] };
     let is_by_address = by_address::applies(page);
@@ -39,11 +43,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
     };
     Ok(html! {
         @if quorum.is_locked() {
-            (banner(Tone::Warn, html! {
-                "This node's share is locked. " a href=(page.url("/share")) { "Unlock it" } " to send."
-            }))
-        } @else if quorum.ready() < quorum.threshold() {
-            (banner(Tone::Warn, html! { "Too few " a href=(page.url("/members")) { "members" } " are ready to sign." }))
+            (quorum::locked_banner(page, &quorum.info.wallet))
+        } @else if !quorum.can_sign() {
+            (banner(Tone::Warn, html! { strong { "Too few members are ready to sign." } (quorum::absentees(page, &quorum)) }))
         }
         @if !is_by_address {
             nav.tabs aria-label="Kind of payment" {
@@ -53,11 +55,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }
         }
         div #payment .narrow {
-            (card_with("New payment", available, page.post(&page.path, "stack", html! {
+            (card_with("New payment", available, html! { (funds.held(page)) (page.post(&page.path, "stack", html! {
                 (fields)
-                label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional. Other members see it after signing"; }
+                label { "Note" input name="comment" value=(page.typed("comment")) placeholder="Optional. Approvers see it"; }
                 button.primary { "Review payment" }
-            })))
+            })) }))
         }
         (quorum::sessions(page).await)
     })
@@ -110,7 +112,7 @@ fn list_fields(page: &Page) -> Markup {
         (file_into("list", "Or choose a CSV file"))
         (question(page))
         // An answer stays in force, where the payer can see and change it.
-        @let asked = page.outcome.result["question"]["option"].text();
+        @let asked = page.outcome.shown::<Question>().map_or("", |question| &question.option);
         @for (option, title, answers) in questions {
             @if asked != option && !page.typed(option).is_empty() {
                 label { (title) select name=(option) {
@@ -134,16 +136,15 @@ fn psbt_fields(page: &Page) -> Markup {
 
 /// The question that `decoderecipients` asked about the last submission.
 fn question(page: &Page) -> Markup {
-    let question = &page.outcome.result["question"];
     html! {
-        @if question.is_object() {
+        @if let Some(question) = page.outcome.shown::<Question>() {
             (banner(Tone::Warn, html! {
                 fieldset #question {
-                    legend { (question["text"].text()) }
-                    @for answer in question["answers"].items() {
+                    legend { (question.text) }
+                    @for answer in &question.answers {
                         label.choice {
-                            input type="radio" name=(question["option"].text()) value=(answer["value"].text()) required;
-                            (answer["text"].text())
+                            input type="radio" name=(question.option) value=(answer.value) required;
+                            (answer.text)
                         }
                     }
                 }
@@ -170,12 +171,12 @@ pub async fn submit(page: Page) -> Response {
     let outcome = match page.path.as_str() {
         PSBT => {
             let psbt: String = page.form.get("psbt").split_whitespace().collect();
-            review::outcome(&page, Draft { psbt: json!(psbt), back: page.url(PSBT), ..Draft::default() }).await
+            Draft { psbt, back: page.url(PSBT), ..Draft::default() }.review(&page).await
         }
         ONE if by_address::applies(&page) => by_address::draft(&page).await,
         _ => fund(&page).await,
     };
-    let is_drafted = outcome.as_ref().is_ok_and(|outcome| outcome.result["question"].is_null());
+    let is_drafted = outcome.as_ref().is_ok_and(|outcome| outcome.shown::<Question>().is_none());
     page.finish(if is_drafted { review::PATH } else { &page.path }, outcome.map_err(fee::with_advice))
 }
 
@@ -190,15 +191,14 @@ pub fn chosen_coins(page: &Page) -> CallResult<Vec<Value>> {
 
 /// The coins that "send everything" spends, and their value.
 async fn everything(page: &Page, chosen: &[Value]) -> CallResult<(Vec<Value>, SignedAmount)> {
-    let unspent = page.rpc.call("listunspent", json!([0])).await?;
-    let input = |coin: &Value| json!({"txid": coin["txid"], "vout": coin["vout"]});
-    let is_spent =
-        |coin: &&Value| if chosen.is_empty() { coin["safe"].is_true() } else { chosen.contains(&input(coin)) };
-    let coins: Vec<&Value> = unspent.items().iter().filter(is_spent).collect();
+    let unspent = page.rpc.call::<Vec<Unspent>>("listunspent", json!([0])).await?;
+    let input = |coin: &Unspent| json!({"txid": coin.txid, "vout": coin.vout});
+    let is_spent = |coin: &&Unspent| if chosen.is_empty() { coin.safe } else { chosen.contains(&input(coin)) };
+    let coins: Vec<&Unspent> = unspent.iter().filter(is_spent).collect();
     if coins.is_empty() || coins.len() < chosen.len() {
         return Err(CallError::invalid("The coins to send are spent, frozen or not yet confirmed. Look at Coins."));
     }
-    Ok((coins.iter().map(|coin| input(coin)).collect(), coins.iter().map(|coin| coin["amount"].amount()).sum()))
+    Ok((coins.iter().map(|coin| input(coin)).collect(), coins.iter().map(|coin| coin.amount).sum()))
 }
 
 /// Funds the payment without signing it. The outcome is a draft, or a question about an amount.
@@ -220,20 +220,23 @@ async fn fund(page: &Page) -> CallResult<Outcome> {
     // The form for one recipient shows its unit.
     let assume_unit = form.find("list").is_none();
     let answers = json!({"unit": answer("unit"), "decimal_mark": answer("decimal_mark"), "assume_unit": assume_unit});
-    let list = page.rpc.call("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers])).await?;
-    if list["question"].is_object() {
-        return Ok(page.preview(list));
+    let list = page
+        .rpc
+        .call::<RecipientList>("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers]))
+        .await?;
+    if let Some(question) = list.question {
+        return Ok(page.retyped().showing(question));
     }
-    let output = |recipient: &Value| json!({recipient["address"].text(): recipient["amount"].amount().to_string_in(Denomination::Bitcoin)});
-    let outputs: Vec<Value> = list["recipients"].items().iter().map(output).collect();
+    let output = |recipient: &Recipient| json!({recipient.address.as_str(): recipient.amount.to_string_in(Denomination::Bitcoin)});
+    let outputs: Vec<Value> = list.recipients.iter().map(output).collect();
     let mut options = fee::options(form)?;
     if sends_everything || form.find("subtract").is_some() {
         options["subtractFeeFromOutputs"] = json!([0]);
     }
     // A lock time at the tip discourages fee sniping, as in the wallet's other payments.
-    let height = page.rpc.get("getbalances").await?["lastprocessedblock"]["height"].int();
+    let height = page.rpc.get::<Balances>("getbalances").await?.lastprocessedblock.height;
     // Most other wallets read only version 0 of PSBT.
     let params = json!([inputs, outputs, height, options, true, 2, 0]);
-    let psbt = page.rpc.call("walletcreatefundedpsbt", params).await?["psbt"].take();
-    review::outcome(page, Draft { psbt, back: page.url(&page.path), list, replaces: None }).await
+    let psbt = page.rpc.call::<Funded>("walletcreatefundedpsbt", params).await?.psbt;
+    Draft { psbt, back: page.url(&page.path), list, replaces: None }.review(page).await
 }

@@ -14,8 +14,8 @@ use crate::share::approvals::KEEP_SECONDS;
 use crate::share::epoch::EpochState;
 use crate::wire::approval::user_name;
 use crate::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON, MAX_RECIPIENTS,
-    Matter, OperatorAnswer, PAYMENT, REJECTED, payment_digest,
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, COMMENT, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON,
+    MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT, REJECTED, payment_digest,
 };
 use crate::wire::idempotency::digest;
 
@@ -100,6 +100,13 @@ impl Record {
     pub fn payment(&self) -> Option<(Txid, &[(ScriptBuf, Amount)])> {
         let Matter::Payment { txid, recipients, .. } = &self.matter else { return None };
         Some((*txid, recipients))
+    }
+
+    /// The payer's note. Nothing checks it against the transaction.
+    pub fn comment(&self, share_state: &EpochState) -> Option<String> {
+        let mut comment = read_of(share_state, COMMENT, &self.id, &self.asker)?;
+        clean(&mut comment);
+        Some(comment)
     }
 
     /// The user who made the request, as the asker reports it.

@@ -27,6 +27,8 @@ const MAX_REPEATS: u32 = 255;
 pub trait Owner {
     /// The id under which the request waits, if it does.
     fn request(&self) -> Option<[u8; 32]>;
+    /// The payer's note, for the approvers.
+    fn comment(&self) -> Option<&str>;
     /// Applies an event and returns the new state, which is durable if the request waits.
     fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError>;
 }
@@ -142,7 +144,8 @@ impl<'a> Tracker<'a> {
         next.ask.operators.sort_unstable();
         next.ask.operators.dedup();
         if published.as_ref() != Some(&next) {
-            requests::publish_payment(self.cx.publishing(), self.share_state, (&id, key.as_deref()), &next);
+            let comment = self.owner.and_then(Owner::comment);
+            requests::publish_payment(self.cx.publishing(), self.share_state, (&id, key.as_deref()), &next, comment);
         }
         self.request.borrow_mut().iter_mut().for_each(|tracked| tracked.has_waited = true);
         self.check_open()
@@ -171,7 +174,13 @@ impl<'a> Tracker<'a> {
                         && known.state.ending() != entry.ask.ending.as_ref()
                 });
                 if entry.ask.ending.is_some() && is_news {
-                    requests::publish_payment(cx.publishing(), share_state, (&id, None), &entry);
+                    requests::publish_payment(
+                        cx.publishing(),
+                        share_state,
+                        (&id, None),
+                        &entry,
+                        owner.and_then(Owner::comment),
+                    );
                 }
                 return;
             }

@@ -1,0 +1,63 @@
+//! A drafted transaction and the node's review of it, which stay in the session until the payer confirms.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::node::CallResult;
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::results::payment::{RecipientList, Review};
+use crate::results::policy::Decision;
+use crate::results::quorum::QuorumInfo;
+use crate::results::wallet::Balances;
+
+#[derive(Default)]
+pub struct Draft {
+    pub psbt: String,
+    /// The URL of the form that made the draft.
+    pub back: String,
+    /// Empty unless the payer entered recipients.
+    pub list: RecipientList,
+    /// The transaction that the payer chose to replace.
+    pub replaces: Option<String>,
+}
+
+#[derive(Default)]
+pub struct Reviewed {
+    pub wallet: Option<String>,
+    pub draft: Draft,
+    pub review: Review,
+    pub policy: Option<Decision>,
+    /// This member's policy refuses, and the others reach the threshold without it.
+    pub can_ask_others: bool,
+    pub height: i64,
+    /// The arguments of `sendtoaddress`, for a draft without a PSBT.
+    pub by_address: Option<Value>,
+}
+
+impl Draft {
+    /// The outcome that the review page shows.
+    pub async fn review(self, page: &Page) -> CallResult<Outcome> {
+        let names: BTreeMap<_, _> =
+            self.list.recipients.iter().filter_map(|row| Some((&row.address, row.name.as_ref()?))).collect();
+        let mut review: Review = page.rpc.call("reviewpsbt", json!([self.psbt, {"names": names}])).await?;
+        for payment in &mut review.payments {
+            payment.label = page.rpc.call("getlabelinfo", json!([payment.address])).await.ok();
+        }
+        let height = page.rpc.get::<Balances>("getbalances").await?.lastprocessedblock.height;
+        let policy: Option<Decision> = page.rpc.call("testsigningpolicy", json!([self.psbt])).await.ok();
+        let can_ask_others = policy.as_ref().is_some_and(|policy| policy.decision == "refuse")
+            && page.rpc.get::<QuorumInfo>("getquoruminfo").await.is_ok_and(|info| info.members.len() > info.threshold);
+        let wallet = page.rpc.wallet.clone();
+        Ok(page.retyped().showing(Reviewed {
+            wallet,
+            draft: self,
+            review,
+            policy,
+            can_ask_others,
+            height,
+            by_address: None,
+        }))
+    }
+}

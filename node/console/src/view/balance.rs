@@ -1,0 +1,80 @@
+//! What the wallet holds, what can be sent now, and what holds the rest.
+
+use bitcoin::SignedAmount;
+use maud::{Markup, html};
+use serde_json::json;
+
+use crate::markup::format::btc;
+use crate::markup::icon::Icon;
+use crate::node::CallResult;
+use crate::page::Page;
+use crate::readiness::Quorum;
+use crate::results::wallet::{Available, Balances, OwnBalances};
+
+pub struct Funds {
+    own: OwnBalances,
+    /// `None` for a user whose whitelist lacks it. Nothing is then called available.
+    parts: Option<Available>,
+}
+
+impl Funds {
+    pub async fn load(page: &Page) -> CallResult<Self> {
+        let own = page.rpc.get::<Balances>("getbalances").await?.mine;
+        Ok(Self { own, parts: page.rpc.if_allowed("getavailablebalance", json!([])).await? })
+    }
+
+    /// Including what is incoming or maturing.
+    pub fn total(&self) -> SignedAmount {
+        self.own.trusted + self.own.untrusted_pending + self.own.immature
+    }
+
+    pub fn available(&self, quorum: &Quorum) -> Markup {
+        html! {
+            @match &self.parts {
+                Some(parts) if quorum.can_sign() => { (btc(parts.available)) " available to send now" },
+                Some(parts) => { (btc(parts.available)) " can be sent once the quorum can sign" },
+                None => { "Balance " (btc(self.own.trusted)) },
+            }
+        }
+    }
+
+    /// The money that cannot be sent now, by cause.
+    pub fn held(&self, page: &Page) -> Markup {
+        let parts = self.parts.clone().unwrap_or_default();
+        let causes = [
+            (parts.reserved, "/approvals", "held by waiting payments, change included"),
+            (parts.locked, "/coins", "in frozen coins"),
+            (parts.nonmempool, "/wallet", "held by payments that are not in the mempool"),
+            (self.own.untrusted_pending, "/wallet", "incoming, not yet confirmed"),
+            (self.own.immature, "/wallet", "mined and maturing"),
+        ];
+        html! {
+            div.held {
+                @for (amount, path, cause) in causes {
+                    @if amount.is_positive() { p { (btc(amount)) " " a href=(page.url(path)) { (cause) } } }
+                }
+            }
+        }
+    }
+
+    /// The head of a card: the balance, and the buttons that move money. Only a quorum makes any of it available.
+    pub fn header(&self, page: &Page, quorum: Option<&Quorum>) -> Markup {
+        html! {
+            header {
+                div #funds {
+                    h2.caption { "Balance" }
+                    p #balance .value.large { (btc(self.own.trusted)) }
+                    @if let Some((parts, quorum)) = self.parts.as_ref().zip(quorum).filter(|_| self.own.trusted.is_positive()) {
+                        @if parts.available == self.own.trusted && quorum.can_sign() { p.muted { "All of it is available to send" } }
+                        @else { p { (self.available(quorum)) } }
+                    }
+                    (self.held(page))
+                }
+                div.actions {
+                    @if page.rpc.is_offered_page("/receive") { a.button href=(page.url("/receive")) { (Icon::Receive) "Receive" } }
+                    @if page.rpc.is_offered_page("/send") { a.button.primary href=(page.url("/send")) { (Icon::Send) "Send" } }
+                }
+            }
+        }
+    }
+}

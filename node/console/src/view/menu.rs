@@ -1,0 +1,109 @@
+//! The main menu, and the tabs that lead to the pages of its current section.
+
+use maud::{Markup, html};
+
+use crate::markup::icon::Icon;
+use crate::page::{Page, url};
+
+struct Section {
+    label: &'static str,
+    icon: Icon,
+    /// Paths and their tabs. The menu leads to the first that the user is offered.
+    pages: &'static [(&'static str, &'static str)],
+}
+
+const REGTEST: &str = "Regtest";
+static SECTIONS: [Section; 7] = [
+    Section { label: "Overview", icon: Icon::Overview, pages: &[("/", "")] },
+    Section { label: "Approvals", icon: Icon::Approvals, pages: &[("/approvals", "")] },
+    Section { label: "Send", icon: Icon::Send, pages: &[("/send", "")] },
+    Section { label: "Receive", icon: Icon::Receive, pages: &[("/receive", "")] },
+    Section {
+        label: "Wallet",
+        icon: Icon::Wallet,
+        pages: &[
+            ("/wallet", "History"),
+            ("/coins", "Coins"),
+            ("/addresses", "Address book"),
+            ("/export", "Export and import"),
+        ],
+    },
+    Section {
+        label: "Quorum",
+        icon: Icon::Members,
+        pages: &[
+            ("/members", "Members"),
+            ("/policy", "Policy"),
+            ("/share", "Share and backup"),
+            ("/recovery", "Recovery"),
+            ("/audit", "Audit log"),
+            ("/setup", "Set up"),
+        ],
+    },
+    Section { label: REGTEST, icon: Icon::Faucet, pages: &[("/faucet", "Mine and faucet"), ("/blocks", "Blocks")] },
+];
+
+fn is_current(page: &Page, path: &str) -> bool {
+    page.path.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Section {
+    fn offered(&self, page: &Page) -> Vec<(&'static str, &'static str)> {
+        let exists = self.label != REGTEST || page.is_regtest();
+        self.pages.iter().copied().filter(|(path, _)| exists && page.rpc.is_offered_page(path)).collect()
+    }
+
+    fn current_path(&self, page: &Page) -> Option<&'static str> {
+        self.pages.iter().map(|(path, _)| *path).find(|path| is_current(page, path))
+    }
+}
+
+pub fn tabs(page: &Page) -> Markup {
+    let section = SECTIONS.iter().find(|section| section.current_path(page).is_some());
+    html! {
+        @if let Some(pages) = section.map(|section| section.offered(page)).filter(|pages| pages.len() > 1) {
+            nav #section .tabs aria-label="Section" {
+                @for (path, label) in pages { a href=(page.url(path)) aria-current=[is_current(page, path).then_some("page")] { (label) } }
+            }
+        }
+    }
+}
+
+pub fn main(page: &Page, pending: usize) -> Markup {
+    let here = SECTIONS.iter().find_map(|section| section.current_path(page)).unwrap_or("/");
+    html! {
+        nav #navigation aria-label="Console" {
+            @if let Some(current) = &page.rpc.wallet {
+                details.switcher {
+                    summary { small { "Wallet" } strong { (wallet_name(current)) } }
+                    @for name in &page.wallets { a href=(url(here, Some(name), &[])) { (wallet_name(name)) } }
+                    @if page.rpc.is_offered_page("/setup") { a href=(page.url("/setup")) { "New wallet…" } }
+                }
+            }
+            div.group {
+                @for section in &SECTIONS {
+                    @if let Some((path, _)) = section.offered(page).first() {
+                        a href=(page.url(path)) aria-current=[section.current_path(page).map(|_| "true")] {
+                            (section.icon) (section.label)
+                            @if *path == "/approvals" && pending > 0 { span.count { (pending) } }
+                        }
+                    }
+                }
+            }
+            div.account {
+                @if let Some(roles) = page.app.node.limiting_roles(&page.session.user) {
+                    p #role .muted { bdi { (page.session.user) } " · " (roles) }
+                }
+                button.small type="button" data-switch-unit { "Show sats" }
+                button.small type="button" data-switch-theme title="Switch between light and dark" { (Icon::Theme) "Theme" }
+                (page.post_to("/logout", "", html! {
+                    button.small title={ "Logged in as " (page.session.user) } { "Log out" }
+                }))
+            }
+        }
+    }
+}
+
+fn wallet_name(name: &str) -> &str {
+    if name.is_empty() { "(unnamed)" } else { name }
+}
