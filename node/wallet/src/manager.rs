@@ -168,6 +168,9 @@ impl WalletManager {
         for name in &self.node.options.load {
             let warnings = match self.loader().load_at_start(name).await {
                 Ok(warnings) => warnings.iter().map(|warning| format!("Wallet \"{name}\": {warning}")).collect(),
+                Err(LoadError::Unusable(error)) if matches!(*error.cause, checks::UnusableCause::AlreadyHeld(_)) => {
+                    vec![format!("Skipping -wallet \"{name}\". {error}")]
+                }
                 // The node must run for the operator to migrate or restore such a wallet.
                 Err(error @ (LoadError::Unusable(_) | LoadError::CoreCopy(_))) => {
                     vec![match self.node.options.location(name).core_file() {

@@ -39,7 +39,8 @@ impl<'a> Replaced<'a> {
             return Vec::new();
         };
         let mut warnings = vec![format!(
-            "This copy of the share takes the place of the wallet \"{name}\", which no longer co-signs or loads at startup"
+            "This copy of the share takes the place of the wallet \"{name}\", which no longer co-signs or loads at \
+             startup. The copy's own signing policy applies: check it with getsigningpolicy"
         )];
         // Loading it at the next start would roll this member back.
         startup.set(name, Some(false), &mut warnings);

@@ -172,16 +172,18 @@ impl Loader<'_> {
         self.member.make_way(name).await;
         let location = self.node.options.location(name);
         let unlock = |wallet: &LoadedWallet| wallet.passphrase.unlock_from(&self.node.options.passphrase_files);
+        let mut warnings = Vec::new();
         let Some(file) = location.core_file() else {
-            return Ok(self.open(reservation).await?.map(|wallet| unlock(&wallet)));
+            let opened = self.open(reservation, &mut warnings).await?;
+            return Ok(opened.map(|wallet| [warnings, unlock(&wallet)].concat()));
         };
         if !location.has_wallet() {
             let core = core_files::read_watch_only(self.node, file, UnusableCause::NotMigrated);
             let core = core.map_err(|cause| self.unusable(name, cause))?;
             return self.load_watch_only(reservation, &location, core).await.map(Some);
         }
-        let Some(wallet) = self.open(reservation).await? else { return Ok(None) };
-        Ok(Some([unlock(&wallet), core_files::follow(self.node, &wallet, file).await].concat()))
+        let Some(wallet) = self.open(reservation, &mut warnings).await? else { return Ok(None) };
+        Ok(Some([warnings, unlock(&wallet), core_files::follow(self.node, &wallet, file).await].concat()))
     }
 
     /// Creates and loads the Keyless copy of a watch-only wallet of Core's. A failure leaves no copy. Returns warnings.
@@ -237,7 +239,11 @@ impl Loader<'_> {
     }
 
     /// Loads a Keyless wallet that is not loaded. Returns `None` if this node holds no share of it.
-    pub(crate) async fn open(&self, reservation: &NameReservation<'_>) -> Result<Option<Arc<LoadedWallet>>, LoadError> {
+    pub(crate) async fn open(
+        &self,
+        reservation: &NameReservation<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Arc<LoadedWallet>>, LoadError> {
         let name = reservation.name.as_str();
         let location = self.node.options.location(name);
         let dir = location.dir.clone();
@@ -281,7 +287,7 @@ impl Loader<'_> {
             }
             loaded
         } else {
-            let Some(keys) = self.open_quorum(name, &dir, store).await? else { return Ok(None) };
+            let Some(keys) = self.open_quorum(name, &dir, store, warnings).await? else { return Ok(None) };
             if keys.share_state.invitation().genesis != self.node.chain.genesis() {
                 return Err(missing(UnusableCause::OtherChain));
             }
@@ -307,12 +313,18 @@ impl Loader<'_> {
     }
 
     /// Opens the wallet's share and quorum. Returns `None` for a networked wallet of which this node holds no share.
-    async fn open_quorum(&self, name: &str, dir: &Path, store: Arc<dyn Store>) -> Result<Option<Keys>, LoadError> {
+    async fn open_quorum(
+        &self,
+        name: &str,
+        dir: &Path,
+        store: Arc<dyn Store>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Keys>, LoadError> {
         if !dir.join("identity").is_file() {
             let Some(cosigner) = self.member.core() else {
                 return if self.member.may_hold_share(dir) { Err(LoadError::NoNetwork) } else { Ok(None) };
             };
-            let share_state = self.open_share(cosigner, name, dir).await?;
+            let share_state = self.open_share(cosigner, name, dir, warnings).await?;
             return Ok(
                 share_state.map(|share_state| Keys { quorum: Quorum::Network(Arc::clone(cosigner)), share_state })
             );
@@ -337,6 +349,7 @@ impl Loader<'_> {
         cosigner: &Arc<Cosigner>,
         name: &str,
         dir: &Path,
+        warnings: &mut Vec<String>,
     ) -> Result<Option<Arc<EpochState>>, LoadError> {
         if let Some(share_state) = cosigner.state_by_name(name) {
             return Ok(Some(share_state));
@@ -346,12 +359,19 @@ impl Loader<'_> {
             return Ok(None);
         }
         let mut opened = keygen::open_one(cosigner.custody(), name, dir).await;
+        // Of two copies that are both listed, the start has opened the later one. The other would roll this member back.
+        if let Err(StateError::CopyInUse { name: used, .. }) = &opened
+            && self.is_starting
+            && self.node.options.load.contains(used)
+        {
+            return Err(self.unusable(name, UnusableCause::AlreadyHeld(used.clone())));
+        }
         if let Err(StateError::CopyInUse { wallet, .. }) = opened
             && let Some(replaced) =
                 Replaced::close(cosigner, self.registry, wallet).await.map_err(|cause| self.unusable(name, cause))?
         {
             opened = keygen::open_one(cosigner.custody(), name, dir).await;
-            replaced.finish(self.startup).await;
+            warnings.extend(replaced.finish(self.startup).await);
         }
         // If a concurrent caller opened the share meanwhile, use that instance.
         match (cosigner.state_by_name(name), opened) {

@@ -194,7 +194,7 @@ impl Migrator<'_> {
             }
         }
         if self.loader.registry.get(name).is_none() && location.has_wallet() {
-            self.loader.open(reservation).await?.ok_or(LoadError::NoShare)?;
+            self.loader.open(reservation, &mut Vec::new()).await?.ok_or(LoadError::NoShare)?;
         }
         Ok(self.loader.registry.get(name))
     }

@@ -174,6 +174,24 @@ async fn one_copy_of_a_share_is_in_use_at_a_time_and_a_start_takes_the_latest() 
 }
 
 #[keyless_sim::test]
+async fn loading_a_copy_warns_and_a_start_that_lists_both_keeps_the_later() {
+    let (mut cluster, dir) = unloaded().await;
+    copy(&dir, &dir.with_file_name("copy"));
+    let warnings = cluster.nodes[0].manager.load("copy", None).await.unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("getsigningpolicy")), "{warnings:?}");
+    cosign(&cluster).await.unwrap();
+
+    let (data, mut options) = cluster.nodes.remove(0).stop(Some(&cluster.hub)).await;
+    options.load = vec!["w".to_owned(), "copy".to_owned()];
+    let node = Node::start(&cluster.chain, data, options, Some(&cluster.hub)).await;
+    assert_eq!(node.manager.list(), ["copy"]);
+    cluster.nodes.insert(0, node);
+    cosigns_again(&cluster).await;
+    assert_eq!(share_state(&cluster, 1).epoch().0, 0, "nothing needed a repair");
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn backup_is_restored_under_the_same_or_another_name() {
     let (cluster, dir) = funded().await;
     let node = &cluster.nodes[0];
