@@ -21,7 +21,7 @@ function(keyless_merge target)
 endfunction()
 
 # The shim defines dummywallet's symbols.
-keyless_merge(bitcoin_node SECOND chain_rpc other_rpc startup network indexes ALONE dummywallet)
+keyless_merge(bitcoin_node SECOND options chain_rpc other_rpc startup network indexes ALONE dummywallet)
 keyless_merge(bitcoin_common SECOND signing)
 keyless_merge(bitcoin_consensus)
 keyless_merge(bitcoin_util)
