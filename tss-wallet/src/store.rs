@@ -3,12 +3,13 @@
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
 //! `watermark` tracks what is synced. `connection` reopens it after a write `failure`. `anchor` notices when its
-//! files are taken away.
+//! files are taken away, and `logs` when an older copy was written over them.
 
 mod anchor;
 mod connection;
 mod failure;
 mod lock;
+mod logs;
 mod options;
 mod range;
 mod recovery;

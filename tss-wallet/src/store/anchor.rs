@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::logs::logs;
 use super::watermark::Watermark;
 
 /// A file that RocksDB only appends to.
@@ -26,13 +27,6 @@ impl Appended {
     fn continues(&self, earlier: &Self) -> bool {
         self.path == earlier.path && self.inode == earlier.inode && self.bytes >= earlier.bytes
     }
-}
-
-/// The write-ahead logs in a directory, by number.
-fn logs(dir: &Path) -> io::Result<impl Iterator<Item = (u64, PathBuf)>> {
-    let numbered =
-        |file: fs::DirEntry| Some((file.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?, file.path()));
-    Ok(fs::read_dir(dir)?.flatten().filter_map(numbered))
 }
 
 /// The manifest and the latest log.

@@ -12,7 +12,7 @@ use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, InfoLogger,
 use super::lock::ProcessLock;
 use super::schema::{self, FORMAT_KEY, Migration};
 use super::watermark::Watermark;
-use super::{Family, StoreError, options};
+use super::{Family, StoreError, logs, options};
 
 /// An operator creates this file in the database's directory to open it once without its lost writes.
 const ACCEPT_LOSS_FILE: &str = "ACCEPT_LOSS";
@@ -44,7 +44,11 @@ pub(super) fn open(
         let synced = if accepts_loss { Some(0) } else { watermark.read().map_err(io_error)? };
         // The check takes no lock. If another process has the database open, it may replace the log meanwhile.
         let check = || check(path, synced, migrations);
-        check().or_else(|_| check()).or_else(|_| check())?
+        let mode = check().or_else(|_| check()).or_else(|_| check())?;
+        match synced {
+            Some(synced) if !accepts_loss && logs::set_aside_after_gap(path, synced).map_err(io_error)? => check()?,
+            _ => mode,
+        }
     } else {
         watermark.reset(0).map_err(io_error)?;
         if creation == Creation::Reopen {
