@@ -457,6 +457,8 @@ fn banned_hosts_and_a_switched_off_network_take_nobody() {
     assert!(peer.is_closed());
     assert!(Client::connect(node.address()).is_closed());
     node.handle.set_network_active(true);
+    // The command is queued, and this answer comes after it.
+    assert!(node.handle.info().unwrap().active);
     Client::ready(node.address());
 }
 

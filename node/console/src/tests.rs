@@ -506,7 +506,7 @@ async fn a_whitelist_without_sendpsbt_pays_through_sendtoaddress() {
     let fixture = Fixture::start(Network::Regtest).await;
     let login = fixture.log_in("reader").await;
     let review = fixture.submit(&login, "/send", "address=bcrt1qqq&amount=0.5&rate=2").await;
-    assert!(review.text.contains("Estimated fee"), "{}", review.text);
+    assert!(review.text.contains(">estimated</small>"), "{}", review.text);
     let draft = format!("draft={}", review.between("name=\"draft\" value=\"", '"'));
     fixture.submit(&login, "/send/confirm", &draft).await;
     assert_eq!(fixture.node.calls.lock().iter().filter(|(method, _)| method == "sendtoaddress").count(), 1);

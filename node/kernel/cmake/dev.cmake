@@ -1,6 +1,6 @@
 # Cargo's dev profile: the same sources, compiled as fast as possible. Hashes, ciphers and libsecp256k1 stay optimized.
 
-# Compiles a target as one unit, but for two kinds of file whose names would clash with the others'. The groups after SECOND
+# Compiles a target as one unit, except where names would clash or a program would not link. The groups after SECOND
 # form a second unit, and each file after ALONE keeps an object of its own.
 function(keyless_merge target)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SECOND;ALONE")
@@ -22,7 +22,8 @@ endfunction()
 
 # The shim defines dummywallet's symbols.
 keyless_merge(bitcoin_node SECOND options chain_rpc other_rpc startup network indexes ALONE dummywallet)
-keyless_merge(bitcoin_common SECOND signing)
+# bitcoin-cli cannot link init/common.cpp.
+keyless_merge(bitcoin_common SECOND signing ALONE common)
 keyless_merge(bitcoin_consensus)
 keyless_merge(bitcoin_util)
 keyless_merge(leveldb)

@@ -114,7 +114,7 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["<address>;0,015"]"#, r#"["<address>;50000",{"unit":"sat"}]"#]),
     page("reviewpsbt")
         .details(&["The coins' amounts come from the wallet's records, not from the PSBT. Nothing is signed."])
-        .params(&[PSBT, OPTIONS, param("names", "The recipients' names by address, to compare with the address book.")])
+        .params(&[PSBT, OPTIONS, param("names", "The recipients' names by address, to compare with the address book.").contents(Shape::Map(&string("address", "The key is the address, the value its name.")))])
         .returns(&[record(&[
             hex("txid", "The ID of the unsigned transaction."),
             list(

@@ -44,9 +44,10 @@ fn under_way(page: &Page, quorum: &Quorum) -> Vec<Step> {
     let others = quorum.members().iter().filter(|member| !member.is_self);
     let blocked = quorum.blocked_rules().map(|(rule, member)| {
         let text = html! { "This node signs no payment under that rule, because " (chip(page, member)) " can no longer approve." };
-Step::new(Tone::Bad, format!("The rule “{}” needs a former member", rule.name), text).leading_to(page, "/policy", "Change the rule")
-});
-    behind.into_iter().chain(others.filter_map(|member| about_member(page, quorum, member))).chain(blocked).collect()
+        let title = format!("The rule “{}” needs a former member", rule.name);
+        Step::new(Tone::Bad, title, text).leading_to(page, "/policy", "Change the rule")
+    });
+    behind.into_iter().chain(blocked).chain(others.filter_map(|member| about_member(page, quorum, member))).collect()
 }
 
 fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {

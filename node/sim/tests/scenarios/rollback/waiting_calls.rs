@@ -6,7 +6,7 @@ use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::RpcError;
 use keyless_rpc::wallet::backend::SendNote;
 use keyless_sim::assert_cause;
-use keyless_sim::cluster::{Cluster, fund, payment, send};
+use keyless_sim::cluster::{Cluster, fund, payment, send, wait_for};
 use keyless_sim::stored_quorum::copy;
 use keyless_wallet::errors::SendError;
 use tokio::time::Instant;
@@ -54,6 +54,7 @@ async fn payment_does_not_wait_for_a_repair_that_needs_an_operator() {
     // A locked member deals no share.
     cluster.nodes[0].wallet("w").encrypt("secret").await.unwrap();
     reconfigured(&mut cluster, 1, |dir, _| replace(dir, snapshot.path())).await;
+    wait_for("the rollback is detected", async || share_state(&cluster, 1).is_rolled_back()).await;
     let began = Instant::now();
     assert_cause!(send(&cluster.nodes[1].wallet("w"), Amount::ONE_BTC).await.unwrap_err(), Refusal::RolledBack);
     assert!(began.elapsed() < REPAIR_WAIT / 2, "{:?}", began.elapsed());
