@@ -45,6 +45,8 @@ const CMAKE_OPTIONS: [&str; 14] = [
 ];
 
 const SHIM: &str = "keyless_shim";
+/// See `cmake/strings.cpp`.
+const STRINGS: &str = "keyless_strings";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -141,7 +143,8 @@ fn build_core(build: &Path) -> Result<()> {
 fn link(build: &Path) -> Result<()> {
     let out = env_path("OUT_DIR")?;
     println!("cargo:rustc-link-search=native={}", out.display());
-    for (name, folder) in [(SHIM, "lib")].into_iter().chain(LIBRARIES) {
+    let strings = (env::var("PROFILE")? != "release").then_some((STRINGS, "lib"));
+    for (name, folder) in strings.into_iter().chain([(SHIM, "lib")]).chain(LIBRARIES) {
         // Under names of our own: secp256k1-sys also brings a libsecp256k1.a, with other symbols.
         let file = build.join(folder).join(format!("lib{name}.a"));
         let own = out.join(format!("libkeyless_core_{name}.a"));
@@ -152,7 +155,7 @@ fn link(build: &Path) -> Result<()> {
             std::fs::copy(&file, &own)?;
         }
         // The shim is linked whole, before Core's archives: it defines what bitcoind.cpp and dummywallet.cpp would.
-        let whole = if name == SHIM { "+whole-archive," } else { "" };
+        let whole = if name == SHIM || name == STRINGS { "+whole-archive," } else { "" };
         println!("cargo:rustc-link-lib=static:{whole}-bundle=keyless_core_{name}");
     }
     println!("cargo:rustc-link-lib=dylib=stdc++");

@@ -38,3 +38,8 @@ endforeach()
 target_compile_options(core_interface INTERFACE -fno-stack-protector -fcf-protection=none)
 target_compile_options(secp256k1 PRIVATE -g0)
 target_compile_options(secp256k1_precomputed PRIVATE -g0 -w)
+
+add_library(keyless_strings STATIC EXCLUDE_FROM_ALL "${KEYLESS_KERNEL_DIR}/cmake/strings.cpp")
+target_compile_options(keyless_strings PRIVATE -O2)
+set_target_properties(keyless_strings PROPERTIES ARCHIVE_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/lib")
+add_dependencies(keyless_shim keyless_strings)
