@@ -112,7 +112,11 @@
       stale = false;
       try {
         const response = await fetch(location.href);
-        if (response.status === 401) return location.reload();
+        if (response.status === 401) {
+          // A reload would cut off the form that is logging out.
+          if (!document.querySelector("form[aria-busy=true][action*='/logout']")) location.reload();
+          return;
+        }
         const next = new DOMParser().parseFromString(await response.text(), "text/html");
         // A proxy answers with a page of its own while the node is down.
         if (!next.body.hasAttribute("data-live")) throw new Error(response.statusText);
