@@ -10,20 +10,22 @@ use keyless_tests::quorum::Discovery;
 use keyless_tests::recovery::{OfflineMachine, RecoveredWallet};
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, RpcClient, sat};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use super::DEADLINE;
 
 /// The master key of BIP32's first test vector, and the private key 1.
-const XPRV: &str =
+pub(super) const XPRV: &str =
     "tprv8ZgxMBicQKsPeDgjzdC36fs6bMjGApWDNLR9erAXMs5skhMv36j9MV5ecvfavji5khqjWaWSFhN3YcCUUdiKH6isR4Pwy3U5y5egddBr16m";
 const WIF: &str = "cMahea7zqjxrtgAbB7LSGbcQUr1uX1ojuat9jZodMN87JcbXMTcA";
 const UNCOMPRESSED_WIF: &str = "91avARGdfge8E4tZfYLoxeJ5sGBdNJQH4kvjJoQFacbgwmaKkrx";
-const STRANGER: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
+pub(super) const STRANGER: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
 const FAR_INDEX: u64 = 2_500;
 const COIN: i64 = 100_000_000;
 
-fn checked(node: &Daemon, descriptor: &str) -> String {
+pub(super) fn checked(node: &Daemon, descriptor: &str) -> String {
     format!("{descriptor}#{}", node.call("getdescriptorinfo", json!([descriptor]))["checksum"].as_str().unwrap())
 }
 
@@ -114,8 +116,8 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     drop(quorum);
 
     let report = offline.recover("old2");
-    let descriptors = listed["descriptors"].as_array().unwrap().iter().map(|row| row["desc"].as_str().unwrap());
-    for part in descriptors.chain([fingerprint.as_str().unwrap(), "\"w\"", "epoch 1", "is good", "needs 1 more"]) {
+    let public = listed["descriptors"].as_array().unwrap().iter().map(|row| row["desc"].as_str().unwrap());
+    for part in public.chain([fingerprint.as_str().unwrap(), "\"w\"", "epoch 1", "is good", "needs 1 more"]) {
         assert!(report.contains(part), "{part}: {report}");
     }
     let keys = offline.export("old0 old2");
@@ -127,8 +129,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     assert_sweeps(&blocks, &from_paper, balance - COIN, addresses.len());
 
     // The other combinations give the same descriptors.
-    let descriptors = |keys: &Value| Vec::from_iter(keys.as_array().unwrap().iter().map(|row| row["desc"].clone()));
-    for files in ["old0 old1", "old1 old2", "new0 new1 new2", "new4 new3 new2"] {
+    for files in ["old0 old1", "old1 old2", "new0 new1 new2", "new4 new3 new2", "old0 new1 new2 new3"] {
         assert_eq!(descriptors(&offline.export(files)), descriptors(&keys), "{files}");
     }
     for files in ["old1.words old2", "new1.words new3.words new4.words new4.sheet", "new1.words new2 new4"] {
@@ -136,7 +137,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     }
     assert!(offline.recover("--export-keys some.json old1.words old2").contains("lacks the imported keys"));
     assert!(offline.refused("new0 new1").contains("Add 1 more"));
-    assert!(offline.refused("old0 new1 new2 new3").contains("new1, new2, new3: of epoch 2"));
+    assert!(offline.refused("old0 new1 new2").contains("new1, new2: of epoch 2"));
     assert!(offline.refused("old0.words new1 new2").contains("old0.words: the words are well formed, but no sheet"));
     assert!(offline.export_by_script("old0 new1").unwrap_err().contains("new1: it is of another wallet or epoch"));
     let mixed = offline.typing("old0 new1 old1", "");
@@ -163,6 +164,9 @@ fn every_form_of_imported_key_is_recovered() {
     let addresses = forms.map(|descriptor| import(&node, &node.rpc(), &descriptor));
     let balance = fund(&node, &node.rpc(), &addresses);
     node.call("backupwallet", json!([offline.path("w.bak")]));
+    let backup = fs::read(offline.path("w.bak")).unwrap();
+    offline.write("cut.bak", &backup[..backup.len() - 1]);
+    assert_eq!(descriptors(&offline.export("cut.bak")), descriptors(&offline.export("w.bak")));
     for mut keys in [offline.export("w.bak"), offline.export_by_script("w.bak").unwrap()] {
         // Each import is a ceremony, so of the 200 hardened children only the one with a coin is kept.
         let has_coin = |row: &Value| {
@@ -220,9 +224,8 @@ fn bad_inputs_are_named_and_nothing_is_written() {
     let (backup, words) =
         (fs::read(offline.path("member1")).unwrap(), fs::read_to_string(offline.path("member1.words")).unwrap());
     offline.write("copy", &backup);
-    offline.write("cut", &backup[..backup.len() / 2]);
-    offline
-        .write("swapped.words", words.replacen(" 1.", " 26.", 1).replacen(" 2.", " 1.", 1).replacen(" 26.", " 2.", 1));
+    offline.write("cut", &backup[..500]);
+    offline.write("torn.words", words.split_once("11.").unwrap().1);
     for (files, error) in [
         ("member0", "member0: the keys need the shares of 2 members"),
         ("member0 member0.words", "Add 1 more"),
@@ -231,18 +234,12 @@ fn bad_inputs_are_named_and_nothing_is_written() {
         ("member0 embedded", "embedded: of another wallet than member0"),
         ("member0 watch", "watch: it holds no key share"),
         ("member0 absent", "absent: it cannot be read"),
-        ("member0 swapped.words", "swapped.words: list A has a mistake"),
+        ("member0 torn.words", "torn.words: list A has more than one mistake"),
         ("member0.words member1.words", "member0.words: the words are well formed, but no sheet"),
     ] {
         assert!(offline.refused(files).contains(error), "{}", offline.refused(files));
     }
-    for at in (0..48).chain((48..backup.len()).step_by(backup.len() / 40)) {
-        let mut changed = backup.clone();
-        changed[at] ^= 1;
-        offline.write("changed", changed);
-        assert!(offline.refused("member0 changed").contains("changed: "), "byte {at}");
-    }
-    assert!(offline.export_by_script("member0 changed").is_err() && offline.export_by_script("member1 copy").is_err());
+    assert!(offline.export_by_script("member0 cut").is_err() && offline.export_by_script("member1 copy").is_err());
 
     // A chain code that was changed before the checksum was made would give valid keys of another wallet.
     let sheet = fs::read_to_string(offline.path("member1.sheet")).unwrap();
@@ -265,6 +262,64 @@ fn bad_inputs_are_named_and_nothing_is_written() {
     let typed =
         offline.typing("--type-words --type-words member0.sheet", &(words + &offline.recover("--paper again member0")));
     assert!(typed.stdout.contains("typed paper 2: member") && typed.stdout.contains("are enough"), "{}", typed.stderr);
+}
+
+fn descriptors(keys: &Value) -> Vec<Value> {
+    keys.as_array().unwrap().iter().map(|row| row["desc"].clone()).collect()
+}
+
+#[test]
+fn a_misread_word_fails_the_drill_but_not_the_export() {
+    let (offline, _) = machine_with_backups_of("0.2.0");
+    make_papers(&offline, "member", &[0, 1]);
+    let words = fs::read_to_string(offline.path("member1.words")).unwrap();
+    let right = words.split_once("17. ").unwrap().1.split(' ').next().unwrap();
+    offline.write("faded", words.replacen(&format!("17. {right}"), "17. zoo", 1));
+    let drill = offline.typing("member0.sheet faded", "");
+    assert!(!drill.is_success && drill.stderr.contains("faded: word 17 of list A"), "{}", drill.stderr);
+    assert_eq!(
+        offline.export("member0.sheet member0.words faded"),
+        offline.export("member0.sheet member0.words member1.words")
+    );
+    assert_eq!(offline.recover("--paper again member0.sheet faded"), words);
+    // A backup without its passphrase serves as a sheet.
+    assert!(offline.typing("--export-keys keys.json member2 member0.words member1.words", "").is_success);
+}
+
+#[test]
+fn a_damaged_backup_gives_the_right_keys_unless_its_share_is_hit() {
+    let (offline, _) = machine_with_backups_of("0.2.0");
+    let right = descriptors(&offline.export("member0 member1"));
+    let seed = std::env::var("KEYLESS_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let mut random = StdRng::seed_from_u64(seed);
+    for (name, rounds) in [("member1", 30), ("member2", 2)] {
+        let backup = fs::read(offline.path(name)).unwrap();
+        let after = |key: &[u8]| backup.windows(key.len()).position(|found| found == key).map(|at| at + key.len());
+        let (seal, end) = (after(b"KLS1").unwrap() - 4, after(b"\x05epoch\x04").unwrap() - 7);
+        // The version, the key or salt, the nonce and the two shares.
+        let key = after(b"seal.key\x20").map_or(seal + 5..seal + 33, |at| at - 10..at + 32);
+        let needed = [6..8, key, seal + 33..seal + 57, seal + 96..seal + 128, end - 115..end - 83];
+        for round in 0..rounds {
+            let mut damaged = backup[..if round % 2 == 0 { end } else { backup.len() }].to_vec();
+            let places = [0..seal - 20, seal - 20..seal + 33, seal + 33..end - 83, end - 50..damaged.len()];
+            for at in places.map(|place| random.gen_range(place)) {
+                if !needed.iter().any(|range| range.contains(&at)) {
+                    damaged[at] ^= random.gen_range(1..=u8::MAX);
+                }
+            }
+            offline.write("damaged", damaged);
+            assert_eq!(descriptors(&offline.export("member0 damaged")), right, "seed {seed}, round {round}");
+        }
+        for range in needed.into_iter().skip(2) {
+            let mut damaged = backup.clone();
+            damaged[random.gen_range(range)] ^= 1;
+            offline.write("damaged", damaged);
+            assert!(offline.refused("member0 damaged").contains("damaged: it is damaged"));
+        }
+        offline.write(&format!("{name}.cut"), &backup[..end]);
+    }
+    let keys = offline.export("member1.cut member2.cut");
+    assert_eq!((descriptors(&keys), &keys[0]["timestamp"]), (right, &json!(0)));
 }
 
 #[test]

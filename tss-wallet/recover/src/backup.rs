@@ -1,5 +1,7 @@
 //! Backup files: their parts, the public data of each stored epoch, and the sealed shares.
 
+pub mod salvage;
+
 use std::collections::BTreeMap;
 
 use bitcoin::Network;
@@ -8,15 +10,19 @@ use bitcoin::secp256k1::{PublicKey, SecretKey};
 use ed25519_dalek::{Signature, VerifyingKey};
 use serde::Deserialize;
 
-use crate::epoch::{Epoch, ImportedKeys, MAX_MEMBERS, Root, Share, ShareKind, public_key, tagged_hash};
+use crate::epoch::{Epoch, Evidence, ImportedKeys, MAX_MEMBERS, Root, Share, ShareKind, public_key, tagged_hash};
+use crate::ledger::Ledger;
 use crate::passphrase::{PassphraseError, Passphrases};
 use crate::seal::{Key, Sealed};
 
 pub const MAGIC: &[u8] = b"KLBACK";
 const TAG: &[u8] = b"KLBACK01";
+/// The tag and the checksum.
+const HEADER_BYTES: usize = 40;
 /// The column families that are read.
 const KEYS: u8 = 0;
 const SHARES: u8 = 1;
+const META: u8 = 2;
 const POOL: u8 = 4;
 const CLAIMS: u8 = 8;
 const DATABASE_FORMATS: [&[u8]; 3] = [b"keyless-wallet-3", b"keyless-wallet-4", b"keyless-wallet-5"];
@@ -30,18 +36,29 @@ pub enum BackupError {
         "it has the format {0}, which this program does not know. If a newer Keyless wrote it, use that release's keyless-recover"
     )]
     Format(String),
-    #[error("it is damaged: it was changed or cut off since it was made. Use another copy")]
+    #[error("it is damaged: it was changed or cut off since it was made")]
     Checksum,
-    #[error("it is damaged: its {0} cannot be read. Use another copy")]
+    #[error("it is damaged: its {0} cannot be read")]
     Unreadable(&'static str),
     #[error("it holds no key share. It is the backup of a watch-only wallet, or of a member that had left")]
     NoShare,
-    #[error("it is damaged: its public keys are not those that the members signed. Use another copy")]
+    #[error("it is damaged: its public keys are not those that the members signed")]
     Certificate,
-    #[error("it is damaged: its share does not fit its public keys. Use another copy")]
+    #[error("it is damaged: its share does not fit its public keys")]
     Mismatch,
+    #[error("no share in it fits the public keys at hand. Use another copy, or add a sheet or backup of its epoch")]
+    Lost,
+    #[error("its share is lost to the damage, or {0}")]
+    LostOrLocked(PassphraseError),
     #[error(transparent)]
     Passphrase(#[from] PassphraseError),
+}
+
+impl BackupError {
+    /// Whether [`salvage`] may still find the share.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Checksum | Self::Unreadable(_) | Self::Certificate | Self::Mismatch)
+    }
 }
 
 type Id = [u8; 32];
@@ -105,11 +122,11 @@ pub struct Slot<'a> {
 
 pub fn parts(file: &[u8]) -> Result<Vec<Part<'_>>, BackupError> {
     let (tag, rest) = file.split_at_checked(TAG.len()).ok_or(BackupError::Checksum)?;
-    if tag != TAG {
+    if tag > TAG && tag.strip_prefix(MAGIC).is_some_and(|version| version.iter().all(u8::is_ascii_digit)) {
         return Err(BackupError::Format(tag.escape_ascii().to_string()));
     }
     let (checksum, body) = rest.split_first_chunk().ok_or(BackupError::Checksum)?;
-    if sha256::Hash::hash(body).as_byte_array() != checksum {
+    if tag != TAG || sha256::Hash::hash(body).as_byte_array() != checksum {
         return Err(BackupError::Checksum);
     }
     let parts: Vec<Part<'_>> = postcard::from_bytes(body).map_err(|_| BackupError::Unreadable("list of parts"))?;
@@ -136,12 +153,35 @@ impl PublicRow {
 
     /// Whether at least t members have signed. Nothing else protects the chain codes.
     fn is_certified(&self) -> bool {
+        self.signatures.len() >= usize::from(self.threshold) && self.valid_signatures() == self.signatures.len()
+    }
+
+    fn valid_signatures(&self) -> usize {
         let message = tagged_hash("keyless/certificate/signature/v1", &[&self.statement()]);
         let verify = |(index, [r, s]): (&u8, &[[u8; 32]; 2])| {
             let member = VerifyingKey::from_bytes(self.members.get(usize::from(*index).checked_sub(1)?)?).ok()?;
             member.verify_strict(&message, &Signature::from_components(*r, *s)).ok()
         };
-        self.signatures.len() >= usize::from(self.threshold) && self.signatures.iter().all(|one| verify(one).is_some())
+        self.signatures.iter().filter_map(verify).count()
+    }
+
+    /// Without what the other rows hold.
+    fn epoch(&self, imported: ImportedKeys) -> Epoch {
+        Epoch {
+            number: self.epoch,
+            statement: Some(self.statement()),
+            network: self.network,
+            threshold: self.threshold,
+            roots: self.roots,
+            public_shares: self.public_shares.clone(),
+            name: None,
+            imported_count: imported.public_shares.len(),
+            imported,
+            birth_time: 0,
+            leased: [[0; 2]; 4],
+            ledger: Ledger::default(),
+            evidence: Evidence::Signatures,
+        }
     }
 
     fn is_well_formed(&self) -> bool {
@@ -189,17 +229,11 @@ impl<'a> Part<'a> {
         let invitation = self.row(CLAIMS, b"invitation").map(postcard::from_bytes::<Invitation<'_>>);
         let invitation = invitation.transpose().map_err(|_| Unreadable("name and birth time"))?;
         let epoch = Epoch {
-            number: public.epoch,
-            statement: public.statement(),
-            network: public.network,
-            threshold: public.threshold,
-            roots: public.roots,
-            public_shares: public.public_shares.clone(),
             name: invitation.as_ref().map(|invitation| invitation.name.to_owned()),
-            imported_count: imported.public_shares.len(),
-            imported,
             birth_time: invitation.map_or(0, |invitation| invitation.birth_time),
             leased: self.leased().ok_or(Unreadable("address leases"))?,
+            ledger: Ledger::read(self.rows(META)),
+            ..public.epoch(imported)
         };
         let sealed = sealed.and_then(Sealed::parse).ok_or(Unreadable("sealed share"))?;
         Ok(Slot { kind: format!("{kind}/{}", public.epoch), epoch, public, sealed })
@@ -250,21 +284,37 @@ impl Slot<'_> {
 
     fn open(self, key: &Key, source: &str) -> Result<(Epoch, Share), BackupError> {
         let (position, plaintext) = self.unseal(key).ok_or(BackupError::Unreadable("sealed share"))?;
-        let secret = |offset: Option<usize>, public_shares: &[PublicKey]| {
-            let secret = offset.and_then(|at| SecretKey::from_slice(plaintext.get(at..at + 32)?).ok());
-            secret
-                .filter(|secret| public_shares.get(position) == Some(&public_key(secret)))
-                .ok_or(BackupError::Mismatch)
-        };
-        let Epoch { imported, public_shares: [ecdsa, schnorr], .. } = &self.epoch;
-        let end = plaintext.len().checked_sub(32 * imported.public_shares.len()).ok_or(BackupError::Mismatch)?;
-        let roots = [secret(Some(ECDSA_OFFSET), ecdsa)?, secret(end.checked_sub(SCHNORR_OFFSET_FROM_END), schnorr)?];
-        let imported = (end..).step_by(32).zip(imported.public_shares.values());
-        let kind = ShareKind::Backup {
-            member: self.public.members[position],
-            is_encrypted: self.sealed.needs_passphrase(),
-            imported: imported.map(|(offset, shares)| secret(Some(offset), shares)).collect::<Result<_, _>>()?,
-        };
-        Ok((self.epoch, Share { source: source.to_owned(), index: position as u8 + 1, roots, kind }))
+        let kind =
+            ShareKind::Backup { member: self.public.members[position], is_encrypted: self.sealed.needs_passphrase() };
+        let end = plaintext.len().checked_sub(32 * self.epoch.imported_count);
+        let share = read_share(&plaintext, end, &self.epoch, position, source, kind);
+        if share.is_whole() { Ok((self.epoch, share)) } else { Err(BackupError::Mismatch) }
     }
+}
+
+/// The secrets that fit the public shares of the member at `position`. The imported ones start at `end`.
+fn read_share(
+    plaintext: &[u8],
+    end: Option<usize>,
+    epoch: &Epoch,
+    position: usize,
+    source: &str,
+    kind: ShareKind,
+) -> Share {
+    let secret = |offset: Option<usize>, public_shares: &[PublicKey]| {
+        let secret = SecretKey::from_slice(plaintext.get(offset?..)?.get(..32)?).ok()?;
+        (public_shares.get(position) == Some(&public_key(&secret))).then_some(secret)
+    };
+    let Epoch { imported, public_shares: [ecdsa, schnorr], .. } = epoch;
+    let roots = [
+        secret(Some(ECDSA_OFFSET), ecdsa),
+        secret(end.and_then(|end| end.checked_sub(SCHNORR_OFFSET_FROM_END)), schnorr),
+    ];
+    let end = end.filter(|_| roots != [None; 2]);
+    let imported = imported
+        .public_shares
+        .values()
+        .enumerate()
+        .map(|(number, shares)| secret(end?.checked_add(32 * number), shares));
+    Share { source: source.to_owned(), index: position as u8 + 1, roots, imported: imported.collect(), kind }
 }

@@ -1,180 +1,279 @@
-//! Reads every input, and sorts the shares by epoch.
+//! Reads every input, and sorts the shares by epoch. A damaged input gives what it can, and is recorded as a problem.
 
+use std::fmt::Display;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind, IsTerminal as _, Read as _};
+use std::path::PathBuf;
 
-use keyless_text::encoding;
+use keyless_text::escape_controls;
 use zeroize::Zeroizing;
 
-use crate::epoch::{Epoch, Share};
+use crate::backup::{self, BackupError, salvage};
+use crate::epoch::{Epoch, Evidence, Share};
+use crate::group::{self, Group};
 use crate::options::Options;
 use crate::output::Failure;
 use crate::passphrase::Passphrases;
-use crate::words::Words;
-use crate::{backup, sheet, typing};
+use crate::sheet::Sheet;
+use crate::words::{Paper, Words};
+use crate::{transcript, typing};
 
 /// Anything larger is no text that a person has typed.
 const MAX_TEXT_BYTES: usize = 100_000;
+const PIPED: &str = "typed papers";
 
-/// The inputs of one epoch.
-pub struct Group {
-    pub epoch: Epoch,
-    /// The first input that named the epoch.
-    source: String,
-    pub shares: Vec<Share>,
+type Bytes = Zeroizing<Vec<u8>>;
+
+/// The inputs by kind, each with its name.
+#[derive(Default)]
+struct Files {
+    backups: Vec<(String, Bytes)>,
+    sheets: Vec<(String, Sheet)>,
+    papers: Vec<(String, Words)>,
+    problems: Vec<Failure>,
 }
 
-impl Group {
-    pub fn sources(&self) -> String {
-        let mut sources: Vec<&str> = self.shares.iter().map(|share| share.source.as_str()).collect();
-        sources.dedup();
-        if sources.is_empty() { self.source.clone() } else { sources.join(", ") }
-    }
-
-    /// A member's paper may stand beside its backup, which is how the words are checked without a sheet.
-    fn add(&mut self, share: Share) -> Result<(), Failure> {
-        if let Some(same) =
-            self.shares.iter().find(|other| (other.index, other.is_paper()) == (share.index, share.is_paper()))
-        {
-            let cause = format!(
-                "it repeats the share of member {} in {}. Give each member's share once",
-                share.index, same.source
-            );
-            return Err(Failure::new(share.source, cause));
+impl Files {
+    fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
+        let mut files = Self::default();
+        for path in paths {
+            let (source, mut bytes) = (path.display().to_string(), Bytes::default());
+            // A failing disk may still give the start of a backup, where the share is.
+            if let Err(error) = fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)) {
+                let failure = Failure::new(&source, format!("it cannot be read: {error}"));
+                if error.kind() == ErrorKind::NotFound {
+                    return Err(failure);
+                }
+                files.problems.push(failure);
+                if bytes.is_empty() {
+                    continue;
+                }
+            }
+            files.add(source, bytes);
         }
-        self.shares.push(share);
-        Ok(())
+        Ok(files)
     }
-}
 
-enum File {
-    Backup(Zeroizing<Vec<u8>>),
-    Sheet(Box<Epoch>),
-    Words(Words),
-}
-
-fn read_file(path: &Path) -> Result<File, Failure> {
-    let failed = |cause: &dyn std::fmt::Display| Failure::new(path.display(), cause);
-    let bytes = Zeroizing::new(fs::read(path).map_err(|error| failed(&format!("it cannot be read: {error}")))?);
-    if bytes.starts_with(backup::MAGIC) {
-        return Ok(File::Backup(bytes));
-    }
-    if bytes.starts_with(b"SQLite format 3") {
-        return Err(failed(&"it is a wallet of Bitcoin Core, which opens it without this program"));
-    }
-    if bytes.is_empty() || bytes.len() > MAX_TEXT_BYTES || (bytes.contains(&0) && !encoding::is_utf16(&bytes)) {
-        return Err(failed(&"it is no Keyless backup, public sheet or paper share, or its start is damaged"));
-    }
-    let text = encoding::decode(&bytes).map_err(|error| failed(&format!("{error}. Save it as UTF-8")))?;
-    let text = text.replace(['\r', '\u{85}', '\u{2028}', '\u{2029}'], "\n");
-    if sheet::is_sheet(&text) {
-        sheet::parse(&text).map(|epoch| File::Sheet(Box::new(epoch))).map_err(|error| failed(&error))
-    } else {
-        Words::parse(&text).map(File::Words).map_err(|error| failed(&error))
+    fn add(&mut self, source: String, bytes: Bytes) {
+        if bytes.starts_with(b"SQLite format 3") {
+            self.problems
+                .push(Failure::new(source, "it is a wallet of Bitcoin Core, which opens it without this program"));
+        } else if bytes.starts_with(backup::MAGIC) || salvage::has_rows(&bytes) {
+            self.backups.push((source, bytes));
+        } else if bytes.len() > MAX_TEXT_BYTES || bytes.iter().all(|byte| *byte == 0) {
+            self.problems.push(Failure::new(source, "it is no Keyless backup, public sheet or paper share"));
+        } else {
+            let text = transcript::decode(&bytes);
+            let (sheet, words) = (Sheet::parse(&text), Words::parse(&text));
+            if sheet.is_none() || words.are_enough_for_a_paper() {
+                self.papers.push((source.clone(), words));
+            }
+            self.sheets.extend(sheet.map(|sheet| (source, sheet)));
+        }
     }
 }
 
 pub struct Inputs {
     pub groups: Vec<Group>,
+    /// What is wrong with the inputs, repaired or not.
+    problems: Vec<Failure>,
+}
+
+/// Prints each problem to standard error.
+pub fn warn(problems: &[Failure]) {
+    problems.iter().for_each(|problem| eprintln!("Warning: {}", escape_controls(&problem.to_string())));
 }
 
 impl Inputs {
     pub fn read(options: &Options) -> Result<Self, Failure> {
-        let passphrases = Passphrases::new(&options.passphrase_files)?;
-        let (mut inputs, mut members, mut papers) = (Self { groups: Vec::new() }, Vec::new(), Vec::new());
-        for path in &options.files {
-            let source = path.display().to_string();
-            match read_file(path)? {
-                File::Backup(bytes) => {
-                    let failed = |error| Failure::new(&source, error);
-                    for part in backup::parts(&bytes).map_err(failed)? {
-                        members.push(part.open(&source, &passphrases).map_err(failed)?);
-                    }
+        let (passphrases, mut files) = (Passphrases::new(&options.passphrase_files)?, Files::read(&options.files)?);
+        let is_piped = options.typed_papers > 0 && !io::stdin().is_terminal();
+        if is_piped {
+            let mut bytes = Bytes::default();
+            io::stdin()
+                .take(MAX_TEXT_BYTES as u64)
+                .read_to_end(&mut bytes)
+                .map_err(|error| Failure::new(PIPED, error))?;
+            files.papers.push((PIPED.to_owned(), Words::parse(&transcript::decode(&bytes))));
+        }
+        let mut inputs = Self::of(files, Some(&passphrases));
+        warn(&inputs.problems);
+        for source in (1..=options.typed_papers).map(typed_name) {
+            let known = inputs.problems.len();
+            if is_piped {
+                if !inputs.groups.iter().flat_map(|group| &group.shares).any(|share| share.source == source) {
+                    inputs.note(&source, "standard input has no further paper that fits. Give each paper in a file");
                 }
-                File::Sheet(epoch) => drop(inputs.group_of(&epoch, &source)),
-                File::Words(words) => papers.push((source, words)),
+            } else if !inputs.groups.is_empty() {
+                match typing::ask(&mut io::stdin().lock(), &inputs.epochs(), &source) {
+                    Ok(papers) => papers.into_iter().for_each(|paper| inputs.add_paper(paper)),
+                    Err(error) => inputs.note(&source, error),
+                }
             }
-        }
-        inputs.add_members(&members)?;
-        for (source, words) in papers {
-            let (position, share) =
-                words.find_share(&inputs.epochs(), &source).map_err(|error| Failure::new(&source, error))?;
-            inputs.groups[position].add(share)?;
-        }
-        for number in 1..=options.typed_papers {
-            let (position, share) = typing::read_paper(&inputs.epochs(), &format!("typed paper {number}"))?;
-            inputs.groups[position].add(share)?;
+            warn(&inputs.problems[known..]);
         }
         Ok(inputs)
+    }
+
+    /// Without passphrases, only the public data is read.
+    fn of(Files { backups, sheets, papers, problems }: Files, passphrases: Option<&Passphrases>) -> Self {
+        let (mut inputs, mut members, mut damaged) = (Self { groups: Vec::new(), problems }, Vec::new(), Vec::new());
+        for (source, bytes) in &backups {
+            match inputs.open_backup(source, bytes, passphrases) {
+                Ok(opened) => members.extend(opened),
+                Err(error) if error.is_damage() => {
+                    inputs.note(source, error);
+                    for mut epoch in salvage::epochs(bytes) {
+                        salvage::widen(bytes, &mut epoch);
+                        inputs.group_of(&epoch, source);
+                    }
+                    damaged.push((source, bytes));
+                }
+                Err(error) => inputs.note(source, error),
+            }
+        }
+        let of_backups = members.iter().flat_map(|slots| slots.first()).map(|(epoch, _)| epoch).chain(inputs.epochs());
+        let others: Vec<Sheet> =
+            of_backups.map(Sheet::of).chain(sheets.iter().map(|(_, sheet)| sheet.clone())).collect();
+        for (source, sheet) in &sheets {
+            match sheet.complete(&others, &Vec::from_iter(papers.iter().map(|(_, words)| words))) {
+                Ok((epoch, damage)) => {
+                    inputs.group_of(&epoch, source);
+                    inputs.problems.extend(damage.map(|damage| Failure::new(source, damage)));
+                }
+                Err(error) => inputs.note(source, error),
+            }
+        }
+        let Some(passphrases) = passphrases else { return inputs };
+        inputs.add_members(&members);
+        damaged.into_iter().for_each(|(source, bytes)| inputs.add_salvaged(source, bytes, passphrases));
+        papers.iter().for_each(|(source, words)| inputs.add_words(source, words));
+        inputs
+    }
+
+    /// The stored epochs of each member in a backup. One that stays sealed still serves as a sheet.
+    fn open_backup(
+        &mut self,
+        source: &str,
+        bytes: &[u8],
+        passphrases: Option<&Passphrases>,
+    ) -> Result<Vec<Vec<(Epoch, Share)>>, BackupError> {
+        let parts = backup::parts(bytes)?;
+        let opened = passphrases
+            .map(|passphrases| parts.iter().map(|part| part.open(source, passphrases)).collect::<Result<Vec<_>, _>>());
+        if !matches!(opened, Some(Ok(_))) {
+            self.group_of(&parts[0].active()?.epoch, source);
+        }
+        opened.unwrap_or(Ok(Vec::new()))
+    }
+
+    fn note(&mut self, source: &str, problem: impl Display) {
+        self.problems.push(Failure::new(source, problem));
     }
 
     fn epochs(&self) -> Vec<&Epoch> {
         self.groups.iter().map(|group| &group.epoch).collect()
     }
 
-    /// Adds one share of each member: of the latest certified epoch that all have, or else its active one.
-    fn add_members(&mut self, members: &[Vec<(Epoch, Share)>]) -> Result<(), Failure> {
-        let active = members.iter().filter_map(|slots| slots.first()).map(|(epoch, _)| epoch);
-        let certified = active.chain(self.groups.iter().map(|group| &group.epoch));
-        let is_common = |epoch: &&Epoch| members.iter().all(|slots| slots.iter().any(|(own, _)| own.is_same(epoch)));
-        let common = certified.filter(is_common).max_by_key(|epoch| epoch.number).cloned();
+    /// Adds one share of each member: of the certified epoch that the most have, or else its active one.
+    fn add_members(&mut self, members: &[Vec<(Epoch, Share)>]) {
+        let certified = members.iter().filter_map(|slots| slots.first()).map(|(epoch, _)| epoch).chain(self.epochs());
+        let holders =
+            |epoch: &Epoch| members.iter().filter(|slots| slots.iter().any(|(own, _)| own.is_same(epoch))).count();
+        let Some(common) = certified.max_by_key(|epoch| (holders(epoch), epoch.number)).cloned() else { return };
         for slots in members {
-            let chosen = slots.iter().find(|(epoch, _)| common.as_ref().is_none_or(|common| common.is_same(epoch)));
-            if let Some((epoch, share)) = chosen {
-                self.group_of(epoch, &share.source).add(share.clone())?;
+            if let Some((epoch, share)) = slots.iter().find(|(epoch, _)| common.is_same(epoch)).or(slots.first()) {
+                let position = self.group_of(epoch, &share.source);
+                self.add(position, share.clone());
             }
         }
-        Ok(())
     }
 
-    fn group_of(&mut self, epoch: &Epoch, source: &str) -> &mut Group {
+    fn add_salvaged(&mut self, source: &str, bytes: &[u8], passphrases: &Passphrases) {
+        match salvage::shares(bytes, &self.epochs(), source, passphrases) {
+            Ok(shares) => {
+                for (position, share) in shares {
+                    salvage::widen(bytes, &mut self.groups[position].epoch);
+                    self.groups[position].shares.push(share);
+                }
+                self.note(source, "what is left of its share fits the public keys, and is used");
+            }
+            Err(error) => self.note(source, error),
+        }
+    }
+
+    fn add_words(&mut self, source: &str, words: &Words) {
+        match words.find_papers(&self.epochs(), source) {
+            Ok(papers) => {
+                for (number, mut paper) in (1..).zip(papers) {
+                    if source == PIPED {
+                        paper.share.source = typed_name(number);
+                    }
+                    self.add_paper(paper);
+                }
+            }
+            Err(error) => self.note(source, error),
+        }
+    }
+
+    fn add_paper(&mut self, Paper { epoch, share, mistakes }: Paper) {
+        mistakes.iter().for_each(|mistake| self.note(&share.source, mistake));
+        self.add(epoch, share);
+    }
+
+    /// A member's paper may stand beside its backup, which is how the words are checked without a sheet.
+    fn add(&mut self, position: usize, share: Share) {
+        let shares = &mut self.groups[position].shares;
+        if let Some(same) =
+            shares.iter().find(|other| (other.roots, other.is_paper()) == (share.roots, share.is_paper()))
+        {
+            let cause = format!("it repeats the share of member {} in {}, and counts once", share.index, same.source);
+            self.problems.push(Failure::new(&share.source, cause));
+        } else {
+            shares.push(share);
+        }
+    }
+
+    /// The position of an epoch's group, which is added if it is new.
+    fn group_of(&mut self, epoch: &Epoch, source: &str) -> usize {
         let position = self.groups.iter().position(|group| group.epoch.is_same(epoch)).unwrap_or_else(|| {
             self.groups.push(Group { epoch: epoch.clone(), source: source.to_owned(), shares: Vec::new() });
             self.groups.len() - 1
         });
         self.groups[position].epoch.merge(epoch);
-        &mut self.groups[position]
+        position
     }
 
-    /// Fails unless all inputs are of one wallet and epoch.
-    pub fn single_group(&self) -> Result<&Group, Failure> {
-        match self.groups.as_slice() {
-            [group] => Ok(group),
-            [] => Err(Failure::new("the input", "it has no backup and no public sheet")),
-            [first, other, ..] if !first.epoch.is_same_wallet(&other.epoch) => {
-                let cause =
-                    format!("of another wallet than {}. Give the files of one wallet at a time", first.sources());
-                Err(Failure::new(other.sources(), cause))
-            }
-            [first, other, ..] => {
-                let name = |group: &Group| format!("epoch {} ({})", group.epoch.number, group.epoch.fingerprint());
-                let (own, others) =
-                    (name(other), format!("{}, not {} as in {}", name(other), name(first), first.sources()));
-                let cause = format!(
-                    "of {others}. Shares of different epochs do not combine: give only those of {own}, or none of them"
-                );
-                Err(Failure::new(other.sources(), cause))
-            }
-        }
+    pub fn has_fault(&self, source: &str) -> bool {
+        self.problems.iter().any(|problem| problem.subject == source)
     }
+
+    pub fn are_faultless(&self) -> bool {
+        self.problems.is_empty()
+    }
+}
+
+fn typed_name(number: usize) -> String {
+    format!("typed paper {number}")
 }
 
 /// The public data of backups or sheets of one epoch. Unseals nothing.
-pub fn public_data(files: &[PathBuf]) -> Result<Epoch, Failure> {
-    let mut inputs = Inputs { groups: Vec::new() };
-    for path in files {
-        let source = path.display().to_string();
-        let epoch = match read_file(path)? {
-            File::Backup(bytes) => {
-                let active = backup::parts(&bytes).and_then(|parts| parts[0].active());
-                active.map_err(|error| Failure::new(&source, error))?.epoch
-            }
-            File::Sheet(epoch) => *epoch,
-            File::Words(_) => {
-                return Err(Failure::new(source, "words do not hold the descriptors. Give the public sheet"));
-            }
-        };
-        inputs.group_of(&epoch, &source);
+pub fn public_data(paths: &[PathBuf]) -> Result<Epoch, Failure> {
+    let files = Files::read(paths)?;
+    if let ([], [], [(source, _), ..]) = (files.backups.as_slice(), files.sheets.as_slice(), files.papers.as_slice()) {
+        return Err(Failure::new(source, "words do not hold the descriptors. Give the public sheet"));
     }
-    inputs.single_group().map(|group| group.epoch.clone())
+    let inputs = Inputs::of(files, None);
+    warn(&inputs.problems);
+    let group = group::single(&inputs.groups)?;
+    if group.epoch.evidence < Evidence::Checksum {
+        return Err(Failure::new(
+            group.sources(),
+            "without its checksum or the papers, nothing confirms its keys. Add another sheet or a backup",
+        ));
+    }
+    Ok(group.epoch.clone())
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,11 +2,15 @@
 //!
 //! It reads the formats of `node/docs/reference/backup-format.md` by itself. Only [`reconstruct`] ever holds a whole key.
 
+mod advice;
 mod backup;
 mod descriptors;
 mod epoch;
+mod group;
 mod imported;
 mod inputs;
+mod lagrange;
+mod ledger;
 mod options;
 mod output;
 mod passphrase;
@@ -14,6 +18,7 @@ mod reconstruct;
 mod report;
 mod seal;
 mod sheet;
+mod transcript;
 mod typing;
 mod words;
 
@@ -25,6 +30,7 @@ use keyless_text::escape_controls;
 use rlimit::Resource;
 use zeroizing_alloc::ZeroAlloc;
 
+use crate::epoch::Evidence;
 use crate::inputs::Inputs;
 use crate::options::{Action, Options};
 use crate::output::Failure;
@@ -63,8 +69,10 @@ fn run(options: &Options) -> Result<(), Failure> {
         }
         Action::Verify => {
             let inputs = Inputs::read(options)?;
-            output::print(&report::describe(&inputs)?)?;
-            inputs.single_group().map(drop)
+            output::print(&report::describe(&inputs, &options.scan)?)?;
+            group::single(&inputs.groups)?;
+            let cause = "it has the faults above. Replace what is damaged; --export-keys needs only enough good shares";
+            if inputs.are_faultless() { Ok(()) } else { Err(Failure::new("the input", cause)) }
         }
         Action::Paper(sheet) => make_paper(options, sheet),
         Action::ExportKeys(file) => export_keys(options, file),
@@ -74,22 +82,29 @@ fn run(options: &Options) -> Result<(), Failure> {
 fn make_paper(options: &Options, file: &Path) -> Result<(), Failure> {
     output::ensure_absent(file)?;
     let inputs = Inputs::read(options)?;
-    let group = inputs.single_group()?;
+    let group = group::single(&inputs.groups)?;
     let [share] = group.shares.as_slice() else {
         return Err(Failure::new("--paper", "a paper holds one share. Give the backup of one networked member"));
     };
+    // A new sheet's checksum would vouch for whatever is on it.
+    let statement = group.epoch.statement.filter(|_| group.epoch.evidence >= Evidence::Checksum);
+    let (Some(statement), [Some(ecdsa), Some(schnorr)]) = (statement, share.roots) else {
+        return Err(Failure::new(group.sources(), "too much is lost to make a paper. Use a backup or another sheet"));
+    };
+    reconstruct::confirm_roots(&group.epoch, &group.shares).map_err(|error| Failure::new(group.sources(), error))?;
     output::write_new(file, &sheet::print(&group.epoch))?;
     eprintln!("{}", report::paper_advice(&group.epoch, file));
-    output::print(&words::print(&group.epoch, share))
+    output::print(&words::print(&group.epoch, &statement, share.index, &[ecdsa, schnorr]))
 }
 
 fn export_keys(options: &Options, file: &Path) -> Result<(), Failure> {
     output::ensure_absent(file)?;
     let inputs = Inputs::read(options)?;
-    let group = inputs.single_group()?;
+    let (group, left_out) = group::best(&inputs.groups)?;
+    inputs::warn(&left_out);
     let keys = reconstruct::reconstruct_keys(&group.epoch, &group.shares)
         .map_err(|error| Failure::new(group.sources(), error))?;
     let requests = descriptors::private_requests(&group.epoch, &keys, &options.scan)?;
     output::write_new(file, &format!("{requests:#}\n"))?;
-    output::print(&report::export_advice(&group.epoch, &keys, &options.scan, file))
+    output::print(&advice::after_export(&group.epoch, &keys, &options.scan, file))
 }

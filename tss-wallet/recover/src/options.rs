@@ -9,6 +9,7 @@ Usage: keyless-recover [OPTION]... FILE...
 
 Verifies backups and paper shares of a Keyless wallet, without a node or a network. Each FILE is a backup, a public sheet, or a
 text file with the words of one paper share. Without an option, nothing is written and no key is reconstructed.
+Damage is reported, and repaired where possible. Type ? for a word or character that you cannot read.
 
 Options:
   --export-keys OUT       reconstruct the keys from t shares, and write them to the new file OUT for bitcoind's importdescriptors
@@ -16,14 +17,11 @@ Options:
   --descriptors           print only the public descriptors, for importdescriptors; needs no passphrase
   --type-words            ask for the words of a paper share; repeat it for each paper
   --passphrase-file FILE  try the passphrase in FILE instead of asking on the terminal; may be repeated
-  --extra-addresses N     cover N addresses beyond the leased ones in each descriptor (default: 20000)
+  --extra-addresses N     cover N addresses beyond the leased ones in each descriptor (default: 20000 per member, up to 160000)
   --timestamp TIME        scan from this Unix time instead of the wallet's birth time; 0 scans the whole chain
   --help                  print this text
   --version               print the version
 ";
-
-/// A backup does not know the addresses that were leased after it was made.
-const DEFAULT_EXTRA_ADDRESSES: u32 = 20_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UsageError {
@@ -53,7 +51,7 @@ pub enum Action {
 /// How far the importing wallet is to look for coins.
 #[derive(Debug)]
 pub struct Scan {
-    pub extra_addresses: u32,
+    pub extra_addresses: Option<u32>,
     pub timestamp: Option<u64>,
 }
 
@@ -73,7 +71,7 @@ fn number<T: FromStr>(option: &str, value: OsString) -> Result<T, UsageError> {
 impl Options {
     /// Takes `--name value`, `--name=value`, and both with one dash, as Bitcoin Core's programs do.
     pub fn parse(mut args: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
-        let scan = Scan { extra_addresses: DEFAULT_EXTRA_ADDRESSES, timestamp: None };
+        let scan = Scan { extra_addresses: None, timestamp: None };
         let mut options =
             Self { action: Action::Verify, files: Vec::new(), typed_papers: 0, passphrase_files: Vec::new(), scan };
         while let Some(arg) = args.next() {
@@ -93,7 +91,7 @@ impl Options {
                 "descriptors" => options.choose(Action::Descriptors)?,
                 "type-words" => options.typed_papers += 1,
                 "passphrase-file" => options.passphrase_files.push(value()?.into()),
-                "extra-addresses" => options.scan.extra_addresses = number(name, value()?)?,
+                "extra-addresses" => options.scan.extra_addresses = Some(number(name, value()?)?),
                 "timestamp" => options.scan.timestamp = Some(number(name, value()?)?),
                 "help" | "h" | "?" => return Ok(Self { action: Action::Help, ..options }),
                 "version" => return Ok(Self { action: Action::Version, ..options }),

@@ -10,7 +10,7 @@ use std::path::Path;
 #[derive(Debug, thiserror::Error)]
 #[error("{subject}: {cause}.")]
 pub struct Failure {
-    subject: String,
+    pub subject: String,
     cause: String,
 }
 

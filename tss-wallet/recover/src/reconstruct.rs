@@ -6,7 +6,9 @@ use bitcoin::secp256k1::{PublicKey, SecretKey};
 use k256::Scalar;
 use k256::elliptic_curve::PrimeField as _;
 
-use crate::epoch::{Epoch, Share, ShareKind, public_key};
+use crate::epoch::{Epoch, Evidence, SCHEMES, Share, ShareKind, public_key};
+use crate::lagrange;
+use crate::words::LISTS;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReconstructError {
@@ -14,48 +16,87 @@ pub enum ReconstructError {
     TooFew { given: usize, threshold: usize, epoch: u32 },
     #[error("the shares do not give the wallet's public key, so the public data is wrong. Use another backup or sheet")]
     WrongKey,
+    #[error(
+        "the papers do not confirm the sheet's {0} key and chain code. Compare those, its statement, and word 24 of each \
+         list {1} with the paper, or add another sheet or a backup"
+    )]
+    Unconfirmed(&'static str, char),
 }
 
 pub struct Keys {
     pub roots: [SecretKey; 2],
-    /// Empty unless t of the shares are backups.
+    /// Those of which t backups have a share.
     pub imported: BTreeMap<PublicKey, SecretKey>,
 }
 
 /// Returns the secret only if it is the private key of `expected`.
 fn interpolate(points: &[(u8, SecretKey)], expected: &PublicKey) -> Option<SecretKey> {
-    let x = |index: &u8| Scalar::from(u64::from(*index));
     let mut sum = Scalar::ZERO;
     for (index, share) in points {
-        let mut term: Scalar = Option::from(Scalar::from_repr(share.secret_bytes().into()))?;
-        for (other, _) in points.iter().filter(|(other, _)| other != index) {
-            term *= x(other) * Option::<Scalar>::from((x(other) - x(index)).invert())?;
-        }
-        sum += term;
+        sum += Option::<Scalar>::from(Scalar::from_repr(share.secret_bytes().into()))?
+            * lagrange::coefficient(points, *index, 0)?;
     }
     SecretKey::from_slice(&sum.to_bytes()).ok().filter(|secret| public_key(secret) == *expected)
+}
+
+/// One secret of each member that has it.
+fn points(shares: &[Share], secret: impl Fn(&Share) -> Option<SecretKey>) -> Vec<(u8, SecretKey)> {
+    let members: BTreeMap<u8, SecretKey> =
+        shares.iter().filter_map(|share| Some((share.index, secret(share)?))).collect();
+    members.into_iter().collect()
+}
+
+/// The number of members' shares of the root that has the fewest.
+pub fn fewest_shares(shares: &[Share]) -> usize {
+    let [ecdsa, schnorr] = [0, 1].map(|scheme| points(shares, |share| share.roots[scheme]).len());
+    ecdsa.min(schnorr)
+}
+
+fn imported_points(epoch: &Epoch, shares: &[Share], position: usize) -> Option<Vec<(u8, SecretKey)>> {
+    Some(points(shares, |share| *share.imported.get(position)?))
+        .filter(|points| points.len() >= usize::from(epoch.threshold))
+}
+
+pub fn has_imported_keys(epoch: &Epoch, shares: &[Share]) -> bool {
+    (0..epoch.imported_count).all(|position| imported_points(epoch, shares, position).is_some())
+}
+
+/// A wrong chain code would give valid keys of another wallet. A list whose binding disagrees with it may only be misread, so
+/// other lists can outvote it: the more of them, the less else vouches for the root.
+pub fn confirm_roots(epoch: &Epoch, shares: &[Share]) -> Result<(), ReconstructError> {
+    for (scheme, (name, list)) in SCHEMES.into_iter().zip(LISTS).enumerate() {
+        let votes = |vote: bool| {
+            let has_vote =
+                |share: &Share| matches!(share.kind, ShareKind::Paper { bindings } if bindings[scheme] == Some(vote));
+            points(shares, |share| share.roots[scheme].filter(|_| has_vote(share))).len()
+        };
+        let needed = match (epoch.evidence, votes(false)) {
+            (Evidence::Interpolation, _) | (Evidence::CheckBytes, 1..) => 2,
+            (Evidence::Checksum, 1..) => 1,
+            _ => 0,
+        };
+        if votes(true) < needed {
+            return Err(ReconstructError::Unconfirmed(name, list));
+        }
+    }
+    Ok(())
 }
 
 // A test looks for this symbol in the other programs.
 #[inline(never)]
 pub fn reconstruct_keys(epoch: &Epoch, shares: &[Share]) -> Result<Keys, ReconstructError> {
-    let threshold = usize::from(epoch.threshold);
-    let members: BTreeMap<u8, [SecretKey; 2]> = shares.iter().map(|share| (share.index, share.roots)).collect();
-    if members.len() < threshold {
-        return Err(ReconstructError::TooFew { given: members.len(), threshold, epoch: epoch.number });
+    let (given, threshold) = (fewest_shares(shares), usize::from(epoch.threshold));
+    if given < threshold {
+        return Err(ReconstructError::TooFew { given, threshold, epoch: epoch.number });
     }
+    confirm_roots(epoch, shares)?;
     let root = |scheme: usize| {
-        let points: Vec<_> = members.iter().map(|(index, roots)| (*index, roots[scheme])).collect();
+        let points = points(shares, |share| share.roots[scheme]);
         interpolate(&points, &epoch.roots[scheme].key).ok_or(ReconstructError::WrongKey)
     };
     let mut imported = BTreeMap::new();
     for (position, key) in epoch.imported.public_shares.keys().enumerate() {
-        let point = |share: &Share| match &share.kind {
-            ShareKind::Backup { imported, .. } => Some((share.index, *imported.get(position)?)),
-            ShareKind::Paper => None,
-        };
-        let points: Vec<_> = shares.iter().filter_map(point).collect();
-        if points.len() >= threshold {
+        if let Some(points) = imported_points(epoch, shares, position) {
             imported.insert(*key, interpolate(&points, key).ok_or(ReconstructError::WrongKey)?);
         }
     }

@@ -1,25 +1,26 @@
 //! What the program tells its user.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
+use bitcoin::Amount;
 use keyless_text::escape_controls;
 
-use crate::descriptors::{self, MAX_RANGE};
-use crate::epoch::{Epoch, Share, ShareKind, fingerprint};
-use crate::inputs::{Group, Inputs};
+use crate::descriptors;
+use crate::epoch::{Epoch, Evidence, Share, ShareKind, fingerprint};
+use crate::group::Group;
+use crate::inputs::Inputs;
+use crate::ledger::Balance;
 use crate::options::Scan;
 use crate::output::Failure;
-use crate::reconstruct::Keys;
 
 /// A hardened wildcard has a descriptor for each address.
-const MAX_LISTED_DESCRIPTORS: usize = 24;
+pub const MAX_LISTED_DESCRIPTORS: usize = 24;
 
-fn join(lines: &[String]) -> String {
+pub fn join(lines: &[String]) -> String {
     lines.iter().map(|line| format!("{}\n", escape_controls(line))).collect()
 }
 
-fn title(epoch: &Epoch) -> String {
+pub fn title(epoch: &Epoch) -> String {
     let name = epoch.name.as_ref().map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (network, threshold, members) = (epoch.network.to_core_arg(), epoch.threshold, epoch.members());
     format!(
@@ -29,54 +30,80 @@ fn title(epoch: &Epoch) -> String {
     )
 }
 
-fn verdict(share: &Share) -> String {
-    let Share { source, index, .. } = share;
-    match &share.kind {
-        ShareKind::Paper => format!("  {source}: member {index}, paper. The share is good."),
-        ShareKind::Backup { member, is_encrypted, .. } => {
-            let protection = if *is_encrypted { "encrypted" } else { "NOT encrypted" };
-            format!("  {source}: member {index} ({}), {protection}. The share is good.", fingerprint(member))
-        }
-    }
+pub fn balance(epoch: &Epoch) -> String {
+    let Some(Balance { height, trusted_sat, pending_sat, immature_sat, .. }) = epoch.ledger.balance else {
+        return "These inputs record no balance. Compare what you find with your own records.".to_owned();
+    };
+    let [trusted, pending, immature] =
+        [trusted_sat, pending_sat, immature_sat].map(|sat| Amount::from_sat(sat).to_btc());
+    format!(
+        "Balance at the time of the backup (block {height}): {trusted:.8} BTC, plus {pending:.8} pending and {immature:.8} immature."
+    )
 }
 
-fn describe_group(group: &Group) -> Vec<String> {
-    let Group { epoch, shares, .. } = group;
+fn verdict(share: &Share, inputs: &Inputs) -> String {
+    let Share { source, index, .. } = share;
+    let kind = match &share.kind {
+        ShareKind::Paper { .. } => ", paper".to_owned(),
+        ShareKind::Salvaged => ", damaged backup".to_owned(),
+        ShareKind::Backup { member, is_encrypted } => {
+            format!(" ({}), {}", fingerprint(member), if *is_encrypted { "encrypted" } else { "NOT encrypted" })
+        }
+    };
+    let state = if share.is_whole() { condition(source, inputs) } else { "partly lost" };
+    format!("  {source}: member {index}{kind}. The share is {state}.")
+}
+
+fn condition(source: &str, inputs: &Inputs) -> &'static str {
+    if inputs.has_fault(source) { "usable despite the warnings" } else { "good" }
+}
+
+fn describe_group(group: &Group, inputs: &Inputs) -> Vec<String> {
+    let Group { epoch, shares, source } = group;
     let mut lines = vec![title(epoch)];
-    lines.extend(shares.iter().map(verdict));
+    lines.extend(shares.iter().map(|share| verdict(share, inputs)));
     if shares.is_empty() {
-        lines.push(format!("  {}: the public sheet is good.", group.sources()));
+        lines.push(format!("  {source}: the public sheet is {}.", condition(source, inputs)));
     }
-    let members: BTreeSet<u8> = shares.iter().map(|share| share.index).collect();
-    lines.push(match usize::from(epoch.threshold).saturating_sub(members.len()) {
+    lines.push(match group.missing() {
         0 => "  These shares are enough to recover the keys. Do not keep them in one place.".to_owned(),
         1 => "  Recovery needs 1 more share of this epoch.".to_owned(),
         missing => format!("  Recovery needs {missing} more shares of this epoch."),
     });
     if shares.iter().any(Share::is_paper) {
         lines.extend(imported_note(epoch).map(|note| format!("  {note}")));
+    }
+    if shares.iter().any(Share::is_paper) && inputs.are_faultless() {
         lines.push(format!("  If this paper is new, run on its member: keyless-cli recordpapershare {}", epoch.number));
     }
     lines
 }
 
-fn imported_note(epoch: &Epoch) -> Option<String> {
+pub fn imported_note(epoch: &Epoch) -> Option<String> {
     let Epoch { imported_count, threshold, .. } = epoch;
     (*imported_count > 0).then(|| {
         format!(
-            "Paper does not hold the wallet's imported keys ({imported_count}): they need {threshold} backup files."
+            "Paper does not hold the wallet's imported keys ({imported_count}): they need {threshold} intact backup files."
         )
     })
 }
 
 /// The result of a verification.
-pub fn describe(inputs: &Inputs) -> Result<String, Failure> {
-    let mut lines: Vec<String> = inputs.groups.iter().flat_map(describe_group).collect();
-    if let [group] = inputs.groups.as_slice() {
+pub fn describe(inputs: &Inputs, scan: &Scan) -> Result<String, Failure> {
+    let mut lines: Vec<String> = inputs.groups.iter().flat_map(|group| describe_group(group, inputs)).collect();
+    // Someone may take addresses from these descriptors, so an unconfirmed sheet shows none.
+    if let [group] = inputs.groups.as_slice()
+        && group.epoch.evidence >= Evidence::Checksum
+    {
         let requests = descriptors::public(&group.epoch)?;
-        lines.extend([String::new(), "Public descriptors:".to_owned()]);
+        let gap = descriptors::extra_addresses(&group.epoch, scan);
+        let heading = format!(
+            "Public descriptors. Another wallet must scan these ranges, with a gap limit of {gap} beyond them:"
+        );
+        lines.extend([balance(&group.epoch), String::new(), heading]);
         for request in requests.iter().take(MAX_LISTED_DESCRIPTORS) {
             lines.push(format!("  {}", request.with_checksum()?));
+            lines.extend(request.range.map(|(start, end)| format!("    range {start} to {}", end.saturating_add(gap))));
         }
         if requests.len() > MAX_LISTED_DESCRIPTORS {
             lines.push(format!("  and {} more, which --descriptors prints", requests.len() - MAX_LISTED_DESCRIPTORS));
@@ -93,34 +120,5 @@ pub fn paper_advice(epoch: &Epoch, sheet: &Path) -> String {
         format!("Then check your copy: keyless-recover --type-words {sheet}"),
     ];
     lines.extend(imported_note(epoch));
-    join(&lines)
-}
-
-pub fn export_advice(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> String {
-    let (file, cli) = (file.display(), format!("bitcoin-cli -chain={}", epoch.network.to_core_arg()));
-    let mut lines = vec![
-        title(epoch),
-        format!("Wrote the private keys to {file}. Anyone who reads that file can spend every coin."),
-        String::new(),
-        "Move the coins to a new wallet now, and then destroy the file:".to_owned(),
-        format!("  {cli} -named createwallet wallet_name=recovered blank=true"),
-        format!("  tr -d '\\n' < '{file}' | {cli} -rpcwallet=recovered -rpcclienttimeout=0 -stdin importdescriptors"),
-        format!("  {cli} -rpcwallet=recovered getbalances"),
-        format!("  {cli} -rpcwallet=recovered sendall '[\"<address of the new wallet>\"]'"),
-        "If bitcoind has no fee estimate, add to the last command: null unset <fee rate in sat/vB>".to_owned(),
-        String::new(),
-        format!(
-            "Each descriptor covers {} addresses beyond the last lease that the inputs know.",
-            scan.extra_addresses
-        ),
-        "If coins are missing, destroy the file and export again with more --extra-addresses, or with --timestamp 0."
-            .to_owned(),
-    ];
-    if epoch.leased.as_flattened().iter().any(|end| end.saturating_add(scan.extra_addresses) >= MAX_RANGE) {
-        lines.push(format!("Warning: bitcoind imports at most {MAX_RANGE} addresses of a descriptor. Start it with a large -keypool to find later ones."));
-    }
-    if keys.imported.len() < epoch.imported_count {
-        lines.extend(imported_note(epoch).map(|note| format!("Warning: the file lacks the imported keys. {note}")));
-    }
     join(&lines)
 }

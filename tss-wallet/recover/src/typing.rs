@@ -1,66 +1,57 @@
-//! Paper shares from standard input. On a terminal each line is checked as it is typed, and a wrong list is asked for again.
+//! Paper shares from the terminal. Each line is checked as it is typed, and a list that cannot be corrected is asked for again.
 
-use std::io::{self, BufRead, IsTerminal as _};
+use std::io::{self, BufRead};
 
 use zeroize::Zeroizing;
 
-use crate::epoch::{Epoch, Share};
-use crate::output::Failure;
-use crate::words::{self, LISTS, List, WORDS, Words, WordsError};
+use crate::epoch::Epoch;
+use crate::transcript::{self, ILLEGIBLE};
+use crate::words::{self, LISTS, Paper, WORDS, Word, Words, WordsError};
 
 #[derive(Debug, thiserror::Error)]
-enum TypingError {
+pub enum TypingError {
     #[error(transparent)]
     Words(#[from] WordsError),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// The share, and the position of its epoch.
-pub fn read_paper(epochs: &[&Epoch], source: &str) -> Result<(usize, Share), Failure> {
-    let (is_terminal, mut input) = (io::stdin().is_terminal(), io::stdin().lock());
-    let read = if is_terminal { ask } else { read_piped };
-    read(&mut input, epochs, source).map_err(|error| Failure::new(source, error))
-}
-
-fn read_piped(input: &mut dyn BufRead, epochs: &[&Epoch], source: &str) -> Result<(usize, Share), TypingError> {
-    let mut text = Zeroizing::new(String::new());
-    while !words::is_complete(&text) && input.read_line(&mut text)? > 0 {}
-    Ok(Words::parse(&text)?.find_share(epochs, source)?)
-}
-
-fn ask(input: &mut dyn BufRead, epochs: &[&Epoch], source: &str) -> Result<(usize, Share), TypingError> {
+pub fn ask(input: &mut dyn BufRead, epochs: &[&Epoch], source: &str) -> Result<Vec<Paper>, TypingError> {
     eprintln!(
-        "Type the words of {source} in the order of their numbers. A line with only \"-\" starts the list again."
+        "Type the words of {source} in the order of their numbers, and \"{ILLEGIBLE}\" for one that you cannot read. \
+         A line with only \"-\" starts the list again, and Ctrl-D gives it up."
     );
     let mut lists = [ask_list(input, LISTS[0])?, ask_list(input, LISTS[1])?];
     loop {
-        match Words::of(lists).find_share(epochs, source) {
-            Err(error @ (WordsError::Mistake(_) | WordsError::TwoMistakes)) => {
-                eprintln!("Not yet: {error}, and type it again.");
-                for (list, name) in lists.iter_mut().zip(LISTS) {
-                    if [WordsError::Mistake(name), WordsError::TwoMistakes].contains(&error) {
-                        *list = ask_list(input, name)?;
-                    }
-                }
-            }
-            outcome => return Ok(outcome?),
+        let outcome = Words::of(lists.concat()).find_papers(epochs, source);
+        let is_lost = |scheme: usize| match &outcome {
+            Ok(papers) => papers.iter().all(|paper| paper.share.roots[scheme].is_none()),
+            Err(error) => *error != WordsError::NoSheet,
+        };
+        let again = Vec::from_iter((0..LISTS.len()).filter(|scheme| is_lost(*scheme) && lists[*scheme].len() == WORDS));
+        if again.is_empty() {
+            return Ok(outcome?);
+        }
+        for scheme in again {
+            eprintln!(
+                "Not yet: list {} has more than one mistake. Compare it with the paper, and type it again.",
+                LISTS[scheme]
+            );
+            lists[scheme] = ask_list(input, LISTS[scheme])?;
         }
     }
 }
 
-fn ask_list(input: &mut dyn BufRead, name: char) -> Result<List, TypingError> {
-    let mut typed: Vec<u16> = Vec::new();
-    loop {
-        if let Ok(list) = typed.as_slice().try_into() {
-            return Ok(list);
-        }
+/// The list is short if the input ends.
+fn ask_list(input: &mut dyn BufRead, name: char) -> io::Result<Vec<Word>> {
+    let mut typed: Vec<Word> = Vec::new();
+    while typed.len() < WORDS {
         eprint!("List {name}, from word {} of {WORDS}: ", typed.len() + 1);
         let mut line = Zeroizing::new(String::new());
         if input.read_line(&mut line)? == 0 {
-            return Err(WordsError::ListLength(name, typed.len()).into());
+            break;
         }
-        match words::parse_line(&line) {
+        match words::parse_line(&transcript::decode(line.as_bytes())) {
             _ if line.trim() == "-" => typed.clear(),
             Err(position) => {
                 eprintln!("Word {} is not in the word list. Type that line again.", typed.len() + position + 1)
@@ -71,6 +62,7 @@ fn ask_list(input: &mut dyn BufRead, name: char) -> Result<List, TypingError> {
             Ok(words) => typed.extend(words),
         }
     }
+    Ok(typed)
 }
 
 #[cfg(test)]
@@ -80,16 +72,17 @@ mod tests {
     use crate::epoch::example;
 
     #[test]
-    fn a_typo_costs_one_line_and_a_wrong_word_one_list() {
+    fn a_typo_costs_one_line_and_two_wrong_words_one_list() {
         let (epoch, share) = example();
-        let paper = words::print(&epoch, &share);
+        let paper = words::print(&epoch, &[5; 32], 2, &share);
         let (first, second) = paper.split_once("List B").unwrap();
-        let wrong = second.replace("arch", "zoo");
+        let wrong = second.replace("arch", "zoo").replace("flame", "zoo");
+        let second = second.replacen("flame", "?", 1);
         let session = format!("zoo eqiup\nzoo\n-\n{first}{wrong}{second}");
         let mut input = session.as_bytes();
-        assert_eq!(ask(&mut input, &[&epoch], "").unwrap().1.roots, share.roots);
+        assert_eq!(ask(&mut input, &[&epoch], "").unwrap()[0].share.roots, share.map(Some));
         assert!(input.is_empty());
-        let ended = ask(&mut first.as_bytes(), &[&epoch], "").err();
-        assert!(matches!(ended, Some(TypingError::Words(WordsError::ListLength('B', 0)))));
+        let ended = ask(&mut first.as_bytes(), &[&epoch], "").unwrap();
+        assert_eq!(ended[0].share.roots, [Some(share[0]), None]);
     }
 }

@@ -1,0 +1,78 @@
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+use crate::epoch::{Evidence, example};
+use crate::transcript;
+
+fn parse(text: &str) -> Sheet {
+    Sheet::parse(&transcript::decode(text.as_bytes())).unwrap()
+}
+
+fn without(lost: &[Field]) -> Sheet {
+    let mut sheet = Sheet::of(&example().0);
+    sheet.fields.retain(|field, _| !lost.contains(field));
+    sheet
+}
+
+#[test]
+fn layout_and_other_text_are_no_damage() {
+    let (epoch, _) = example();
+    let text = print(&epoch);
+    assert!(text.ends_with("checksum: 886fcf8d\n"), "{text}");
+    for typed in [
+        text.to_uppercase(),
+        text.replace(' ', " \t").replace('\n', "\n\n"),
+        text.replace('\n', " "),
+        text.replace('\n', ""),
+        text.replace(['#', ':'], ""),
+        text.replace('0', "O").replace('1', "l"),
+        format!("Members: Ann, Bob\nEpoch 7 statement\n{text}Page 1 of 1, format A4\n"),
+        text.replace("\n ", "\nPage 1, Feb 2031\n "),
+    ] {
+        assert_eq!(parse(&typed).complete(&[], &[]), Ok((epoch.clone(), None)), "{typed}");
+    }
+}
+
+#[test]
+fn one_wrong_character_in_any_value_is_named_and_repaired() {
+    let (epoch, _) = example();
+    let text = print(&epoch);
+    for field in fields_of(&epoch).into_keys() {
+        let value = text.split_once(&format!("\n{field}:")).unwrap().1.trim_start();
+        let typed = [&text[..text.len() - value.len()], "9", &value[1..]].concat();
+        let damage = SheetDamage { fields: vec![field], is_repaired: true };
+        assert_eq!(parse(&typed).complete(&[], &[]), Ok((epoch.clone(), Some(damage))));
+    }
+    assert_eq!(parse(&text.replace("ecdsa chain", "ecdsa cha")).complete(&[], &[]).unwrap().0, epoch);
+}
+
+#[test]
+fn any_one_field_but_a_chain_code_may_be_lost() {
+    let (epoch, _) = example();
+    for field in fields_of(&epoch).into_keys() {
+        let read = without(&[field]).complete(&[], &[]).map(|(read, _)| read);
+        match field {
+            Field::ChainCode(_) => assert_eq!(read, Err(SheetError::Needs(field))),
+            Field::BirthTime | Field::Leased | Field::Statement | Field::Checksum => {
+                let read = read.unwrap();
+                assert_eq!((read.is_same(&epoch), read.evidence, read.birth_time), (true, Evidence::CheckBytes, 0));
+            }
+            _ => assert_eq!(read.as_ref(), Ok(&epoch), "{field}"),
+        }
+    }
+}
+
+#[test]
+fn two_damaged_sheets_make_a_whole_one() {
+    let sheets = [without(&[Field::ChainCode(0), Field::Statement]), without(&[Field::ChainCode(1)])];
+    assert_eq!(sheets[0].complete(&sheets, &[]).unwrap().0, example().0);
+}
+
+#[test]
+fn nothing_is_guessed_without_the_checksum() {
+    let text = print(&example().0).replace("886fcf8d", "");
+    let refusal = |old: &str, new: &str| parse(&text.replace(old, new)).complete(&[], &[]).unwrap_err();
+    assert_eq!(refusal("0707 0707\n", "0707 0701\n"), SheetError::Needs(Field::ChainCode(1)));
+    assert_eq!(refusal("testnet4", ""), SheetError::Network);
+    assert_eq!(refusal("format: 1", "format: 2"), SheetError::Format(2));
+}
