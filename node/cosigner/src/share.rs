@@ -5,6 +5,7 @@ pub mod bans;
 pub mod blame;
 pub mod changes;
 pub(crate) mod closed;
+pub mod copies;
 pub mod deferred;
 pub mod directory;
 pub mod enforcer;

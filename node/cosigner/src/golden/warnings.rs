@@ -4,10 +4,12 @@ use keyless_golden::check;
 use tss_wallet::{Epoch, SigningIdentity, WalletId};
 
 use crate::golden::{member, public_keys};
-use crate::schema::keys::{FREEZES, OBSERVED};
+use crate::schema::keys::{FREEZES, OBSERVED, PAPER_EPOCH};
 use crate::share::warnings::Observed;
 use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
-use crate::wire::warnings::{DiskFailure, FormerRosters, Loosening, Loosenings, Report, SuspensionList};
+use crate::wire::warnings::{
+    DiskFailure, FormerRosters, Loosening, Loosenings, Report, ShareCopies, ShareCopy, SuspensionList,
+};
 
 #[test]
 fn warning_reports_keep_their_bytes() {
@@ -29,5 +31,9 @@ fn warning_reports_keep_their_bytes() {
         let loosenings = [((member(2), 200, 300), 400)].into();
         golden.bytes("observed/key", OBSERVED);
         golden.value("observed", &Observed { outdated: [member(1)].into(), loosenings });
+        let copy = |epoch, threshold| Some(ShareCopy { epoch: Epoch(epoch), threshold });
+        golden.bytes("paper/key", PAPER_EPOCH);
+        golden.bytes("copies/subject", ShareCopies::SUBJECT);
+        golden.value("copies", &ShareCopies { paper: copy(200, 2), backup: copy(300, 3) });
     });
 }

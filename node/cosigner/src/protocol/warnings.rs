@@ -14,13 +14,13 @@ use crate::protocol::replication::reports::{own_report, publish_report, send_uns
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::rosters;
 use crate::share::warnings::{Observed, reports};
+use crate::share::{copies, rosters};
 use crate::wire::refusal::peer_name;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::warnings::{
-    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, Report, SuspensionList,
-    shortened,
+    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, Report, ShareCopies,
+    SuspensionList, shortened,
 };
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
@@ -39,6 +39,7 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         observe(cx, &share_state);
         rows::or_warn(share_state.db(), share_state.pair_bans().store_unwritten());
         publish_rosters(cx, &share_state);
+        publish_copies(cx, &share_state);
         publish_suspensions(cx, &share_state);
         if own_report::<DiskFailure>(cx.me(), &share_state).is_some() {
             publish::<DiskFailure>(cx, &share_state, None);
@@ -81,6 +82,15 @@ fn publish_rosters(cx: Publishing<'_>, share_state: &EpochState) {
     let known = rosters::with_former(share_state.db(), share_state.public(), published.clone());
     if let Some(known) = rows::or_warn(share_state.db(), known).filter(|known| *known != published) {
         publish(cx, share_state, Some(&known));
+    }
+}
+
+/// Tells the other members the epochs of this member's paper share and last backup, if they have changed.
+pub fn publish_copies(cx: Publishing<'_>, share_state: &EpochState) {
+    let published: ShareCopies = own_report(cx.me(), share_state).unwrap_or_default();
+    let recorded = copies::recorded(share_state.db(), share_state.public());
+    if let Some(recorded) = rows::or_warn(share_state.db(), recorded).filter(|recorded| *recorded != published) {
+        publish(cx, share_state, Some(&recorded));
     }
 }
 

@@ -18,6 +18,10 @@ pub const DEALERS_PREFIX: &[u8] = b"dealers/";
 /// Neither the wallet's completion marker nor its ledger can serve this purpose, because an earlier membership leaves
 /// both behind.
 pub const JOINING: &[u8] = b"joining";
+/// The epoch of this member's paper share, as four big-endian bytes.
+pub const PAPER_EPOCH: &[u8] = b"paper-epoch";
+/// The stamp of this member's last backup, which starts with its epoch in the same form.
+pub const LAST_BACKUP: &[u8] = b"last-backup";
 
 // Address leases
 

@@ -88,6 +88,25 @@ impl Report for Loosenings {
     const SUBJECT: &'static [u8] = b"loosenings";
 }
 
+/// A paper share or a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareCopy {
+    pub epoch: Epoch,
+    /// The threshold of that epoch, which a later member may not know.
+    pub threshold: u8,
+}
+
+/// The author's recorded paper share and its last backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareCopies {
+    pub paper: Option<ShareCopy>,
+    pub backup: Option<ShareCopy>,
+}
+
+impl Report for ShareCopies {
+    const SUBJECT: &'static [u8] = b"copies";
+}
+
 /// Cuts a text to [`MAX_TEXT_CHARS`], and marks the cut.
 pub fn shortened(text: &str) -> String {
     match text.chars().nth(MAX_TEXT_CHARS) {

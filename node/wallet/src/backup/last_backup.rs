@@ -2,16 +2,14 @@
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::schema::keys::LAST_BACKUP;
 use keyless_cosigner::share::enforcer::policy_change::last_tightening;
 use keyless_rpc::wallet::backend::BackupStatus;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
 
-/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes, then the salt, then
-/// the last tightening as eight big-endian bytes unless it is 0.
-const KEY: &[u8] = b"last-backup";
-/// The same for the last backup whose share has been unsealed and checked.
+/// Like [`LAST_BACKUP`], for the last backup whose share has been unsealed and checked.
 const VERIFIED_KEY: &[u8] = b"verified-backup";
 /// The length of the salt in these rows, if they have one.
 const SALT_BYTES: usize = 16;
@@ -43,9 +41,10 @@ impl BackupStamp {
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
     pub(crate) fn row(&self) -> (Family, Vec<u8>, Vec<u8>) {
-        (Family::Claims, KEY.to_vec(), self.value())
+        (Family::Claims, LAST_BACKUP.to_vec(), self.value())
     }
 
+    /// The epoch as four big-endian bytes, the salt, and the last tightening as eight big-endian bytes unless it is 0.
     pub(super) fn value(&self) -> Vec<u8> {
         let mut value = [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat();
         if self.tightening > 0 {
@@ -81,7 +80,7 @@ impl BackupStamp {
     }
 
     fn last(share_state: &EpochState) -> Result<Option<Self>, StateError> {
-        let Some(value) = share_state.db().get(Family::Claims, KEY)? else { return Ok(None) };
+        let Some(value) = share_state.db().get(Family::Claims, LAST_BACKUP)? else { return Ok(None) };
         let damaged =
             || StateError::Damaged(share_state.dir().to_owned(), "the record of its last backup cannot be read");
         Self::from_value(&value).ok_or_else(damaged).map(Some)

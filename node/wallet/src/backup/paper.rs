@@ -2,15 +2,14 @@
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::protocol::warnings::publish_copies;
+use keyless_cosigner::schema::keys::PAPER_EPOCH;
 use keyless_cosigner::share::rosters;
 use keyless_rpc::wallet::backend::PaperStatus;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 
-use crate::quorum::NoKeysError;
-
-/// Key of the row in the claims column family. The value is the epoch as four big-endian bytes.
-const KEY: &[u8] = b"paper-epoch";
+use crate::quorum::{Keys, NoKeysError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum PaperError {
@@ -25,19 +24,21 @@ pub enum PaperError {
 }
 
 /// Records the epoch of this member's paper, or that it has none.
-pub(crate) fn record(share_state: &EpochState, epoch: Option<Epoch>) -> Result<(), PaperError> {
+pub(crate) fn record(Keys { quorum, share_state }: &Keys, epoch: Option<Epoch>) -> Result<(), PaperError> {
     let (mut batch, current) = (Batch::new(), share_state.epoch());
     match epoch {
         Some(given) if given > current => return Err(PaperError::FutureEpoch { given, current }),
-        Some(epoch) => batch.put(Family::Claims, KEY, epoch.0.to_be_bytes()),
-        None => batch.delete(Family::Claims, KEY),
+        Some(epoch) => batch.put(Family::Claims, PAPER_EPOCH, epoch.0.to_be_bytes()),
+        None => batch.delete(Family::Claims, PAPER_EPOCH),
     };
-    Ok(share_state.db().write(&batch, Sync::Yes).map_err(StateError::from)?)
+    share_state.db().write(&batch, Sync::Yes).map_err(StateError::from)?;
+    publish_copies(quorum.core().publishing(), share_state);
+    Ok(())
 }
 
 /// `None` if no paper is recorded. A refresh outdates no paper: the same people still hold a set that spends.
 pub(crate) fn status(share_state: &EpochState) -> Result<Option<PaperStatus>, StateError> {
-    let Some(value) = share_state.db().get(Family::Claims, KEY)? else { return Ok(None) };
+    let Some(value) = share_state.db().get(Family::Claims, PAPER_EPOCH)? else { return Ok(None) };
     let damaged = |_| StateError::Damaged(share_state.dir().to_owned(), "the record of its paper share cannot be read");
     let epoch = Epoch(u32::from_be_bytes(value.try_into().map_err(damaged)?));
     let is_outdated = rosters::last_change(share_state.db())?.is_some_and(|changed| changed > epoch);

@@ -34,7 +34,7 @@ pub async fn appears(node: &Node, kind: WarningKind) -> Warning {
     shown(node, kind).await.remove(0)
 }
 
-async fn ends(nodes: &[Node], kind: WarningKind) {
+pub async fn ends(nodes: &[Node], kind: WarningKind) {
     for node in nodes {
         wait_for("the warning is gone", async || shown(node, kind).await.is_empty()).await;
     }
