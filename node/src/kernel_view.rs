@@ -16,7 +16,7 @@ use keyless_kernel::{Args, Kernel, KernelError, MempoolAncestry, RpcCall};
 use keyless_p2p::cosigners::SetupCode;
 use keyless_p2p::cosigners::address::Parts;
 use keyless_wallet::chain_view::{
-    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
+    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
 };
 use keyless_wallet::durable;
 use serde_json::Value;
@@ -155,9 +155,35 @@ impl ChainView for KernelView {
         self.kernel.chain_state().ok().filter(|state| state.pruned).and_then(|state| state.prune_height)
     }
 
+    fn is_pruning(&self) -> bool {
+        self.args.get_int("-prune").is_some_and(|target| target > 0)
+    }
+
+    fn set_prune_lock(&self, name: &str, height: Option<u32>) {
+        or_empty(self.kernel.set_prune_lock(name, height));
+    }
+
+    fn flush_chainstate(&self) {
+        or_empty(self.kernel.flush());
+    }
+
+    fn first_height_since(&self, time: u64) -> Option<u32> {
+        // Without an answer, no block may be left out of a scan.
+        self.kernel.first_height_since(i64::try_from(time).unwrap_or(i64::MAX)).unwrap_or(Some(0))
+    }
+
+    fn walk_utxo_set(&self, visit: &mut dyn FnMut(&[Utxo]) -> bool) -> bool {
+        or_empty(self.kernel.walk_utxo_set(visit))
+    }
+
     fn block_filter(&self, height: u32, hash: &BlockHash) -> Option<BlockFilter> {
         let payload = or_empty(self.kernel.filters(height, hash))?.pop()?;
         Some(BlockFilter { content: deserialize::<CFilter>(&payload).ok()?.filter })
+    }
+
+    fn is_block_pending(&self, height: u32) -> bool {
+        let info = self.active_hash(height).and_then(|hash| or_empty(self.kernel.block_info(&hash)));
+        info.is_some_and(|block| block.tx_count == 0)
     }
 
     fn background_sync_target(&self, missing: &BlockHash) -> Option<u32> {

@@ -27,16 +27,21 @@ use keyless_wallet::WalletManager;
 pub struct KernelBackend {
     kernel: Kernel,
     regtest: Arc<Regtest>,
+    wallets: Option<Arc<WalletManager>>,
 }
 
 impl KernelBackend {
-    pub fn new(kernel: Kernel, regtest: Arc<Regtest>) -> Self {
-        Self { kernel, regtest }
+    pub fn new(kernel: Kernel, regtest: Arc<Regtest>, wallets: Option<Arc<WalletManager>>) -> Self {
+        Self { kernel, regtest, wallets }
     }
 }
 
 impl KernelRpc for KernelBackend {
     fn execute(&self, method: &str, params_json: &str, user: &str, uri: &str) -> Result<String, RpcError> {
+        if let ("pruneblockchain", Some(wallets)) = (method, &self.wallets) {
+            // This method is not a brief one, so it runs on a blocking thread.
+            tokio::runtime::Handle::current().block_on(wallets.prepare_pruning());
+        }
         let call = RpcCall { method, params: params_json, uri, user, peer: "", v2: true };
         self.kernel.rpc(call).map_err(|failure| RpcError { code: failure.code, message: failure.message })
     }

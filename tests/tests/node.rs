@@ -10,6 +10,8 @@ mod input;
 mod interfaces;
 #[path = "node/notifications.rs"]
 mod notifications;
+#[path = "node/pruning.rs"]
+mod pruning;
 #[path = "node/router.rs"]
 mod router;
 #[path = "node/snapshot.rs"]

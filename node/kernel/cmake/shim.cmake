@@ -1,7 +1,7 @@
 # The shim, compiled with Core's own flags.
 
 set(files
-  addresses args blocks chain compact events filters flush index_repair life load log
+  addresses args blocks chain compact events filters flush index_repair life load log prune
   mempool peers position_repair private relay rpc rules unconfirmed descriptors satisfy solver wipe)
 list(TRANSFORM files PREPEND "${KEYLESS_KERNEL_DIR}/shim/")
 list(TRANSFORM files APPEND ".cpp")
@@ -10,4 +10,4 @@ target_include_directories(keyless_shim PRIVATE "${KEYLESS_KERNEL_DIR}" "${CMAKE
 target_link_libraries(keyless_shim PRIVATE core_interface leveldb minisketch univalue secp256k1 Boost::headers)
 # Each line above is one unit, in which private names must differ: index_repair and position_repair cannot share one.
 set_target_properties(keyless_shim PROPERTIES
-  UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12 ARCHIVE_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/lib")
+  UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13 ARCHIVE_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/lib")

@@ -1,6 +1,7 @@
 // The block index, coins and filters.
 #include "flush.h"
 #include "index_info.h"
+#include "prune.h"
 #include "state.h"
 
 #include <blockfilter.h>
@@ -11,7 +12,7 @@
 #include <index/blockfilterindex.h>
 #include <net_processing.h>
 #include <node/blockstorage.h>
-#include <rpc/blockchain.h>
+#include <txdb.h>
 #include <txmempool.h>
 #include <validation.h>
 
@@ -103,6 +104,17 @@ kl_buf kl_block_hash(uint32_t height)
         const bool found{static_cast<int64_t>(height) <= chain.Height()};
         out.boolean(found);
         if (found) out.hash(chain[static_cast<int>(height)]->GetBlockHash());
+    });
+}
+
+kl_buf kl_first_height_since(int64_t time)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        LOCK(cs_main);
+        const CBlockIndex* const first{call.chainman().ActiveChain().FindEarliestAtLeast(time, 0)};
+        out.boolean(first != nullptr);
+        if (first) out.u32(static_cast<uint32_t>(first->nHeight));
     });
 }
 
@@ -212,7 +224,7 @@ kl_buf kl_chain_state()
         WriteWork(out, chainman.MinimumChainWork());
         const bool pruned{chainman.m_blockman.IsPruneMode()};
         out.boolean(pruned);
-        const auto height{pruned ? GetPruneHeight(chainman.m_blockman, chainman.ActiveChain()) : std::nullopt};
+        const auto height{pruned ? LastPrunedHeight(chainman.ActiveChain()) : std::nullopt};
         out.boolean(height.has_value());
         if (height) out.u32(static_cast<uint32_t>(*height + 1));
         out.u64(ChainServices(chainman));
@@ -256,6 +268,41 @@ kl_buf kl_coin(kl_in outpoint, int with_mempool)
         out.boolean(confirmed);
         if (confirmed) out.u32(coin->nHeight);
         out.boolean(coin->IsCoinBase());
+    });
+}
+
+kl_buf kl_walk_utxo_set(kl_visit visit, void* ctx)
+{
+    return Answer([&](Writer& out) {
+        constexpr uint32_t BATCH_COINS{4096};
+        const Call call;
+        const std::shared_lock walking{TheState().coins_db_mutex, std::try_to_lock};
+        std::unique_ptr<CCoinsViewCursor> cursor;
+        {
+            LOCK(cs_main);
+            // With two chainstates, Core reopens their databases whenever it rebalances the caches.
+            if (!walking || call.chainman().HistoricalChainstate()) return out.boolean(false);
+            FlushChainstates(call.chainman());
+            cursor = call.chainman().ActiveChainstate().CoinsDB().Cursor();
+        }
+        while (cursor->Valid()) {
+            Writer coins;
+            uint32_t count{0};
+            for (; count < BATCH_COINS && cursor->Valid(); ++count, cursor->Next()) {
+                COutPoint point;
+                Coin coin;
+                if (!cursor->GetKey(point) || !cursor->GetValue(coin)) throw Refused{"Unable to read UTXO set"};
+                coins.hash(point.hash);
+                coins.u32(point.n);
+                coins.u32(coin.nHeight);
+                coins.bytes(std::span<const uint8_t>{coin.out.scriptPubKey.data(), coin.out.scriptPubKey.size()});
+            }
+            Writer batch;
+            batch.u32(count);
+            batch.raw(coins.view());
+            if (kl_shutdown_requested() || !visit(ctx, batch.view().data(), batch.view().size())) return out.boolean(false);
+        }
+        out.boolean(true);
     });
 }
 

@@ -2,6 +2,7 @@
 
 #include "flush.h"
 #include "index_info.h"
+#include "prune.h"
 #include "relay.h"
 
 #include <chain.h>
@@ -92,6 +93,7 @@ void Events::BlockDisconnected(const std::shared_ptr<const CBlock>& block, const
 
 void Events::ChainStateFlushed(const kernel::ChainstateRole& role, const CBlockLocator& locator)
 {
+    NotePossiblePruning();
     if (locator.IsNull()) return;
     Writer out;
     out.hash(locator.vHave.front());

@@ -8,8 +8,8 @@
 #include <util/time.h>
 #include <validation.h>
 
-#include <atomic>
 #include <chrono>
+#include <optional>
 
 namespace keyless {
 namespace {
@@ -18,20 +18,25 @@ using namespace std::chrono_literals;
 
 constexpr auto LOOK{500ms};
 constexpr auto QUIET{2s};
+//! How long new blocks can postpone a flush. During the initial download Core's own interval applies.
+constexpr auto LONGEST_FLUSH_DELAY{60s};
 
-//! Steady time of the last move in milliseconds, 0 when everything is flushed.
-std::atomic<int64_t> g_moved{0};
-
-int64_t SteadyNow() { return Ticks<std::chrono::milliseconds>(SteadyClock::now().time_since_epoch()); }
+//! The first and the last move of the tip since the last flush. Only the scheduler's thread uses it.
+struct Moves {
+    SteadyClock::time_point first;
+    SteadyClock::time_point last;
+};
+std::optional<Moves> g_moves;
 
 void FlushIfSettled()
 {
-    int64_t moved{g_moved.load()};
-    if (moved == 0 || SteadyNow() - moved < Ticks<std::chrono::milliseconds>(QUIET)) return;
+    if (!g_moves) return;
     try {
         const Call call;
-        // A move while flushing sets it again, and is flushed next time.
-        if (!g_moved.compare_exchange_strong(moved, 0)) return;
+        const auto now{SteadyClock::now()};
+        const bool overdue{now - g_moves->first >= LONGEST_FLUSH_DELAY && !call.chainman().IsInitialBlockDownload()};
+        if (now - g_moves->last < QUIET && !overdue) return;
+        g_moves.reset();
         FlushChainstates(call.chainman());
     } catch (const NotRunning&) {
         // Not loaded yet, or stopping, which flushes.
@@ -48,7 +53,11 @@ void FlushChainstates(ChainstateManager& chainman)
     }
 }
 
-void TipMoved() { g_moved = SteadyNow(); }
+void TipMoved()
+{
+    const auto now{SteadyClock::now()};
+    g_moves = Moves{g_moves ? g_moves->first : now, now};
+}
 
 void ScheduleSettledFlush(CScheduler& scheduler) { scheduler.scheduleEvery(FlushIfSettled, LOOK); }
 

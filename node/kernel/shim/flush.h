@@ -10,10 +10,10 @@ namespace keyless {
 /** Chainstate and block index to disk; the coins cache stays warm. */
 void FlushChainstates(ChainstateManager& chainman);
 
-/** The tip changed: it waits to be flushed. */
+/** The tip changed: it waits to be flushed. Call it from the validation queue. */
 void TipMoved();
 
-/** Looks from time to time whether the tip has been quiet, and flushes. */
+/** Flushes whenever the tip has been quiet, or has kept moving for a minute. */
 void ScheduleSettledFlush(CScheduler& scheduler);
 
 } // namespace keyless

@@ -20,6 +20,9 @@ struct kl_in {
 
 using kl_notify = void (*)(void* ctx, uint32_t kind, const uint8_t* data, size_t len);
 
+//! Takes a batch of coins; returns 0 to end the walk.
+using kl_visit = int (*)(void* ctx, const uint8_t* data, size_t len);
+
 //! Asks a peer for a block (32 bytes of hash). Writes an error text of at most `capacity` bytes, returns its length; 0 is success.
 using kl_fetch = size_t (*)(void* ctx, int64_t peer, const uint8_t* hash, uint8_t* text, size_t capacity);
 
@@ -112,7 +115,11 @@ kl_buf kl_ancestor(kl_in hash, uint32_t height);
 kl_buf kl_chain_state();
 kl_buf kl_chain_params();
 kl_buf kl_coin(kl_in outpoint, int with_mempool);
+kl_buf kl_walk_utxo_set(kl_visit visit, void* ctx);
 kl_buf kl_flush();
+kl_buf kl_first_height_since(int64_t time);
+// A negative height removes the lock.
+kl_buf kl_set_prune_lock(kl_in name, int64_t height);
 kl_buf kl_block_filter(kl_in hash);
 
 // blocks.cpp

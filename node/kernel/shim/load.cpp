@@ -4,6 +4,7 @@
 #include "index_repair.h"
 #include "peers.h"
 #include "position_repair.h"
+#include "prune.h"
 #include "relay.h"
 #include "state.h"
 #include "storage.h"
@@ -372,6 +373,7 @@ void LoadNode(node::NodeContext& node)
     const auto [index_caches, kernel_caches]{node::CalculateCacheSizes(gArgs, FilterTypes().size())};
     const bool reindex{LoadChain(node, kernel_caches)};
     if (StopRequested(node)) return;
+    StartPruneLocks(*node.chainman, *node.scheduler);
     node.peerman = MakePeers(peer_options.ignore_incoming_txs, peer_options.private_broadcast);
     MakeRelay(*node.mempool, peer_options.max_extra_txs);
     MakeIndexes(node, index_caches, reindex);

@@ -27,6 +27,8 @@ UniValue Execute(kl_in method, kl_in params, kl_in uri, kl_in user, kl_in peer, 
     } else if (!request.params.isArray() && !request.params.isObject()) {
         throw JSONRPCError(RPC_INVALID_REQUEST, "Params must be an array or object");
     }
+    std::unique_lock no_walks{TheState().coins_db_mutex, std::defer_lock};
+    if (request.strMethod == "loadtxoutset") no_walks.lock();
     return tableRPC.execute(request);
 }
 

@@ -10,6 +10,7 @@
 #include <atomic>
 #include <memory>
 #include <mutex>
+#include <shared_mutex>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,8 @@ struct State {
     std::atomic<uint64_t> calls{0};
     std::atomic<uint32_t> peers{0};
     std::atomic<bool> pid_written{false};
+    //! Shared by walks over the UTXO set. loadtxoutset excludes them, because it reopens the database under their cursors.
+    std::shared_mutex coins_db_mutex;
     //! What Core told the user since the last failure was reported.
     std::mutex messages_mutex;
     std::vector<std::string> errors;

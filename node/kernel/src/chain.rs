@@ -147,6 +147,11 @@ impl Kernel {
         Answer::new(ffi::kl_block_hash(height)).fields()?.option(|f| f.block_hash())
     }
 
+    /// Height of the first block of the active chain whose time is at least `time`.
+    pub fn first_height_since(&self, time: i64) -> Result<Option<u32>, KernelError> {
+        Answer::new(ffi::kl_first_height_since(time)).fields()?.option(|f| f.u32())
+    }
+
     /// The ancestor of a known header at a height.
     pub fn ancestor(&self, hash: &BlockHash, height: u32) -> Result<Option<BlockInfo>, KernelError> {
         Answer::new(ffi::kl_ancestor(hash.as_byte_array().into(), height)).fields()?.option(read_info)
@@ -263,6 +268,12 @@ impl Kernel {
     pub fn block_filter(&self, hash: &BlockHash) -> Result<Option<StoredFilter>, KernelError> {
         let answer = Answer::new(ffi::kl_block_filter(hash.as_byte_array().into()));
         answer.fields()?.option(|f| Ok(StoredFilter { filter: f.bytes()?.to_vec(), header: f.hash32()? }))
+    }
+
+    /// Sets one of Core's prune locks, which keeps the blocks from `height` on; `None` removes it. Locks are not stored. One
+    /// that is set before [`Kernel::load`] also holds back the pruning at startup.
+    pub fn set_prune_lock(&self, name: &str, height: Option<u32>) -> Result<(), KernelError> {
+        Answer::new(ffi::kl_set_prune_lock(name.into(), height.map_or(-1, i64::from))).done()
     }
 
     /// Writes chainstate and block index to disk now. It happens by itself two seconds after the last new tip, from time

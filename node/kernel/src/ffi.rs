@@ -51,6 +51,9 @@ impl<'a> From<&'a [u8; 32]> for Bytes<'a> {
 /// `kind`, then the fields of the notification.
 pub(crate) type NotifyFn = extern "C" fn(ctx: *mut c_void, kind: u32, data: *const u8, len: usize);
 
+/// Takes a batch of coins; returns 0 to end the walk.
+pub(crate) type VisitFn = extern "C" fn(ctx: *mut c_void, data: *const u8, len: usize) -> c_int;
+
 /// Asks a peer for a block; writes an error text and returns its length, 0 for success.
 pub(crate) type FetchFn =
     extern "C" fn(ctx: *mut c_void, peer: i64, hash: *const u8, text: *mut u8, capacity: usize) -> usize;
@@ -147,7 +150,10 @@ unsafe extern "C" {
     pub(crate) safe fn kl_chain_state() -> Buffer;
     pub(crate) safe fn kl_chain_params() -> Buffer;
     pub(crate) safe fn kl_coin(outpoint: Bytes<'_>, with_mempool: c_int) -> Buffer;
+    pub(crate) unsafe fn kl_walk_utxo_set(visit: VisitFn, ctx: *mut c_void) -> Buffer;
     pub(crate) safe fn kl_flush() -> Buffer;
+    pub(crate) safe fn kl_first_height_since(time: i64) -> Buffer;
+    pub(crate) safe fn kl_set_prune_lock(name: Bytes<'_>, height: i64) -> Buffer;
     pub(crate) safe fn kl_block_filter(hash: Bytes<'_>) -> Buffer;
 
     // Low-work headers.

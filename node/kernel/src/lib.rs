@@ -11,6 +11,7 @@
 //! | [`node`] | [`Kernel`]: prepare, start, load, interrupt, shut down |
 //! | [`addresses`] | Core's address manager, groups of networks, anchors, fixed seeds |
 //! | [`chain`] | headers, blocks, undo data, coins, locators, anti-DoS thresholds |
+//! | [`utxo_set`] | a walk over all coins |
 //! | [`headers_sync`] | Core's low-work header filter, one for each peer |
 //! | [`mempool`] | acceptance, packages, entries, fee rates, broadcast |
 //! | [`relay`] | transactions that peers announce and send: requests, orphans, packages |
@@ -88,6 +89,7 @@ pub mod rpc;
 pub mod rules;
 pub mod scripts;
 pub mod unconfirmed;
+pub mod utxo_set;
 
 /// The vendored tree this crate was built from.
 pub const CORE_SOURCE: &str = env!("KEYLESS_CORE_SOURCE");

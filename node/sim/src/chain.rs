@@ -6,16 +6,17 @@
 
 mod state;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
-use keyless_wallet::ChainFeed;
 use keyless_wallet::chain_view::{
-    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested,
+    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
 };
+use keyless_wallet::{ChainFeed, FeedEvent};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use tss_wallet::wallet::engine::ScriptEngine;
@@ -79,6 +80,8 @@ pub struct FakeChain {
     takes_signed: AtomicBool,
     /// Height of the lowest stored block; 0 if nothing is pruned.
     lowest: AtomicU32,
+    is_pruning: bool,
+    prune_locks: Mutex<BTreeMap<String, u32>>,
     /// No block can be read, although none is pruned.
     has_lost_blocks: AtomicBool,
     /// Block reads and mempool acceptance tests.
@@ -104,6 +107,11 @@ impl FakeChain {
         Self::on(Network::Regtest)
     }
 
+    /// A node with `-prune`, whose wallets set prune locks.
+    pub fn pruning() -> Self {
+        Self { is_pruning: true, ..Self::new() }
+    }
+
     pub fn on(network: Network) -> Self {
         let genesis = bitcoin::constants::genesis_block(network);
         let state = Mutex::new(State::new(genesis));
@@ -118,6 +126,8 @@ impl FakeChain {
             downloading: AtomicBool::new(false),
             takes_signed: AtomicBool::new(false),
             lowest: AtomicU32::new(0),
+            is_pruning: false,
+            prune_locks: Mutex::default(),
             has_lost_blocks: AtomicBool::new(false),
             blocks: Gate::default(),
             lookups: Gate::default(),
@@ -274,7 +284,12 @@ impl FakeChain {
         self.downloading.store(downloading, Ordering::Relaxed);
     }
 
-    /// Prunes all blocks below height `lowest`.
+    /// The lowest block that a prune lock keeps.
+    pub fn lowest_locked(&self) -> Option<u32> {
+        self.prune_locks.lock().unwrap().values().min().copied()
+    }
+
+    /// Prunes all blocks below height `lowest`, locked or not.
     pub fn prune(&self, lowest: u32) {
         self.lowest.store(lowest, Ordering::Relaxed);
     }
@@ -421,6 +436,40 @@ impl ChainView for FakeChain {
 
     fn prune_height(&self) -> Option<u32> {
         Some(self.lowest.load(Ordering::Relaxed)).filter(|lowest| *lowest > 0)
+    }
+
+    fn is_pruning(&self) -> bool {
+        self.is_pruning
+    }
+
+    fn set_prune_lock(&self, name: &str, height: Option<u32>) {
+        let mut locks = self.prune_locks.lock().unwrap();
+        locks.remove(name);
+        locks.extend(height.map(|height| (name.to_owned(), height)));
+    }
+
+    fn flush_chainstate(&self) {
+        let best = self.tip().hash;
+        self.state().feeds.iter().for_each(|feed| feed.notify(FeedEvent::ChainStateFlushed { best }));
+    }
+
+    fn first_height_since(&self, time: u64) -> Option<u32> {
+        self.state().blocks.iter().position(|block| u64::from(block.header.time) >= time).map(|height| height as u32)
+    }
+
+    fn walk_utxo_set(&self, visit: &mut dyn FnMut(&[Utxo]) -> bool) -> bool {
+        let (state, mut coins) = (self.state(), Vec::new());
+        for (height, block) in (0..).zip(&state.blocks) {
+            for tx in &block.txdata {
+                let txid = tx.compute_txid();
+                let outputs = (0..tx.output.len() as u32).map(|vout| OutPoint::new(txid, vout));
+                coins.extend(
+                    outputs.filter_map(|coin| Some((coin, height, state.coins.get(&coin)?.script_pubkey.clone()))),
+                );
+            }
+        }
+        drop(state);
+        visit(&coins)
     }
 
     fn scripts(&self) -> Arc<dyn ScriptEngine> {

@@ -230,7 +230,7 @@ impl Node {
 
     fn services(&self, args: &Args) -> Arc<Services> {
         Arc::new(Services {
-            kernel: Arc::new(KernelBackend::new(self.kernel.clone(), self.regtest.clone())),
+            kernel: Arc::new(KernelBackend::new(self.kernel.clone(), self.regtest.clone(), self.wallets.clone())),
             network: self.network_backend.clone(),
             control: Arc::new(Process::new(
                 self.kernel.clone(),

@@ -6,11 +6,14 @@
 use std::sync::Arc;
 
 use bitcoin::bip158::BlockFilter;
-use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, Transaction, Txid};
+use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, ScriptBuf, Transaction, Txid};
 use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
+
+/// An unspent output, the height of its block and its script.
+pub type Utxo = (OutPoint, u32, ScriptBuf);
 
 /// Unconfirmed ancestors of a mempool transaction, itself included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,9 +49,24 @@ pub trait ChainView: Chain {
     fn read_block(&self, hash: &BlockHash) -> Option<Block>;
     /// Lowest height whose block data is kept, if blocks were pruned.
     fn prune_height(&self) -> Option<u32>;
+    /// Whether the node runs with `-prune`.
+    fn is_pruning(&self) -> bool;
+    /// Keeps the blocks from `height` on from being pruned. `None` removes the lock of this name.
+    fn set_prune_lock(&self, name: &str, height: Option<u32>);
+    /// Writes the chain state to disk, and notifies the wallets of that.
+    fn flush_chainstate(&self);
+    /// Height of the first block of the active chain whose time is at least `time`.
+    fn first_height_since(&self, time: u64) -> Option<u32>;
+    /// Passes a snapshot of the UTXO set to `visit` in batches, until that returns false. Returns whether the walk reached
+    /// the end. Takes minutes on mainnet.
+    fn walk_utxo_set(&self, visit: &mut dyn FnMut(&[Utxo]) -> bool) -> bool;
     /// A block's BIP158 filter, if `-blockfilterindex` has it.
     fn block_filter(&self, _height: u32, _hash: &BlockHash) -> Option<BlockFilter> {
         None
+    }
+    /// Whether the active chain's block at this height lies below an assumeutxo snapshot and is still to be downloaded.
+    fn is_block_pending(&self, _height: u32) -> bool {
+        false
     }
     /// If a block of the active chain lies below an assumeutxo snapshot and is still to be downloaded: the height that
     /// the background sync must reach.

@@ -21,11 +21,13 @@
 //! | `passphrase_file` | the files of `-walletpassphrasefile` |
 //! | `options` | the settings that all wallets share |
 //! | `ledger` | a loaded wallet's ledger, its lock and `-walletnotify` |
+//! | `prune_lock` | the locks that make pruning wait for the wallets |
 //! | `quorum` | a loaded wallet's share and quorum |
 //! | `gossip` | transactions for the other members' mempools |
-//! | `chain_sync` | chain events, catching up and rescans |
+//! | `chain_sync` | chain events, and the scans that close the ledger's gaps |
 //! | `imports` | imports of descriptors and proven transactions |
 //! | `address_pool` | address leases and the addresses handed out |
+//! | `lost_leases` | the wider look-ahead after a forced restore |
 //! | `broadcast` | recording, submission and rebroadcast of signed transactions |
 //! | `replication` | the ledger's changes as replicated facts, and the other members' facts in the ledger |
 //! | `signer` | signing requests for transactions, PSBTs and messages |
@@ -64,6 +66,7 @@ mod gossip;
 mod imports;
 mod ledger;
 mod loaded_wallet;
+mod lost_leases;
 mod manager;
 mod membership;
 pub mod node_files;
@@ -72,6 +75,7 @@ mod passphrase;
 mod passphrase_file;
 mod payments;
 mod policy;
+mod prune_lock;
 mod quorum;
 mod replication;
 mod rpc;

@@ -26,6 +26,7 @@ pub(crate) mod verify;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bitcoin::Txid;
 use keyless_cosigner::env::{Environment, Task};
@@ -37,6 +38,7 @@ use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_p2p::cosigners::{self, Carrier};
 use keyless_rpc::wallet::backend::SetupRequest;
 use parking_lot::Mutex;
+use tokio::time::timeout;
 use tss_wallet::wallet::Wallet;
 
 use crate::broadcast::evidence::MemberView;
@@ -58,7 +60,11 @@ use crate::manager::setup::{Setup, SetupError};
 use crate::manager::startup_list::StartupList;
 use crate::manager::verify::BackupVerifier;
 use crate::options::WalletOptions;
+use crate::prune_lock::{self, NodeLock};
 use crate::status::{self, Snapshot};
+
+/// The pause between two rounds of the wallets' periodic work.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why the wallets could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -85,8 +91,9 @@ pub struct WalletManager {
     pub(crate) registry: Registry,
     pub(crate) member: LocalMember,
     pub(crate) startup: StartupList,
-    /// The task that applies the chain events.
-    event_task: Mutex<Option<Task<()>>>,
+    /// The tasks that apply the chain events and do the periodic work.
+    tasks: Mutex<Vec<Task<()>>>,
+    prune_lock: NodeLock,
     /// What the operator must be told about the wallets that were to be loaded at startup.
     startup_warnings: Mutex<Vec<String>>,
     this: Weak<Self>,
@@ -99,7 +106,8 @@ fn private_dir(path: &Path) -> Result<(), StartError> {
 }
 
 impl WalletManager {
-    /// Creates a manager without wallets. It can serve RPC at once; wallets are loaded when it is started.
+    /// Creates a manager without wallets. It can serve RPC at once; wallets are loaded when it is started. Create it
+    /// before the chain is loaded, so that the node prunes nothing that these wallets need.
     pub fn new(options: WalletOptions, chain: Arc<dyn ChainView>, env: Environment) -> Result<Arc<Self>, StartError> {
         if options.wallets_fallback.is_none() {
             private_dir(&options.wallets_dir)?;
@@ -115,8 +123,9 @@ impl WalletManager {
             registry: Registry::default(),
             member: LocalMember::new(options.clone(), chain.clone(), env.clone()),
             startup: StartupList::new(chain.clone(), options.unnamed_by_default),
+            prune_lock: NodeLock::new(chain.clone()),
             node: NodeServices { options, chain, env, feed: ChainFeed::default() },
-            event_task: Mutex::default(),
+            tasks: Mutex::default(),
             startup_warnings: Mutex::default(),
             this: Weak::clone(this),
         }))
@@ -183,21 +192,51 @@ impl WalletManager {
             self.startup_warnings.lock().extend(warnings);
         }
         self.schedule_first_loads();
-        let weak = Arc::downgrade(self);
-        let feed = self.node.feed.clone();
-        let task = self.node.env.spawn(async move || {
+        self.update_prune_locks();
+        *self.tasks.lock() = vec![self.spawn_event_loop(), self.spawn_maintenance()];
+        Ok(self.node.feed.clone())
+    }
+
+    fn spawn_event_loop(&self) -> Task<()> {
+        let (this, feed) = (Weak::clone(&self.this), self.node.feed.clone());
+        self.node.env.spawn(async move || {
             while let Some(event) = feed.next().await {
-                let Some(manager) = weak.upgrade() else { break };
+                let Some(manager) = this.upgrade() else { break };
                 manager.apply(&event);
-                if !matches!(event, Queued::Idle) {
-                    feed.mark_applied();
-                }
+                feed.mark_applied();
             }
             feed.mark_stopped();
-        });
+        })
+    }
 
-        *self.event_task.lock() = Some(task);
-        Ok(self.node.feed.clone())
+    /// Periodic work has its own task, so that neither a stream of events nor a long one postpones it.
+    fn spawn_maintenance(&self) -> Task<()> {
+        let (this, feed) = (Weak::clone(&self.this), self.node.feed.clone());
+        self.node.env.spawn(async move || {
+            while timeout(MAINTENANCE_INTERVAL, feed.closed()).await.is_err() {
+                let Some(manager) = this.upgrade() else { return feed.close() };
+                manager.registry.all().into_iter().for_each(|wallet| wallet.maintain());
+                manager.update_prune_locks();
+            }
+        })
+    }
+
+    fn update_prune_locks(&self) {
+        self.registry.all().into_iter().for_each(|wallet| wallet.sync.update_prune_lock());
+        // A load that another member's message has begun may outlast the start.
+        if !self.node.options.load.iter().any(|name| self.registry.is_reserved(name)) {
+            self.prune_lock.end_startup();
+        }
+    }
+
+    /// Lets the wallets process and store the present chain, so that `pruneblockchain` can remove as much as it is asked to.
+    /// Blocks its thread.
+    pub async fn prepare_pruning(&self) {
+        let is_running = !self.tasks.lock().is_empty();
+        if is_running && !self.registry.names().is_empty() {
+            prune_lock::commit_tip(self.node.chain.as_ref(), &self.node.feed).await;
+            self.update_prune_locks();
+        }
     }
 
     /// Starts this node's co-signer with the shares that are among these wallet directories.
@@ -278,9 +317,6 @@ impl WalletManager {
     }
 
     fn apply(&self, event: &Queued) {
-        if matches!(event, Queued::Idle) {
-            return self.registry.all().iter().for_each(|wallet| wallet.maintain());
-        }
         let _applying = self.registry.lock_events();
         if let (Queued::Event(FeedEvent::TipChanged { height }), Some(cosigner)) = (event, self.member.core()) {
             cosigner.carrier().set_height(*height);
@@ -357,15 +393,19 @@ impl WalletManager {
     pub async fn shutdown(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let ended = self.node.env.spawn(async move || {
+            this.prune_lock.begin_shutdown();
             if let Some(cosigner) = this.member.core() {
                 cosigner.stop().await;
             }
-            this.node.feed.stop();
-            let task = this.event_task.lock().take();
-            if let Some(task) = task
-                && task.await.is_err()
-            {
-                tracing::error!("the wallets' thread panicked");
+            if !this.registry.names().is_empty() {
+                prune_lock::flush_tip(this.node.chain.as_ref());
+            }
+            this.node.feed.close();
+            let tasks = std::mem::take(&mut *this.tasks.lock());
+            for task in tasks {
+                if task.await.is_err() {
+                    tracing::error!("a thread of the wallets panicked");
+                }
             }
             let wallets = this.registry.take_all();
             for wallet in wallets {

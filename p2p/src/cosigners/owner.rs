@@ -273,9 +273,9 @@ impl Owner {
         state.retry_later(now);
         match state.better_connection().filter(|_| opens) {
             Some(Connection { id, route, .. }) => {
-                let quiet_at = self.shared.link(&peer).map_or(now, |status| state.traffic.quiet_at(&status, now));
-                if quiet_at > now {
-                    state.next = quiet_at;
+                let move_at = self.shared.link(&peer).map_or(now, |status| state.traffic.move_at(&status, now));
+                if move_at > now {
+                    state.next = move_at;
                 } else if let Some(control) = self.swarm.behaviour().streams.control(id) {
                     self.start_link(peer, id, route, Origin::Open(control));
                 }

@@ -25,6 +25,10 @@ const RELAYS_PER_DIAL: usize = 4;
 const DIRECT_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Moving a link ends the sessions on it. It moves after it has carried no frame for this long, plus two round trips.
 const QUIET_BEFORE_MOVE: Duration = Duration::from_secs(2);
+/// A link that never pauses moves after it has waited this long.
+const LONGEST_WAIT_TO_MOVE: Duration = Duration::from_secs(10 * 60);
+/// That wait begins again if there was no direct connection to move to for this long.
+const MOVE_FORGOTTEN: Duration = Duration::from_secs(2 * 60);
 
 pub(super) fn is_relayed(route: Route) -> bool {
     matches!(route, Route::Relayed(_))
@@ -194,18 +198,23 @@ pub(super) struct Current {
 
 /// Watches a link's byte counts for a pause.
 #[derive(Debug, Default)]
-pub(super) struct Traffic(Option<((u64, u64), Instant)>);
+pub(super) struct Traffic {
+    counts: Option<((u64, u64), Instant)>,
+    /// When a move was first and last considered.
+    considered: Option<(Instant, Instant)>,
+}
 
 impl Traffic {
-    /// When the link will have been quiet for long enough to move, if no further frame passes.
-    pub(super) fn quiet_at(&mut self, status: &LinkStatus, now: Instant) -> Instant {
+    /// When the link may move, if no further frame passes.
+    pub(super) fn move_at(&mut self, status: &LinkStatus, now: Instant) -> Instant {
         let counts = (status.bytes_received, status.bytes_delivered);
-        let since = match self.0 {
+        let since = match self.counts {
             Some((before, since)) if before == counts && status.bytes_pending == 0 => since,
             _ => now,
         };
-        self.0 = Some((counts, since));
-        since + QUIET_BEFORE_MOVE + status.round_trip * 2
+        let first = self.considered.filter(|(_, last)| now < *last + MOVE_FORGOTTEN).map_or(now, |(first, _)| first);
+        (self.counts, self.considered) = (Some((counts, since)), Some((first, now)));
+        (since + QUIET_BEFORE_MOVE + status.round_trip * 2).min(first + LONGEST_WAIT_TO_MOVE)
     }
 }
 
@@ -347,11 +356,22 @@ mod tests {
         let (mut traffic, start) = (Traffic::default(), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         let mut status = LinkStatus { round_trip: Duration::from_secs(1), ..LinkStatus::default() };
-        assert_eq!(traffic.quiet_at(&status, at(0)), at(4));
-        assert_eq!(traffic.quiet_at(&status, at(1)), at(4));
+        assert_eq!(traffic.move_at(&status, at(0)), at(4));
+        assert_eq!(traffic.move_at(&status, at(1)), at(4));
         status.bytes_received = 1;
-        assert_eq!(traffic.quiet_at(&status, at(4)), at(8));
+        assert_eq!(traffic.move_at(&status, at(4)), at(8));
         status.bytes_pending = 1;
-        assert_eq!(traffic.quiet_at(&status, at(8)), at(12));
+        assert_eq!(traffic.move_at(&status, at(8)), at(12));
+    }
+
+    #[test]
+    fn a_link_that_never_pauses_moves_after_ten_minutes() {
+        let (mut traffic, start) = (Traffic::default(), Instant::now());
+        let at = |second| start + Duration::from_secs(second);
+        let busy = LinkStatus { bytes_pending: 1, ..LinkStatus::default() };
+        let mut moves = |second: &u64| traffic.move_at(&busy, at(*second)) <= at(*second);
+        assert!(!moves(&0));
+        // The direct connection is lost, and returns much later.
+        assert_eq!((1_000..2_000).find(moves), Some(1_600));
     }
 }

@@ -93,7 +93,10 @@ impl<'a> Attempts<'a> {
 
     /// The next message from another member, or the event that ended the wait.
     pub async fn next(&mut self, deadline: Instant) -> Received {
-        loop {
+        let mut is_late = false;
+        // The inbox returns queued frames after the deadline too, so a stream of dropped ones must not extend the wait.
+        while !is_late {
+            is_late = Instant::now() >= deadline;
             match self.inbox.next(deadline).await {
                 None => return Received::Deadline,
                 Some(Inbound::Stop) => return Received::Stop,
@@ -114,5 +117,6 @@ impl<'a> Attempts<'a> {
                 }
             }
         }
+        Received::Deadline
     }
 }

@@ -9,6 +9,7 @@ mod mempool;
 mod options;
 #[path = "../../../sim/src/own_process.rs"]
 mod own_process;
+mod pruning;
 mod rpc;
 mod rules;
 mod support;
