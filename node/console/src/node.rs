@@ -127,7 +127,20 @@ impl Client {
     }
 
     pub async fn call<T: DeserializeOwned>(&self, method: &str, params: Value) -> CallResult<T> {
-        serde_json::from_str(&self.call_raw(method, &params.to_string()).await?).map_err(unreadable)
+        match self.call_raw(method, &params.to_string()).await {
+            Err(error) if error.code == CallError::FORBIDDEN => Err(self.refusal(&error)),
+            result => serde_json::from_str(&result?).map_err(unreadable),
+        }
+    }
+
+    /// A forbidden call as a page reports it. Only an administrator has use for the method's name, so that goes to the log.
+    pub fn refusal(&self, forbidden: &CallError) -> CallError {
+        tracing::warn!("The web console refused a request: {}", forbidden.message);
+        let message = format!(
+            "The user {} lacks a permission for this. Ask the node's administrator, who finds it named in the node's log.",
+            self.user
+        );
+        CallError::new(CallError::FORBIDDEN, message)
     }
 
     /// Calls a method without parameters.

@@ -114,6 +114,8 @@ async fn send_states(topic: Topic, feed: &Feed, client: &Client, sink: &Subscrip
     loop {
         let wallets = match &client.wallet {
             Some(wallet) => vec![wallet.clone()],
+            // Each refusal would add a line to the log.
+            None if !client.may_call("listwallets") => Vec::new(),
             None => client.loaded_wallets().await.unwrap_or_default(),
         };
         let state = match topic {

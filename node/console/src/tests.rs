@@ -373,7 +373,7 @@ async fn the_whitelist_applies_to_pages_forms_calls_and_subscriptions() {
     let login = fixture.log_in("viewer").await;
     assert_eq!(fixture.get(&login, "/audit").await.status, 403);
     let reply = fixture.submit(&login, "/approvals/approve", "id=01").await;
-    assert!(reply.text.contains("does not allow the user viewer to call approvesigning"));
+    assert!(reply.text.contains("The user viewer lacks a permission") && !reply.text.contains("approvesigning"));
     let mut socket = fixture.connect(&[VIEWER]).await.unwrap();
     for topic in ["blocks", "transactions", "approvals", "members", "progress"] {
         assert_eq!(socket.call(&format!("subscribe{topic}")).await["error"]["code"], CallError::FORBIDDEN, "{topic}");
@@ -421,7 +421,7 @@ async fn an_upload_needs_a_login_its_token_the_permission_and_a_file() {
         let headers = [("Cookie", cookie), ("Origin", &fixture.origin)];
         assert_eq!(fixture.request("POST /recovery/verify", &headers, "csrf=0\nfile").await.status, status);
     }
-    assert!(fixture.submit(&viewer, "/recovery/restore", "\nfile").await.text.contains("to call restorewallet"));
+    assert!(fixture.submit(&viewer, "/recovery/restore", "\nfile").await.text.contains("lacks a permission"));
     assert!(fixture.submit(&admin, "/recovery/verify", "\n").await.text.contains("No file arrived"));
     let checks = || fixture.node.calls.lock().iter().filter(|(method, _)| method == "verifysharebackup").count();
     assert_eq!(checks(), 0);

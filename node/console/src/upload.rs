@@ -90,7 +90,7 @@ impl Upload {
     /// Stores the file, if the user may call the method that is to read it.
     pub async fn store(&mut self, method: &str) -> CallResult<PrivateFile> {
         if !self.page.rpc.may_call(method) {
-            return Err(CallError::forbidden(&self.page.rpc.user, method));
+            return Err(self.page.rpc.refusal(&CallError::forbidden(&self.page.rpc.user, method)));
         }
         let failed = |error| CallError::internal(format!("The file could not be stored on the node: {error}"));
         let stored = PrivateFile::new(&self.page.app).map_err(failed)?;

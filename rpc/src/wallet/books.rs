@@ -5,6 +5,7 @@ mod address_book;
 mod bip329;
 mod coins;
 mod dates;
+mod joint;
 mod listing;
 pub(super) mod memos;
 mod notes;
@@ -12,6 +13,7 @@ mod paging;
 mod search;
 mod statement;
 mod summary;
+mod versions;
 
 use crate::local;
 use crate::table::{Arg, Kind, Method};

@@ -36,9 +36,11 @@ pub(super) fn plus(amount: bitcoin::Amount) -> SignedAmount {
 
 /// What leaves this wallet as fee, as a number below zero; nothing for a transaction that spends none of our coins.
 pub(super) fn fee(tx: &WalletTx) -> Option<SignedAmount> {
-    if !tx.is_from_me() {
-        return None;
-    }
+    outputs_less_debit(tx).filter(|_| tx.is_from_me())
+}
+
+/// Core's "fee" of a transaction that spends a coin of the wallet.
+pub(super) fn outputs_less_debit(tx: &WalletTx) -> Option<SignedAmount> {
     let paid: u64 = tx.tx.output.iter().map(|output| output.value.to_sat()).fold(0, u64::saturating_add);
     let paid = SignedAmount::from_sat(i64::try_from(paid).unwrap_or(i64::MAX));
     paid.checked_sub(plus(tx.debit))

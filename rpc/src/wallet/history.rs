@@ -90,7 +90,7 @@ fn unknown() -> RpcError {
 }
 
 fn describe(ledger: &dyn Ledger, tx: &WalletTx, txid: Txid, style: &Style<'_>) -> Value {
-    let fee = entries::fee(tx);
+    let fee = entries::outputs_less_debit(tx).filter(|_| tx.spends_own_coin(ledger));
     // Before it may be spent a coinbase is worth nothing, as in Core's sum.
     let credit = if tx.tx.is_coinbase() && (tx.immature || tx.confirmations < 1) { Amount::ZERO } else { tx.credit };
     let net = entries::plus(credit).to_sat().saturating_sub(entries::plus(tx.debit).to_sat());

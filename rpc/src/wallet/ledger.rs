@@ -1,7 +1,7 @@
 //! The real wallet's records, as [`Ledger`] shows them.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -87,6 +87,19 @@ impl Ledger for Wallet {
         let _ = self.ledger().newest_paying(&scripts, &next).try_for_each(|found| take(outline(&found)));
     }
 
+    fn outlines_for_payees(
+        &self,
+        list: &[(&Script, Amount)],
+        scripts: &[&Script],
+        take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>,
+    ) {
+        let _ = self
+            .ledger()
+            .earlier_payments(list, scripts, self.keys())
+            .iter()
+            .try_for_each(|found| take(outline(found)));
+    }
+
     fn tallies(&self, scripts: &[&Script], counted: Counted) -> Vec<Option<Tally>> {
         self.ledger().tallies(scripts, counted)
     }
@@ -104,7 +117,7 @@ impl Ledger for Wallet {
         listed.filter_map(|(coin, record)| Some((coin, record.tx.output.get(coin.vout as usize)?.value))).collect()
     }
 
-    fn reserved_and_locked(&self) -> (Amount, Amount) {
+    fn reserved_and_locked(&self, held: &BTreeSet<OutPoint>) -> (Amount, Amount) {
         let (ledger, locks) = (self.ledger(), self.locks());
         let value = |coin: OutPoint| {
             let (record, output) = (ledger.get(&coin.txid)?, ledger.own_output(coin)?);
@@ -112,8 +125,9 @@ impl Ledger for Wallet {
             (self.is_trusted(record) && !(is_used || ledger.is_immature(record) || ledger.is_spent(coin)))
                 .then_some(output.value)
         };
-        let locked = locks.locked().filter(|coin| !locks.is_claimed(*coin));
-        (locks.claims().into_values().flatten().filter_map(value).sum(), locked.filter_map(value).sum())
+        let reserved = BTreeSet::from_iter(locks.claims().into_values().flatten().chain(held.iter().copied()));
+        let locked = locks.locked().filter(|coin| !reserved.contains(coin)).filter_map(value).sum();
+        (reserved.into_iter().filter_map(value).sum(), locked)
     }
 
     fn recipients_named(&self, name: &str, count: usize) -> Vec<ScriptBuf> {
@@ -188,6 +202,18 @@ impl Ledger for Wallet {
 
     fn conflicts(&self, txid: &Txid) -> Vec<Txid> {
         self.ledger().find(txid).into_iter().flat_map(|record| self.ledger().conflicts(&record)).collect()
+    }
+
+    fn may_conflict(&self, txid: &Txid) -> bool {
+        self.ledger().may_conflict(txid)
+    }
+
+    fn comments_of_rivals(&self) -> Vec<(Txid, String)> {
+        self.ledger().unconfirmed_rivals().filter_map(|record| Some((record.txid, record.comment.clone()?))).collect()
+    }
+
+    fn zero_coin_spenders(&self) -> BTreeSet<Txid> {
+        self.ledger().zero_coin_spenders(self.keys())
     }
 
     fn is_mine(&self, script: &Script) -> bool {

@@ -158,11 +158,8 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     select::ensure_unlocked(wallet)?;
     draft.check(wallet, replaces).await?;
     let network = ctx.wallets()?.network();
-    let mut memos = Memos::read(options.member("notes"), &draft.tx, network)?;
+    let memos = Memos::read(options.member("notes"), &draft.tx, network)?;
     if draft.review.coins.iter().all(|coin| coin.script_pubkey.is_witness_program()) {
-        if let Some(replaced) = replaces {
-            select::query(wallet, |ledger| memos.inherit(ledger, replaced))?;
-        }
         memos.write(wallet, &draft.tx).await?;
     } else {
         note.comment = memos.added_to(note.comment.take(), network)?;

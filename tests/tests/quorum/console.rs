@@ -183,7 +183,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
     browser.click(second, "Log in");
     browser.wait_for(second, "#stats", "101");
     click(&mut browser, second, "Audit log");
-    browser.wait_for(second, "main", "does not allow the user user1 to call getauditlog");
+    browser.wait_for(second, "main", "The user user1 lacks a permission");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The wallet's balance over time, as a step chart.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use bitcoin::SignedAmount;
@@ -16,9 +17,13 @@ const LEAD: f64 = 30.0;
 /// The balance before the first entry, and after each second in which it changed. It is worked out backwards from the
 /// current balance, so the rows of `listhistory` may be only the newest ones.
 fn history(entries: &[Entry], current: SignedAmount) -> (SignedAmount, Vec<(i64, SignedAmount)>) {
-    let counted = entries.iter().filter(|row| row.status.counts_toward_balance());
-    let mut changes: Vec<_> = counted.map(|row| (row.time, row.amount)).collect();
-    changes.sort_by_key(|(time, _)| *time);
+    let mut counted = Vec::from_iter(entries.iter().rev().filter(|row| row.status.counts_toward_balance()));
+    // Block times can run backwards. In their order, a payment could precede the deposit that it spends.
+    counted.sort_by_key(|row| Reverse(row.confirmations));
+    let changes = Vec::from_iter(counted.into_iter().scan(0, |latest, row| {
+        *latest = row.time.max(*latest);
+        Some((*latest, row.amount))
+    }));
     let (mut balance, mut steps) = (current, Vec::new());
     for (time, change) in changes.into_iter().rev() {
         if steps.last().is_none_or(|(later, _)| *later != time) {
@@ -72,5 +77,14 @@ mod tests {
         let entries = [row(20, -5, "replaced"), row(20, -6, "unconfirmed"), row(10, 10, "confirmed")];
         let btc = |whole: i64| SignedAmount::ONE_BTC * whole;
         assert_eq!(history(&entries, btc(11)), (btc(7), vec![(10, btc(17)), (20, btc(11))]));
+    }
+
+    #[test]
+    fn a_block_with_an_earlier_time_still_follows_its_parent() {
+        let entries = [(10, -4, 1), (20, 5, 2)].map(|(time, amount, depth)| {
+            let row = json!({"time": time, "amount": amount, "confirmations": depth, "status": "confirmed"});
+            serde_json::from_value(row).unwrap()
+        });
+        assert_eq!(history(&entries, SignedAmount::ONE_BTC), (SignedAmount::ZERO, vec![(20, SignedAmount::ONE_BTC)]));
     }
 }

@@ -1,7 +1,9 @@
 //! The part of a loaded wallet's RPC interface that concerns what the members share.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
-use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
+use bitcoin::{Amount, Block, BlockHash, OutPoint, Script, ScriptBuf, Txid};
 use keyless_cosigner::peer_name;
 use keyless_rpc::wallet::backend::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, Result, SharedWallet};
 
@@ -9,6 +11,7 @@ use crate::database::DatabaseError;
 use crate::replication::LabelSource;
 use crate::replication::confirmations::Confirmations;
 use crate::rpc::handle::Handle;
+use crate::rpc::requests::held_by_others;
 
 #[async_trait]
 impl SharedWallet for Handle {
@@ -50,6 +53,12 @@ impl SharedWallet for Handle {
 
     async fn write_notes(&self, notes: Vec<(Noted, String)>) -> Result<()> {
         self.run(async move |loaded| loaded.wallet().write_notes(&notes).map_err(DatabaseError::from)).await
+    }
+
+    fn held_by_others(&self) -> (BTreeSet<OutPoint>, Amount) {
+        let keys = self.wallet.keys();
+        keys.map(|keys| held_by_others(&self.wallet.ledger, &keys.share_state, self.node.chain.now()))
+            .unwrap_or_default()
     }
 
     fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)> {

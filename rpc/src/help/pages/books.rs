@@ -84,7 +84,7 @@ pub(super) const PAGES: &[Page] = &[
         .details(&["The four amounts add up to the trusted balance of getbalances."])
         .returns(&[record(&[
             amount("available", "What a new payment can spend in BTC, its fee included."),
-            amount("reserved", "The coins of this member's payments that are being approved or signed."),
+            amount("reserved", "The coins of any member's waiting payments, and of those that this member is having signed."),
             amount("locked", "The other coins that are locked."),
             amount("nonmempool", "The coins that transactions outside the mempool spend."),
         ])])
@@ -134,7 +134,9 @@ pub(super) const PAGES: &[Page] = &[
         ])])
         .examples(&["[]", r#"[{"purpose":"send","search":"ann"}]"#]),
     page("setnote")
-        .details(&["All members share the notes. A transaction's note is its \"comment\" in gettransaction."])
+        .details(&["All members share the notes. A transaction's note is its \"comment\" in gettransaction.",
+            "In getnotes, listhistory, listcoins and the exports, a note also shows on the payment's other versions, such as a \
+             fee bump. Changing or removing it there changes it for all of them."])
         .params(&[
             NOTED,
             param("note", "The text, of at most 10000 bytes. An empty one removes the note."),
@@ -155,6 +157,8 @@ pub(super) const PAGES: &[Page] = &[
             "Each payment, receipt and fee has one row, dated by its block. Replaced and unconfirmed transactions have \
              none, and a transfer within the wallet has only its fee. The amounts add up to closing_balance minus \
              opening_balance.",
+            "A block with an earlier time than one before it in the statement takes that later time, so every period closes \
+             with the balance after some block.",
             "Text that a spreadsheet would run as a formula gets an apostrophe in front.",
         ])
         .params(&[FROM, TO])
@@ -163,6 +167,7 @@ pub(super) const PAGES: &[Page] = &[
             amount("closing_balance", "The same after the last day."),
             number("unconfirmed", "How many of the wallet's transactions still wait for a block."),
             string("csv", "The rows, after a header."),
+            strings("warnings", "Why the balances may be wrong, as in getwalletinfo.").optional(),
         ])])
         .examples(&[r#"["2025-01-01","2025-03-31"]"#]),
     page("exportlabels").returns(&[string("", "One JSON object on each line, of type addr, tx or output.")]),

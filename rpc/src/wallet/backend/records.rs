@@ -1,6 +1,6 @@
 //! One wallet's records: balances, coins, transactions, addresses, descriptors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -172,6 +172,11 @@ impl WalletTx {
     pub fn is_from_me(&self) -> bool {
         self.debit > Amount::ZERO
     }
+
+    /// Unlike [`Self::is_from_me`], also true if the coins have no value.
+    pub(crate) fn spends_own_coin(&self, ledger: &dyn Ledger) -> bool {
+        self.is_from_me() || self.tx.input.iter().any(|input| ledger.own_output(&input.previous_output).is_some())
+    }
 }
 
 /// The part of a [`WalletTx`] that costs no lookup, for a search through the whole history.
@@ -287,6 +292,16 @@ pub trait Ledger {
     fn outlines_for_label(&self, _label: &str, take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>) {
         self.outlines(take);
     }
+    /// Like [`Self::outlines`], but may leave out all except these of the wallet's payments that have confirmed or still can: the
+    /// latest of exactly this list, and one to each address that is among the scripts or resembles one of them.
+    fn outlines_for_payees(
+        &self,
+        _list: &[(&Script, Amount)],
+        _scripts: &[&Script],
+        take: &mut dyn FnMut(Outline<'_>) -> ControlFlow<()>,
+    ) {
+        self.outlines(take);
+    }
     /// Those of [`Self::txids`] whose confirmations, without their sign, are below `depth`.
     fn shallower_than(&self, depth: i64) -> Vec<Txid> {
         let is_shallow = |txid: &Txid| self.confirmations(txid).is_some_and(|found| found.abs() < depth);
@@ -320,9 +335,12 @@ pub trait Ledger {
         coins.into_iter().map(|coin| (coin.outpoint, coin.amount)).collect()
     }
     /// The parts of the trusted balance that payments under way have reserved, and that are locked. No coin is in both.
-    fn reserved_and_locked(&self) -> (Amount, Amount) {
-        let unspent = self.locked_coins().into_iter().filter(|coin| self.coin(coin) != CoinState::Spent);
-        (Amount::ZERO, unspent.filter_map(|coin| Some(self.own_output(&coin)?.value)).sum())
+    /// `held` are the coins of other members' payments.
+    fn reserved_and_locked(&self, held: &BTreeSet<OutPoint>) -> (Amount, Amount) {
+        let value =
+            |coin: &OutPoint| Some(self.own_output(coin).filter(|_| self.coin(coin) != CoinState::Spent)?.value);
+        let locked = self.locked_coins();
+        (held.iter().filter_map(value).sum(), locked.iter().filter(|coin| !held.contains(coin)).filter_map(value).sum())
     }
     /// Up to `count` recipients of the address book that have this name.
     fn recipients_named(&self, name: &str, count: usize) -> Vec<ScriptBuf> {
@@ -362,6 +380,21 @@ pub trait Ledger {
     /// [`WalletTx::wallet_conflicts`] alone.
     fn conflicts(&self, txid: &Txid) -> Vec<Txid> {
         self.transaction(txid, false).map(|found| found.wallet_conflicts).unwrap_or_default()
+    }
+    /// False only if [`Self::conflicts`] is empty. Cheap enough to ask about every transaction.
+    fn may_conflict(&self, txid: &Txid) -> bool {
+        !self.conflicts(txid).is_empty()
+    }
+    /// The comments of the transactions outside a block that [may conflict](Self::may_conflict).
+    fn comments_of_rivals(&self) -> Vec<(Txid, String)> {
+        let comment = |txid| Some((txid, self.transaction(&txid, false).filter(|tx| tx.block.is_none())?.comment?));
+        self.txids().into_iter().filter(|txid| self.may_conflict(txid)).filter_map(comment).collect()
+    }
+    /// The transactions that spend a coin of the wallet that has no value.
+    fn zero_coin_spenders(&self) -> BTreeSet<Txid> {
+        let is_zero = |coin: &OutPoint| self.own_output(coin).is_some_and(|output| output.value == Amount::ZERO);
+        let spends = |found: WalletTx| found.tx.input.iter().any(|input| is_zero(&input.previous_output));
+        self.txids().into_iter().filter(|txid| self.transaction(txid, false).is_some_and(spends)).collect()
     }
     fn is_mine(&self, script: &Script) -> bool;
     /// Ours, but in no one's address book: change, or at least not given out.

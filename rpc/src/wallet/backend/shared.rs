@@ -1,7 +1,9 @@
 //! What a wallet knows together with the other members of its quorum.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
-use bitcoin::{Block, BlockHash, Script, ScriptBuf, Txid};
+use bitcoin::{Amount, Block, BlockHash, OutPoint, Script, ScriptBuf, Txid};
 
 pub use tss_wallet::wallet::notes::Noted;
 pub use tss_wallet::wallet::requests::ReceiveRequest;
@@ -53,6 +55,10 @@ pub trait SharedWallet: Send + Sync {
     async fn note_origin(&self, subject: Noted) -> Result<Option<NoteOrigin>>;
     /// Sets notes on transactions that the wallet has, and on their outputs. An empty text removes a note.
     async fn write_notes(&self, notes: Vec<(Noted, String)>) -> Result<()>;
+    /// The coins that other members' waiting payments spend, and the least that they need from coins not named to this member.
+    fn held_by_others(&self) -> (BTreeSet<OutPoint>, Amount) {
+        (BTreeSet::new(), Amount::ZERO)
+    }
     /// Oldest first.
     fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)>;
     /// Sets or removes the request of one of the wallet's addresses. Its time is set to now.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bitcoin::{Network, OutPoint, ScriptBuf};
 
 use super::notes::{self, MAX_NOTE_BYTES};
+use super::versions::Notes;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::RpcError;
@@ -21,18 +22,24 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
         let addresses = ledger.address_book().into_iter().filter(|entry| !entry.label.is_empty()).filter_map(|entry| {
             Some(record("addr", params::address_of(&entry.script, network)?.to_string()).with("label", entry.label))
         });
-        let mut comments = Vec::new();
+        let (mut comments, mut notes) = (Vec::new(), BTreeMap::from_iter(ledger.output_notes()));
         ledger.outlines(&mut |outline| {
-            comments.extend(outline.comment.map(|text| record("tx", outline.txid.to_string()).with("label", text)));
+            let (txid, mut comment) = (outline.txid, outline.comment.map(str::to_owned));
+            // Another wallet knows only the version that confirms.
+            let of_versions = ledger.may_conflict(&txid).then(|| Notes::find(ledger, txid)).flatten();
+            for (vout, _, text) in of_versions.iter().flat_map(|found| found.shown(outline.outputs.len())) {
+                match vout {
+                    Some(vout) => _ = notes.insert(OutPoint { txid, vout }, text),
+                    None => comment = Some(text),
+                }
+            }
+            comments.extend(comment.map(|text| record("tx", txid.to_string()).with("label", text)));
             std::ops::ControlFlow::Continue(())
         });
         comments.reverse();
         let mut outputs: BTreeMap<OutPoint, Value> = BTreeMap::new();
         // A payment that was never signed can have left notes.
-        let notes = ledger
-            .output_notes()
-            .into_iter()
-            .filter(|(output, _)| notes::exists(ledger, Noted::Transaction(output.txid)));
+        let notes = notes.into_iter().filter(|(output, _)| notes::exists(ledger, Noted::Transaction(output.txid)));
         let notes = notes.map(|(output, text)| (output, "label", Value::from(text)));
         let locks = ledger.locked_coins().into_iter().map(|coin| (coin, "spendable", Value::from(false)));
         for (output, key, value) in notes.chain(locks) {

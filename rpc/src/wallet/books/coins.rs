@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use bitcoin::{Amount, OutPoint};
 
 use super::paging::Paging;
+use super::versions::output_note;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::json::Value;
@@ -31,7 +32,7 @@ pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
             let out = Value::obj().with("txid", coin.txid).with("vout", coin.vout).with("amount", amount);
             let out = out.with("confirmations", ledger.confirmations(&coin.txid)?);
             let out = out.with_opt("address", params::address_of(&script, network));
-            Some(out.with_opt("label", ledger.label(&script)).with_opt("note", ledger.output_note(&coin)))
+            Some(out.with_opt("label", ledger.label(&script)).with_opt("note", output_note(ledger, coin)))
         });
         Value::obj().with("coins", Value::arr(rows)).with("more", more).with("count", count).with("total", total)
     })
@@ -39,17 +40,19 @@ pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
 
 pub(super) async fn getavailablebalance(ctx: Ctx, _args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
+    let (held, unnamed) = wallet.shared().map(|shared| shared.held_by_others()).unwrap_or_default();
     select::query(wallet.as_ref(), |ledger| {
-        let (balances, (reserved, locked)) = (ledger.balances(0, true, true), ledger.reserved_and_locked());
+        let (balances, (reserved, locked)) = (ledger.balances(0, true, true), ledger.reserved_and_locked(&held));
         let unsent = if balances.nonmempool.is_negative() {
             balances.trusted.checked_sub(ledger.balances(0, true, false).trusted).unwrap_or_default()
         } else {
             Amount::ZERO
         };
-        let available = balances.trusted.checked_sub(reserved + locked + unsent).unwrap_or_default();
+        let free = balances.trusted.checked_sub(reserved + locked + unsent).unwrap_or_default();
+        let unnamed = unnamed.min(free);
         Value::obj()
-            .with("available", available)
-            .with("reserved", reserved)
+            .with("available", free - unnamed)
+            .with("reserved", reserved + unnamed)
             .with("locked", locked)
             .with("nonmempool", unsent)
     })

@@ -1,14 +1,16 @@
 //! `listhistory`: one row for each transaction, also for those that pay only change.
 
-use std::collections::HashSet;
+use std::cell::OnceCell;
+use std::collections::{BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 
-use bitcoin::{Network, OutPoint, ScriptBuf, TxOut, Txid};
+use bitcoin::{Network, ScriptBuf, TxOut, Txid};
 
 use super::dates;
 use super::paging::{Paging, one_of};
 use super::search::Word;
 use super::summary::{self, CATEGORIES, Flow, STATUSES, Summary};
+use super::versions::Notes;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::json::Value;
@@ -16,11 +18,13 @@ use crate::table::RpcResult;
 use crate::wallet::backend::{Ledger, Outline};
 use crate::wallet::{params, select};
 
-/// A word, with the addresses whose labels and the transactions whose outputs' notes contain it.
+/// A word, with the addresses whose labels and the transactions whose notes contain it.
 struct Sought {
     word: Word,
     labelled: HashSet<ScriptBuf>,
     noted: HashSet<Txid>,
+    /// The rivals of the transactions whose notes contain it, which may show those notes.
+    rivals: HashSet<Txid>,
 }
 
 impl Sought {
@@ -28,17 +32,33 @@ impl Sought {
         if words.is_empty() {
             return Vec::new();
         }
-        let notes = ledger.output_notes();
-        let sought = |word: Word| Self {
-            labelled: ledger.find_labels(&|_, label| word.is_in(label)).into_iter().map(|entry| entry.script).collect(),
-            noted: notes.iter().filter(|(_, text)| word.is_in(text)).map(|(output, _)| output.txid).collect(),
-            word,
+        let of_outputs = ledger.output_notes().into_iter().map(|(output, text)| (output.txid, text));
+        let notes = Vec::from_iter(of_outputs.chain(ledger.comments_of_rivals()));
+        let sought = |word: Word| {
+            let noted: HashSet<Txid> =
+                notes.iter().filter(|(_, text)| word.is_in(text)).map(|(txid, _)| *txid).collect();
+            Self {
+                labelled: ledger
+                    .find_labels(&|_, label| word.is_in(label))
+                    .into_iter()
+                    .map(|entry| entry.script)
+                    .collect(),
+                rivals: noted
+                    .iter()
+                    .filter(|txid| ledger.may_conflict(txid))
+                    .flat_map(|txid| ledger.conflicts(txid))
+                    .collect(),
+                noted,
+                word,
+            }
         };
         words.into_iter().map(sought).collect()
     }
 
     fn is_in(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
-        let Self { word, labelled, noted } = self;
+        let Self { word, labelled, noted, rivals } = self;
+        let shows_word =
+            |notes: Notes<'_>| notes.shown(outline.outputs.len()).iter().any(|(.., text)| word.is_in(text));
         // The other outputs of a deposit are its sender's business.
         let is_found = |TxOut { value, script_pubkey: script }: &TxOut| {
             (word.is_amount(*value) || labelled.contains(script) || word.starts_address(script))
@@ -50,6 +70,7 @@ impl Sought {
             || word.is_in_id(&outline.txid)
             || noted.contains(&outline.txid)
             || (may_be_in_output && outline.outputs.iter().any(is_found))
+            || (rivals.contains(&outline.txid) && Notes::find(ledger, outline.txid).is_some_and(shows_word))
     }
 }
 
@@ -59,12 +80,15 @@ struct Filter<'a> {
     category: Option<&'a str>,
     status: Option<&'a str>,
     times: Range<u64>,
+    zero_coin_spenders: OnceCell<BTreeSet<Txid>>,
 }
 
 impl Filter<'_> {
     /// Whether another transaction that passes the filter stands for this one.
     fn shows_elsewhere(&self, ledger: &dyn Ledger, outline: &Outline<'_>) -> bool {
-        let may_belong = !outline.is_confirmed || summary::category(ledger, outline) == "cancellation";
+        // A deep page asks about every row that it skips, and few have a rival.
+        let may_belong = ledger.may_conflict(&outline.txid)
+            && (!outline.is_confirmed || outline.outputs.iter().all(|output| ledger.is_mine(&output.script_pubkey)));
         may_belong
             && Summary::of(ledger, outline.txid).is_some_and(|own| {
                 let stands_for_it =
@@ -79,10 +103,12 @@ impl Filter<'_> {
             (false, false) => Summary::of(ledger, outline.txid).is_some_and(|summary| summary.status == status),
             (is_confirmed, wants_confirmed) => is_confirmed && wants_confirmed,
         };
+        let spends_zero_coin =
+            || self.zero_coin_spenders.get_or_init(|| ledger.zero_coin_spenders()).contains(&outline.txid);
         self.times.contains(&outline.time)
             && self.status.is_none_or(has_status)
             && self.words.iter().all(|word| word.is_in(ledger, outline))
-            && self.category.is_none_or(|category| category == summary::category(ledger, outline))
+            && self.category.is_none_or(|category| category == summary::category(ledger, outline, spends_zero_coin))
     }
 }
 
@@ -96,7 +122,13 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
     let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
     let times = dates::range(options.member("from").as_str(), options.member("to").as_str())?;
     select::query(wallet.as_ref(), |ledger| {
-        let filter = Filter { words: Sought::all(ledger, Word::all(options, network)), category, status, times };
+        let filter = Filter {
+            words: Sought::all(ledger, Word::all(options, network)),
+            category,
+            status,
+            times,
+            zero_coin_spenders: OnceCell::new(),
+        };
         let (mut rows, mut more) = (Vec::new(), false);
         let mut take = |outline: Outline<'_>| {
             if !filter.admits(ledger, &outline)
@@ -135,12 +167,13 @@ fn versions(ledger: &dyn Ledger, summary: &Summary) -> Value {
 
 fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network) -> Value {
     let versions = (is_grouped && !summary.tx.wallet_conflicts.is_empty()).then(|| versions(ledger, &summary));
+    let notes = Notes::of(ledger, summary.txid, &summary.tx);
     let flows = summary.flows.iter().map(|Flow { script, vout, amount }| {
         Value::obj()
             .with_opt("vout", *vout)
             .with_opt("address", script.as_ref().and_then(|script| params::address_of(script, network)))
             .with_opt("label", script.as_ref().and_then(|script| ledger.label(script)))
-            .with_opt("note", vout.and_then(|vout| ledger.output_note(&OutPoint::new(summary.txid, vout))))
+            .with_opt("note", vout.and_then(|vout| notes.of_output(vout)))
             .with("amount", *amount)
     });
     Value::obj()
@@ -153,7 +186,7 @@ fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network
         .with_opt("fee", summary.fee)
         .with("vsize", summary.tx.tx.vsize())
         .with("details", Value::arr(flows))
-        .with_opt("comment", summary.tx.comment)
+        .with_opt("comment", notes.comment())
         .with_opt("replaces_txid", summary.replaces)
         .with_opt("replaced_by_txid", summary.replaced_by)
         .with_opt("versions", versions)

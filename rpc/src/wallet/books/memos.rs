@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use bitcoin::{Network, OutPoint, ScriptBuf, Transaction, Txid};
+use bitcoin::{Network, OutPoint, ScriptBuf, Transaction};
 
 use super::notes::{self, MAX_NOTE_BYTES};
 use crate::args;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::wallet::backend::{Ledger, Noted, Result, WalletHandle};
+use crate::wallet::backend::{Noted, Result, WalletHandle};
 use crate::wallet::params;
 
 pub(in crate::wallet) struct Memos(BTreeMap<ScriptBuf, String>);
@@ -32,16 +32,6 @@ impl Memos {
             memos.insert(script, text.to_owned());
         }
         Ok(Self(memos))
-    }
-
-    /// Adds the notes of a replaced transaction, for the addresses that have none.
-    pub fn inherit(&mut self, ledger: &dyn Ledger, replaced: Txid) {
-        let Some(found) = ledger.transaction(&replaced, false) else { return };
-        for (vout, output) in (0..).zip(&found.tx.output) {
-            if let Some(text) = ledger.output_note(&OutPoint::new(replaced, vout)) {
-                self.0.entry(output.script_pubkey.clone()).or_insert(text);
-            }
-        }
     }
 
     pub async fn write(&self, wallet: &dyn WalletHandle, tx: &Transaction) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use bitcoin::OutPoint;
 
+use super::versions::{self, Notes};
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::RpcError;
@@ -23,6 +24,7 @@ pub(super) fn exists(ledger: &dyn Ledger, subject: Noted) -> bool {
 }
 
 pub(super) async fn write(wallet: &dyn WalletHandle, notes: Vec<(Noted, String)>) -> Result<()> {
+    let notes = select::query(wallet, |ledger| versions::in_all_versions(ledger, notes))?;
     match wallet.shared() {
         _ if notes.is_empty() => Ok(()),
         Some(shared) => shared.write_notes(notes).await,
@@ -54,16 +56,10 @@ pub(super) async fn getnotes(ctx: Ctx, args: Args) -> RpcResult {
     let txid = args.txid(0, "txid")?;
     let notes = select::query(wallet.as_ref(), |ledger| {
         let found = ledger.transaction(&txid, false)?;
-        let outputs = (0..).take(found.tx.output.len()).filter_map(|vout| {
-            let output = OutPoint { txid, vout };
-            Some((Noted::Output(output), Some(vout), ledger.output_note(&output)?))
-        });
-        Some(Vec::from_iter(
-            found.comment.map(|text| (Noted::Transaction(txid), None, text)).into_iter().chain(outputs),
-        ))
+        Some(Notes::of(ledger, txid, &found).shown(found.tx.output.len()))
     })?;
     let mut rows = Vec::new();
-    for (subject, vout, text) in notes.ok_or_else(unknown_transaction)? {
+    for (vout, subject, text) in notes.ok_or_else(unknown_transaction)? {
         let origin = match wallet.shared() {
             Some(shared) => shared.note_origin(subject).await?,
             None => None,

@@ -1,15 +1,23 @@
 //! `exporthistory`: a statement whose rows add up to the change in the confirmed balance.
+//!
+//! A block may have an earlier time than its parent. So a transaction is dated by the latest time of the wallet's blocks up to its
+//! own. A period is then a run of consecutive blocks, and ends with the balance after one of them.
 
-use bitcoin::{OutPoint, SignedAmount};
+use std::ops::Range;
+
+use bitcoin::{Network, SignedAmount, Txid};
 
 use super::dates;
-use super::summary::{Flow, Summary};
+use super::summary::{Summary, can_confirm};
+use super::versions::Notes;
 use crate::amount;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::json::Value;
 use crate::table::RpcResult;
-use crate::wallet::entries::minus;
+use crate::wallet::backend::Ledger;
+use crate::wallet::entries::{minus, plus};
+use crate::wallet::manage::with_warnings;
 use crate::wallet::{params, select};
 
 const HEADER: &str = "Date (UTC),Transaction,Type,Address,Label,Note,Amount (BTC),Balance (BTC)\r\n";
@@ -29,48 +37,79 @@ fn text_cell(text: &str) -> String {
     if cell.is_empty() { cell } else { format!("\"{}\"", cell.replace('"', "\"\"")) }
 }
 
+#[derive(Default)]
+struct Period {
+    opening: SignedAmount,
+    /// In the order of the chain, each with its date.
+    transactions: Vec<(u64, Txid)>,
+    unconfirmed: u64,
+}
+
+impl Period {
+    fn read(ledger: &dyn Ledger, times: &Range<u64>) -> Self {
+        let (mut period, mut confirmed) = (Self::default(), Vec::new());
+        for txid in ledger.txids() {
+            let Some(tx) = ledger.transaction(&txid, false) else { continue };
+            match tx.block {
+                Some(block) => confirmed.push((block, txid, plus(tx.credit) - plus(tx.debit))),
+                None => period.unconfirmed += u64::from(can_confirm(&tx)),
+            }
+        }
+        confirmed.sort_unstable_by_key(|(block, ..)| (block.height, block.index));
+        let mut date = 0;
+        for (block, txid, net) in confirmed {
+            date = block.time.max(date);
+            if date < times.start {
+                period.opening += net;
+            } else if date < times.end {
+                period.transactions.push((date, txid));
+            }
+        }
+        period
+    }
+
+    /// The CSV, and the balance in its last row.
+    fn rows(&self, ledger: &dyn Ledger, network: Network) -> (String, SignedAmount) {
+        let (mut csv, mut balance) = (HEADER.to_owned(), self.opening);
+        for &(date, txid) in &self.transactions {
+            let Some(summary) = Summary::of(ledger, txid) else { continue };
+            let (date, notes) = (dates::text(date), Notes::of(ledger, txid, &summary.tx));
+            let mut write = |kind: &str, address: &str, label: &str, vout: Option<u32>, change: SignedAmount| {
+                let texts = notes.comment().into_iter().chain(vout.and_then(|vout| notes.of_output(vout)));
+                let note = text_cell(&Vec::from_iter(texts).join(" / "));
+                balance += change;
+                let [change, balance] = [change, balance].map(|amount| amount::signed_to_value(amount).compact());
+                csv += &format!("{date},{txid},{kind},{address},{},{note},{change},{balance}\r\n", text_cell(label));
+            };
+            for flow in &summary.flows {
+                let address = flow.script.as_ref().and_then(|script| params::address_of(script, network));
+                let address = address.map(|address| address.to_string()).unwrap_or_default();
+                let label = flow.script.as_ref().and_then(|script| ledger.label(script));
+                write(summary.category, &address, &label.unwrap_or_default(), flow.vout, flow.amount);
+            }
+            if let Some(fee) = summary.fee {
+                let kind =
+                    if summary.flows.is_empty() { format!("{} fee", summary.category) } else { "fee".to_owned() };
+                write(&kind, "", "", None, minus(fee));
+            }
+        }
+        (csv, balance)
+    }
+}
+
 pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let times = dates::range(args.opt_str(0)?, args.opt_str(1)?)?;
-    let (mut opening, mut unconfirmed, mut listed) = (SignedAmount::ZERO, 0_u64, Vec::new());
-    select::query(wallet.as_ref(), |ledger| {
-        for summary in ledger.txids().into_iter().filter_map(|txid| Summary::of(ledger, txid)) {
-            match summary.tx.block {
-                Some(block) if block.time < times.start => opening += summary.net(),
-                Some(block) if times.contains(&block.time) => {
-                    let label = |flow: &Flow| flow.script.as_ref().and_then(|script| ledger.label(script));
-                    let note = |flow: &Flow| ledger.output_note(&OutPoint::new(summary.txid, flow.vout?));
-                    let labels: Vec<_> = summary.flows.iter().map(|flow| (label(flow), note(flow))).collect();
-                    listed.push(((block.height, block.index), summary, labels));
-                }
-                _ => unconfirmed += u64::from(summary.status == "unconfirmed"),
-            }
-        }
+    // Asked before and after, because a scan may begin or end meanwhile.
+    let earlier_warning = wallet.balance_warning();
+    let statement = select::query(wallet.as_ref(), |ledger| {
+        let period = Period::read(ledger, &times);
+        let (csv, closing) = period.rows(ledger, network);
+        let out = Value::obj().with("opening_balance", period.opening).with("closing_balance", closing);
+        out.with("unconfirmed", period.unconfirmed).with("csv", csv)
     })?;
-    listed.sort_by_key(|(position, ..)| *position);
-    let (mut csv, mut balance) = (HEADER.to_owned(), opening);
-    for (_, summary, labels) in listed {
-        let (date, txid) = (dates::text(summary.time()), summary.txid);
-        let mut write = |kind: &str, address: &str, label: &str, of_output: Option<&str>, change: SignedAmount| {
-            let note =
-                text_cell(&Vec::from_iter(summary.tx.comment.as_deref().into_iter().chain(of_output)).join(" / "));
-            balance += change;
-            let [change, balance] = [change, balance].map(|amount| amount::signed_to_value(amount).compact());
-            csv += &format!("{date},{txid},{kind},{address},{},{note},{change},{balance}\r\n", text_cell(label));
-        };
-        for (flow, (label, note)) in summary.flows.iter().zip(labels) {
-            let address = flow.script.as_ref().and_then(|script| params::address_of(script, network));
-            let address = address.map(|address| address.to_string()).unwrap_or_default();
-            write(summary.category, &address, &label.unwrap_or_default(), note.as_deref(), flow.amount);
-        }
-        if let Some(fee) = summary.fee {
-            let kind = if summary.flows.is_empty() { format!("{} fee", summary.category) } else { "fee".to_owned() };
-            write(&kind, "", "", None, minus(fee));
-        }
-    }
-    let out = Value::obj().with("opening_balance", opening).with("closing_balance", balance);
-    Ok(out.with("unconfirmed", unconfirmed).with("csv", csv))
+    Ok(with_warnings(statement, wallet.balance_warning().or(earlier_warning).as_slice()))
 }
 
 #[cfg(test)]

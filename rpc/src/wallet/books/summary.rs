@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bitcoin::{Amount, ScriptBuf, SignedAmount, TxOut, Txid};
 
+use super::joint;
 use crate::wallet::backend::{Ledger, Outline, WalletTx};
 use crate::wallet::entries::{self, minus, plus};
 
@@ -12,10 +13,34 @@ pub(super) const STATUSES: &[&str] = &["confirmed", "unconfirmed", "replaced", "
 
 /// Money that enters or leaves the wallet.
 pub(super) struct Flow {
-    /// `None` for the wallet's net part in a joint transaction.
+    /// `None` for the part of a joint transaction that belongs to no known recipient.
     pub script: Option<ScriptBuf>,
     pub vout: Option<u32>,
     pub amount: SignedAmount,
+}
+
+impl Flow {
+    fn of((vout, output): (u32, &TxOut), is_receipt: bool) -> Self {
+        let amount = if is_receipt { plus(output.value) } else { minus(output.value) };
+        Self { script: Some(output.script_pubkey.clone()), vout: Some(vout), amount }
+    }
+}
+
+/// The wallet knows neither the other inputs' amounts nor its part of the fee. So a single recipient gets the net amount. Several
+/// get their outputs' amounts, beside a flow for the difference.
+fn joint_flows(ledger: &dyn Ledger, txid: Txid, tx: &WalletTx) -> Vec<Flow> {
+    let net = plus(tx.credit) - plus(tx.debit);
+    let recipients = joint::recipients(ledger, txid, tx).into_iter();
+    let mut flows = Vec::from_iter(recipients.map(|output| Flow::of(output, net.is_positive())));
+    if let [only] = flows.as_mut_slice() {
+        only.amount = net;
+    } else {
+        let amount = flows.iter().fold(net, |rest, flow| rest - flow.amount);
+        flows.push(Flow { script: None, vout: None, amount });
+        // Money enters first, so that a running balance is never negative.
+        flows.sort_by_key(|flow| flow.amount.is_negative());
+    }
+    flows
 }
 
 pub(super) struct Summary {
@@ -35,9 +60,14 @@ fn pays_others(ledger: &dyn Ledger, outputs: &[TxOut]) -> bool {
     outputs.iter().any(|output| !ledger.is_mine(&output.script_pubkey))
 }
 
-/// One of [`CATEGORIES`].
-pub(super) fn category(ledger: &dyn Ledger, outline: &Outline<'_>) -> &'static str {
-    let Some(funding) = outline.own_funding(ledger) else {
+/// One of [`CATEGORIES`]. `spends_own_coin` is asked only about a transaction that spends none of the wallet's money.
+pub(super) fn category(
+    ledger: &dyn Ledger,
+    outline: &Outline<'_>,
+    spends_own_coin: impl FnOnce() -> bool,
+) -> &'static str {
+    let funding = outline.funding.or_else(|| ledger.funding(&outline.txid));
+    let Some(funding) = funding.filter(|funding| funding.debit > Amount::ZERO || spends_own_coin()) else {
         return if outline.is_coinbase { "mined" } else { "receive" };
     };
     let is_payment =
@@ -46,14 +76,14 @@ pub(super) fn category(ledger: &dyn Ledger, outline: &Outline<'_>) -> &'static s
         "joint"
     } else if pays_others(ledger, outline.outputs) {
         "send"
-    } else if ledger.conflicts(&outline.txid).iter().any(is_payment) {
+    } else if ledger.may_conflict(&outline.txid) && ledger.conflicts(&outline.txid).iter().any(is_payment) {
         "cancellation"
     } else {
         "transfer"
     }
 }
 
-fn can_confirm(tx: &WalletTx) -> bool {
+pub(super) fn can_confirm(tx: &WalletTx) -> bool {
     tx.confirmations > 0
         || (tx.confirmations == 0 && !tx.abandoned && tx.mempool_conflicts.is_empty() && !tx.tx.is_coinbase())
 }
@@ -67,7 +97,7 @@ impl Summary {
         let winner = rivals.iter().find(|rival| !is_live && can_confirm(rival));
         let last_rival =
             rivals.iter().filter(|rival| is_live && !can_confirm(rival)).max_by_key(|rival| rival.time_received);
-        let category = category(ledger, &tx.outline(txid));
+        let category = category(ledger, &tx.outline(txid), || tx.spends_own_coin(ledger));
         let status = match winner {
             _ if tx.confirmations > 0 => "confirmed",
             _ if is_live => "unconfirmed",
@@ -76,19 +106,13 @@ impl Summary {
             None if tx.abandoned => "abandoned",
             None => "conflicted",
         };
-        let outputs =
-            (0..).zip(&tx.tx.output).filter(|(_, output)| ledger.is_mine(&output.script_pubkey) != tx.is_from_me());
-        let signed = if tx.is_from_me() { minus } else { plus };
         let flows = if category == "joint" {
-            vec![Flow { script: None, vout: None, amount: plus(tx.credit) - plus(tx.debit) }]
+            joint_flows(ledger, txid, &tx)
         } else {
-            outputs
-                .map(|(vout, output)| Flow {
-                    script: Some(output.script_pubkey.clone()),
-                    vout: Some(vout),
-                    amount: signed(output.value),
-                })
-                .collect()
+            let is_receipt = matches!(category, "receive" | "mined");
+            let outputs =
+                (0..).zip(&tx.tx.output).filter(|(_, output)| ledger.is_mine(&output.script_pubkey) == is_receipt);
+            outputs.map(|output| Flow::of(output, is_receipt)).collect()
         };
         Some(Self {
             txid,

@@ -1,0 +1,76 @@
+//! What a payer is told beforehand: what is unusual, and how much is available.
+
+use std::sync::Arc;
+
+use bitcoin::{OutPoint, Psbt, ScriptBuf};
+use keyless_sim::chain::FakeChain;
+use keyless_sim::cluster::{Cluster, Node};
+use keyless_sim::rpc::Client;
+use serde_json::{Value, json};
+use tss_wallet::wallet::keychain::AddressType;
+
+use crate::support::office::{Office, a_while};
+use crate::support::transactions::{foreign_coin, sat, spend, stranger};
+
+fn psbt(coins: &[OutPoint], outputs: &[(&ScriptBuf, u64)]) -> Value {
+    json!(Psbt::from_unsigned_tx(spend(coins, outputs)).unwrap().to_string())
+}
+
+#[keyless_sim::test]
+async fn a_review_knows_the_oldest_payment_and_follows_the_chain() {
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    node.create("w").await.unwrap();
+    let own = node.wallet("w").new_address("", AddressType::Bech32).await.unwrap().script_pubkey();
+    let [old, in_deposit, in_joint, later] = [0, 1, 2, 3].map(stranger);
+    let deposit = spend(&[foreign_coin(0)], &[vec![(&own, 9_000); 5], vec![(&in_deposit, 8_000)]].concat());
+    let coins = [0, 1, 2, 3, 4].map(|vout| OutPoint::new(deposit.compute_txid(), vout));
+    let joint = spend(&[coins[1], foreign_coin(1)], &[(&in_joint, 8_000)]);
+    chain.mine_only(&[deposit, spend(&[coins[0]], &[(&old, 8_000)]), joint]);
+    chain.mine_only(&[spend(&[coins[2]], &vec![(&stranger(4), 0); 21_000])]);
+
+    let client = Client::new(&node.manager, &chain, "clerk");
+    let unusual = async |script: &ScriptBuf, amount: u64| {
+        let review = client.call("reviewpsbt", json!([psbt(&[coins[4]], &[(script, amount)])])).await.unwrap();
+        Vec::from_iter(review["unusual"].as_array().unwrap().iter().map(|finding| finding["type"].clone()))
+    };
+    assert!(unusual(&old, 7_000).await.is_empty());
+    assert_eq!(unusual(&old, 8_000).await, ["repeated"]);
+    let lookalike = ScriptBuf::from_bytes([&old.as_bytes()[..6], &[0; 16]].concat());
+    assert_eq!(unusual(&lookalike, 8_000).await, ["lookalike", "first_payment"]);
+    for script in [&in_deposit, &in_joint, &later] {
+        assert_eq!(unusual(script, 8_000).await, ["first_payment"]);
+    }
+
+    chain.mine_only(&[spend(&[coins[3]], &[(&later, 8_000)])]);
+    assert_eq!(unusual(&later, 8_000).await, ["repeated"]);
+    chain.disconnect_tip(false);
+    chain.mine_only(&[spend(&[coins[3]], &[(&own, 8_000)])]);
+    assert_eq!(unusual(&later, 8_000).await, ["first_payment"]);
+}
+
+#[keyless_sim::test]
+async fn a_waiting_payment_holds_its_coins_on_every_member() {
+    let office = Office(Cluster::with_wallet(3).await);
+    for (member, action) in [(1, "ask"), (2, "refuse")] {
+        office.set_action(member, action).await;
+    }
+    let coins = office.deposit(&[100_000; 20]).await;
+    let expect = async |available: i64, reserved: i64| {
+        a_while().await;
+        for member in 0..3 {
+            let funds = office.call(member, "getavailablebalance", json!([])).await;
+            assert_eq!([&funds["available"], &funds["reserved"]].map(sat), [available, reserved], "member {member}");
+        }
+    };
+    // The record of a request names only 16 coins.
+    let session = office.send(0, &psbt(&coins[..18], &[(&stranger(0), 1_790_000)])).await;
+    expect(200_000, 1_800_000).await;
+    office.call(0, "abortsigningsession", json!([session])).await;
+    expect(2_000_000, 0).await;
+
+    office.send(0, &psbt(&coins[19..], &[(&stranger(1), 9_000), (&office.own_script().await, 90_000)])).await;
+    expect(1_900_000, 100_000).await;
+    office.approve(1).await;
+    expect(1_990_000, 0).await;
+}

@@ -1,0 +1,90 @@
+//! Questions of the books that would otherwise read the whole history: earlier payments, and replaced transactions.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bitcoin::{Amount, OutPoint, Script, Txid};
+use itertools::Itertools;
+
+use super::Ledger;
+use super::outline::Outline;
+use super::payees::{AddressEnds, Lookalikes, Payees};
+use crate::wallet::keychain::Keychains;
+use crate::wallet::record::{Funding, TxRecord};
+
+/// How many payments of the same list are returned. The newest may be those that a draft replaces.
+const MAX_REPEATS: usize = 8;
+
+/// Anyone can put an address into a deposit or a joint transaction.
+fn is_own(funding: Funding) -> bool {
+    !funding.has_foreign_input
+}
+
+impl Ledger {
+    /// False if the transaction has no [conflicts](Self::conflicts). Reads nothing from the archive.
+    pub fn may_conflict(&self, txid: &Txid) -> bool {
+        self.contested.contains(txid)
+    }
+
+    /// The transactions outside a block that [may conflict](Self::may_conflict), in no order.
+    pub fn unconfirmed_rivals(&self) -> impl Iterator<Item = &TxRecord> {
+        self.contested.iter().filter_map(|txid| self.records.loaded(txid)).filter(|record| !record.is_confirmed())
+    }
+
+    /// The transactions that spend a coin of the wallet that has no value.
+    pub fn zero_coin_spenders(&self, keys: &Keychains) -> BTreeSet<Txid> {
+        self.with_payees(keys, |payees| {
+            let coins = payees.zero_coins.iter().filter(|coin| self.own_output(**coin).is_some());
+            coins.flat_map(|coin| self.records.spenders(*coin)).collect()
+        })
+    }
+
+    /// Some of the wallet's payments that have confirmed or still can, newest first: the latest of exactly this `list`, and one
+    /// to each address that is among `scripts` or resembles one of them.
+    pub fn earlier_payments(
+        &self,
+        list: &[(&Script, Amount)],
+        scripts: &[&Script],
+        keys: &Keychains,
+    ) -> Vec<Outline<'_>> {
+        let wanted = Lookalikes::among(scripts.iter().map(|script| AddressEnds::of(script, keys.network())));
+        let mut read = HashMap::new();
+        let mut accept = |txid: Txid| read.entry(txid).or_insert_with(|| self.live_payment(&txid)).is_some();
+        self.with_payees(keys, |payees| {
+            payees.offer_alike(&wanted, &mut accept);
+            payees.paying(list).into_iter().filter(|txid| accept(*txid)).take(MAX_REPEATS).for_each(drop);
+        });
+        read.into_values().flatten().sorted_unstable_by_key(|found| (found.order, found.txid)).rev().collect()
+    }
+
+    fn live_payment(&self, txid: &Txid) -> Option<Outline<'_>> {
+        let record = self.find(txid).filter(|record| record.is_live() && is_own(self.funding(record)))?;
+        self.records.outline(record.order, txid)
+    }
+
+    fn with_payees<T>(&self, keys: &Keychains, read: impl FnOnce(&Payees) -> T) -> T {
+        let mut slot = self.records.payees.lock();
+        let payees = slot.get_or_insert_with(|| {
+            let mut payees = Payees::default();
+            self.newest_first().for_each(|outline| self.add_payees(&mut payees, &outline, keys));
+            payees
+        });
+        for record in std::mem::take(&mut payees.changed).iter().unique().filter_map(|txid| self.find(txid)) {
+            self.add_payees(payees, &Outline::of(&record, None), keys);
+        }
+        read(payees)
+    }
+
+    fn add_payees(&self, payees: &mut Payees, outline: &Outline<'_>, keys: &Keychains) {
+        let outputs = || outline.outputs.iter().map(|output| (output.script_pubkey.as_script(), output.value));
+        let zero = (0..).zip(outputs()).filter(|(_, (script, value))| *value == Amount::ZERO && keys.is_mine(script));
+        payees.zero_coins.extend(zero.map(|(vout, _)| OutPoint::new(outline.txid, vout)));
+        if outline.funding.is_some_and(|funding| !is_own(funding)) {
+            return;
+        }
+        let list = outputs().filter(|(script, _)| !script.is_op_return() && !keys.is_mine(script)).collect_vec();
+        let look_up = || self.find(&outline.txid).map(|record| self.funding(&record));
+        if !list.is_empty() && outline.funding.or_else(look_up).is_some_and(is_own) {
+            payees.add(outline.txid, outline.order, &list, keys.network());
+        }
+    }
+}
