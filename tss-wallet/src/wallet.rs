@@ -15,6 +15,7 @@
 //! | [`record`] | one wallet transaction and its state |
 //! | [`ledger`] | all of them, their conflicts and spends; the archive of a [paged](Paging) wallet |
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
+//! | [`gaps`] | what has not been scanned |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
 //! | [`groupings`] | which addresses the history shows to have one owner |
@@ -28,7 +29,7 @@
 //! | `superseded` | the deprecated PSBT and descriptor code that the engine replaces |
 //! | [`adopt`] | history and labels taken over from another wallet program |
 //! | [`requests`], [`notes`] | receive requests; notes on transactions and outputs |
-//! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and its rescans |
+//! | [`sharing`], [`outbox`], [`coverage`] | a wallet that several nodes keep: their changes, its own, and their leases |
 //! | `load` | opening a stored wallet |
 //! | [`storage`] | the trait of the store, and its twin in memory |
 
@@ -42,6 +43,7 @@ pub mod engine;
 pub mod export;
 pub mod feed;
 pub mod funding;
+pub mod gaps;
 mod generated;
 #[cfg(test)]
 mod golden;
@@ -78,6 +80,7 @@ use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
 use self::engine::ScriptEngine;
+use self::gaps::Gaps;
 use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
 use self::ledger::Ledger;
@@ -191,6 +194,7 @@ pub struct Wallet {
     storage: Box<dyn Storage>,
     /// What a restart begins from: committed only when the chainstate has flushed.
     best_block: Option<BlockId>,
+    gaps: Gaps,
     scanning: Option<Scanning>,
     kept_balances: RefCell<KeptBalances>,
     /// What the disk did not take: written with the next change.
@@ -255,13 +259,20 @@ impl Wallet {
             sharing: None,
             storage,
             best_block: tip,
+            gaps: Gaps::default(),
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),
             skips_sync: false,
         };
         wallet.want_lookahead();
-        let writes = [wallet.meta_row()?, wallet.kind_row()?, wallet.inactive_row()?, wallet.best_block_row()?];
+        let writes = [
+            wallet.meta_row()?,
+            wallet.kind_row()?,
+            wallet.inactive_row()?,
+            wallet.best_block_row()?,
+            wallet.gaps.row()?,
+        ];
         wallet.storage.write(&writes, Durability::Promise)?;
         Ok(wallet)
     }
@@ -445,6 +456,7 @@ impl Wallet {
         for txid in changed {
             writes.extend(self.share(Origin::Observed, Change::Transaction(txid))?);
         }
+        writes.extend(self.gaps.take_rows()?);
         writes.extend(self.keys.take_rows());
         writes.extend(self.keys.take_lookahead_rows());
         // The node that made a change has it on its disk.

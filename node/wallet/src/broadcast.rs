@@ -77,6 +77,8 @@ pub(crate) struct Broadcaster {
     is_adopting: AtomicBool,
     /// The other members have been asked for news since the rebroadcast became due.
     has_verified_contact: AtomicBool,
+    /// Submissions were left out while the node rebuilt its chain.
+    owes_resubmission: AtomicBool,
     /// Unix time of the next rebroadcast of unconfirmed transactions.
     next_rebroadcast: AtomicU64,
 }
@@ -101,6 +103,7 @@ impl Broadcaster {
             sent: Notify::default(),
             is_holding: AtomicBool::new(false),
             is_adopting: AtomicBool::new(true),
+            owes_resubmission: AtomicBool::new(false),
             has_verified_contact: AtomicBool::new(false),
             next_rebroadcast,
         }
@@ -195,6 +198,9 @@ impl Broadcaster {
         let Some(tx) = wallet.ledger().get(&txid).map(|record| Arc::clone(&record.tx)) else {
             return Ok(Offered::Refused);
         };
+        if self.waits_for_replay(wallet) {
+            return Ok(Offered::Later(Awaited::Block));
+        }
         wallet.end_dormancy(&txid);
         let offered = submit(self.chain.as_ref(), &tx, self.verdict(wallet, &tx, Initiator::ThisNode), relay);
         match offered {
@@ -203,6 +209,13 @@ impl Broadcaster {
             Offered::Later(Awaited::Block) | Offered::Refused => {}
         }
         Ok(offered)
+    }
+
+    /// While the node rebuilds its chain, mined transactions look unconfirmed, and its mempool would accept them.
+    fn waits_for_replay(&self, wallet: &Wallet) -> bool {
+        let waits = wallet.gaps().replay_until().is_some();
+        self.owes_resubmission.fetch_or(waits, Ordering::Relaxed);
+        waits
     }
 
     /// Offers a transaction that another member has sent.
@@ -239,7 +252,7 @@ impl Broadcaster {
     }
 
     fn offer_and_announce(&self, is_due: impl Fn(&Wallet, &TxRecord) -> bool, relay: bool) -> Result<(), SyncError> {
-        if !self.options.broadcast {
+        if !self.options.broadcast || self.waits_for_replay(&self.ledger.lock()) {
             return Ok(());
         }
         for tx in self.unconfirmed(is_due) {
@@ -272,6 +285,14 @@ impl Broadcaster {
 
     /// Core's `MaybeResendWalletTxs`: rebroadcasts unconfirmed transactions every 12 to 36 hours.
     pub(crate) fn rebroadcast_if_due(&self) {
+        if self.waits_for_replay(&self.ledger.lock()) {
+            return;
+        }
+        if self.owes_resubmission.swap(false, Ordering::Relaxed)
+            && let Err(error) = self.resubmit_after_load()
+        {
+            tracing::error!(wallet = self.ledger.name(), %error, "a resubmitted transaction could not be recorded");
+        }
         let now = self.chain.now();
         if now < self.next_rebroadcast.load(Ordering::Relaxed) {
             return;

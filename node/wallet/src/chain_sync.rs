@@ -1,5 +1,5 @@
-//! Chain synchronization for a wallet: event by event in normal operation, and by reading the chain at startup, after
-//! missed events and during a rescan.
+//! Chain synchronization for a wallet: event by event in normal operation, and by a scan wherever the ledger has a gap
+//! (ADR 37).
 //!
 //! The two sources may overlap. A block that does not extend the wallet's tip is either already known or triggers a
 //! catch-up from the chain, so the order of loading and notifications does not matter.
@@ -8,32 +8,32 @@
 
 pub(crate) mod coverage;
 mod filter;
+pub(crate) mod locate;
 mod progress;
-pub(crate) mod rescan;
+mod scan;
+pub(crate) mod scanner;
+pub(crate) mod utxo_check;
+pub(crate) mod warning;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bdk_chain::BlockId;
 use bitcoin::{Block, BlockHash, Transaction, Txid};
+use keyless_cosigner::env::Instant;
 use parking_lot::Mutex;
 use tss_wallet::wallet::Wallet;
-use tss_wallet::wallet::feed::RemovalReason;
+use tss_wallet::wallet::feed::{RemovalReason, Touched};
+use tss_wallet::wallet::record::TxRecord;
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::chain_sync::filter::BlockSelector;
-use crate::chain_sync::progress::Progress;
-use crate::chain_view::ChainView;
+use crate::chain_sync::locate::{fork_point, is_active, is_readable};
+use crate::chain_sync::scan::{Blocks, Scan};
+use crate::chain_view::{BlockFacts, ChainView};
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::ledger::SharedLedger;
-
-/// Maximum number of blocks disconnected one by one in search of the fork point. Beyond that, the wallet resets its tip
-/// to the active chain by height.
-const MAX_WALK_BACK: u32 = 1_000_000;
-
-/// How many blocks are scanned again when the node does not have a wallet's last block: the coinbase maturity.
-const ASSUMED_FORK_DEPTH: u32 = 100;
+use crate::prune_lock::PruneLock;
 
 /// Why a wallet could not be synchronized with the chain.
 #[derive(Debug, thiserror::Error)]
@@ -52,22 +52,35 @@ pub(crate) struct ChainSync {
     /// Mempool transactions relevant to this wallet, cached because their contents are needed when they leave the
     /// mempool.
     in_mempool: Mutex<BTreeMap<Txid, Transaction>>,
-    /// Held while an event is applied, so that a caller that resumes a stalled catch-up does not run beside it.
+    /// Held while the wallet's tip is moved.
     applying: Mutex<()>,
-    /// The last catch-up stopped at a block that the node does not have.
-    stalled: AtomicBool,
+    pub(crate) prune_lock: PruneLock,
 }
 
 impl ChainSync {
     pub(crate) fn new(ledger: Arc<SharedLedger>, chain: Arc<dyn ChainView>, feed: ChainFeed) -> Self {
         Self {
+            prune_lock: PruneLock::new(ledger.clone(), chain.clone()),
             ledger,
             chain,
             feed,
             in_mempool: Mutex::default(),
             applying: Mutex::default(),
-            stalled: AtomicBool::default(),
         }
+    }
+
+    /// Keeps the blocks that the wallet is still going to read from being pruned.
+    pub(crate) fn update_prune_lock(&self) {
+        self.prune_lock.update(|wallet: &Wallet| {
+            let gaps = wallet.gaps();
+            // The height that an import needs is not known yet.
+            let unread = gaps.unread_since().map(|_| 0).or(gaps.unread_from());
+            let is_coming =
+                |height: u32| self.chain.is_block_pending(height) || is_readable(self.chain.as_ref(), height);
+            let awaited =
+                gaps.missing().ranges().iter().find(|range| is_coming(*range.end())).map(|range| *range.start());
+            unread.into_iter().chain(awaited).min().filter(|_| !gaps.is_paused())
+        });
     }
 
     /// Applies one event. After an error the wallet catches up at the next block.
@@ -77,10 +90,13 @@ impl ChainSync {
             Queued::Event(event) => self.apply_event(event),
             Queued::Connected { height, hash } => match self.chain.read_block(hash) {
                 Some(block) => self.connected(*height, &block),
-                None => self.catch_up(),
+                None => self.follow_chain(),
             },
-            Queued::Resync => self.catch_up().and_then(|()| self.scan_mempool()),
-            Queued::Idle | Queued::Stop => Ok(()),
+            Queued::Resync => {
+                self.follow_chain()?;
+                self.drop_departed()?;
+                self.scan_mempool()
+            }
         }
     }
 
@@ -88,7 +104,7 @@ impl ChainSync {
         match event {
             FeedEvent::BlockConnected { height, block } => self.connected(*height, block),
             FeedEvent::BlockDisconnected { height, hash } => self.disconnected(*height, hash),
-            FeedEvent::MempoolAdded { transaction } => self.record_sent(&mut self.ledger.lock(), transaction),
+            FeedEvent::MempoolAdded { transaction } => self.mempool_added(transaction),
             FeedEvent::MempoolRemoved { txid, reason } => self.mempool_removed(txid, reason),
             FeedEvent::ChainStateFlushed { best } => self.flushed(best),
             FeedEvent::TipChanged { .. } => Ok(()),
@@ -109,7 +125,7 @@ impl ChainSync {
             Some(tip) if tip.hash == block.block_hash() => Ok(()),
             _ => {
                 drop(wallet);
-                self.catch_up()
+                self.follow_chain()
             }
         }
     }
@@ -128,15 +144,22 @@ impl ChainSync {
         if self.ledger.lock().tip().is_none_or(|tip| tip.hash != *hash) {
             return Ok(());
         }
-        let block = self.chain.read_block(hash).ok_or(SyncError::MissingBlock(*hash))?;
+        let Some(block) = self.chain.read_block(hash) else { return self.follow_chain() };
         let mut wallet = self.ledger.lock();
         let touched = wallet.block_disconnected(&block, height, self.chain.now())?;
         self.ledger.notify(&wallet, &touched);
         Ok(())
     }
 
-    pub(crate) fn mempool_added(&self, transaction: &Transaction) -> Result<(), SyncError> {
-        self.record_in_mempool(&mut self.ledger.lock(), transaction)
+    fn mempool_added(&self, transaction: &Transaction) -> Result<(), SyncError> {
+        let mut wallet = self.ledger.lock();
+        // A scan may have run ahead of this event, past a block that double-spends the transaction.
+        let is_outdated = wallet.ledger().concerns(transaction, wallet.keys()) && {
+            let txid = transaction.compute_txid();
+            wallet.ledger().get(&txid).is_some_and(TxRecord::is_block_conflicted)
+                && self.chain.mempool_transaction(&txid).is_none()
+        };
+        if is_outdated { Ok(()) } else { self.record_sent(&mut wallet, transaction) }
     }
 
     /// Records a transaction that has just entered the mempool. No member volunteers an abandoned one, so somebody has sent it on
@@ -171,6 +194,13 @@ impl ChainSync {
         let reason = if reason == "conflict" { RemovalReason::Conflict } else { RemovalReason::Other };
         let touched = wallet.mempool_removed(&transaction, reason, self.chain.now())?;
         self.ledger.notify_mempool(&wallet, &touched, (reason == RemovalReason::Conflict).then_some(&transaction));
+        // The conflicting block follows this event, unless a scan has read it before the ledger had the transaction.
+        if reason == RemovalReason::Conflict
+            && wallet.ledger().get(txid).is_some_and(TxRecord::is_inactive)
+            && wallet.tip().is_some_and(|tip| tip.hash == self.chain.tip().hash)
+        {
+            wallet.suspect(*txid)?;
+        }
         Ok(())
     }
 
@@ -178,7 +208,9 @@ impl ChainSync {
     fn flushed(&self, best: &BlockHash) -> Result<(), SyncError> {
         let Some(facts) = self.chain.block_facts(best) else { return Ok(()) };
         let mut wallet = self.ledger.lock();
-        if wallet.tip().is_some_and(|tip| tip.height >= facts.height) && facts.in_active_chain {
+        if wallet.tip().is_some_and(|tip| tip.height >= facts.height && is_active(self.chain.as_ref(), &tip.hash))
+            && facts.in_active_chain
+        {
             wallet.commit_best_block(BlockId { height: facts.height, hash: *best })?;
         }
         Ok(())
@@ -186,16 +218,21 @@ impl ChainSync {
 
     /// Moves the wallet to the node's tip: back to the fork point, then forward.
     pub(crate) fn catch_up(&self) -> Result<(), SyncError> {
-        let disconnected = self.rewind_to_fork()?;
-        self.advance(BlockSelector::all(&self.ledger, self.chain.as_ref()), disconnected)
+        let _applying = self.applying.lock();
+        self.follow_chain()
     }
 
-    /// The same for a wallet that is being loaded, and may be far behind.
-    pub(crate) fn catch_up_at_load(&self) -> Result<(), SyncError> {
-        let disconnected = self.rewind_to_fork()?;
-        // Only after the rewind: during a reindex the chain grows meanwhile, and a block that was still inactive here could
-        // otherwise end up below the fork point, where it is never connected again.
-        self.reconcile(&mut self.ledger.lock())?;
+    fn follow_chain(&self) -> Result<(), SyncError> {
+        self.leave_stale_branch()?;
+        self.advance(BlockSelector::all(&self.ledger, self.chain.as_ref()), &|_| true)
+    }
+
+    /// The same for a wallet that is being loaded, and may be far behind. As in Core, a missing block fails the load, unless the
+    /// other members can supply its transactions or the failure would stop the node.
+    pub(crate) fn catch_up_at_load(&self, is_starting: bool) -> Result<(), SyncError> {
+        let (_applying, node_tip) = (self.applying.lock(), self.chain.tip());
+        // Also from an active tip: the stored transactions may be newer than it.
+        self.rewind()?;
         let (ledger, chain) = (self.ledger.as_ref(), self.chain.as_ref());
         let (reached, last) = (ledger.lock().tip().map_or(0, |tip| tip.height), chain.tip().height);
         // A filter does not show that a block double-spends an incoming payment.
@@ -208,7 +245,15 @@ impl ChainSync {
             }
             selector.log_start(reached + 1);
         }
-        self.advance(selector, disconnected)
+        let is_shared = ledger.lock().is_shared();
+        self.advance(selector, &|block| {
+            let is_pruned = chain.prune_height().is_some_and(|lowest| block.height < lowest);
+            (is_pruned && (is_shared || is_starting)) || (is_starting && chain.is_block_pending(block.height))
+        })?;
+        if !is_active(chain, &node_tip.hash) {
+            self.rewind()?;
+        }
+        Ok(())
     }
 
     /// Fails if the wallet is behind the chain and its last block is still to be downloaded below an assumeutxo snapshot. Core
@@ -226,111 +271,65 @@ impl ChainSync {
         Ok(())
     }
 
-    /// Disconnects blocks until the wallet's tip is in the active chain. Returns their number.
-    fn rewind_to_fork(&self) -> Result<u32, SyncError> {
-        let mut walked = 0;
-        loop {
-            // Not a `while let`, which would hold the wallet lock for the whole loop body.
-            let Some(tip) = self.ledger.lock().tip() else { break };
-            let facts = self.chain.block_facts(&tip.hash);
-            if facts.as_ref().is_some_and(|facts| facts.in_active_chain) {
-                break;
-            }
-            match self.chain.read_block(&tip.hash) {
-                Some(block) if walked < MAX_WALK_BACK => {
-                    self.ledger.lock().block_disconnected(&block, tip.height, self.chain.now())?;
-                }
-                // The node does not know the block, because it crashed before flushing it, has not synced that far, or
-                // never saw that branch.
-                _ => {
-                    let below = tip.height.checked_sub(1).map(|height| self.assumed_fork(height));
-                    let parent =
-                        below.and_then(|height| self.chain.active_hash(height).map(|hash| BlockId { height, hash }));
-                    let mut wallet = self.ledger.lock();
-                    wallet.set_tip(parent);
-                    self.reconcile(&mut wallet)?;
-                }
-            }
-            walked += 1;
-        }
-        Ok(walked)
-    }
-
-    /// Unconfirms the transactions whose blocks are not in the active chain.
-    fn reconcile(&self, wallet: &mut Wallet) -> Result<(), StorageError> {
-        wallet.reconcile(|hash| self.chain.block_facts(hash).is_some_and(|facts| facts.in_active_chain))
-    }
-
-    /// A height at which a wallet's unknown branch, which reaches `height`, has not yet left the active chain. The blocks
-    /// after it are available.
-    fn assumed_fork(&self, height: u32) -> u32 {
-        let highest = height.min(self.chain.tip().height);
-        let pruned = self.chain.prune_height().map_or(0, |lowest| lowest.saturating_sub(1));
-        let lowest = highest.saturating_sub(ASSUMED_FORK_DEPTH).max(pruned).min(highest);
-        let is_missing = |height: &u32| {
-            self.chain.active_hash(*height).is_some_and(|hash| self.chain.background_sync_target(&hash).is_some())
-        };
-        (lowest..=highest).rev().find(is_missing).unwrap_or(lowest)
-    }
-
-    /// Connects the blocks up to the node's tip. Those from before the wallet's birth are not read.
-    fn advance(&self, mut selector: BlockSelector, disconnected: u32) -> Result<(), SyncError> {
-        let mut progress = Progress::start();
-        let mut connected = 0_u32;
-        let first = self.ledger.lock().tip().map_or(0, |tip| tip.height);
-        let last = self.chain.tip().height;
-        // The other members supply a shared wallet's transactions in pruned blocks, with Merkle proofs.
-        let is_shared = self.ledger.lock().is_shared();
-        let replicated_below = is_shared.then(|| self.chain.prune_height()).flatten().unwrap_or(0);
-        let mut skipped = 0_u32;
-        loop {
-            let next = self.ledger.lock().tip().map_or(0, |tip| tip.height.saturating_add(1));
-            let Some(hash) = self.chain.active_hash(next) else { break };
-            let facts = self.chain.block_facts(&hash).ok_or(SyncError::MissingBlock(hash))?;
-            let is_too_old = self.ledger.lock().is_born_after_block(next, facts.time);
-            let is_replicated = next < replicated_below;
-            skipped += u32::from(is_replicated && !is_too_old);
-            let must_read = !is_too_old && !is_replicated && selector.must_read(next, &hash);
-            let block =
-                must_read.then(|| self.chain.read_block(&hash).ok_or(SyncError::MissingBlock(hash))).transpose();
-            self.stalled.store(block.is_err(), Ordering::Release);
-            let (block, mut wallet) = (block?, self.ledger.lock());
-            if wallet.tip().is_some_and(|tip| tip.hash != facts.parent) {
-                // The chain was reorganized during the catch-up.
-                drop(wallet);
-                return self.catch_up();
-            }
-            match block {
-                Some(block) => {
-                    let touched = wallet.block_connected(&block, next, self.chain.now())?;
-                    self.ledger.notify_block(&wallet, &touched);
-                }
-                None => wallet.set_tip(Some(BlockId { height: next, hash })),
-            }
-            connected += 1;
-            drop(wallet);
-            progress.log(self.ledger.name(), next, first, last);
-        }
-        if skipped > 0 {
-            tracing::warn!(
-                wallet = self.ledger.name(),
-                "{skipped} blocks that the wallet has not seen are pruned. Its balance is complete once it has caught up with \
-                 another member of this release"
-            );
-        }
-        if connected > 0 || disconnected > 0 {
-            let ms = progress.elapsed_ms();
-            tracing::info!(wallet = self.ledger.name(), connected, disconnected, ms, "wallet caught up with the chain");
+    fn leave_stale_branch(&self) -> Result<(), SyncError> {
+        let tip = self.ledger.lock().tip();
+        if tip.is_some_and(|tip| !is_active(self.chain.as_ref(), &tip.hash)) {
+            let touched = self.rewind()?;
+            self.ledger.notify(&self.ledger.lock(), &touched);
         }
         Ok(())
+    }
+
+    /// Moves the wallet back to the fork point. The point is fixed before any transaction is unconfirmed: during a reindex the
+    /// chain grows meanwhile, and a block that ended up below it would never be connected again.
+    fn rewind(&self) -> Result<Touched, StorageError> {
+        let chain = self.chain.as_ref();
+        let syncing_at = chain.is_initial_block_download().then(|| chain.tip().height);
+        let tip = self.ledger.lock().tip().unwrap_or(BlockId { height: 0, hash: chain.genesis() });
+        let Some(fork) = fork_point(chain, tip) else { return Ok(Touched::new()) };
+        self.ledger.lock().rewind(fork, syncing_at, |hash| is_active(chain, hash))
+    }
+
+    /// Connects the blocks up to the node's tip.
+    fn advance(&self, selector: BlockSelector<'_>, may_skip: &dyn Fn(&BlockFacts) -> bool) -> Result<(), SyncError> {
+        let (wallet, started) = (self.ledger.name(), Instant::now());
+        let first = self.ledger.lock().tip().map_or(0, |tip| tip.height + 1);
+        let scan =
+            Scan { blocks: Blocks::New, selector, may_skip, goes_on: &|_, _| true, repeats_notifications: false };
+        let scanned = scan.run(self)?;
+        if let Some(warning) = scanned.skipped.and_then(|_| warning::of(&self.ledger.lock())) {
+            tracing::warn!(wallet, "{warning}");
+        }
+        if scanned.next > first {
+            let (connected, ms) = (scanned.next - first, started.elapsed().as_millis());
+            tracing::info!(wallet, connected, ms, "wallet caught up with the chain");
+        }
+        Ok(())
+    }
+
+    /// Applies the removals from the mempool whose events were lost.
+    fn drop_departed(&self) -> Result<(), SyncError> {
+        let cached: Vec<Txid> = self.in_mempool.lock().keys().copied().collect();
+        let mut departed = cached.iter().filter(|txid| self.chain.mempool_transaction(txid).is_none());
+        departed.try_for_each(|txid| self.mempool_removed(txid, "unknown"))
     }
 
     /// Applies every transaction currently in the mempool.
     pub(crate) fn scan_mempool(&self) -> Result<(), SyncError> {
+        self.ledger.lock().set_lacks_mempool(false);
+        // A failed write is made up for by the next one, so the scan goes on.
+        let mut result = Ok(());
         for entry in self.chain.mempool() {
-            self.mempool_added(&entry.transaction)?;
+            let (tx, mut wallet) = (&entry.transaction, self.ledger.lock());
+            wallet.top_up(usize::MAX);
+            // The event of its removal may have been applied since the list was made.
+            if wallet.ledger().concerns(tx, wallet.keys())
+                && self.chain.mempool_transaction(&tx.compute_txid()).is_some()
+            {
+                result = result.and(self.record_in_mempool(&mut wallet, tx));
+            }
         }
-        Ok(())
+        result
     }
 
     /// Returns once the wallet has processed every block that the node had at the time of the call.
@@ -340,13 +339,6 @@ impl ChainSync {
             self.chain.flush_notifications();
         }
         self.feed.wait_until_applied().await;
-        // No event announces the blocks that are downloaded below an assumeutxo snapshot.
-        if self.stalled.load(Ordering::Acquire) {
-            let _applying = self.applying.lock();
-            if let Err(error) = self.catch_up() {
-                tracing::debug!(wallet = self.ledger.name(), %error, "the wallet is still behind the chain");
-            }
-        }
     }
 
     /// Whether the wallet is at the node's tip and no event is pending.

@@ -9,12 +9,12 @@ use std::ops::Range;
 use bitcoin::{BlockHash, Transaction};
 use keyless_cosigner::QuorumError;
 use keyless_rpc::wallet::backend::{Import, Imports};
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::engine::EngineError;
 use tss_wallet::wallet::imports::ImportFailure;
 use tss_wallet::wallet::keychain::imported::Scripts;
 use tss_wallet::wallet::record::BlockPosition;
 
-use crate::chain_sync::rescan::RescanError;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
@@ -49,10 +49,6 @@ pub enum ImportError {
     NoAccounts(String),
     #[error("Descriptor already exists")]
     DescriptorExists,
-    #[error("blocks since the import's timestamp are missing")]
-    MissingBlocks,
-    #[error(transparent)]
-    Rescan(RescanError),
     #[error("Block not found in chain")]
     UnknownBlock,
     #[error("Transaction given doesn't exist in proof")]
@@ -89,9 +85,22 @@ fn ledger_import(desc: &str, timestamp: u64, range: Option<Range<u32>>) -> Impor
     }
 }
 
+/// Opens the gap of an import that is about to be made, unless it repeats an earlier one.
+fn open_gap(wallet: &mut Wallet, import: &Import) {
+    let known = wallet.imported(&import.desc).map(|known| known.stored());
+    let is_covered = known.is_some_and(|known| {
+        known.timestamp <= import.timestamp && known.start <= import.start && import.end <= known.end
+    });
+    if !is_covered && !import.desc.starts_with("unused(") {
+        wallet.require_rescan_since(import.timestamp);
+    }
+}
+
 /// Imports one public descriptor.
 pub(crate) fn import_descriptor(ledger: &SharedLedger, import: Import) -> Result<Imports, ImportError> {
     let mut wallet = ledger.lock();
+    wallet.check_import(&import).map_err(ImportError::Refused)?;
+    open_gap(&mut wallet, &import);
     let done = wallet.import(import)?;
     wallet.look_again();
     Ok(done)

@@ -14,8 +14,8 @@ use crate::backup::automatic::AutomaticBackup;
 use crate::backup::checkpoint::Checkpoint;
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::ChainSync;
-use crate::chain_sync::coverage::ScanCoverage;
-use crate::chain_sync::rescan::Rescanner;
+use crate::chain_sync::coverage::LeaseCoverage;
+use crate::chain_sync::scanner::Scanner;
 use crate::chain_view::ChainView;
 use crate::disk::container::{ContainerError, Location};
 use crate::feed::{ChainFeed, FeedEvent, Queued};
@@ -53,8 +53,8 @@ pub struct LoadedWallet {
     pub(crate) broadcaster: Arc<Broadcaster>,
     pub(crate) signer: Arc<Signer>,
 
-    pub(crate) rescanner: Arc<Rescanner>,
-    pub(crate) coverage: Arc<ScanCoverage>,
+    pub(crate) scanner: Arc<Scanner>,
+    pub(crate) coverage: Arc<LeaseCoverage>,
     pub(crate) replicator: Arc<Replicator>,
     pub(crate) importer: Arc<Importer>,
     pub(crate) payments: Arc<Payments>,
@@ -96,15 +96,14 @@ impl LoadedWallet {
             options: options.clone(),
             env: env.clone(),
         });
-        let rescanner = Arc::new(Rescanner::new(ledger.clone(), chain.clone(), sync.clone()));
-        let importer = Importer::new(ledger.clone(), quorum.clone(), rescanner.clone(), chain.clone(), env.clone());
-        let coverage =
-            Arc::new(ScanCoverage::new(ledger.clone(), quorum.clone(), sync.clone(), rescanner.clone(), env.clone()));
+        let scanner = Arc::new(Scanner::new(sync.clone(), env.clone()));
+        let importer = Importer::new(ledger.clone(), quorum.clone(), scanner.clone(), chain.clone(), env.clone());
+        let coverage = Arc::new(LeaseCoverage::new(ledger.clone(), quorum.clone()));
         let replicator = Replicator::new(ReplicationDependencies {
             ledger: ledger.clone(),
             quorum: quorum.clone(),
             sync: sync.clone(),
-            coverage: coverage.clone(),
+            scanner: scanner.clone(),
             pool: pool.clone(),
             broadcaster: broadcaster.clone(),
             chain: chain.clone(),
@@ -112,7 +111,7 @@ impl LoadedWallet {
         });
         let backup = Arc::new(Backup::new(ledger.clone(), quorum.clone(), options, env.clone()));
         Self {
-            rescanner,
+            scanner,
             coverage,
             replicator: Arc::new(replicator),
             importer: Arc::new(importer),
@@ -162,11 +161,14 @@ impl LoadedWallet {
         }
     }
 
-    /// Does the periodic work, while no chain event is pending.
+    /// Does the periodic work, each second and beside the chain events.
     pub(crate) fn maintain(&self) {
         self.ledger.sync_disk();
+        self.scanner.maintain();
+        self.replicator.compare_scans();
         self.replicator.maintain();
         self.broadcaster.rebroadcast_if_due();
+        self.pool.report_paid_addresses();
         self.payments.maintain();
         self.automatic_backup.start_if_due();
         self.checkpoint.update();
@@ -179,6 +181,7 @@ impl LoadedWallet {
         self.payments.drain(timeout).await;
         self.pool.await_refill(REFILL_TIMEOUT).await;
         self.replicator.close().await;
+        self.scanner.close().await;
         self.automatic_backup.close().await;
         if let Err(error) = self.wallet().settle() {
             tracing::warn!(wallet = self.name(), %error, "reserved addresses could not be returned to the pool, and will be skipped");
@@ -191,6 +194,7 @@ impl LoadedWallet {
         if let Err(error) = self.ledger.db().flush() {
             tracing::warn!(wallet = self.name(), %error, "the wallet could not be flushed; keep its *.log files");
         }
+        self.sync.prune_lock.release();
         let name = self.name().to_owned();
         drop(self);
         match location.pack().await {

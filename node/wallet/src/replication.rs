@@ -5,9 +5,11 @@
 
 mod abandonment;
 pub(crate) mod confirmations;
+mod conflicts;
 mod labels;
 mod notes;
 mod proofs;
+mod scans;
 mod schedule;
 mod settings;
 mod step;
@@ -37,7 +39,7 @@ use tss_wallet::wallet::outbox::Origin;
 use crate::address_pool::AddressPool;
 use crate::broadcast::{Broadcaster, Offered};
 use crate::chain_sync::ChainSync;
-use crate::chain_sync::coverage::ScanCoverage;
+use crate::chain_sync::scanner::Scanner;
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum, QuorumAccess};
@@ -65,7 +67,7 @@ pub(crate) struct ReplicationDependencies {
     pub ledger: Arc<SharedLedger>,
     pub quorum: Arc<QuorumAccess>,
     pub sync: Arc<ChainSync>,
-    pub coverage: Arc<ScanCoverage>,
+    pub scanner: Arc<Scanner>,
     pub pool: Arc<AddressPool>,
     pub broadcaster: Arc<Broadcaster>,
     pub chain: Arc<dyn ChainView>,
@@ -170,6 +172,16 @@ impl Replicator {
         }
     }
 
+    /// Exchanges reports on missing blocks, once the transactions that came before them are applied.
+    pub(crate) fn compare_scans(&self) {
+        let Some((_, share)) = self.member() else { return };
+        let has_missing = !self.parts.ledger.lock().gaps().missing().is_empty();
+        let is_used = has_missing || share.facts().versions(Topic::SCAN, &[]).is_ok_and(|reports| !reports.is_empty());
+        if is_used && !share.facts().has_unapplied() && self.parts.ledger.db().write_failure().is_none() {
+            self.report(self.step(scans::compare));
+        }
+    }
+
     fn is_about_to_broadcast(&self, cosigner: &Cosigner, share: &EpochState) -> bool {
         self.parts.broadcaster.is_holding() && replication::contact(cosigner.peers(), share) != Contact::Away
     }
@@ -218,7 +230,7 @@ impl Replicator {
     /// Does one batch of each kind of work.
     fn work(&self) -> Result<Progress> {
         let Some((cosigner, share)) = self.member() else { return Ok(Progress::Finished) };
-        let ReplicationDependencies { ledger, pool, coverage, broadcaster, .. } = &self.parts;
+        let ReplicationDependencies { pool, scanner, broadcaster, .. } = &self.parts;
         // A fact about an address applies only once that address is derived.
         if share.facts().has_unapplied() || share.facts().has_postponed() {
             pool.extend_lookahead();
@@ -246,7 +258,9 @@ impl Replicator {
         let (count, follow_up) = self.step(|step| {
             let adoptions = self.schedule.lock().take_adoptions(BATCH, is_current);
             adoptions.iter().try_for_each(|txid| topics::adopt(step, *txid))?;
-            let queued = step.wallet.unshared_count(Origin::Observed);
+            // While the node rebuilds its chain, mined transactions look unconfirmed.
+            let is_replaying = step.wallet.gaps().replay_until().is_some();
+            let queued = if is_replaying { 0 } else { step.wallet.unshared_count(Origin::Observed) };
             let due = self.schedule.lock().due_observations(queued, share.me().get(), is_current);
             let published = topics::publish_changes(step, Origin::Observed, due.min(BATCH))?;
             self.schedule.lock().note_published(published);
@@ -257,8 +271,8 @@ impl Replicator {
         self.prove(follow_up)?;
 
         self.release_broadcasts(&cosigner, &share, done == 0)?;
-        if ledger.lock().due_rescan().is_some() {
-            coverage.rescan_in_background();
+        if done == 0 {
+            scanner.wake();
         }
         let is_waiting = self.schedule.lock().is_waiting()
             || self.is_resubmitting()
@@ -299,6 +313,11 @@ impl Replicator {
             let txids: Vec<Txid> = block.txdata.iter().map(Transaction::compute_txid).collect();
             self.step(|step| proofs::publish(step, &block, &txids))?;
         }
+        for (hash, loser) in follow_up.conflicts_to_prove {
+            let Some(block) = self.parts.chain.read_block(&hash) else { continue };
+            let txids: Vec<Txid> = block.txdata.iter().map(Transaction::compute_txid).collect();
+            self.step(|step| conflicts::publish(step, &block, &txids, loser))?;
+        }
         Ok(())
     }
 
@@ -316,7 +335,7 @@ impl Replicator {
     pub(crate) async fn close(&self) {
         self.report(self.step(|_| Ok(())));
         self.woken.notify_one();
-        wait_until(STOP_TIMEOUT, || !self.task.lock().is_running && !self.parts.coverage.is_rescanning()).await;
+        wait_until(STOP_TIMEOUT, || !self.task.lock().is_running).await;
     }
 
     fn report<T>(&self, result: Result<T>) -> Option<T> {

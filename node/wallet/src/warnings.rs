@@ -17,7 +17,8 @@ use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::Wallet;
 
 use crate::backup::automatic::AutomaticBackup;
-use crate::backup::{last_backup, paper};
+use crate::backup::{last_backup, paper, sets};
+use crate::chain_sync;
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum};
 
@@ -29,10 +30,12 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
         warning.reason = Some(failure.cause().to_owned());
         warning
     });
-    let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().collect() };
+    let balance =
+        chain_sync::warning::of(&ledger.lock()).map(|message| Warning::new(WarningKind::BalanceUncertain, message));
+    let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().chain(balance).collect() };
     let me = quorum.core().me();
     let mut warnings = freezes(keys);
-    warnings.extend(departed(ledger, share_state, me).into_iter().chain(own_disk));
+    warnings.extend(departed(ledger, share_state, me).into_iter().chain(own_disk).chain(balance));
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
     warnings.extend(loosenings(keys));
@@ -40,6 +43,7 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
     warnings.extend(automatic.problem().map(|message| Warning::new(WarningKind::BackupFailed, message)));
     warnings.extend(backup(share_state));
     warnings.extend(paper::warning(share_state).map(|message| Warning::new(WarningKind::PaperOutdated, message)));
+    warnings.extend(sets::warnings(keys));
     warnings
 }
 
@@ -188,5 +192,5 @@ fn departed(ledger: &SharedLedger, share_state: &EpochState, me: MemberId) -> Op
 
 /// A coin has moved only once its spend is confirmed: until then the former members could replace that.
 fn may_have_coins(wallet: &Wallet) -> bool {
-    wallet.scanning().is_some() || wallet.ledger().open_coins().any(|(_, record)| record.is_live())
+    chain_sync::warning::of(wallet).is_some() || wallet.ledger().open_coins().any(|(_, record)| record.is_live())
 }

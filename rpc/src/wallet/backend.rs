@@ -451,6 +451,14 @@ pub trait WalletHandle: Guarded {
     fn settings(&self) -> WalletSettings;
     fn encryption(&self) -> Encryption;
     fn scanning(&self) -> Option<Scanning>;
+    /// Whether a call is rescanning, which bars some other calls. A scan in the background bars none.
+    fn is_call_scanning(&self) -> bool {
+        self.scanning().is_some()
+    }
+    /// Why the balance may be wrong and what to do, if so. It does not block.
+    fn balance_warning(&self) -> Option<String> {
+        None
+    }
     /// Returns once the wallet has seen every block and transaction the node had when this was called.
     async fn synced(&self) -> Result<()>;
     /// Reads the ledger under its lock: short work only, and no `await`.
@@ -544,6 +552,10 @@ pub trait WalletHandle: Guarded {
     /// The epoch, the threshold and the number of members of [`Self::quorum`], without the cost of the rest.
     async fn quorum_size(&self) -> Result<Option<(u64, u16, usize)>> {
         Ok(self.quorum().await?.map(|quorum| (quorum.epoch, quorum.threshold, quorum.members.len())))
+    }
+    /// How many unpaid addresses in a row another wallet must look past. `None` unless several nodes hand out addresses.
+    async fn gap_limit(&self) -> Result<Option<u32>> {
+        Ok(None)
     }
     /// The state of this member's backup. `None` if the wallet does not track it.
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {

@@ -36,7 +36,7 @@ fn ensure_encrypted(wallet: &dyn WalletHandle, method: &str) -> Result<()> {
 }
 
 fn ensure_not_rescanning(wallet: &dyn WalletHandle, before: &str) -> Result<()> {
-    match wallet.scanning() {
+    match wallet.scanning().filter(|_| wallet.is_call_scanning()) {
         Some(_) => Err(RpcError::wallet(format!(
             "Error: the wallet is currently being used to rescan the blockchain for related transactions. Please call \
              `abortrescan` before {before}."

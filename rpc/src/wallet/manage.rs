@@ -161,6 +161,9 @@ pub(super) async fn getwalletinfo(ctx: Ctx, _args: Args) -> RpcResult {
     }
     out.push("flags", flags(&settings));
     out.push("lastprocessedblock", tip);
+    if let Some(warning) = wallet.balance_warning() {
+        out.push("warnings", Value::arr([warning]));
+    }
     if let Some(quorum) = quorum {
         let mut shown = quorum_summary(quorum, settings.devquorum);
         shown.push("ceremonies", ceremonies(&wallet.signing_sessions()));

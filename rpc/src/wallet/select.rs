@@ -66,7 +66,7 @@ pub(super) fn ensure_keys(wallet: &dyn WalletHandle) -> Result<()> {
 
 /// −4 while a rescan runs.
 pub(super) fn ensure_not_scanning(wallet: &dyn WalletHandle) -> Result<()> {
-    match wallet.scanning() {
+    match wallet.scanning().filter(|_| wallet.is_call_scanning()) {
         Some(_) => Err(RpcError::wallet("Wallet is currently rescanning. Abort existing rescan or wait.")),
         None => Ok(()),
     }

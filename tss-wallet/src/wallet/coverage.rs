@@ -1,8 +1,8 @@
 //! Which addresses the scan of the chain has covered, in a wallet whose addresses other nodes hand out too.
 //!
 //! A node that was offline may scan blocks before it learns of the addresses that were paid in them. So it keeps a checkpoint:
-//! a block at which it knew of every lease, and how far each chain of addresses was watched then. A lease beyond that needs a
-//! rescan from the checkpoint.
+//! a block at which it knew of every lease, and how far each chain of addresses was watched then. A lease beyond that opens a
+//! [gap](super::gaps) from the checkpoint.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use super::{CORRUPT_META, Wallet};
 
 const ROW_KEY: &[u8] = b"coverage";
 /// A rescan begins this many blocks before the checkpoint, which a reorganization may have replaced.
-const REORG_MARGIN: u32 = 6;
+pub(super) const REORG_MARGIN: u32 = 6;
 
 /// A block, and the addresses that every later block is scanned for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,14 +29,8 @@ pub struct Checkpoint {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Coverage {
     checkpoint: Checkpoint,
-    /// The height from which blocks must be scanned again.
-    rescan_from: Option<u32>,
-    /// Counts the causes of rescans, so that one that arises during a rescan is not lost.
-    #[serde(skip)]
-    generation: u64,
-    /// The mempool must be scanned again. A start does that anyway.
-    #[serde(skip)]
-    rescans_mempool: bool,
+    /// A rescan that 0.2.0 left due. A load moves it to the gaps.
+    pub rescan_from: Option<u32>,
 }
 
 /// A rescan that a wallet needs.
@@ -54,7 +48,7 @@ impl Coverage {
     }
 
     pub fn new(checkpoint: Checkpoint) -> Self {
-        Self { checkpoint, rescan_from: None, generation: 0, rescans_mempool: false }
+        Self { checkpoint, rescan_from: None }
     }
 
     pub fn row(&self) -> Result<Write, StorageError> {
@@ -67,12 +61,6 @@ impl Coverage {
         for (chain, end) in &mut self.checkpoint.watched {
             *end = now.watched.get(chain).map_or(0, |watched| *watched.min(end));
         }
-    }
-
-    fn require_rescan(&mut self, from_height: Option<u32>) {
-        self.rescan_from = self.rescan_from.into_iter().chain(from_height).min();
-        self.rescans_mempool = true;
-        self.generation += 1;
     }
 }
 
@@ -121,31 +109,42 @@ impl Wallet {
             return Ok(None);
         }
         let has_scanned = coverage.checkpoint.hash != now.hash;
-        coverage.require_rescan(has_scanned.then(|| coverage.checkpoint.height.saturating_sub(REORG_MARGIN)));
+        self.gaps.open(has_scanned.then(|| coverage.checkpoint.height.saturating_sub(REORG_MARGIN)));
         coverage.checkpoint.watched = now.watched;
         coverage.row().map(Some)
     }
 
-    /// Requires a rescan of a shared wallet. The requirement outlasts a restart.
-    pub fn require_rescan(&mut self, from_height: u32) -> Result<(), StorageError> {
-        let Some(sharing) = &mut self.sharing else { return Ok(()) };
-        sharing.coverage.require_rescan(Some(from_height));
-        let row = sharing.coverage.row()?;
-        self.store_changes(vec![row], Durability::Soon)
+    /// The height from which a lease that the wallet does not know may have been paid. `None` if the wallet is not shared.
+    pub fn leases_known_height(&self) -> Option<u32> {
+        Some(self.sharing.as_ref()?.coverage.checkpoint.height.saturating_sub(REORG_MARGIN))
     }
 
+    /// The blocks that replace those above a height may pay leases made after the checkpoint. Returns the row to store.
+    pub(super) fn rewind_checkpoint(&mut self, height: u32) -> Result<Option<Write>, StorageError> {
+        let coverage = self.sharing.as_mut().map(|sharing| &mut sharing.coverage);
+        let Some(coverage) = coverage.filter(|coverage| height < coverage.checkpoint.height) else { return Ok(None) };
+        coverage.checkpoint = coverage.checkpoint.clone().back_to(height);
+        coverage.row().map(Some)
+    }
+
+    /// Requires a rescan. The requirement outlasts a restart.
+    pub fn require_rescan(&mut self, from_height: u32) -> Result<(), StorageError> {
+        self.gaps.open(Some(from_height));
+        self.store_changes(Vec::new(), Durability::Soon)
+    }
+
+    /// The [gaps](Self::gaps) that a plain rescan closes.
     pub fn due_rescan(&self) -> Option<DueRescan> {
-        let coverage = &self.sharing.as_ref()?.coverage;
-        (coverage.rescans_mempool || coverage.rescan_from.is_some())
-            .then_some(DueRescan { from_height: coverage.rescan_from, generation: coverage.generation })
+        let (from_height, generation) = (self.gaps.unread_from(), self.gaps.generation());
+        (self.gaps.lacks_mempool || from_height.is_some()).then_some(DueRescan { from_height, generation })
     }
 
     /// Records that a rescan has reached the tip. If another has become due meanwhile, that one stays due.
     pub fn finish_rescan(&mut self, done: DueRescan) -> Result<(), StorageError> {
-        let sharing = self.sharing.as_mut().filter(|sharing| sharing.coverage.generation == done.generation);
-        let Some(sharing) = sharing else { return Ok(()) };
-        (sharing.coverage.rescan_from, sharing.coverage.rescans_mempool) = (None, false);
-        let row = sharing.coverage.row()?;
-        self.store_changes(vec![row], Durability::Replayable)
+        if self.gaps.generation() == done.generation {
+            self.gaps.close_unread();
+            self.gaps.lacks_mempool = false;
+        }
+        self.store_gaps()
     }
 }

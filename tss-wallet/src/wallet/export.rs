@@ -76,6 +76,7 @@ impl Wallet {
             let rows = self.storage.rows(table).map_err(WalletError::from)?;
             writes.extend(rows.into_iter().map(|(key, value)| Write { table, key, value: Some(value) }));
         }
+        writes.push(self.gaps.row_of_copy().map_err(WalletError::from)?);
         copy.storage.write(&writes, Durability::Promise).map_err(WalletError::from)?;
         Ok(())
     }

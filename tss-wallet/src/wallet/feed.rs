@@ -49,6 +49,7 @@ impl Wallet {
         self.top_up(usize::MAX);
         let hash = block.block_hash();
         self.ledger.set_tip(Some(BlockId { height, hash }));
+        self.gaps.follow(self.ledger.tip());
         let mut touched = Touched::new();
         if self.is_born_after_block(height, block.header.time) {
             return Ok(touched);
@@ -76,12 +77,23 @@ impl Wallet {
         block_time_max: u64,
         now: u64,
     ) -> Result<Touched, StorageError> {
+        let (touched, writes) = self.take_old_block(block, height, block_time_max, now)?;
+        self.store_changes(writes, Durability::Replayable)?;
+        Ok(touched)
+    }
+
+    pub(super) fn take_old_block(
+        &mut self,
+        block: &Block,
+        height: u32,
+        block_time_max: u64,
+        now: u64,
+    ) -> Result<(Touched, Vec<Write>), StorageError> {
         self.top_up(usize::MAX);
         let mut touched = Touched::new();
         let place = BlockId { height, hash: block.block_hash() };
         let writes = self.take_block(block, place, Arrival::Rescan { now, block_time_max }, &mut touched)?;
-        self.store_changes(writes, Durability::Replayable)?;
-        Ok(touched)
+        Ok((touched, writes))
     }
 
     fn take_block(
@@ -126,6 +138,8 @@ impl Wallet {
         self.ledger.dormant.extend(&touched);
         let parent = height.checked_sub(1).map(|height| BlockId { height, hash: block.header.prev_blockhash });
         self.ledger.set_tip(parent);
+        self.gaps.follow(parent);
+        writes.extend(self.rewind_checkpoint(height.saturating_sub(1))?);
         // After a crash the node may still have this block as its tip. The wallet must then connect it again.
         if self.best_block.is_some_and(|best| best.height >= height) {
             writes.push(self.block_row(parent)?);
@@ -171,7 +185,10 @@ impl Wallet {
             touched.insert(txid);
         }
         let mut writes = Vec::new();
-        if reason == RemovalReason::Conflict {
+        // A scan may have read the block before this event arrived.
+        let is_decided =
+            self.ledger.get(&txid).is_some_and(|record| record.is_confirmed() || record.is_block_conflicted());
+        if reason == RemovalReason::Conflict && !is_decided {
             writes = self.take_tx(tx, inactive, Arrival::Live { now }, &mut touched)?;
         }
         touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));

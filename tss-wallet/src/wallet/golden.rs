@@ -234,7 +234,9 @@ fn shared_ledger_rows() {
     let mut wallet = Wallet::create(params, WalletOptions::default(), tip, Box::new(store.clone())).unwrap();
     let before = store.rows(Table::Meta).unwrap();
     wallet.start_sharing(300).unwrap();
-    wallet.require_rescan(400).unwrap();
+    let coverage = &mut wallet.sharing.as_mut().unwrap().coverage;
+    coverage.rescan_from = Some(400);
+    store.write(&[coverage.row().unwrap()], Durability::Promise).unwrap();
     let request = ReceiveRequest { amount: Some(Amount::from_sat(500)), message: "a".to_owned(), time: 600 };
     wallet.set_receive_request(&script(), Some(request)).unwrap();
     check("shared-ledger-rows", |golden| {
@@ -255,6 +257,8 @@ fn shared_ledger_rows() {
             "resent" => Resent(outpoint().txid),
         });
     });
+    wallet.start_sharing(300).unwrap();
+    assert_eq!(wallet.gaps().unread_from(), Some(400));
     wallet.write_notes(&[(super::notes::Noted::Output(outpoint()), "n".to_owned())]).unwrap();
     let rows = store.rows(Table::Meta).unwrap();
     assert_eq!(super::notes::load(&rows).unwrap(), [(outpoint(), "n".to_owned())].into());

@@ -19,8 +19,6 @@ use super::{CORRUPT_META, Wallet};
 pub(super) const DESCRIPTOR_PREFIX: &[u8] = b"descriptor/";
 /// The rows of [`DescriptorKeys`], by the same numbers.
 const KEYS_PREFIX: &[u8] = b"descriptor-keys/";
-/// The time from which the chain has yet to be scanned for adopted descriptors.
-const RESCAN_KEY: &[u8] = b"rescan-owed";
 const CORRUPT: StorageError = StorageError::Corrupt { what: "descriptor" };
 
 /// What is asked for with one descriptor.
@@ -85,7 +83,7 @@ impl Wallet {
     }
 
     /// Takes in a descriptor that another member has imported, keeping any local state of it. The rescan that it needs is
-    /// recorded first: see [`Self::rescan_owed`].
+    /// recorded with it: see [`Self::rescan_owed`].
     pub fn adopt_import(&mut self, mut request: Import, keys: DescriptorKeys) -> Result<(), ImportFailure> {
         if let Some(known) = self.imported(&request.desc).map(Imported::stored) {
             (request.start, request.end) = (request.start.min(known.start), request.end.max(known.end));
@@ -93,9 +91,7 @@ impl Wallet {
             (request.next_index, request.active) = (known.next_index, known.active.is_some());
             request.internal = known.active.is_none_or(|(_, change)| change);
         }
-        let since = self.rescan_owed()?.unwrap_or(u64::MAX).min(request.timestamp);
-        let owed = Write { table: Table::Meta, key: RESCAN_KEY.to_vec(), value: Some(since.to_be_bytes().to_vec()) };
-        self.store_changes(vec![owed], Durability::Promise)?;
+        self.gaps.open_since(request.timestamp);
         self.apply_shared(|wallet| wallet.import_with_keys(request, keys))?;
         self.look_again();
         Ok(())
@@ -103,16 +99,13 @@ impl Wallet {
 
     /// The time from which the chain has yet to be scanned for adopted descriptors.
     pub fn rescan_owed(&self) -> Result<Option<u64>, StorageError> {
-        let row = self.storage.rows(Table::Meta)?.into_iter().find(|(key, _)| key == RESCAN_KEY);
-        row.map(|(_, value)| value.try_into().map(u64::from_be_bytes).map_err(|_| CORRUPT)).transpose()
+        Ok(self.gaps.unread_since())
     }
 
     /// Records that the rescan of [`Self::rescan_owed`] is done.
     pub fn rescan_paid(&mut self) -> Result<(), StorageError> {
-        self.store_changes(
-            vec![Write { table: Table::Meta, key: RESCAN_KEY.to_vec(), value: None }],
-            Durability::Promise,
-        )
+        self.gaps.close_since();
+        self.store_changes(Vec::new(), Durability::Soon)
     }
 
     /// Like [`Self::import`], for a descriptor whose private keys the quorum holds.
@@ -198,6 +191,8 @@ impl Wallet {
         imported.extend(0);
         if starts_earlier {
             self.keys.restart_imported(number);
+            self.keys.top_up(usize::MAX);
+            self.look_again();
         }
         self.meta.birth_time = self.meta.birth_time.min(timestamp);
         self.store_changes(vec![self.descriptor_row(number)?, self.meta_row()?], Durability::Promise)
@@ -301,7 +296,9 @@ impl Wallet {
         let mut changed = Vec::new();
         for (number, imported) in self.keys.imported_mut().iter_mut().enumerate() {
             if imported.stored.active.is_some() {
+                let before = imported.stored.end;
                 imported.extend(size);
+                self.gaps.lacks_mempool |= imported.stored.end > before;
                 changed.push(number);
             }
         }

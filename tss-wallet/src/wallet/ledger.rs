@@ -7,9 +7,11 @@
 //! Source: Core's `wallet.cpp` (AddToWallet, MarkConflicted, AbandonTransaction, ComputeTimeSmart).
 
 pub(crate) mod archive;
+mod bookkeeping;
 pub mod order;
 mod outline;
 mod overlay;
+mod payees;
 mod persistence;
 mod queries;
 mod records;
@@ -19,11 +21,12 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bdk_chain::BlockId;
-use bitcoin::{BlockHash, OutPoint, Transaction, TxOut, Txid};
+use bitcoin::{OutPoint, Transaction, TxOut, Txid};
 use itertools::{Either, Itertools};
 
 use self::archive::Entry;
 pub use self::outline::Outline;
+pub use self::payees::{AddressEnds, Lookalikes};
 pub use self::queries::{Counted, Tally};
 use self::records::Records;
 use super::keychain::Keychains;
@@ -170,7 +173,7 @@ impl Ledger {
 
     /// Coins of ours that no confirmed transaction spends, with their transaction.
     pub fn open_coins(&self) -> impl Iterator<Item = (OutPoint, &TxRecord)> {
-        self.records.open().iter().filter_map(|outpoint| Some((*outpoint, self.records.loaded(&outpoint.txid)?)))
+        self.records.open().keys().filter_map(|outpoint| Some((*outpoint, self.records.loaded(&outpoint.txid)?)))
     }
 
     /// Other wallet transactions that spend a coin this one spends.
@@ -558,10 +561,12 @@ impl Ledger {
     }
 
     /// Records in memory whose state rests on a block, with that block.
-    pub(crate) fn blocks_relied_on(&self) -> impl Iterator<Item = (Txid, BlockHash)> {
+    pub(crate) fn blocks_relied_on(&self) -> impl Iterator<Item = (Txid, BlockId)> {
         self.records.loaded_entries().filter_map(|Entry { record, .. }| match &record.state {
-            TxState::Confirmed(position) => Some((record.txid, position.hash)),
-            TxState::BlockConflicted { hash, .. } => Some((record.txid, *hash)),
+            TxState::Confirmed(position) => {
+                Some((record.txid, BlockId { height: position.height, hash: position.hash }))
+            }
+            TxState::BlockConflicted { hash, height } => Some((record.txid, BlockId { height: *height, hash: *hash })),
             TxState::InMempool | TxState::Inactive { .. } => None,
         })
     }

@@ -8,12 +8,13 @@ use bdk_chain::BlockId;
 use bitcoin::{BlockHash, Network, Txid};
 
 use super::engine::ScriptEngine;
+use super::gaps::Gaps;
 use super::labels::AddressBook;
 use super::ledger::{Ledger, archive};
 use super::locks::Locks;
 use super::pool::Pool;
 use super::record::{TxRecord, TxState};
-use super::storage::{Durability, KeyOrder, Reader, Rows, Storage, StorageError, Table, prefix_range};
+use super::storage::{Durability, KeyOrder, Reader, Rows, Storage, StorageError, Table, Write, prefix_range};
 use super::{
     BEST_BLOCK_KEY, CORRUPT_META, FORMAT, KIND_KEY, Kind, META_KEY, Meta, Wallet, WalletError, WalletOptions,
     generated, keychain, keychains, notes, requests,
@@ -102,6 +103,7 @@ impl Wallet {
             sharing: None,
             storage,
             best_block,
+            gaps: Gaps::load(&rows)?,
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),
@@ -163,20 +165,30 @@ impl Wallet {
     /// After a start: states that rest on a block which is not in the active chain fall back to unconfirmed.
     /// A paged wallet then archives what is due, which is most of its history the first time.
     pub fn reconcile(&mut self, is_active: impl Fn(&BlockHash) -> bool) -> Result<(), StorageError> {
+        self.unconfirm_stale(is_active);
+        self.store_and_archive(Vec::new())
+    }
+
+    /// Returns the transactions that rested on an inactive block, each with that block's height.
+    pub(super) fn unconfirm_stale(&mut self, is_active: impl Fn(&BlockHash) -> bool) -> Vec<(Txid, u32)> {
         self.ledger.load_stale(&is_active);
         let mut known: HashMap<BlockHash, bool> = HashMap::new();
         let relied = self.ledger.blocks_relied_on();
-        let stale = relied.filter(|(_, hash)| !*known.entry(*hash).or_insert_with(|| is_active(hash)));
-        let stale: Vec<_> = stale.map(|(txid, _)| txid).collect();
+        let stale = relied.filter(|(_, block)| !*known.entry(block.hash).or_insert_with(|| is_active(&block.hash)));
+        let stale: Vec<_> = stale.map(|(txid, block)| (txid, block.height)).collect();
         let is_coinbase = |txid: &Txid| self.ledger.get(txid).is_some_and(|record| record.tx.is_coinbase());
-        let (lost, loose): (Vec<Txid>, Vec<Txid>) = stale.into_iter().partition(is_coinbase);
+        let (lost, loose): (Vec<Txid>, Vec<Txid>) = stale.iter().map(|(txid, _)| *txid).partition(is_coinbase);
         for txid in loose {
             self.ledger.force_state(txid, TxState::Inactive { abandoned: false });
         }
         for txid in lost {
             self.ledger.abandon_with_descendants(txid);
         }
-        self.store_changes(Vec::new(), Durability::Replayable)?;
+        stale
+    }
+
+    pub(super) fn store_and_archive(&mut self, writes: Vec<Write>) -> Result<(), StorageError> {
+        self.store_changes(writes, Durability::Replayable)?;
         while self.ledger.has_surplus() {
             self.store_changes(Vec::new(), Durability::Replayable)?;
         }

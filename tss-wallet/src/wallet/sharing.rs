@@ -9,6 +9,7 @@ use bitcoin::{OutPoint, Script, Transaction, Txid};
 use super::Wallet;
 use super::coverage::Coverage;
 use super::feed::{SendNote, Touched};
+use super::gaps::Check;
 use super::ledger::Arrival;
 use super::outbox::{Change, Origin, Outbox, notes_of};
 use super::record::{BlockPosition, TxRecord, TxState};
@@ -44,6 +45,9 @@ impl Wallet {
         let is_first_time = stored.is_none();
         let mut coverage = stored.unwrap_or_else(|| Coverage::new(now.clone().back_to(birth_height)));
         coverage.limit_to(&now);
+        if let Some(height) = coverage.rescan_from.take() {
+            self.gaps.open(Some(height));
+        }
         let mut writes = vec![coverage.row()?];
         let (outbox, withdrawn) = (Outbox::load(&rows)?, BTreeSet::new());
         self.sharing = Some(Sharing { outbox, coverage, birth_height, is_applying: false, withdrawn, on_change: None });
@@ -240,6 +244,12 @@ impl Wallet {
         Ok(touched)
     }
 
+    /// Marks what a stranger's transaction double-spends, whose place in the active chain is proven.
+    pub fn adopt_conflict(&mut self, rival: &Transaction, position: BlockPosition) -> Result<(), StorageError> {
+        self.ledger.mark_conflicts_of(rival, &position);
+        self.store_changes(Vec::new(), Durability::Soon)
+    }
+
     /// Takes in a transaction of the wallet whose place in the active chain is proven.
     pub fn adopt_confirmed(
         &mut self,
@@ -248,6 +258,8 @@ impl Wallet {
         now: u64,
     ) -> Result<Touched, StorageError> {
         let (txid, mut touched) = (tx.compute_txid(), Touched::new());
+        // A block that the wallet has read already may spend its coins.
+        self.gaps.require_check(Check::Coins);
         self.ledger.mark_conflicts_of(tx, &position);
         let arrival = Arrival::Rescan { now, block_time_max: position.time };
         let mut writes = self.put_tx(tx, TxState::Confirmed(position), arrival, &mut touched)?;

@@ -12,6 +12,9 @@ pub struct WalletInfo {
     pub quorum: Option<serde::de::IgnoredAny>,
     pub unlocked_until: Option<i64>,
     pub scanning: Option<Scanning>,
+    /// Why the balance may be wrong.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl WalletInfo {
@@ -274,6 +277,7 @@ pub struct ReceiveRequest {
 #[cfg_attr(test, serde(default))]
 pub struct Descriptors<T> {
     pub descriptors: Vec<T>,
+    pub gap_limit: Option<u64>,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -290,6 +294,8 @@ pub struct Descriptor {
 #[cfg_attr(test, serde(default))]
 pub struct Statement {
     pub csv: String,
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// `importlabels`

@@ -75,6 +75,17 @@ async fn the_members_page_links_the_backup_page_and_names_no_command() {
 }
 
 #[tokio::test]
+async fn a_doubtful_balance_has_its_warning_with_or_without_a_quorum() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for quorum in [json!({}), json!(null)] {
+        fixture.answer("getwalletinfo", json!({"quorum": quorum, "warnings": ["Blocks are pruned."]}));
+        for path in ["/", "/wallet"] {
+            assert!(fixture.content("admin", path).await.contains("Blocks are pruned."), "{path}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_start_deletes_the_backups_that_a_crash_has_left() {
     let data_dir = TempDir::new().unwrap();
     let names = ["console-download-a1B2c3", "wallets"];

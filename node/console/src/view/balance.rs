@@ -6,21 +6,26 @@ use serde_json::json;
 
 use crate::markup::format::btc;
 use crate::markup::icon::Icon;
+use crate::markup::{Tone, banner};
 use crate::node::CallResult;
 use crate::page::Page;
 use crate::readiness::Quorum;
-use crate::results::wallet::{Available, Balances, OwnBalances};
+use crate::results::wallet::{Available, Balances, OwnBalances, WalletInfo};
 
 pub struct Funds {
     own: OwnBalances,
     /// `None` for a user whose whitelist lacks it. Nothing is then called available.
     parts: Option<Available>,
+    /// Why the balance may be wrong.
+    warnings: Vec<String>,
 }
 
 impl Funds {
     pub async fn load(page: &Page) -> CallResult<Self> {
         let own = page.rpc.get::<Balances>("getbalances").await?.mine;
-        Ok(Self { own, parts: page.rpc.if_allowed("getavailablebalance", json!([])).await? })
+        let info: Option<WalletInfo> = page.rpc.if_allowed("getwalletinfo", json!([])).await?;
+        let warnings = info.unwrap_or_default().warnings;
+        Ok(Self { own, warnings, parts: page.rpc.if_allowed("getavailablebalance", json!([])).await? })
     }
 
     /// Including what is incoming or maturing.
@@ -38,7 +43,7 @@ impl Funds {
         }
     }
 
-    /// The money that cannot be sent now, by cause.
+    /// The money that cannot be sent now, by cause, and any doubt about the balance.
     pub fn held(&self, page: &Page) -> Markup {
         let parts = self.parts.clone().unwrap_or_default();
         let causes = [
@@ -49,6 +54,7 @@ impl Funds {
             (self.own.immature, "/wallet", "mined and maturing"),
         ];
         html! {
+            @for warning in &self.warnings { (banner(Tone::Warn, html! { (warning) })) }
             div.held {
                 @for (amount, path, cause) in causes {
                     @if amount.is_positive() { p { (btc(amount)) " " a href=(page.url(path)) { (cause) } } }

@@ -36,13 +36,13 @@ impl Link {
     }
 }
 
-/// The wallet's warnings. Those about the backup are left out, because the pages show its state.
+/// The wallet's warnings. Those about the backup and the balance are left out: the pages show them in place.
 pub fn warning_banners(page: &Page, quorum: &Quorum) -> Markup {
     html! {
         @for warning in &quorum.info.warning_details {
             @let message = prose(page, &warning.message);
             @match warning.kind.as_str() {
-                "backup_outdated" | "backup_unverified" => {}
+                "backup_outdated" | "backup_unverified" | "balance_uncertain" => {}
                 "departed_members" | "disk_unwritable" | "wallet_frozen" => { (banner(Tone::Bad, message)) }
                 _ => { (banner(Tone::Warn, message)) }
             }

@@ -35,8 +35,12 @@ impl Topic {
     pub const OUTPUT_NOTE: Self = Self(0x10);
     /// The label that the author's approvers have confirmed. Only the author reads it.
     pub const LABEL_CONFIRMATION: Self = Self(0x18);
+    /// The blocks that the author has scanned.
+    pub const SCAN: Self = Self(0x1c);
     pub const TRANSACTION: Self = Self(0x41);
     pub const MERKLE_PROOF: Self = Self(0x42);
+    /// A stranger's mined transaction that double-spends one of the wallet.
+    pub const CONFLICT: Self = Self(0x43);
     /// The course of a payment request.
     pub const REQUEST: Self = Self(0x81);
 
@@ -50,7 +54,7 @@ impl Topic {
 
     /// Whether the wallet's ledger follows the facts of this topic. The others are read where they are stored.
     pub const fn changes_ledger(self) -> bool {
-        matches!(self.0, 0x01..=0x08 | 0x10 | 0x41 | 0x42)
+        matches!(self.0, 0x01..=0x08 | 0x10 | 0x41..=0x43)
     }
 }
 

@@ -32,14 +32,22 @@ mod approvals {
 
 mod backup {
     pub mod forged_backups;
+    pub mod lost_leases;
     pub mod member_backups;
     pub mod restore;
+    pub mod sets;
 }
 
 mod blame {
     pub mod concurrent_ot_checks;
     pub mod evidence;
     pub mod pair_bans;
+}
+
+mod books {
+    pub mod notes;
+    pub mod reviews;
+    pub mod statements;
 }
 
 mod idempotency {
@@ -84,6 +92,7 @@ mod replication {
     pub mod answers;
     pub mod broadcast_gate;
     pub mod hostile;
+    pub mod missed_blocks;
     pub mod random_calls;
     pub mod shared_records;
 }
@@ -131,13 +140,17 @@ mod support {
     pub mod log_capture;
     pub mod office;
     pub mod scripted_member;
+    pub mod transactions;
 }
 
 mod wallets {
     pub mod basic_operations;
+    pub mod busy_node;
     pub mod copied_directories;
     pub mod passphrase_files;
+    pub mod prune_locks;
     pub mod reindex;
+    pub mod scan_gaps;
     pub mod share_arrival;
     pub mod unloaded_directory;
     pub mod unreadable_rows;

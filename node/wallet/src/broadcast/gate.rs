@@ -176,7 +176,7 @@ fn spenders<'a>(wallet: &'a Wallet, tx: &'a Transaction) -> impl Iterator<Item =
     tx.input.iter().flat_map(|input| wallet.ledger().spenders(input.previous_output))
 }
 
-fn spend_same_coin(one: &Transaction, other: &Transaction) -> bool {
+pub(crate) fn spend_same_coin(one: &Transaction, other: &Transaction) -> bool {
     one.input.iter().any(|one| other.input.iter().any(|other| one.previous_output == other.previous_output))
 }
 

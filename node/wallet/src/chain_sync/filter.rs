@@ -12,6 +12,8 @@ use crate::ledger::SharedLedger;
 const SCRIPTS_PER_BLOCK: usize = 250;
 /// A look-ahead of this size is derived for a scan of any length, which takes about 0.2 s.
 const SMALL_LOOKAHEAD: usize = 4_000;
+/// Matching a filter against a larger look-ahead, as after a forced restore, saves little over reading the block.
+const MAX_LOOKAHEAD: usize = 100_000;
 
 /// Chooses the blocks that a scan reads.
 pub(super) struct BlockSelector<'a> {
@@ -55,7 +57,7 @@ impl<'a> BlockSelector<'a> {
     /// that deriving a large look-ahead would take longer than reading every block.
     pub(super) fn filtered(ledger: &'a SharedLedger, chain: &'a dyn ChainView, first: u32, last: u32) -> Self {
         let blocks = (first..=last).count();
-        let affordable = blocks.saturating_mul(SCRIPTS_PER_BLOCK).max(SMALL_LOOKAHEAD);
+        let affordable = blocks.saturating_mul(SCRIPTS_PER_BLOCK).clamp(SMALL_LOOKAHEAD, MAX_LOOKAHEAD);
         let pays_off = ledger.lock().keys().lookahead_keys().count() <= affordable;
         let has_filters = || chain.active_hash(first).and_then(|hash| chain.block_filter(first, &hash)).is_some();
         Self { ledger, chain, watched: (pays_off && has_filters()).then(WatchedScripts::default) }

@@ -9,14 +9,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Progress logging for a long scan.
 pub(crate) struct Progress {
-    started: Instant,
     logged: Instant,
 }
 
 impl Progress {
     pub(crate) fn start() -> Self {
-        let now = Instant::now();
-        Self { started: now, logged: now }
+        Self { logged: Instant::now() }
     }
 
     /// Logs progress periodically, with Core's message.
@@ -27,10 +25,6 @@ impl Progress {
         self.logged = Instant::now();
         let done = fraction_done(height, first, last);
         tracing::info!("[{wallet}] Still rescanning. At block {height}. Progress={done:.6}");
-    }
-
-    pub(crate) fn elapsed_ms(&self) -> u128 {
-        self.started.elapsed().as_millis()
     }
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::env::{Environment, entropy, sleep};
+use keyless_cosigner::env::{Environment, entropy};
 use keyless_cosigner::protocol::key_import;
 use keyless_cosigner::protocol::reshare::change;
 use keyless_cosigner::share::changes::Goal;
@@ -20,16 +20,14 @@ use tss_wallet::wallet::keychain::described::{DealtKey, DescriptorKeys};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 use zeroize::Zeroizing;
 
-use crate::chain_sync::rescan::{RescanError, Rescanner};
+use crate::chain_sync::scanner::Scanner;
+use crate::chain_sync::warning;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::imports::record::DescriptorRecord;
-use crate::imports::{ImportError, ledger_import, sealed};
+use crate::imports::{ImportError, ledger_import, open_gap, sealed};
 use crate::ledger::SharedLedger;
 use crate::quorum::QuorumAccess;
-
-/// How long the rescan for an adopted descriptor waits for another rescan to end before it tries again.
-const RESCAN_RETRY: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Children of a hardened wildcard that are dealt beyond its next index, however small `-keypool` is.
 const MIN_HARDENED_CHILDREN: u32 = 200;
@@ -46,13 +44,15 @@ struct Prepared {
 struct Batch {
     descriptors: Vec<Prepared>,
     secrets: Vec<PrivateKeyToDeal>,
+    /// The chain may hold transactions of theirs that nobody supplies.
+    needs_scan: bool,
 }
 
 /// Imports descriptors into one wallet.
 pub(crate) struct Importer {
     ledger: Arc<SharedLedger>,
     quorum: Arc<QuorumAccess>,
-    rescanner: Arc<Rescanner>,
+    scanner: Arc<Scanner>,
     chain: Arc<dyn ChainView>,
     engine: Arc<dyn ScriptEngine>,
     env: Environment,
@@ -63,22 +63,14 @@ impl Importer {
     pub(crate) fn new(
         ledger: Arc<SharedLedger>,
         quorum: Arc<QuorumAccess>,
-        rescanner: Arc<Rescanner>,
+        scanner: Arc<Scanner>,
         chain: Arc<dyn ChainView>,
         env: Environment,
     ) -> Self {
-        Self {
-            ledger,
-            quorum,
-            rescanner,
-            engine: chain.scripts(),
-            chain,
-            env,
-            importing: tokio::sync::Mutex::default(),
-        }
+        Self { ledger, quorum, scanner, engine: chain.scripts(), chain, env, importing: tokio::sync::Mutex::default() }
     }
 
-    /// Imports one descriptor, with all its multipath branches. Does not rescan. If other operators must approve its keys,
+    /// Imports one descriptor, with all its multipath branches, and opens its gap. If other operators must approve its keys,
     /// the import fails here and continues by itself.
     pub(crate) async fn import(&self, request: DescriptorRequest) -> Result<Imports, ImportError> {
         self.import_one(&request, Some(&request)).await
@@ -90,7 +82,7 @@ impl Importer {
         call: Option<&DescriptorRequest>,
     ) -> Result<Imports, ImportError> {
         let _importing = self.importing.lock().await;
-        let mut batch = Batch::default();
+        let mut batch = Batch { needs_scan: true, ..Batch::default() };
         self.prepare(request, false, &mut batch)?;
         self.commit(batch, call).await
     }
@@ -102,15 +94,13 @@ impl Importer {
             ImportError::Dealing(error) => error,
             other => QuorumError::InvalidImport(other.to_string()),
         })?;
-        let since = request.timestamp;
         drop(request);
-        match self.rescan(since).await {
-            Ok(true) => Ok(Vec::new()),
-            Ok(false) => Err(QuorumError::Stopped),
-            Err(error) => {
-                Ok(vec![format!("The wallet may miss coins of the imported keys ({error}). Run rescanblockchain")])
-            }
+        self.scanner.maintain();
+        self.scanner.until_idle().await;
+        if self.ledger.is_closed() {
+            return Err(QuorumError::Stopped);
         }
+        Ok(Vec::from_iter(warning::of(&self.ledger.lock())))
     }
 
     /// Imports several descriptors in one ceremony. A repeated call succeeds. Does not rescan.
@@ -210,7 +200,7 @@ impl Importer {
 
     /// `call` is the request to store if the keys have to wait for approval.
     async fn commit(&self, batch: Batch, call: Option<&DescriptorRequest>) -> Result<Imports, ImportError> {
-        let Batch { descriptors, secrets } = batch;
+        let Batch { descriptors, secrets, needs_scan } = batch;
         let mut records = Vec::new();
         for Prepared { import, keys, dormant } in &descriptors {
             let wallet = self.ledger.lock();
@@ -228,6 +218,9 @@ impl Importer {
         let mut wallet = self.ledger.lock();
         let mut outcome = Imports::Done;
         for Prepared { import, keys, .. } in descriptors.into_iter().filter(|prepared| !prepared.dormant) {
+            if needs_scan {
+                open_gap(&mut wallet, &import);
+            }
             if wallet.import_with_keys(import, keys)? == Imports::NotActive {
                 outcome = Imports::NotActive;
             }
@@ -385,7 +378,7 @@ impl Importer {
         let this = Arc::clone(self);
         self.env.spawn(async move || {
             if let Err(error) = this.adopt().await {
-                let advice = "the wallet may miss coins of imported keys; run rescanblockchain";
+                let advice = "the wallet may miss coins of imported keys; unload and load it";
                 tracing::error!(wallet = this.ledger.name(), error = error.to_string(), "{advice}");
             }
         });
@@ -400,24 +393,8 @@ impl Importer {
                 wallet.adopt_import(record.import(), record.keys)?;
             }
         }
-        let Some(since) = self.ledger.lock().rescan_owed().map_err(DatabaseError::from)? else { return Ok(()) };
-        if self.rescan(since).await? {
-            self.ledger.lock().rescan_paid().map_err(DatabaseError::from)?;
-        }
+        self.scanner.maintain();
         Ok(())
-    }
-
-    /// Scans the chain from a time on, after any other rescan. Returns false if the wallet was closed first.
-    async fn rescan(&self, since: u64) -> Result<bool, ImportError> {
-        while !self.ledger.is_closed() {
-            match self.rescanner.rescan_time(since) {
-                Err(RescanError::AlreadyRunning) => sleep(RESCAN_RETRY).await,
-                Ok(reached) if reached > since => return Err(ImportError::MissingBlocks),
-                Ok(_) => return Ok(true),
-                Err(error) => return Err(ImportError::Rescan(error)),
-            }
-        }
-        Ok(false)
     }
 }
 

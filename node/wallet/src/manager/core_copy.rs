@@ -21,7 +21,7 @@ use tss_wallet::wallet::storage::StorageError;
 use zeroize::Zeroizing;
 
 use crate::chain_sync::SyncError;
-use crate::chain_sync::rescan::RescanError;
+use crate::chain_sync::scanner::RescanError;
 use crate::chain_view::ChainView;
 use crate::core_wallet::{CoreTransaction, CoreWallet, InBlock};
 use crate::database::DatabaseError;
@@ -118,7 +118,7 @@ pub(crate) async fn copy(
     wallet.wallet().adopt(records).map_err(DatabaseError::from)?;
     add_requests(&mut wallet.wallet(), core.requests).map_err(DatabaseError::from)?;
     if let Some(start) = start {
-        wallet.rescanner.rescan_blocks(start, None)?;
+        wallet.scanner.rescan_blocks(start, None)?;
     }
     wallet.sync.scan_mempool()?;
     let mut batch = Batch::new();

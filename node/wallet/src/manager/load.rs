@@ -21,7 +21,7 @@ use tss_wallet::store::{LET_GO, StoreError};
 use tss_wallet::wallet::{Kind, Wallet, WalletOptions as LedgerOptions, WalletParams};
 
 use crate::backup::last_backup;
-use crate::chain_sync::SyncError;
+use crate::chain_sync::{SyncError, warning};
 use crate::core_wallet::CoreWallet;
 use crate::database::DatabaseError;
 use crate::disk::UNVERIFIED;
@@ -29,6 +29,7 @@ use crate::disk::archive::{self, ArchiveError};
 use crate::disk::container::{ContainerError, Location};
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys, has_no_keys};
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
+use crate::lost_leases;
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, ensure_same_chain, ensure_vacant, unusable,
 };
@@ -155,7 +156,12 @@ impl Loader<'_> {
         &self,
         reservation: &NameReservation<'_>,
     ) -> Result<Option<LoadOutcome>, LoadError> {
-        Ok(self.load_any(reservation).await?.map(|warnings| LoadOutcome {
+        let Some(mut warnings) = self.load_any(reservation).await? else { return Ok(None) };
+        if let Some(loaded) = self.registry.get(&reservation.name) {
+            loaded.scanner.settle().await;
+            warnings.extend(warning::of(&loaded.wallet()));
+        }
+        Ok(Some(LoadOutcome {
             name: reservation.name.clone(),
             warnings: [self.node.options.warnings.clone(), warnings].concat(),
         }))
@@ -438,12 +444,13 @@ impl Loader<'_> {
         };
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
             wallet.start_sharing(share_state.invitation().birth_height).map_err(DatabaseError::from)?;
+            lost_leases::watch(&mut wallet, share_state, is_stored, self.node.options.restore_gap)?;
         }
         last_version::update(&db, name, &self.node.options.client_version).map_err(DatabaseError::from)?;
         let loaded = Arc::new(LoadedWallet::new(self.node, name, db, wallet, keys));
         loaded.pool.watch_leased_addresses()?;
         let loadable = if is_stored && !self.is_starting { loaded.sync.ensure_last_block() } else { Ok(()) };
-        loadable.and_then(|()| loaded.sync.catch_up_at_load()).map_err(|error| match error {
+        loadable.and_then(|()| loaded.sync.catch_up_at_load(self.is_starting)).map_err(|error| match error {
             SyncError::MissingBlock(hash) => match self.node.chain.background_sync_target(&hash) {
                 Some(height) => LoadError::BackgroundSync(height),
                 None if self.node.chain.prune_height().is_some() => LoadError::Pruned,
@@ -474,6 +481,7 @@ impl Loader<'_> {
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = loaded.keys() {
             share_state.db().anchor_to_directory();
         }
+        loaded.scanner.maintain();
         loaded.gossip.request_missed();
         loaded.importer.adopt_in_background();
         loaded.payments.resume_in_background();
@@ -523,7 +531,9 @@ impl Loader<'_> {
 
     /// Removes a wallet from the loaded set and closes it.
     pub(crate) async fn unload(&self, name: &str) -> Result<(), UnloadError> {
-        self.unload_reserved(&self.registry.reserve(name)?).await
+        let reservation = self.registry.reserve(name)?;
+        crate::prune_lock::commit_tip(self.node.chain.as_ref(), &self.node.feed).await;
+        self.unload_reserved(&reservation).await
     }
 
     pub(crate) async fn unload_reserved(&self, reservation: &NameReservation<'_>) -> Result<(), UnloadError> {

@@ -62,10 +62,7 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<Outcome> {
     let Ok(hash) = BlockHash::from_slice(&key.subject) else { return Ok(Outcome::Applied) };
     let mut missing = proven(step, hash)?;
     missing.retain(|(_, txid)| step.wallet.ledger().get(txid).is_none_or(|record| !record.is_confirmed()));
-    // The ledger must have passed the block on the active chain, or it would miss the block's disconnection.
-    let is_active = |hash: &BlockHash| step.chain.block_facts(hash).filter(|facts| facts.in_active_chain);
-    let tip = step.wallet.tip().filter(|_| !missing.is_empty()).and_then(|tip| is_active(&tip.hash));
-    let Some(block) = tip.and_then(|tip| is_active(&hash).filter(|block| block.height <= tip.height)) else {
+    let Some(block) = missing.first().and_then(|_| step.passed_block(&hash)) else {
         return Ok(Outcome::postponed_if(!missing.is_empty()));
     };
     let mut outcome = Outcome::Applied;

@@ -10,7 +10,7 @@ use keyless_cosigner::wire::facts::Topic;
 use tss_wallet::wallet::keychain::imported::StoredDescriptor;
 use tss_wallet::wallet::outbox::Origin;
 
-use crate::chain_sync::coverage::height_before;
+use crate::chain_sync::locate::height_before;
 use crate::imports::record::MAX_RANGE;
 use crate::replication::step::{Outcome, Result, Step};
 use crate::replication::values::{AVOID_REUSE, CoinLock, DescriptorRange, decode};

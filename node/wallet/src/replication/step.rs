@@ -17,7 +17,7 @@ use tss_wallet::wallet::storage::StorageError;
 
 use crate::broadcast::Broadcaster;
 use crate::chain_sync::{ChainSync, SyncError};
-use crate::chain_view::ChainView;
+use crate::chain_view::{BlockFacts, ChainView};
 
 /// Why replication has paused. The work stays queued.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +60,8 @@ pub(super) struct FollowUp {
     pub to_adopt: Vec<Txid>,
     /// Blocks with wallet transactions that no Merkle proof covers.
     pub to_prove: BTreeSet<BlockHash>,
+    /// Blocks, each with a wallet transaction that it double-spends without a proof.
+    pub conflicts_to_prove: BTreeSet<(BlockHash, Txid)>,
     /// Recorded transactions that have become due, to offer through the broadcast gate when the step ends.
     pub to_offer: Vec<Txid>,
 }
@@ -80,6 +82,13 @@ impl Step<'_> {
     /// Every author's latest fact on a subject, the last writer first.
     pub fn versions(&self, key: &FactKey) -> Result<Vec<Fact>> {
         Ok(self.share.facts().versions(key.topic, &key.subject)?)
+    }
+
+    /// A block that the ledger has passed on the active chain. The ledger would miss the disconnection of any other.
+    pub fn passed_block(&self, hash: &BlockHash) -> Option<BlockFacts> {
+        let active = |hash: &BlockHash| self.chain.block_facts(hash).filter(|facts| facts.in_active_chain);
+        let tip = active(&self.wallet.tip()?.hash)?;
+        active(hash).filter(|block| block.height <= tip.height)
     }
 
     /// Publishes a value, or with `None` a removal.

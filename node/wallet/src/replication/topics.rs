@@ -7,7 +7,7 @@ use keyless_cosigner::wire::facts::Topic;
 use tss_wallet::wallet::outbox::{Change, Origin};
 
 use crate::replication::step::{Outcome, Result, Step, key_of};
-use crate::replication::{abandonment, labels, notes, proofs, settings, transactions};
+use crate::replication::{abandonment, conflicts, labels, notes, proofs, settings, transactions};
 
 /// Publishes the oldest changes in the ledger's outbox, and removes them from it. Returns their number.
 pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize) -> Result<usize> {
@@ -35,6 +35,7 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
     let reinstated = txids.iter().filter(|txid| step.wallet.take_reinstated(txid) && step.broadcaster.is_enabled());
     step.follow_up.to_offer.extend(reinstated);
     proofs::find_unproven(step, &txids)?;
+    conflicts::find_unproven(step, &txids)?;
     if !changes.is_empty() {
         step.wallet.mark_shared(origin, changes.len())?;
     }
@@ -51,6 +52,7 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<()> {
         (Topic::FLAG, _) => settings::apply_flag(step, key)?,
         (Topic::DESCRIPTOR, _) => settings::apply_descriptor(step, key)?,
         (Topic::MERKLE_PROOF, _) => proofs::apply(step, key)?,
+        (Topic::CONFLICT, Ok(txid)) => conflicts::apply(step, txid)?,
         (Topic::TRANSACTION, Ok(txid)) => transactions::apply(step, txid)?,
         (Topic::NOTES | Topic::REPLACEMENT | Topic::ABANDONED, Ok(txid)) => notes::apply(step, txid)?,
         _ => Outcome::Applied,
@@ -61,6 +63,7 @@ pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<()> {
 /// Takes another member's unconfirmed transaction into the ledger, if there is evidence for it.
 pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<()> {
     let outcome = transactions::adopt(step, txid)?;
+    conflicts::apply(step, txid)?;
     record(step, &key_of(Topic::TRANSACTION, txid), outcome)
 }
 

@@ -16,12 +16,13 @@ use tss_wallet::wallet::sharing::Sighting;
 
 use crate::broadcast::gate::Initiator;
 use crate::broadcast::{self, Offered};
+use crate::chain_sync::utxo_check::lacks_foreign_input;
 use crate::replication::notes;
 use crate::replication::step::{Outcome, Result, Step, key_of};
 use crate::replication::values::{Place, Role, SharedTransaction, decode};
 
 /// A transaction of this size without witnesses could pose as an inner node of a Merkle tree.
-const AMBIGUOUS_SIZE: usize = 64;
+pub(super) const AMBIGUOUS_SIZE: usize = 64;
 
 /// One author's fact, whose transaction has the txid that it claims.
 pub(super) struct Report {
@@ -147,8 +148,8 @@ fn adopt_inactive(step: &mut Step<'_>, txid: Txid, reports: &[Report], signed: O
     }
     // A block may have spent its inputs by a transaction that is not the wallet's.
     let is_open = step.wallet.ledger().get(&txid).is_some_and(|record| !record.is_block_conflicted());
-    if signed.is_none() && is_open && !tx.is_coinbase() && height <= tip {
-        step.wallet.require_rescan(height.max(step.share.invitation().birth_height))?;
+    if is_open && lacks_foreign_input(step.chain, step.wallet, tx) {
+        step.wallet.suspect(txid)?;
     }
     Ok(())
 }

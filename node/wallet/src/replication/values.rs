@@ -8,6 +8,7 @@ use keyless_cosigner::wire::facts::Fact;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
+use tss_wallet::wallet::gaps::Heights;
 
 /// The subject of `Topic::FLAG` whose value is a `bool`.
 pub(super) const AVOID_REUSE: &[u8] = b"avoid_reuse";
@@ -90,6 +91,23 @@ pub(super) enum Role {
     Observer,
 }
 
+/// The subject is the txid of the wallet's transaction that the rival double-spends.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Conflict {
+    pub rival: Blob,
+    /// A Merkle block that matches only the rival.
+    pub proof: Blob,
+}
+
+/// The author has the wallet's transactions of all blocks up to `height` but the missing ones. The subject is empty.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ScanReport {
+    /// The hash of the imported descriptors that it has scanned for, with their timestamps.
+    pub imports: [u8; 32],
+    pub height: u32,
+    pub missing: Heights,
+}
+
 #[cfg(test)]
 mod tests {
     use bitcoin::Amount;
@@ -97,6 +115,19 @@ mod tests {
     use tss_wallet::wallet::requests::ReceiveRequest;
 
     use super::*;
+
+    #[test]
+    fn the_facts_of_scans_match_the_golden_bytes() {
+        use keyless_cosigner::wire::facts::Topic;
+        keyless_golden::check("scan-facts", |golden| {
+            golden.value("topics", &(Topic::SCAN, Topic::CONFLICT));
+            golden.value(
+                "report",
+                &ScanReport { imports: [1; 32], height: 3, missing: Heights::default().complement(2) },
+            );
+            golden.value("conflict", &Conflict { rival: Blob(vec![4]), proof: Blob(vec![5]) });
+        });
+    }
 
     #[test]
     fn a_label_confirmation_matches_the_golden_bytes() {

@@ -14,7 +14,7 @@ use crate::address_pool::PoolError;
 use crate::approvals::ApprovalError;
 use crate::backup::paper::PaperError;
 use crate::backup::{BackupError, ExportError};
-use crate::chain_sync::rescan::RescanError;
+use crate::chain_sync::scanner::RescanError;
 use crate::database::{DatabaseError, with_next_step};
 use crate::disk::without_keys::CreateDirError;
 use crate::errors::report;
@@ -236,7 +236,7 @@ impl Code for RescanError {
                 code::RPC_MISC_ERROR
             }
             Self::AlreadyRunning => code::RPC_WALLET_ERROR,
-            Self::Mempool(_) | Self::Database(_) => code::RPC_DATABASE_ERROR,
+            Self::Sync(_) => code::RPC_DATABASE_ERROR,
         }
     }
 }
@@ -244,13 +244,9 @@ impl Code for RescanError {
 impl Code for ImportError {
     fn code(&self) -> i32 {
         match self {
-            Self::Refused(_)
-            | Self::Engine(_)
-            | Self::NoQuorum
-            | Self::HdKeyExists
-            | Self::DescriptorExists
-            | Self::MissingBlocks
-            | Self::Rescan(_) => code::RPC_WALLET_ERROR,
+            Self::Refused(_) | Self::Engine(_) | Self::NoQuorum | Self::HdKeyExists | Self::DescriptorExists => {
+                code::RPC_WALLET_ERROR
+            }
             Self::Dealing(error) => error.code(),
             Self::NotAnHdKey
             | Self::PublicHdKey

@@ -19,6 +19,7 @@ use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 use tss_wallet::{EcdsaModes, Epoch};
 
 use crate::backup::paper;
+use crate::chain_sync::warning;
 use crate::database::DatabaseError;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::passphrase::PassphraseError;
@@ -91,16 +92,26 @@ impl WalletHandle for Handle {
     }
 
     fn scanning(&self) -> Option<Scanning> {
-        self.wallet.rescanner.scanning()
+        self.wallet.scanner.scanning()
+    }
+
+    fn is_call_scanning(&self) -> bool {
+        self.wallet.scanner.has_call()
+    }
+
+    fn balance_warning(&self) -> Option<String> {
+        warning::of(&self.wallet.wallet())
     }
 
     async fn synced(&self) -> Result<()> {
-        if self.wallet.sync.is_synced() && !self.wallet.replicator.is_resubmitting() {
+        if self.wallet.sync.is_synced() && self.wallet.scanner.is_settled() && !self.wallet.replicator.is_resubmitting()
+        {
             return Ok(());
         }
         self.query(async |loaded| {
             loaded.replicator.await_resubmission().await;
             loaded.sync.wait_until_synced().await;
+            loaded.scanner.settle().await;
         })
         .await
     }
@@ -140,7 +151,12 @@ impl WalletHandle for Handle {
     }
 
     async fn keypool_refill(&self, size: Option<u32>) -> Result<()> {
-        self.run(async move |loaded| loaded.pool.refill(size).await).await
+        self.run(async move |loaded| {
+            let refilled = loaded.pool.refill(size).await;
+            loaded.scanner.cover_refill();
+            refilled
+        })
+        .await
     }
 
     async fn lock_coins(&self, coins: &[OutPoint], persistent: bool) -> Result<()> {
@@ -254,7 +270,7 @@ impl WalletHandle for Handle {
     }
 
     async fn rescan_from(&self, time: u64) -> Result<u64> {
-        self.run(async move |loaded| loaded.rescanner.rescan_time(time)).await
+        self.run(async move |loaded| loaded.scanner.rescan_time(time)).await
     }
 
     async fn encrypt(&self, passphrase: &str) -> Result<()> {
@@ -321,11 +337,11 @@ impl WalletHandle for Handle {
     }
 
     async fn rescan(&self, start: u32, stop: Option<u32>) -> Result<Rescanned> {
-        self.run(async move |loaded| loaded.rescanner.rescan_blocks(start, stop)).await
+        self.run(async move |loaded| loaded.scanner.rescan_blocks(start, stop)).await
     }
 
     fn abort_rescan(&self) -> bool {
-        self.wallet.rescanner.abort()
+        self.wallet.scanner.abort()
     }
 
     fn ancestry(&self, txid: &Txid) -> Option<Ancestry> {
@@ -343,6 +359,10 @@ impl WalletHandle for Handle {
         }))
     }
 
+    async fn gap_limit(&self) -> Result<Option<u32>> {
+        self.query(async |loaded| loaded.pool.gap_limit()).await
+    }
+
     async fn backup_status(&self) -> Result<Option<BackupStatus>> {
         self.query(async |loaded| loaded.backup.status()).await
     }
@@ -353,12 +373,15 @@ impl WalletHandle for Handle {
     }
 
     async fn record_paper(&self, epoch: Option<u32>) -> Result<()> {
-        self.run(async move |loaded| paper::record(&loaded.quorum.signing_keys()?.share_state, epoch.map(Epoch))).await
+        self.run(async move |loaded| paper::record(&loaded.quorum.signing_keys()?, epoch.map(Epoch))).await
     }
 
     async fn warnings(&self) -> Result<Vec<Warning>> {
-        self.query(async |loaded| warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref(), &loaded.automatic_backup))
-            .await
+        self.query(async |loaded| {
+            loaded.scanner.settle().await;
+            warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref(), &loaded.automatic_backup)
+        })
+        .await
     }
 
     async fn refuses(&self) -> Result<Option<String>> {

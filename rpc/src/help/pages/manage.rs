@@ -42,6 +42,8 @@ const WALLET_INFO: &[Field] = &[
     number("birthtime", "The earliest time at which the wallet can have received coins (Unix time).").optional(),
     strings("flags", "The names of the wallet flags that are set."),
     LAST_PROCESSED_BLOCK,
+    strings("warnings", "Keyless only. Why the balance may be wrong, and the remedy. Absent if it is right.")
+        .optional(),
     object(
         "quorum",
         "Keyless only. Absent for a wallet without keys. getquoruminfo has more.",

@@ -92,8 +92,9 @@ const WARNING: &[Field] = &[
         "type",
         "\"departed_members\" (former members can sign with their old shares, and the wallet has coins), \
          \"disk_unwritable\", \"member_suspended\", \"backup_failed\" (-backupdir), \"backup_outdated\", \
-         \"backup_unverified\", \"paper_outdated\", \"wallet_frozen\" (on this member), \"member_frozen\" (on \
-         another), \"policy_loosened\" or \"member_outdated\". Later releases may add types.",
+         \"backup_unverified\", \"paper_outdated\", \"backups_incomplete\" and \"papers_incomplete\" (too few members \
+         have one of the same epoch), \"wallet_frozen\" (on this member), \"member_frozen\" (on \
+         another), \"balance_uncertain\", \"policy_loosened\" or \"member_outdated\". Later releases may add types.",
     ),
     string("message", "What is wrong and what to do, as in warnings."),
     strings("members", "The peer IDs of the members that it is about."),

@@ -24,6 +24,12 @@ pub enum WarningKind {
     PolicyLoosened,
     /// Another member runs a release that lacks some guarantees.
     MemberOutdated,
+    /// The members' last backups are not known to make a threshold of one epoch.
+    BackupsIncomplete,
+    /// The members' recorded paper shares do not make a threshold of one epoch.
+    PapersIncomplete,
+    /// This node has not scanned everything that may concern the wallet.
+    BalanceUncertain,
 }
 
 impl WarningKind {
@@ -39,6 +45,9 @@ impl WarningKind {
         Self::MemberFrozen,
         Self::PolicyLoosened,
         Self::MemberOutdated,
+        Self::BackupsIncomplete,
+        Self::PapersIncomplete,
+        Self::BalanceUncertain,
     ];
 
     /// The types that are also raised for a wallet that is not loaded.
@@ -58,6 +67,9 @@ impl WarningKind {
             Self::MemberFrozen => "member_frozen",
             Self::PolicyLoosened => "policy_loosened",
             Self::MemberOutdated => "member_outdated",
+            Self::BackupsIncomplete => "backups_incomplete",
+            Self::PapersIncomplete => "papers_incomplete",
+            Self::BalanceUncertain => "balance_uncertain",
         }
     }
 }

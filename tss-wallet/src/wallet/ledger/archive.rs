@@ -260,6 +260,11 @@ impl Archive {
         self.walk((OUTLINE, &[]), order, decode_outline)
     }
 
+    pub fn outlines_from(&self, (order, txid): (u64, Txid)) -> impl Iterator<Item = Outline<'_>> {
+        let first = [order.to_be_bytes().as_slice(), txid.as_byte_array()].concat();
+        self.walk((OUTLINE, &first), KeyOrder::Ascending, decode_outline)
+    }
+
     /// The height, order and txid of the transactions from a height up.
     pub fn by_height(&self, lowest: u32, order: KeyOrder) -> impl Iterator<Item = (u32, u64, Txid)> + use<'_> {
         self.walk((HEIGHT, &lowest.to_be_bytes()), order, |key, value| {

@@ -9,6 +9,7 @@ use itertools::Itertools;
 
 use super::Ledger;
 use super::archive::{Archive, Entry};
+use super::outline::Outline;
 use crate::wallet::keychain::Keychains;
 use crate::wallet::record::TxRecord;
 use crate::wallet::storage::{KeyOrder, Reader, StorageError, Table, Write};
@@ -34,6 +35,15 @@ impl Ledger {
     /// How many transactions are archived.
     pub fn archived(&self) -> usize {
         self.records.archive().len()
+    }
+
+    /// The transactions in memory and in the archive, from an order and txid up.
+    pub(crate) fn outlines_from(&self, first: (u64, Txid)) -> impl Iterator<Item = Outline<'_>> {
+        let loaded =
+            self.records.by_order().range(first..).filter_map(|(order, txid)| self.records.outline(*order, txid));
+        loaded.merge_by(self.records.archive().outlines_from(first), |one, other| {
+            (one.order, one.txid) < (other.order, other.txid)
+        })
     }
 
     /// Fails if a read of the archive has failed. Answers may be incomplete since, until the wallet is loaded again.

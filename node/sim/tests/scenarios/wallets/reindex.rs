@@ -2,33 +2,76 @@
 
 use std::sync::Arc;
 
+use bitcoin::{Amount, Block};
 use keyless_cosigner::env::Chain;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Node, fund, until};
-use keyless_wallet::{ChainView, FeedEvent};
+use keyless_sim::cluster::{Node, fund, send, until};
+use keyless_wallet::ChainView;
 
-/// Runs on threads: the load blocks in a chain call.
-#[keyless_sim::test(threads)]
-async fn coins_in_blocks_that_are_reconnected_during_the_load_stay_confirmed() {
+use crate::replication::answers::stranger;
+use crate::wallets::scan_gaps::warning;
+
+/// Unloads the wallet, and empties the chain as a reindex does. Returns the blocks.
+async fn begin_reindex(node: &Node, chain: &FakeChain) -> Vec<Block> {
+    chain.flush_chainstate();
+    node.wallet("w").synced().await.unwrap();
+    node.manager.unload("w", None).await.unwrap();
+    let blocks: Vec<_> =
+        (1..=chain.tip().height).map(|height| chain.read_block(&chain.active_hash(height).unwrap()).unwrap()).collect();
+    chain.expire_all();
+    blocks.iter().for_each(|_| chain.disconnect_tip(false));
+    chain.set_downloading(true);
+    blocks
+}
+
+async fn funded() -> (Arc<FakeChain>, Node) {
     let chain = Arc::new(FakeChain::new());
     let node = Node::embedded(&chain).await;
     node.create("w").await.unwrap();
     fund(&chain, &node.wallet("w")).await;
-    let tip = chain.tip();
-    node.manager.feed().notify(FeedEvent::ChainStateFlushed { best: tip.hash });
+    (chain, node)
+}
+
+/// Runs on threads: the load blocks in a chain call.
+#[keyless_sim::test(threads)]
+async fn coins_in_blocks_that_are_reconnected_during_the_load_stay_confirmed() {
+    let (chain, node) = funded().await;
     let balance = node.balance("w").await;
+    let mut blocks = begin_reindex(&node, &chain).await.into_iter();
+    node.manager.load("w", None).await.unwrap();
+    // The stored restart point must have moved back with the confirmations.
     node.manager.unload("w", None).await.unwrap();
-    let blocks: Vec<_> = (1..=tip.height).map(|height| chain.read_block(&chain.active_hash(height).unwrap())).collect();
-    blocks.iter().for_each(|_| chain.disconnect_tip(false));
+    blocks.by_ref().take(2).for_each(|block| chain.reconnect(block));
 
     chain.hold_blocks(true);
     let manager = Arc::clone(&node.manager);
     let load = tokio::spawn(async move { manager.load("w", None).await });
-    until("the wallet has begun to rewind", || chain.held() > 0).await;
-    blocks.into_iter().for_each(|block| chain.reconnect(block.unwrap()));
+    until("the wallet has begun to catch up", || chain.held() > 0).await;
+    blocks.for_each(|block| chain.reconnect(block));
     chain.hold_blocks(false);
     load.await.unwrap().unwrap();
-    assert_eq!(node.balance("w").await, balance);
+    assert_eq!((node.balance("w").await, warning(&node)), (balance, None));
+    node.manager.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_reindex_warns_and_resubmits_only_what_was_never_mined() {
+    let (chain, node) = funded().await;
+    send(&node.wallet("w"), Amount::ONE_BTC).await.unwrap();
+    chain.mine(&stranger(1));
+    node.wallet("w").synced().await.unwrap();
+    let pending = send(&node.wallet("w"), Amount::ONE_BTC).await.unwrap();
+    let balance = node.balance("w").await;
+    let mut blocks = begin_reindex(&node, &chain).await;
+    let last = blocks.pop().unwrap();
+    blocks.into_iter().for_each(|block| chain.reconnect(block));
+    chain.take_submissions();
+    let warnings = node.manager.load("w", None).await.unwrap().warnings;
+    assert!(warnings.concat().contains("back at height 105"), "{warnings:?}");
+    chain.reconnect(last);
+    until("the pending payment is back", || chain.mempool_transaction(&pending).is_some()).await;
+    assert_eq!(chain.take_submissions().len(), 1);
+    assert_eq!((node.balance("w").await, warning(&node)), (balance, None));
     node.manager.shutdown().await;
 }

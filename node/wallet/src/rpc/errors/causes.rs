@@ -222,8 +222,6 @@ impl Classify for ImportError {
             Self::Dealing(error) => error.classify(),
             Self::NoQuorum => Some(Reason::NotConfigured.into()),
             Self::NoAccounts(_) => Some(Reason::Unsupported.into()),
-            Self::MissingBlocks => Some(Reason::Failed.into()),
-            Self::Rescan(error) => error.classify(),
             Self::Database(error) => error.classify(),
             _ => None,
         }
@@ -233,7 +231,7 @@ impl Classify for ImportError {
 impl Classify for RescanError {
     fn classify(&self) -> Option<Cause> {
         match self {
-            Self::Mempool(_) | Self::Database(_) => Some(Reason::StorageFailed.into()),
+            Self::Sync(_) => Some(Reason::StorageFailed.into()),
             _ => None,
         }
     }

@@ -1,0 +1,350 @@
+//! What a wallet has not scanned (ADR 37). Outside these gaps, the ledger holds everything that the blocks up to its tip and the
+//! mempool say about the watched scripts.
+//!
+//! Whatever widens the scripts or moves the tip opens a gap here, in the same write. The wallet's owner closes gaps by feeding
+//! blocks to [`Wallet::scan_block`].
+
+mod doubts;
+mod heights;
+mod review;
+
+use std::collections::BTreeSet;
+
+use bdk_chain::BlockId;
+use bitcoin::{Block, BlockHash, Txid};
+use serde::{Deserialize, Serialize};
+
+use self::doubts::DueCheck;
+pub use self::doubts::{Check, Doubt, Doubts};
+pub use self::heights::Heights;
+use self::review::Review;
+use super::feed::Touched;
+use super::storage::{Durability, Row, StorageError, Table, Write};
+use super::{CORRUPT_META, Wallet};
+
+const ROW_KEY: &[u8] = b"gaps";
+/// Where 0.2.0 kept [`Stored::unread_since`], big-endian.
+const OWED_KEY: &[u8] = b"rescan-owed";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Stored {
+    /// The blocks from here on must be read. The gap reaches the moving tip, since any later block may spend what it holds.
+    unread_from: Option<u32>,
+    /// The same as a time, until the owner has looked up the height.
+    unread_since: Option<u64>,
+    /// Blocks that had to be read, and that the node did not have.
+    missing: Heights,
+    /// The height that the wallet had reached before the node began to rebuild its chain.
+    replay_until: Option<u32>,
+    /// The ends of the chains of scripts that the history has been searched for.
+    reviewed: Vec<u32>,
+    /// The comparison with the UTXO set that has not yet come out clean.
+    check: Option<Check>,
+    suspects: BTreeSet<Txid>,
+}
+
+/// The gaps of one wallet.
+#[derive(Debug, Clone, Default)]
+pub struct Gaps {
+    stored: Stored,
+    is_dirty: bool,
+    has_owed_row: bool,
+    generation: u64,
+    /// A load scans the mempool anyway, so this is not stored.
+    pub(super) lacks_mempool: bool,
+    is_paused: bool,
+    awaits_download: bool,
+    review: Option<Review>,
+    due_check: Option<DueCheck>,
+    doubts: Doubts,
+}
+
+/// What a scan has of a block.
+#[derive(Debug, Clone, Copy)]
+pub enum Content<'a> {
+    Read(&'a Block),
+    /// Its filter or its age rules out any transaction of the wallet.
+    Irrelevant,
+    Missing,
+}
+
+impl Gaps {
+    pub(super) fn load(rows: &[Row]) -> Result<Self, StorageError> {
+        let row = |wanted: &[u8]| rows.iter().find(|(key, _)| key == wanted).map(|(_, value)| value.as_slice());
+        let stored = match row(ROW_KEY) {
+            Some(value) => postcard::from_bytes(value).map_err(|_| CORRUPT_META)?,
+            // Earlier releases left gaps without a record.
+            None => Stored { check: Some(Check::Everything), ..Stored::default() },
+        };
+        let mut gaps = Self { stored, ..Self::default() };
+        if let Some(check) = gaps.stored.check {
+            gaps.require_check(check);
+        }
+        if let Some(value) = row(OWED_KEY) {
+            gaps.open_since(u64::from_be_bytes(value.try_into().map_err(|_| CORRUPT_META)?));
+            gaps.has_owed_row = true;
+        }
+        Ok(gaps)
+    }
+
+    pub(super) fn row(&self) -> Result<Write, StorageError> {
+        let value = postcard::to_stdvec(&self.stored).map_err(|_| CORRUPT_META)?;
+        Ok(Write { table: Table::Meta, key: ROW_KEY.to_vec(), value: Some(value) })
+    }
+
+    /// The row for a copy of the wallet that numbers its descriptors differently.
+    pub(super) fn row_of_copy(&self) -> Result<Write, StorageError> {
+        Self { stored: Stored { reviewed: Vec::new(), ..self.stored.clone() }, ..Self::default() }.row()
+    }
+
+    /// What has changed since the last call.
+    pub(super) fn take_rows(&mut self) -> Result<impl Iterator<Item = Write> + use<>, StorageError> {
+        let row = std::mem::take(&mut self.is_dirty).then(|| self.row()).transpose()?;
+        let deletion = || Write { table: Table::Meta, key: OWED_KEY.to_vec(), value: None };
+        Ok(row.into_iter().chain(std::mem::take(&mut self.has_owed_row).then(deletion)))
+    }
+
+    fn edit(&mut self) -> &mut Stored {
+        self.is_dirty = true;
+        &mut self.stored
+    }
+
+    /// The first block that must be read again. All later ones must be, too.
+    pub fn unread_from(&self) -> Option<u32> {
+        self.stored.unread_from
+    }
+
+    /// The time from which blocks must be read again for an imported descriptor.
+    pub fn unread_since(&self) -> Option<u64> {
+        self.stored.unread_since
+    }
+
+    /// The blocks that had to be read, and that the node did not have.
+    pub fn missing(&self) -> &Heights {
+        &self.stored.missing
+    }
+
+    /// While the node rebuilds its chain: the height that the wallet had before. Until then, old history looks unconfirmed.
+    pub fn replay_until(&self) -> Option<u32> {
+        self.stored.replay_until
+    }
+
+    pub fn lacks_mempool(&self) -> bool {
+        self.lacks_mempool
+    }
+
+    /// Whether an operator has stopped the scan. A new gap or a load resumes it.
+    pub fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    /// Whether the node is going to download missing blocks by itself.
+    pub fn awaits_download(&self) -> bool {
+        self.awaits_download
+    }
+
+    /// Changes whenever a gap opens for new scripts.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Whether all blocks but the missing ones are read, and the UTXO set contradicts nothing.
+    pub fn is_settled(&self) -> bool {
+        matches!(self.stored, Stored { unread_from: None, unread_since: None, replay_until: None, check: None, .. })
+    }
+
+    /// Opens a gap over the mempool, and over the blocks from a height on.
+    pub(super) fn open(&mut self, from_height: Option<u32>) {
+        if let Some(height) = from_height {
+            self.lower_unread(height);
+            self.is_paused = false;
+        }
+        self.lacks_mempool = true;
+        self.generation += 1;
+    }
+
+    pub(super) fn open_since(&mut self, time: u64) {
+        let since = self.edit().unread_since.get_or_insert(time);
+        *since = time.min(*since);
+    }
+
+    pub(super) fn close_since(&mut self) {
+        self.edit().unread_since = None;
+    }
+
+    fn lower_unread(&mut self, height: u32) {
+        let from = self.edit().unread_from.get_or_insert(height);
+        *from = height.min(*from);
+    }
+
+    pub(super) fn close_unread(&mut self) {
+        self.edit().unread_from = None;
+        // The mempool may spend what the blocks held.
+        (self.lacks_mempool, self.is_paused) = (true, false);
+    }
+
+    /// Blocks above the tip need no record: they are read when they connect.
+    pub(super) fn follow(&mut self, tip: Option<BlockId>) {
+        let next = tip.map_or(0, |tip| tip.height.saturating_add(1));
+        if self.stored.unread_from.is_some_and(|from| from >= next) {
+            self.close_unread();
+        }
+        if self.stored.replay_until.is_some_and(|until| until < next) {
+            self.edit().replay_until = None;
+        }
+        self.is_dirty |= self.stored.missing.remove(&(next..=u32::MAX));
+    }
+}
+
+impl Wallet {
+    pub fn gaps(&self) -> &Gaps {
+        &self.gaps
+    }
+
+    /// Stores the progress of a scan, which otherwise goes with the next change.
+    pub fn store_gaps(&mut self) -> Result<(), StorageError> {
+        self.gaps.follow(self.ledger.tip());
+        if self.gaps.is_dirty { self.store_changes(Vec::new(), Durability::Replayable) } else { Ok(()) }
+    }
+
+    /// Requires a scan from a time on. Call it just before the import that needs it, whose write stores it.
+    pub fn require_rescan_since(&mut self, time: u64) {
+        self.gaps.open_since(time);
+    }
+
+    /// Stops or resumes the closing of the present gaps.
+    pub fn pause_scan(&mut self, pauses: bool) {
+        self.gaps.is_paused = pauses && (self.gaps.unread_from().is_some() || self.gaps.due_check.is_some());
+    }
+
+    /// Sets [`Gaps::awaits_download`].
+    pub fn set_awaits_download(&mut self, awaits: bool) {
+        self.gaps.awaits_download = awaits;
+    }
+
+    /// Sets whether the mempool must be scanned.
+    pub fn set_lacks_mempool(&mut self, lacks: bool) {
+        self.gaps.lacks_mempool = lacks;
+    }
+
+    /// Takes a block of the wallet's chain, or the one after its tip. `block_time_max` is as for [`Self::rescan_block`].
+    pub fn scan_block(
+        &mut self,
+        id: BlockId,
+        content: Content<'_>,
+        block_time_max: u64,
+        now: u64,
+    ) -> Result<Touched, StorageError> {
+        let (height, extends) = (id.height, self.tip().is_none_or(|tip| tip.height < id.height));
+        let is_unread = self.gaps.unread_from() == Some(height);
+        if is_unread {
+            self.gaps.edit().unread_from = Some(height.saturating_add(1));
+        }
+        let is_missing = matches!(content, Content::Missing);
+        if !is_missing {
+            self.gaps.is_dirty |= self.gaps.stored.missing.remove(&(height..=height));
+        } else if extends || is_unread {
+            self.gaps.edit().missing.insert(height);
+            self.gaps.require_check(Check::Everything);
+        }
+        match content {
+            Content::Read(block) if extends => return self.block_connected(block, height, now),
+            Content::Read(block) => {
+                let (touched, writes) = self.take_old_block(block, height, block_time_max, now)?;
+                let mut records = touched.iter().filter_map(|txid| self.ledger.get(txid));
+                if records.any(|record| record.tx.output.iter().any(|output| self.is_mine(&output.script_pubkey))) {
+                    self.gaps.lower_unread(height.saturating_add(1));
+                }
+                self.gaps.follow(self.ledger.tip());
+                return self.store_changes(writes, Durability::Replayable).map(|()| touched);
+            }
+            _ if extends => self.ledger.set_tip(Some(id)),
+            _ => {}
+        }
+        self.gaps.follow(self.ledger.tip());
+        // A backup takes the tip from memory, and the gaps from the disk.
+        if is_missing && extends {
+            self.store_gaps()?;
+        }
+        Ok(Touched::new())
+    }
+
+    /// Gives up missing blocks whose transactions another node has supplied.
+    pub fn close_missing(&mut self, supplied: &Heights) -> Result<(), StorageError> {
+        for range in supplied.ranges() {
+            self.gaps.is_dirty |= self.gaps.stored.missing.remove(range);
+        }
+        self.store_gaps()
+    }
+
+    /// Moves the tip back to a block of the active chain, and unconfirms what is not in that chain. A restart reads the later
+    /// blocks again too. `syncing_at` is the node's height, if it is still building its chain.
+    pub fn rewind(
+        &mut self,
+        fork: BlockId,
+        syncing_at: Option<u32>,
+        is_active: impl Fn(&BlockHash) -> bool,
+    ) -> Result<Touched, StorageError> {
+        let before = self.tip().map(|tip| tip.height);
+        self.ledger.set_tip(Some(fork));
+        let stale = self.unconfirm_stale(is_active);
+        let heights = || stale.iter().map(|(_, height)| *height);
+        // The fork lies deeper than the caller could know.
+        if let Some(lowest) = heights().min().filter(|lowest| *lowest <= fork.height) {
+            self.gaps.open(Some(lowest));
+        }
+        let (mut writes, reached) = (Vec::new(), heights().chain(before).max());
+        if syncing_at.is_some() && syncing_at < reached {
+            let stored = self.gaps.edit();
+            stored.replay_until = stored.replay_until.max(reached);
+        } else if Some(fork.height) < before {
+            writes.extend(self.rewind_checkpoint(fork.height)?);
+        }
+        self.gaps.follow(Some(fork));
+        if self.best_block.is_some_and(|best| best.height > fork.height) {
+            self.best_block = Some(fork);
+            writes.push(self.best_block_row()?);
+        }
+        let touched: Touched = stale.iter().map(|(txid, _)| *txid).collect();
+        self.ledger.dormant.extend(&touched);
+        self.store_and_archive(writes).map(|()| touched)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use bitcoin::hashes::Hash;
+    use keyless_golden::{check, variants};
+
+    use super::*;
+
+    #[test]
+    fn the_row_matches_the_golden_bytes() {
+        let stored = Stored {
+            unread_from: Some(1),
+            unread_since: Some(2),
+            missing: Heights::default().complement(3),
+            replay_until: Some(4),
+            reviewed: vec![5],
+            check: Some(Check::Coins),
+            suspects: [Txid::from_byte_array([6; 32])].into(),
+        };
+        let Write { key, value, .. } = Gaps { stored: stored.clone(), ..Gaps::default() }.row().unwrap();
+        let row = (key, value.unwrap());
+        check("ledger-gaps", |golden| {
+            golden.row("meta", &row.0, &row.1);
+            variants!(golden, "check", Check { "suspects" => Suspects, "coins" => Coins, "everything" => Everything });
+        });
+        assert_eq!(Gaps::load(&[row]).unwrap().stored, stored);
+    }
+
+    #[test]
+    fn a_rescan_that_an_earlier_release_owed_moves_into_the_row() {
+        let mut gaps = Gaps::load(&[(OWED_KEY.to_vec(), 7_u64.to_be_bytes().to_vec())]).unwrap();
+        assert_eq!((gaps.unread_since(), gaps.due_check()), (Some(7), Some(Check::Everything)));
+        let rows: Vec<_> = gaps.take_rows().unwrap().map(|row| (row.key, row.value.is_some())).collect();
+        assert_eq!(rows, [(ROW_KEY.to_vec(), true), (OWED_KEY.to_vec(), false)]);
+    }
+}
