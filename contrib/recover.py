@@ -27,7 +27,7 @@ P = 2**256 - 2**32 - 977
 N = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 G = bytes.fromhex("0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798")
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
-EXTRA_ADDRESSES = 20_000
+EXTRA_ADDRESSES_PER_MEMBER = 20_000
 T = TypeVar("T")
 Point = tuple[int, int]
 
@@ -109,6 +109,8 @@ class Member:
     leased: int
     index: int
     shares: dict[bytes, int]  # by public key: the two roots, then the imported keys
+    extra_addresses: int
+    ledger: dict[bytes, bytes]  # family 2
 
 
 def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes, bytes]]) -> Member:
@@ -145,7 +147,8 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
         invitation.number(), invitation.blob(), invitation.read(4), invitation.blob(), invitation.read(1)
         invitation.fixed(32), invitation.read(1)
         leased = max([0] + [int.from_bytes(end, "big") for key, end in rows[8].items() if key.startswith(b"mark/")])
-        return Member(public, network == 0, threshold, roots, records, invitation.number(), leased, position + 1, shares)
+        birth_time, extra = invitation.number(), EXTRA_ADDRESSES_PER_MEMBER * min(len(members), 8)
+        return Member(public, network == 0, threshold, roots, records, birth_time, leased, position + 1, shares, extra, rows[2])
     sys.exit(f"{path}: the share does not open. Is the passphrase right?")
 
 
@@ -174,7 +177,31 @@ def interpolate(key: bytes, shares: dict[int, int]) -> int:
     return secret if public_key(secret) == key else sys.exit("the shares do not give the wallet's key")
 
 
-def requests(wallet: Member, secrets: dict[bytes, int], leased: int) -> list[dict[str, object]]:
+def ledger_rows(members: list[Member], pattern: bytes) -> list[Postcard]:
+    return [Postcard(row) for member in members for key, row in member.ledger.items() if re.fullmatch(pattern, key, re.DOTALL)]
+
+
+def latest_imports(members: list[Member]) -> dict[str, list[tuple[int, int, int]]]:
+    """Each imported descriptor's timestamp, first index and end, in every backup."""
+    found: dict[str, list[tuple[int, int, int]]] = {}
+    for row in ledger_rows(members, b"descriptor/.*"):
+        descriptor, _kind, _scripts = row.blob().decode().split("#")[0], row.number(), row.each(row.blob)
+        timestamp, _is_ranged = row.number(), row.number()
+        found.setdefault(descriptor, []).append((timestamp, row.number(), row.number()))
+    return found
+
+
+def scan_start(members: list[Member]) -> int:
+    """The wallet's creation, or the time of a key or transaction that bitcoind's two hours before it do not reach."""
+    created = members[0].birth_time
+    rows = [row.getvalue() for row in ledger_rows(members, b"wallet")]
+    times = [Postcard(row[len(row[:-2].rstrip(bytes(range(128, 256)))) :]).number() for row in rows]
+    return min((time for time in times if time < created - 7200), default=created)
+
+
+def requests(members: list[Member], secrets: dict[bytes, int]) -> list[dict[str, object]]:
+    wallet, leased, latest = members[0], max(member.leased for member in members), latest_imports(members)
+
     def xprv(key: bytes, chain_code: bytes) -> str:
         version = bytes.fromhex("0488ade4" if wallet.is_main else "04358394")
         return base58check(version + bytes(9) + chain_code + secrets[key].to_bytes(33, "big"))
@@ -196,8 +223,9 @@ def requests(wallet: Member, secrets: dict[bytes, int], leased: int) -> list[dic
             chain_code, key = digest[32:], public_key(int.from_bytes(digest[:32], "big"), key)
         return "/".join([xprv(key, chain_code), *steps]) if key in secrets else found[0]
 
-    def request(descriptor: str, timestamp: int, end: int) -> dict[str, object]:
-        ranged: dict[str, object] = {"range": min(end + EXTRA_ADDRESSES, 999_999)} if "*" in descriptor else {}
+    def request(descriptor: str, timestamp: int, end: int, start: int = 0) -> dict[str, object]:
+        last = min(end + wallet.extra_addresses, start + 999_999, 2**31 - 1)
+        ranged: dict[str, object] = {"range": [start, last]} if "*" in descriptor else {}
         return {"desc": with_checksum(descriptor), "timestamp": timestamp} | ranged
 
     result = []
@@ -205,17 +233,19 @@ def requests(wallet: Member, secrets: dict[bytes, int], leased: int) -> list[dic
         account = f"{xprv(*wallet.roots[purpose == 86])}/{purpose}/{int(not wallet.is_main)}/0"
         for branch in range(2):
             use = {"active": True, "internal": branch == 1}
-            result.append(request(form % f"{account}/{branch}/*", wallet.birth_time, leased) | use)
+            result.append(request(form % f"{account}/{branch}/*", scan_start(members), leased) | use)
     for record in map(Postcard, wallet.records):
         _version, descriptor = record.number(), record.blob().decode().split("#")[0]
-        _start, end = (record.number(), record.number()) if record.number() else (0, 0)
+        start, end = (record.number(), record.number()) if record.number() else (0, 0)
         timestamp, _flags = record.number(), record.read(2)
+        times, starts, ends = zip((timestamp, start, end), *latest.get(descriptor, []))
+        timestamp, start, end = min(times), min(starts), max(ends)
         dealt = record.each(lambda: (record.read(33), record.read(32) if record.number() else b""))  # noqa: B023
         if re.search(r"\*[h']", descriptor):
             # The children of a hardened wildcard were dealt one by one.
             result += [request(f"{form}({wif(key)})", timestamp, 0) for key, _ in dealt for form in ("combo", "tr")]
         elif dealt:
-            result.append(request(re.sub(r"\b[0-9a-f]{64,130}\b|\b[xt]pub[\w/*]+", private, descriptor), timestamp, end))
+            result.append(request(re.sub(r"\b[0-9a-f]{64,130}\b|\b[xt]pub[\w/*]+", private, descriptor), timestamp, end, start))
     return result
 
 
@@ -230,10 +260,15 @@ def main() -> None:
     if len(members) < wallet.threshold:
         sys.exit(f"the keys need the backups of {wallet.threshold} members, and these are of {len(members)}")
     secrets = {key: interpolate(key, {index: member.shares[key] for index, member in members.items()}) for key in wallet.shares}
-    text = json.dumps(requests(wallet, secrets, max(member.leased for member in members.values())))
+    backups = [member for _, member in read]
+    text = json.dumps(requests(backups, secrets))
     with open(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
         print(text, file=out)
-    print(f"Wrote the private keys to {sys.argv[1]}. Import them, move the coins, and destroy the file.")
+    print(f"Wrote the private keys to {sys.argv[1]}. Import them into a bitcoind with -keypool={wallet.extra_addresses}.")
+    if balances := [[row.number() for _ in range(5)] for row in ledger_rows(backups, b"backup-balance")]:
+        height, _time, *amounts = max(balances)
+        print(f"Balance at the time of the backup (block {height}): {sum(amounts) / 1e8:.8f} BTC, pending and immature included.")
+    print('Move the coins as the guide "If Keyless is gone" says. Destroy the file only when getbalances shows nothing left.')
 
 
 if __name__ == "__main__":

@@ -95,7 +95,7 @@ last_port=20000
 new_node() {
     last_port=$((last_port + 10))
     printf '%s\n' regtest=1 '[regtest]' "rpcport=$last_port" "bind=127.0.0.1:$((last_port + 1))" fallbackfee=0.0002 \
-        listenonion=0 natpmp=0 whitelist=noban,forcerelay,in,out@127.0.0.1 | configure "$1"
+        restoregap=100 listenonion=0 natpmp=0 whitelist=noban,forcerelay,in,out@127.0.0.1 | configure "$1"
     [ $last_port = 20010 ] || configure "$1" <<<addnode=127.0.0.1:20011
     start "$1"
 }

@@ -103,6 +103,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         autoload: args.get_bool("-walletautoload", true),
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
         leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
+        restore_gap: restore_gap(args)?,
         address_type: address_type(args, "-addresstype")?.unwrap_or(AddressType::Bech32),
         change_type: address_type(args, "-changetype")?,
         signal_rbf: args.get_bool("-walletrbf", true),
@@ -195,6 +196,13 @@ fn keypool(args: &Args) -> Option<u32> {
         );
     }
     Some(size)
+}
+
+fn restore_gap(args: &Args) -> Result<Option<u32>, String> {
+    let Some(text) = args.get("-restoregap") else { return Ok(None) };
+    let gap = text.parse::<u32>().ok().filter(|gap| *gap <= MAX_KEYPOOL);
+    gap.map(Some)
+        .ok_or_else(|| format!("Invalid -restoregap value '{text}': use a number of addresses up to {MAX_KEYPOOL}"))
 }
 
 fn confirm_target(args: &Args) -> u32 {

@@ -122,7 +122,8 @@ impl Options {
             chain: "regtest",
             kind: Kind::Keyless,
             program: None,
-            conf: vec!["fallbackfee=0.0002".into()],
+            // The default gap would add seconds to each forced restore.
+            conf: vec!["fallbackfee=0.0002".into(), "restoregap=100".into()],
             args: Vec::new(),
             env: Vec::new(),
         }

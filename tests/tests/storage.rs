@@ -3,6 +3,8 @@
 
 #[path = "storage/backups.rs"]
 mod backups;
+#[path = "storage/exported_keys.rs"]
+mod exported_keys;
 #[path = "storage/from_bitcoind.rs"]
 mod from_bitcoind;
 #[path = "storage/housekeeping.rs"]

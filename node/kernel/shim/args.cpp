@@ -58,6 +58,7 @@ const Option WALLET_OPTIONS[]{
     {"-maxapsfee=<n>", "Spend up to this amount in additional (absolute) fees (in BTC) if it allows the use of partial spend avoidance", ANY},
     {"-maxtxfee=<amt>", "Maximum total fees (in BTC) to use in a single wallet transaction (default: 0.10)", ANY | ArgsManager::DEBUG_ONLY},
     {"-mintxfee=<amt>", "Fee rates (in BTC/kvB) smaller than this are considered zero fee for transaction creation (default: 0.00001)", ANY},
+    {"-restoregap=<n>", "Number of unpaid addresses in a row that a member looks past once it has been restored by force, up to 1000000. A larger value starts a rescan (default: the last value used, at first 20000 per member and at most 160000)", ANY},
     {"-signer=<cmd>", "Ignored, with a warning: external signers are not supported", ANY},
     {"-spendzeroconfchange", "Spend unconfirmed change when sending transactions (default: 1)", ANY},
     {"-txconfirmtarget=<n>", "If no fee is set, include enough fee so transactions begin confirmation on average within n blocks (default: 6)", ANY},

@@ -37,6 +37,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         load: Vec::new(),
         keypool: 20,
         leased: 5,
+        restore_gap: Some(50),
         address_type: AddressType::Bech32,
         change_type: None,
         signal_rbf: true,

@@ -267,6 +267,14 @@ impl AddressPool {
         self.fill([chain], self.options.leased.max(1)).await
     }
 
+    /// The gap limit that an outside wallet needs: the widest gap so far, and each member's next lease. `None` unless several
+    /// nodes hand out addresses.
+    pub(crate) fn gap_limit(&self) -> Option<u32> {
+        let next_leases = u32::from(self.quorum.keys()?.share_state.public().roster.count()) * self.options.leased;
+        let wallet = self.ledger.lock();
+        wallet.is_shared().then(|| wallet.widest_gap(next_leases).saturating_add(next_leases))
+    }
+
     /// Watches the addresses that another coordinator has leased.
     pub(crate) fn record_foreign_leases(&self, ranges: &[LeaseRange]) {
         for range in ranges {
@@ -277,6 +285,20 @@ impl AddressPool {
             }
         }
         self.extend_lookahead();
+    }
+
+    /// Raises the high-water marks above payments to addresses whose leases were lost, so that the other members watch them too.
+    pub(crate) fn report_paid_addresses(&self) {
+        let Some(keys) = self.quorum.keys() else { return };
+        let marks = BTreeMap::from_iter(keys.share_state.leases().high_water_marks());
+        let beyond = |chain: ChainId| {
+            let first = marks.get(&chain).copied().unwrap_or(0);
+            let count = self.ledger.lock().pool().used_end(chain).saturating_sub(first);
+            (count > 0).then_some(LeaseRange { chain, first, count })
+        };
+        if let Err(error) = keys.share_state.leases().take(&Vec::from_iter(ChainId::all().filter_map(beyond))) {
+            tracing::debug!(wallet = self.ledger.name(), %error, "the address high-water marks could not be raised");
+        }
     }
 
     /// Makes the ledger watch every address below the share's address high-water marks.

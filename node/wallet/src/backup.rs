@@ -3,9 +3,11 @@
 //! Owns the record of the last backup. The file format is in [`crate::disk::archive`].
 
 pub(crate) mod automatic;
+mod balance;
 pub(crate) mod checkpoint;
 pub(crate) mod last_backup;
 pub(crate) mod paper;
+pub(crate) mod sets;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
+use keyless_cosigner::protocol::warnings::publish_copies;
 use keyless_cosigner::schema::keys::SCHEDULED_POLICY;
 use keyless_cosigner::share::directory;
 use keyless_rpc::wallet::backend::BackupStatus;
@@ -21,6 +24,7 @@ use tss_wallet::Family;
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::backup::last_backup::BackupStamp;
+use crate::chain_sync::warning;
 use crate::disk::archive::{self, ArchiveError, FILE, FILE_BESIDE_CORE, Part, SEAL_KEY};
 use crate::disk::container::{self, PART};
 use crate::disk::without_keys::{CreateDirError, create_dir_without_keys};
@@ -130,6 +134,9 @@ impl Backup {
         if let Some(Err(error)) = stamp.map(|stamp| stamp.record(self.ledger.db())) {
             tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
         }
+        if let Some(Keys { quorum, share_state }) = &keys {
+            publish_copies(quorum.core().publishing(), share_state);
+        }
         Ok(())
     }
 
@@ -148,6 +155,12 @@ impl Backup {
             let best = wallet.tip_row()?;
             if let Some(value) = best.value {
                 own.set(best.table.into(), best.key, value);
+            }
+            // A balance that may be too low would hide a shortfall. A restored wallet then passes on its own backup's row.
+            if let Some((keys, tip)) = keys.zip(wallet.tip()).filter(|_| warning::of(&wallet).is_none()) {
+                let row =
+                    balance::encode(tip.height, keys.quorum.core().chain().now(), &wallet.balances(0, false, true));
+                own.set(Family::Meta, balance::KEY.to_vec(), row.map_err(|_| ArchiveError::Damaged)?);
             }
             own
         };

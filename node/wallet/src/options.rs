@@ -40,6 +40,8 @@ pub struct WalletOptions {
     pub keypool: u32,
     /// Number of addresses leased ahead for each derivation chain.
     pub leased: u32,
+    /// `-restoregap`.
+    pub restore_gap: Option<u32>,
     pub address_type: AddressType,
     pub change_type: Option<AddressType>,
     pub signal_rbf: bool,

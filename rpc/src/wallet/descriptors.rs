@@ -29,7 +29,11 @@ pub(super) async fn listdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     let mut found = select::query(wallet.as_ref(), |ledger| ledger.descriptors())?;
     found.sort_by(|a, b| a.desc.cmp(&b.desc));
     let descriptors = Value::arr(found.iter().map(descriptor_value));
-    Ok(Value::obj().with("wallet_name", wallet.name()).with("descriptors", descriptors))
+    let mut out = Value::obj().with("wallet_name", wallet.name()).with("descriptors", descriptors);
+    if let Some(gap_limit) = wallet.gap_limit().await? {
+        out.push("gap_limit", gap_limit);
+    }
+    Ok(out)
 }
 
 fn descriptor_value(view: &DescriptorView) -> Value {

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Each ability, and a shell command that succeeds on a machine that has it.
-pub const PROBES: [(&str, &str); 9] = [
+pub const PROBES: [(&str, &str); 10] = [
     ("chromium", "chromium --version || chromium-browser --version"),
+    ("jq", "jq --version"),
     ("localhost", "getent hosts localhost"),
     ("network_namespaces", "unshare --net ip link add one type veth peer name other"),
     ("openssl", "openssl version"),

@@ -7,7 +7,8 @@ use bitcoin::secp256k1::{Parity, PublicKey, Secp256k1, SecretKey, XOnlyPublicKey
 use bitcoin::{Network, PrivateKey};
 use serde::Deserialize;
 
-use crate::epoch::ImportedKeys;
+use crate::epoch::Epoch;
+use crate::ledger::{Extent, Ledger};
 
 /// What separates the key expressions of a descriptor from the rest.
 const SEPARATORS: [char; 5] = ['(', ')', ',', '{', '}'];
@@ -24,8 +25,7 @@ pub struct UnreadableRecord;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Import {
     pub descriptor: String,
-    pub timestamp: u64,
-    pub range: Option<(u32, u32)>,
+    pub extent: Extent,
     pub is_internal: bool,
 }
 
@@ -79,13 +79,21 @@ fn split_expression(expression: &str) -> (Option<&str>, &str, &str) {
 
 impl Record<'_> {
     /// One descriptor, or one for each index if there is a hardened wildcard.
-    fn imports(&self) -> Option<Vec<Import>> {
+    fn imports(&self, ledger: &Ledger) -> Option<Vec<Import>> {
         let descriptor = self.descriptor.split('#').next()?;
-        let import =
-            |descriptor, range| Import { descriptor, timestamp: self.timestamp, range, is_internal: self.is_internal };
+        // A record is written when keys are dealt. Only the ledger knows of later imports, and of the range's growth.
+        let mut extent = Extent { timestamp: self.timestamp, range: self.range };
+        if let Some(latest) = ledger.descriptors.get(descriptor) {
+            extent.include(*latest);
+        }
+        let import = |descriptor, range| Import {
+            descriptor,
+            extent: Extent { range, ..extent },
+            is_internal: self.is_internal,
+        };
         let children = hardened_children(self.cache)?;
         let Some(first) = children.values().next() else {
-            return Some(vec![import(descriptor.to_owned(), self.range)]);
+            return Some(vec![import(descriptor.to_owned(), extent.range)]);
         };
         let at = |index: &u32| {
             let mut wildcards = children.values();
@@ -99,17 +107,34 @@ impl Record<'_> {
     }
 }
 
+fn records(epoch: &Epoch) -> impl Iterator<Item = Result<Record<'_>, UnreadableRecord>> {
+    epoch.imported.records.iter().map(|bytes| {
+        postcard::from_bytes::<Record<'_>>(bytes).ok().filter(|record| record.version == 0).ok_or(UnreadableRecord)
+    })
+}
+
+/// The descriptors that were imported without private keys.
+pub fn watched_descriptors(epoch: &Epoch) -> Vec<Import> {
+    let dealt: BTreeSet<&str> = records(epoch).filter_map(|record| record.ok()?.descriptor.split('#').next()).collect();
+    let watched = epoch
+        .ledger
+        .descriptors
+        .iter()
+        .filter(|(text, _)| !dealt.contains(text.as_str()) && !text.starts_with("unused("));
+    watched.map(|(text, extent)| Import { descriptor: text.clone(), extent: *extent, is_internal: false }).collect()
+}
+
 /// The descriptors of all records. One that was imported several times has its widest range and earliest time.
-pub fn public_descriptors(imported: &ImportedKeys) -> Result<Vec<Import>, UnreadableRecord> {
+pub fn public_descriptors(epoch: &Epoch) -> Result<Vec<Import>, UnreadableRecord> {
     let mut all: BTreeMap<String, Import> = BTreeMap::new();
-    for bytes in &imported.records {
-        let record = postcard::from_bytes::<Record<'_>>(bytes).ok().filter(|record| record.version == 0);
-        let record = record.ok_or(UnreadableRecord)?;
+    for record in records(epoch) {
+        let record = record?;
         // The root of `unused()` is not dealt. Its accounts have records of their own.
-        for mut import in record.imports().ok_or(UnreadableRecord)?.into_iter().filter(|_| !record.dealt.is_empty()) {
+        for mut import in
+            record.imports(&epoch.ledger).ok_or(UnreadableRecord)?.into_iter().filter(|_| !record.dealt.is_empty())
+        {
             if let Some(known) = all.get(&import.descriptor) {
-                import.timestamp = import.timestamp.min(known.timestamp);
-                import.range = import.range.zip(known.range).map(|(new, old)| (new.0.min(old.0), new.1.max(old.1)));
+                import.extent.include(known.extent);
             }
             all.insert(import.descriptor.clone(), import);
         }
@@ -149,11 +174,10 @@ fn private_expression(
 
 /// Every descriptor with its private keys. A key that fits no descriptor is not lost: it gets a `combo()`.
 pub fn private_descriptors(
-    imported: &ImportedKeys,
+    epoch: &Epoch,
     secrets: &BTreeMap<PublicKey, SecretKey>,
-    network: Network,
 ) -> Result<Vec<Import>, UnreadableRecord> {
-    let (mut imports, mut placed) = (public_descriptors(imported)?, BTreeSet::new());
+    let (mut imports, mut placed, network) = (public_descriptors(epoch)?, BTreeSet::new(), epoch.network);
     for import in &mut imports {
         import.descriptor = replace_keys(&import.descriptor, |expression| {
             let (key, private) = private_expression(expression, secrets, network)?;
@@ -163,8 +187,7 @@ pub fn private_descriptors(
     }
     imports.extend(secrets.iter().filter(|(key, _)| !placed.contains(*key)).map(|(_, secret)| Import {
         descriptor: format!("combo({})", PrivateKey::new(*secret, network)),
-        timestamp: 0,
-        range: None,
+        extent: Extent { timestamp: 0, range: None },
         is_internal: false,
     }));
     Ok(imports)

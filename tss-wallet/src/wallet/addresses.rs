@@ -78,6 +78,34 @@ impl Wallet {
         self.store_changes(writes, Durability::Promise)
     }
 
+    /// Watches `margin` more scripts of each chain until the wallet is dropped, for leases that no coordinator remembers. The margin
+    /// moves up with each lease and payment. Finding earlier payments is the rescan's.
+    pub fn watch_margin(&mut self, margin: u32) -> Result<(), StorageError> {
+        self.keys.set_margin(margin);
+        self.top_up(usize::MAX);
+        self.store_changes(Vec::new(), Durability::Replayable)
+    }
+
+    /// The longest run of leased addresses of one chain that were never paid, or `at_least` if that is more.
+    pub fn widest_gap(&self, at_least: u32) -> u32 {
+        let mut widest = at_least;
+        for chain in ChainId::all() {
+            let is_paid = |index: &u32| {
+                self.keys.derive(KeyId { chain, index: *index }).is_some_and(|key| self.has_been_paid(&key.script))
+            };
+            let (used_end, leased_end) = (self.pool.used_end(chain), self.pool.leased_end(chain));
+            // Each step jumps to the last payment in reach, so few addresses of a busy wallet are looked up.
+            let mut start = 0;
+            while start < leased_end {
+                let reach = start.saturating_add(widest).saturating_add(1).min(used_end);
+                let paid = (start..reach).rev().chain(reach..used_end).find(is_paid).unwrap_or(leased_end);
+                widest = widest.max(paid - start);
+                start = paid + 1;
+            }
+        }
+        widest
+    }
+
     /// Addresses ready to be handed out.
     pub fn pool_available(&self, chain: ChainId) -> u32 {
         self.pool.available(chain)

@@ -228,7 +228,7 @@ impl Keychains {
 
     /// Scripts still to be derived before all wanted ones are watched.
     pub fn pending(&self) -> u32 {
-        self.chains.iter().map(|chain| chain.wanted.saturating_sub(self.lookahead.end(chain))).sum()
+        self.chains.iter().map(|chain| self.lookahead.pending(chain)).sum()
     }
 
     /// Derives at most `limit` of the wanted scripts; true when none is left.

@@ -208,3 +208,22 @@ fn with_avoid_reuse_coins_on_spent_scripts_are_left_aside() {
     params.avoid_reuse = false;
     scene.wallet.create_transaction(&params, &mut scene.rng).unwrap();
 }
+
+#[test]
+fn a_margin_moves_with_payments_is_stored_and_can_be_given_up() {
+    let mut scene = Scene::with(WalletOptions { keypool_size: 10, ..WalletOptions::default() }, false);
+    let chain = chain(AddressType::Bech32, Branch::Change);
+    let [first, second, last, beyond] =
+        [2_100, 4_200, 6_300, 6_500].map(|index| scene.wallet.keys().derive(KeyId { chain, index }).unwrap().script);
+    assert_eq!((scene.wallet.widest_gap(1), scene.wallet.widest_gap(70)), (50, 70));
+    scene.wallet.watch_margin(2_100).unwrap();
+    for script in [first, second] {
+        let payment = scene.foreign(&[(script, BTC)]);
+        scene.mine(vec![payment]);
+    }
+    assert_eq!((scene.trusted(), scene.wallet.widest_gap(1)), (2 * BTC, 2_100));
+    let mut again = scene.reopened();
+    assert!(again.is_mine(&last) && !again.is_mine(&beyond));
+    again.watch_margin(0).unwrap();
+    assert!(!again.is_mine(&last) && !scene.reopened().is_mine(&last));
+}

@@ -13,6 +13,9 @@ use crate::results::wallet::{Descriptor, Descriptors, ImportedLabels, Statement}
 use crate::view::layout;
 
 const PATH: &str = "/export";
+/// Bitcoin Core imports no longer range, and no higher index.
+const MAX_RANGE: u64 = 1_000_000;
+const MAX_INDEX: u64 = (1 << 31) - 1;
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Export and import", content(&page).await).await
@@ -56,6 +59,13 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }
             @match &descriptors {
                 Ok(listed) => {
+                    @if let Some(gap_limit) = listed.gap_limit {
+                        p {
+                            strong { "Set the other wallet's gap limit to at least " (gap_limit) }
+                            " (in Bitcoin Core, -keypool), or it will miss payments: each member hands out its own range of \
+                             addresses. This number can grow, so look here again if the balances differ."
+                        }
+                    }
                     (page.post("/export/descriptors", "stack", html! { button data-download { "Download descriptors" } }))
                     @for row in listed.descriptors.iter().filter(is_receiving) { (copyable(&row.desc)) }
                 },
@@ -76,7 +86,10 @@ fn file(page: &Page, name: &str, text: CallResult<String>) -> Response {
 pub async fn history(page: Page) -> Response {
     let (from, to) = (page.form.get("from"), page.form.get("to"));
     let statement = page.rpc.call::<Statement>("exporthistory", json!([from, to])).await;
-    let parts: Vec<&str> = ["statement", from, to].into_iter().filter(|part| !part.is_empty()).collect();
+    // The file is passed on without the console's warning.
+    let is_uncertain = statement.as_ref().is_ok_and(|statement| !statement.warnings.is_empty());
+    let name = if is_uncertain { "statement-may-be-incomplete" } else { "statement" };
+    let parts: Vec<&str> = [name, from, to].into_iter().filter(|part| !part.is_empty()).collect();
     // Without a byte order mark, Excel does not read the file as UTF-8.
     file(&page, &(parts.join("_") + ".csv"), statement.map(|statement| format!("\u{feff}{}", statement.csv)))
 }
@@ -85,12 +98,22 @@ pub async fn labels(page: Page) -> Response {
     file(&page, "labels.jsonl", page.rpc.get::<String>("exportlabels").await)
 }
 
+/// The descriptors, with ranges that also cover the members' next leases.
+fn import_requests(Descriptors { mut descriptors, gap_limit }: Descriptors<Value>) -> Value {
+    for range in descriptors.iter_mut().filter_map(|row| row.get_mut("range")) {
+        if let (Some(first), Some(last), Some(gap)) = (range[0].as_u64(), range[1].as_u64(), gap_limit) {
+            *range = json!([first, (last + gap).min(first + MAX_RANGE - 1).min(MAX_INDEX).max(last)]);
+        }
+    }
+    Value::Array(descriptors)
+}
+
 pub async fn descriptors(page: Page) -> Response {
     let requests = page
         .rpc
         .get::<Descriptors<Value>>("listdescriptors")
         .await
-        .map(|listed| format!("{:#}\n", Value::Array(listed.descriptors)));
+        .map(|listed| format!("{:#}\n", import_requests(listed)));
     file(&page, "descriptors.json", requests)
 }
 
@@ -109,4 +132,16 @@ pub async fn import(page: Page) -> Response {
             outcome
         });
     page.finish(PATH, imported)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn downloaded_ranges_include_the_gap_limit() {
+        let descriptors = vec![json!({"range": [0, 999]}), json!({"range": [0, 999_000]}), json!({})];
+        let requests = import_requests(Descriptors { descriptors, gap_limit: Some(6_000) });
+        assert_eq!(requests, json!([{"range": [0, 6_999]}, {"range": [0, 999_999]}, {}]));
+    }
 }

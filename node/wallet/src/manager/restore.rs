@@ -41,6 +41,7 @@ use crate::disk::container::Location;
 use crate::disk::names;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::durable;
+use crate::lost_leases;
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, check_shared_name, ensure_same_chain, ensure_vacant,
     unusable,
@@ -213,6 +214,7 @@ impl Restorer<'_> {
                 .map(|name| format!("The wallet was created as \"{name}\". Its new name applies only on this node")),
         );
         loaded.warnings.push(OUTDATED_SETTINGS_WARNING.to_owned());
+        loaded.warnings.extend(request.force.then(|| lost_leases::WARNING.to_owned()));
         self.startup.set(&request.name, self.options.share_on_startup(request.load_on_startup), &mut loaded.warnings);
         Ok(loaded)
     }
@@ -340,6 +342,7 @@ impl Restorer<'_> {
         });
         let mut loaded = self.loader.load(name).await?;
         forced.map_err(|error| unusable(dir, error))?;
+        loaded.warnings.push(lost_leases::WARNING.to_owned());
         self.startup.set(name, self.options.share_on_startup(request.load_on_startup), &mut loaded.warnings);
         Ok(loaded)
     }

@@ -50,6 +50,8 @@ pub(super) const PAGES: &[Page] = &[
                     number("next_index", "If ranged: the index of the next new address.").optional(),
                 ])],
             ),
+            number("gap_limit", "In a quorum of nodes: how many unpaid addresses in a row another wallet must look past (bitcoind's \
+                 -keypool). It grows with larger leases and longer runs of unpaid addresses.").optional(),
         ])]),
     page("gethdkeys")
         .params(&[

@@ -10,14 +10,17 @@ use std::collections::{BTreeMap, HashMap};
 
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::{Script, Transaction};
+use rayon::prelude::*;
 
 use super::stored::{ROW_KEYS, tag};
 use super::{Chain, ChainId, KeyId, Keychains};
 use crate::wallet::storage::{Row, Table, Write};
 
 const ROW_PREFIX: &[u8] = b"lookahead/";
-/// A chain's row is rewritten when it lacks this many scripts.
+/// A chain's row is rewritten when it lacks this many scripts, and a hundredth of the margin.
 const STORE_STEP: usize = 16;
+/// So many scripts are derived on all cores. Only a margin is that long.
+const PARALLEL_FROM: usize = 2 * ROW_KEYS as usize;
 
 type Digest = [u8; 8];
 
@@ -45,6 +48,8 @@ impl Run {
 pub(super) struct Lookahead {
     runs: BTreeMap<ChainId, Run>,
     keys: HashMap<Digest, KeyId>,
+    /// How many scripts of each chain are watched beyond the wanted ones.
+    margin: u32,
 }
 
 /// The first index of the row that holds `index`.
@@ -59,28 +64,39 @@ impl Lookahead {
         adjoining.map_or(0, Run::end).max(chain.derived())
     }
 
+    /// How many scripts of the chain are still to be derived.
+    pub(super) fn pending(&self, chain: &Chain) -> u32 {
+        chain.wanted.saturating_add(self.margin).saturating_sub(self.end(chain))
+    }
+
     /// Covers the wanted scripts of a chain whose full rows are derived. Each takes one from `budget`. Returns false if
     /// that runs out.
     pub(super) fn extend(&mut self, chain: &Chain, budget: &mut usize) -> bool {
-        if self.end(chain) >= chain.wanted {
+        let pending = self.pending(chain);
+        if pending == 0 {
             return true;
         }
-        let start = row_start(chain.derived());
+        let count = pending.min(u32::try_from(*budget).unwrap_or(u32::MAX));
+        *budget -= count as usize;
+        let (start, end) = (row_start(chain.derived()), self.end(chain) + count);
         let run = self.runs.entry(chain.id).or_default();
-        if run.start != start {
-            self.keys.retain(|_, key| key.chain != chain.id);
-            *run = Run { start, ..Run::default() };
+        let passed = start.checked_sub(run.start).map_or(usize::MAX, |passed| passed as usize).min(run.digests.len());
+        for digest in run.digests.drain(..passed) {
+            self.keys.remove(&digest);
         }
-        for index in run.end()..chain.wanted {
-            if index >= chain.derived() {
-                let Some(left) = budget.checked_sub(1) else { return false };
-                *budget = left;
-            }
-            let digest = chain.key_and_script(index).and_then(|(_, script)| digest(&script)).unwrap_or_default();
-            run.digests.push(digest);
-            self.keys.insert(digest, KeyId { chain: chain.id, index });
-        }
-        true
+        (run.start, run.stored) = (start, run.stored.saturating_sub(passed));
+
+        let indexes = run.end()..end;
+        let derive =
+            |index: u32| chain.key_and_script(index).and_then(|(_, script)| digest(&script)).unwrap_or_default();
+        let digests: Vec<Digest> = if indexes.len() < PARALLEL_FROM {
+            indexes.clone().map(derive).collect()
+        } else {
+            indexes.clone().into_par_iter().map(derive).collect()
+        };
+        self.keys.extend(digests.iter().copied().zip(indexes.map(|index| KeyId { chain: chain.id, index })));
+        run.digests.extend(digests);
+        count == pending
     }
 }
 
@@ -111,6 +127,23 @@ fn decode(chain: &Chain, rows: &[Row]) -> Option<Run> {
 }
 
 impl Keychains {
+    /// Asks that `margin` scripts beyond the wanted ones be watched, and forgets those of a wider margin.
+    pub(crate) fn set_margin(&mut self, margin: u32) {
+        self.lookahead.margin = margin;
+        for chain in &self.chains {
+            let Some(run) = self.lookahead.runs.get_mut(&chain.id) else { continue };
+            let kept = chain.wanted.saturating_add(margin).saturating_sub(run.start) as usize;
+            if kept < run.digests.len() {
+                for digest in run.digests.drain(kept..) {
+                    self.lookahead.keys.remove(&digest);
+                }
+                run.digests.shrink_to_fit();
+                run.stored = 0;
+            }
+        }
+        self.lookahead.keys.shrink_to_fit();
+    }
+
     /// The key of a script in the look-ahead that is not in the index of scripts.
     pub(super) fn lookahead_key(&self, script: &Script) -> Option<KeyId> {
         let id = *self.lookahead.keys.get(&digest(script)?)?;
@@ -139,10 +172,10 @@ impl Keychains {
 
     /// The look-ahead rows that are due to be written. Each is returned once.
     pub(crate) fn take_lookahead_rows(&mut self) -> Vec<Write> {
-        let mut rows = Vec::new();
+        let (mut rows, step) = (Vec::new(), STORE_STEP + self.lookahead.margin as usize / 100);
         for chain in &self.chains {
             let run = self.lookahead.runs.get_mut(&chain.id);
-            if let Some(run) = run.filter(|run| run.digests.len() >= run.stored + STORE_STEP) {
+            if let Some(run) = run.filter(|run| run.digests.len() >= run.stored + step) {
                 run.stored = run.digests.len();
                 rows.push(encode(chain, run));
             }

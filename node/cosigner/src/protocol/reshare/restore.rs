@@ -17,6 +17,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tss_wallet::audit::{Entry, split_outcome};
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
 use crate::context::host::HostSlot;
@@ -118,6 +119,32 @@ pub(crate) fn operator_allows_resume(
     };
     operator::asked(env, me, share_state, request, question).is_ok()
         && guard.resume(epoch, outlives).map_err(failed).is_ok()
+}
+
+/// Whether the audit log shows the jump in epochs that follows a forced restore. Keyless 0.2.0 keeps no other trace of one once the
+/// shares have changed. A member that missed as many epochs, or whose log cannot be read, counts too.
+pub fn has_skipped_epochs(share_state: &EpochState) -> bool {
+    const PAGE: u16 = 1_000;
+    let (log, mut later) = (share_state.enforcer(), share_state.epoch());
+    let is_jump = |from: Epoch, to: Epoch| to > epochs::reached_since(from);
+    for skip in (0..log.head().entries).step_by(PAGE.into()) {
+        if !is_jump(Epoch(0), later) {
+            break;
+        }
+        let Ok(entries) = log.entries(PAGE.into(), skip) else { return true };
+        for earlier in entries.iter().rev().filter_map(|(_, _, entry)| dealt_epoch(entry)) {
+            if is_jump(earlier, later) {
+                return true;
+            }
+            later = earlier;
+        }
+    }
+    is_jump(Epoch(0), later)
+}
+
+fn dealt_epoch(entry: &Entry) -> Option<Epoch> {
+    let (_, text) = entry.detail.split_once("epoch ").filter(|_| split_outcome(&entry.outcome).0 == "dealt")?;
+    text.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok().map(Epoch)
 }
 
 /// Confirms a restored share once enough other members are in the same epoch, and adopts their address high-water

@@ -62,7 +62,7 @@ pub async fn back_up(cluster: &Cluster, to: &Path, what: &str) -> Vec<PathBuf> {
     files
 }
 
-async fn lose_all(cluster: &mut Cluster) {
+pub async fn lose_all(cluster: &mut Cluster) {
     for node in std::mem::take(&mut cluster.nodes) {
         cluster.nodes.push(lose(node, &cluster.chain, &cluster.hub).await);
     }
