@@ -6,7 +6,7 @@
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
 //! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`,
-//! `keyless-bench scale [--embedded] [--keep DIR] [transactions] [addresses] [SIZE...]`
+//! `keyless-bench scale [--embedded] [--keep DIR] [--grow] [transactions] [addresses] [coins] [SIZE...]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
@@ -42,7 +42,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench node [--short]\n       \
                      keyless-bench many-wallets [--short]\n       \
                      keyless-bench payments [COUNT] [bech32|bech32m]\n       \
-                     keyless-bench scale [--embedded] [--keep DIR] [transactions] [addresses] [SIZE...]\n       \
+                     keyless-bench scale [--embedded] [--keep DIR] [--grow] [transactions] [addresses] [coins] [SIZE...]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
                      [sign-1400] [send] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;

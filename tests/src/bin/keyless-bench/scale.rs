@@ -23,16 +23,20 @@ pub struct Plan {
     is_embedded: bool,
     /// Where grown data directories are kept between runs.
     keep: Option<PathBuf>,
+    /// Grows the wallets without measuring them, which needs no idle machine.
+    only_grows: bool,
 }
 
 impl Plan {
-    /// Selects both shapes unless one is named, and the default sizes unless a size is given.
+    /// Selects all shapes unless one is named, and the default sizes unless a size is given.
     pub fn parse(words: &[&str]) -> Result<Self, String> {
-        let mut plan = Self { shapes: Vec::new(), sizes: Vec::new(), is_embedded: false, keep: None };
+        let mut plan =
+            Self { shapes: Vec::new(), sizes: Vec::new(), is_embedded: false, keep: None, only_grows: false };
         let mut words = words.iter().copied();
         while let Some(word) = words.next() {
             match (word, Shape::ALL.into_iter().find(|shape| shape.name() == word), word.parse::<usize>()) {
                 ("--embedded", ..) => plan.is_embedded = true,
+                ("--grow", ..) => plan.only_grows = true,
                 ("--keep", ..) => plan.keep = Some(words.next().ok_or("--keep needs a directory")?.into()),
                 (_, Some(shape), _) => plan.shapes.push(shape),
                 (.., Ok(size)) if (MIN_SIZE..=MAX_SIZE).contains(&size) => plan.sizes.push(size),
@@ -41,6 +45,8 @@ impl Plan {
         }
         if let Some(dir) = &plan.keep {
             std::fs::create_dir_all(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
+        } else if plan.only_grows {
+            return Err("--grow needs --keep DIR, where the wallets are stored".to_owned());
         }
         if plan.shapes.is_empty() {
             plan.shapes = Shape::ALL.to_vec();
@@ -64,12 +70,17 @@ pub fn run(plan: &Plan, bitcoind: &Bitcoind) -> bool {
         (Program::Quorum, "the coordinator of a 2-of-3 quorum of processes")
     };
     let programs = [keyless, Program::Bitcoind(&bitcoind.options)];
+    for &shape in &plan.shapes {
+        plan.sizes.iter().for_each(|&size| store.grow_missing(Case { shape, size }, &programs));
+    }
+    if plan.only_grows {
+        return true;
+    }
     println!("Medians of Keyless, as {quorum}, beside bitcoind {}.", bitcoind.version);
     let mut is_met = true;
     for &shape in &plan.shapes {
         let measure = |&size: &usize| {
             let case = Case { shape, size };
-            store.grow_missing(case, &programs);
             measure::measure(case, programs.map(|program| store.open(case, program)))
         };
         is_met &= report::print(&plan.sizes.iter().map(measure).collect::<Vec<_>>());

@@ -30,6 +30,16 @@ pub fn btc(amount: Amount) -> Value {
     json!(amount.to_string_in(Denomination::Bitcoin))
 }
 
+/// [`Side::wait_until_idle`] for several sides at once.
+pub fn wait_until_all_idle(sides: &[&Side]) {
+    let used = || sides.iter().flat_map(|side| &side.nodes).map(|node| cpu::of_process(node.pid())).collect::<Vec<_>>();
+    until_true("the nodes are idle", DEADLINE, || {
+        let before = used();
+        std::thread::sleep(IDLE_WINDOW);
+        used().into_iter().zip(before).all(|(after, before)| after - before < IDLE_WINDOW / 10)
+    });
+}
+
 impl Side {
     pub fn new(nodes: Vec<Daemon>) -> Self {
         Self { nodes }
@@ -66,12 +76,7 @@ impl Side {
 
     /// Waits for the work that follows an answer, which would otherwise slow down the other side.
     pub fn wait_until_idle(&self) {
-        let used = || self.nodes.iter().map(|node| cpu::of_process(node.pid())).collect::<Vec<_>>();
-        until_true("the nodes are idle", DEADLINE, || {
-            let before = used();
-            std::thread::sleep(IDLE_WINDOW);
-            used().into_iter().zip(before).all(|(after, before)| after - before < IDLE_WINDOW / 10)
-        });
+        wait_until_all_idle(&[self]);
     }
 
     /// The peak resident memory of each process since its start.

@@ -1,7 +1,7 @@
 //! The history of a large wallet, which is the same on both sides down to the satoshi.
 //!
 //! It grows in rounds of two blocks: one of receipts, each on a new address, and one of sweeps that the wallet signs.
-//! The sweeps leave one coin in 200, and the newest 400.
+//! The sweeps leave one coin in 200, and the newest 400. A wallet of coins has no sweeps.
 
 use bitcoin::Amount;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub const MAX_SIZE: usize = 120_000;
 const ROUND: usize = 1_000;
 const PER_SWEEP: usize = 200;
 const NEWEST_UNSWEPT: usize = 400;
-/// In a wallet of transactions, one address in so many has the label.
+/// In a wallet of transactions or coins, one address in so many has the label.
 const PER_LABELLED: usize = 100;
 const SWEEP_FEE: Amount = Amount::from_sat(40_000);
 
@@ -31,15 +31,18 @@ pub enum Shape {
     Transactions,
     /// Deposit addresses under one label, paid 1,000 to a transaction.
     Addresses,
+    /// Unspent coins, each from its own transaction and on its own address, so that nothing can be archived.
+    Coins,
 }
 
 impl Shape {
-    pub const ALL: [Self; 2] = [Self::Transactions, Self::Addresses];
+    pub const ALL: [Self; 3] = [Self::Transactions, Self::Addresses, Self::Coins];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Transactions => "transactions",
             Self::Addresses => "addresses",
+            Self::Coins => "coins",
         }
     }
 }
@@ -67,10 +70,14 @@ pub fn grow(side: &Side, case: Case) -> Value {
         // The first round is the short one.
         let count = (left - 1) % ROUND + 1;
         left -= count;
-        let sweeps = count.saturating_sub(if left == 0 { NEWEST_UNSWEPT } else { 0 }) / PER_SWEEP;
+        let sweeps = match (case.shape, left) {
+            (Shape::Coins, _) => 0,
+            (_, 0) => count.saturating_sub(NEWEST_UNSWEPT) / PER_SWEEP,
+            _ => count / PER_SWEEP,
+        };
         landmarks["recent_block"] = json!(side.nodes[0].best());
         let (receipts, per_sweep) = match case.shape {
-            Shape::Transactions => {
+            Shape::Transactions | Shape::Coins => {
                 let receipts = crowd.pay_each(&wallet, type_name(KIND), count - sweeps);
                 let label = |receipt: &Receipt| json!([receipt.address, LABEL]);
                 side.batch("setlabel", receipts.iter().step_by(PER_LABELLED).map(label));

@@ -7,21 +7,25 @@ use serde_json::{Value, json};
 
 use super::history::{Case, KIND, LABEL};
 use super::store::Grown;
-use crate::compare::side::{Side, WALLET};
+use crate::compare::side::{Side, WALLET, wait_until_all_idle};
 use crate::live::{foreign, type_name};
 use crate::stats::Sample;
 
 const LOADS: usize = 3;
-/// A call is repeated until it has had the most runs, or the fewest and its time.
-const FEWEST_RUNS: usize = 5;
-const MOST_RUNS: usize = 15;
-const TIME_PER_CALL: Duration = Duration::from_millis(1_500);
+/// A longer load is not repeated.
+const LONG_LOAD: Duration = Duration::from_secs(5);
+/// A call is repeated until, for one of these pairs, it has had that many runs and that much time. bitcoind's first
+/// `listunspent` fills a cache of keys, and the median of two runs is the faster one.
+const ENOUGH: [(usize, Duration); 2] = [(2, Duration::from_secs(3)), (7, Duration::ZERO)];
+/// The same while the medians are within [`CLOSE_RATIO`] of each other, so that noise does not decide the verdict.
+const ENOUGH_IF_CLOSE: [(usize, Duration); 2] = [(5, Duration::from_secs(10)), (61, Duration::ZERO)];
+const CLOSE_RATIO: f64 = 1.5;
 const PAYMENT: &str = "0.001";
 
 /// The figures of one case. In each pair, Keyless comes first.
 pub struct Figures {
     pub case: Case,
-    pub coins: usize,
+    pub coins: u64,
     pub load: [Duration; 2],
     pub calls: Vec<(&'static str, [Duration; 2])>,
     /// Of the process that took the calls, after the last of them.
@@ -78,10 +82,14 @@ pub fn measure(case: Case, mut pair: [Grown; 2]) -> Figures {
     let load = pair.each_mut().map(|grown| time_load(&mut grown.side));
     let sides = pair.each_ref().map(|grown| &grown.side);
     let [ours, theirs] = pair.each_ref().map(|grown| calls(case, grown));
-    let coins = sides[0].call("listunspent", json!([])).as_array().expect("a list").len();
-    let mut differences = Vec::new();
-    let time = |(ours, theirs): (&Call, &Call)| (ours.name, time_call(sides, [ours, theirs], &mut differences));
-    let calls = ours.iter().zip(&theirs).map(time).collect();
+    let (mut calls, mut coins, mut differences) = (Vec::new(), 0, Vec::new());
+    for (ours, theirs) in ours.iter().zip(&theirs) {
+        let (medians, totals) = time_call(sides, [ours, theirs], &mut differences);
+        calls.push((ours.name, medians));
+        if ours.name == "listunspent" {
+            coins = totals["rows"].as_u64().expect("a count");
+        }
+    }
     let resident_kib = sides.map(|side| side.nodes[0].resident_kib());
     let peak_kib = sides.map(|side| side.nodes[0].peak_resident_kib());
     differences.dedup();
@@ -92,9 +100,11 @@ pub fn measure(case: Case, mut pair: [Grown; 2]) -> Figures {
 /// The median time of `loadwallet` in a new process.
 fn time_load(side: &mut Side) -> Duration {
     let mut sample = Sample::default();
-    for _ in 0..LOADS {
-        side.call("unloadwallet", json!({"wallet_name": WALLET, "load_on_startup": false}));
-        side.nodes[0].restart();
+    while sample.runs() < LOADS && sample.median() < LONG_LOAD {
+        if side.call("listwallets", json!([])) != json!([]) {
+            side.call("unloadwallet", json!({"wallet_name": WALLET, "load_on_startup": false}));
+            side.nodes[0].restart();
+        }
         side.wait_until_idle();
         sample.add(side.timed("loadwallet", &json!([WALLET])).1, Vec::new());
         side.wait_until_idle();
@@ -102,16 +112,16 @@ fn time_load(side: &mut Side) -> Duration {
     sample.median()
 }
 
-/// The median time on each side. A block arrives before every call, so that no cached answer helps.
-fn time_call(sides: [&Side; 2], calls: [&Call; 2], differences: &mut Vec<String>) -> [Duration; 2] {
-    let (start, mut samples) = (Instant::now(), [Sample::default(), Sample::default()]);
-    while samples[0].runs() < FEWEST_RUNS || (samples[0].runs() < MOST_RUNS && start.elapsed() < TIME_PER_CALL) {
-        sides.iter().for_each(|side| side.mine(1, &foreign(KIND)));
-        sides.iter().for_each(|side| side.wait_until_idle());
-        // bitcoind goes first: a quorum's members go on working after the answer.
-        let [theirs, ours] = [1, 0].map(|index| {
+/// The median time on each side, and Keyless's totals. The sides take turns. Before every call a block arrives, so that no cached
+/// answer helps, and all processes become idle.
+fn time_call(sides: [&Side; 2], calls: [&Call; 2], differences: &mut Vec<String>) -> ([Duration; 2], Value) {
+    let (start, mut samples, miner) = (Instant::now(), [Sample::default(), Sample::default()], foreign(KIND));
+    loop {
+        let [ours, theirs] = [0, 1].map(|index| {
             let call = calls[index];
             let method = call.name.split_once(',').map_or(call.name, |(method, _)| method);
+            sides[index].mine(1, &miner);
+            wait_until_all_idle(&sides);
             let (answer, wall) = sides[index].timed(method, &call.params);
             samples[index].add(wall, Vec::new());
             (call.totals)(&answer)
@@ -119,6 +129,11 @@ fn time_call(sides: [&Side; 2], calls: [&Call; 2], differences: &mut Vec<String>
         if ours != theirs {
             differences.push(format!("{}: Keyless {ours}, bitcoind {theirs}", calls[0].name));
         }
+        let medians = samples.each_ref().map(Sample::median);
+        let is_close = medians[0].max(medians[1]) < medians[0].min(medians[1]).mul_f64(CLOSE_RATIO);
+        let limits = if is_close { ENOUGH_IF_CLOSE } else { ENOUGH };
+        if limits.iter().any(|(runs, time)| samples[0].runs() >= *runs && start.elapsed() >= *time) {
+            return (medians, ours);
+        }
     }
-    samples.map(|sample| sample.median())
 }

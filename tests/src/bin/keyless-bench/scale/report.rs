@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::history::Shape;
 use super::measure::Figures;
 use crate::stats::ms;
 
@@ -39,18 +40,23 @@ pub fn print(sizes: &[Figures]) -> bool {
     row("peak resident MiB", &|figures| memory(figures.peak_kib));
 
     let is_slower = |(_, [ours, theirs]): &&(&str, [Duration; 2])| ours > theirs;
-    let slower: Vec<&str> = largest.calls.iter().filter(is_slower).map(|(name, _)| *name).collect();
+    let load = [("loadwallet", largest.load)];
+    let slower: Vec<&str> = load.iter().chain(&largest.calls).filter(is_slower).map(|(name, _)| *name).collect();
     let [our_kib, their_kib] = largest.resident_kib;
+    let is_smaller = our_kib <= their_kib && largest.peak_kib[0] <= largest.peak_kib[1];
     let is_agreed = sizes.iter().all(|figures| figures.differences.is_empty());
     println!("\nAt {}:", largest.case);
-    println!("- Must, no query or payment slower than bitcoind's: {}", verdict(slower.is_empty()));
+    println!("- Must, no call slower than bitcoind's: {}", verdict(slower.is_empty()));
     slower.iter().for_each(|name| println!("  - {name}"));
-    println!("- Must, no more resident memory than bitcoind: {}", verdict(our_kib <= their_kib));
+    println!("- Must, no more resident memory than bitcoind, at the end or at the peak: {}", verdict(is_smaller));
     println!("- Must, the same totals on both sides, at every size: {}", verdict(is_agreed));
     for figures in sizes {
         figures.differences.iter().for_each(|line| println!("  - {}, {line}", figures.case));
     }
-    println!("- Aim, under {AIM_MIB} MiB: {}", verdict(our_kib < AIM_MIB * 1_024));
-    println!("- Aim, a load in {} ms: {}", ms(AIM_LOAD), verdict(largest.load[0] <= AIM_LOAD));
-    slower.is_empty() && our_kib <= their_kib && is_agreed
+    // These are aims of the archive, which holds no unspent coin.
+    if largest.case.shape != Shape::Coins {
+        println!("- Aim, under {AIM_MIB} MiB: {}", verdict(our_kib < AIM_MIB * 1_024));
+        println!("- Aim, a load in {} ms: {}", ms(AIM_LOAD), verdict(largest.load[0] <= AIM_LOAD));
+    }
+    slower.is_empty() && is_smaller && is_agreed
 }

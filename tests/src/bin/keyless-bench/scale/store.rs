@@ -114,13 +114,15 @@ impl<'a> Store<'a> {
         eprintln!("{case}: grown on {} in {:.0} s", program.name(), start.elapsed().as_secs_f64());
     }
 
-    /// Starts a side with its wallet loaded. Data of an earlier release is thereby converted before anything is timed.
+    /// Starts a side. Keyless loads its wallet, so that data of an earlier release is converted before anything is timed.
     pub fn open(&self, case: Case, program: Program) -> Grown {
         let dir = self.dir(case, program);
         let landmarks = fs::read(dir.join(LANDMARKS)).expect("a grown wallet");
         let side = program.start(Some(&dir));
-        for node in side.nodes.iter().filter(|node| node.call("listwallets", json!([])) == json!([])) {
-            node.call("loadwallet", json!([WALLET]));
+        if !matches!(program, Program::Bitcoind(_)) {
+            for node in side.nodes.iter().filter(|node| node.call("listwallets", json!([])) == json!([])) {
+                node.call("loadwallet", json!([WALLET]));
+            }
         }
         side.wait_until_idle();
         Grown { side, landmarks: serde_json::from_slice(&landmarks).expect("landmarks are JSON") }
