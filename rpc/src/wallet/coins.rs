@@ -16,6 +16,9 @@ use super::manage::last_processed_block;
 use super::params::{self, Forms};
 use super::select;
 
+/// How many coins `listunspent` describes for each acquisition of the ledger's lock.
+const COINS_PER_LOCK: usize = 1_000;
+
 pub(super) async fn getbalance(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     if args.opt_str(0)?.unwrap_or("*") != "*" {
@@ -53,18 +56,19 @@ pub(super) async fn listunspent(ctx: Ctx, args: Args) -> RpcResult {
     let filter = unspent_filter(&args, network)?;
     wallet.synced().await?;
     let show_reused = wallet.settings().avoid_reuse;
-    let mut found = select::query(wallet.as_ref(), |ledger| {
-        let coins = ledger.unspent(&filter);
-        coins.into_iter().map(|coin| known_coin(ledger, coin)).collect::<Vec<_>>()
-    })?;
-    found.sort_by_key(output_type);
-    let mut rows = Vec::with_capacity(found.len());
-    for coin in found {
-        let unconfirmed = coin.coin.confirmations == 0;
-        let ancestry = if unconfirmed { wallet.ancestry(&coin.coin.outpoint.txid) } else { None };
-        rows.push(unspent_row(&coin, ancestry, show_reused, network));
+    let coins = select::query(wallet.as_ref(), |ledger| ledger.unspent(&filter))?;
+    let mut rows = Vec::with_capacity(coins.len());
+    for some in coins.chunks(COINS_PER_LOCK) {
+        let found: Vec<KnownCoin<'_>> =
+            select::query(wallet.as_ref(), |ledger| some.iter().map(|coin| known_coin(ledger, coin)).collect())?;
+        for known in found {
+            let unconfirmed = known.coin.confirmations == 0;
+            let ancestry = if unconfirmed { wallet.ancestry(&known.coin.outpoint.txid) } else { None };
+            rows.push((output_type(&known), unspent_row(&known, ancestry, show_reused, network)));
+        }
     }
-    Ok(Value::Arr(rows))
+    rows.sort_by_key(|(kind, _)| *kind);
+    Ok(Value::arr(rows.into_iter().map(|(_, row)| row)))
 }
 
 fn unspent_filter(args: &Args, network: bitcoin::Network) -> Result<UnspentFilter> {
@@ -108,21 +112,21 @@ fn unspent_filter(args: &Args, network: bitcoin::Network) -> Result<UnspentFilte
 }
 
 /// A coin and what the wallet knows of its script.
-struct KnownCoin {
-    coin: Unspent,
+struct KnownCoin<'a> {
+    coin: &'a Unspent,
     label: Option<String>,
     key: Option<KeyView>,
     parent_descs: Vec<String>,
 }
 
-fn known_coin(ledger: &dyn Ledger, coin: Unspent) -> KnownCoin {
+fn known_coin<'a>(ledger: &dyn Ledger, coin: &'a Unspent) -> KnownCoin<'a> {
     let label = ledger.label(&coin.script);
     let key = ledger.key(&coin.script);
     KnownCoin { parent_descs: ledger.parent_descs(&coin.script), coin, label, key }
 }
 
 /// Core's `OutputType`. `listunspent` groups coins in this order.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum OutputType {
     Legacy,
     P2shSegwit,
@@ -131,7 +135,7 @@ enum OutputType {
     Unknown,
 }
 
-fn output_type(known: &KnownCoin) -> OutputType {
+fn output_type(known: &KnownCoin<'_>) -> OutputType {
     let redeem_script = known.key.as_ref().and_then(|key| key.redeem_script.as_ref());
     match &known.coin.script {
         script if script.is_p2sh() && redeem_script.is_some_and(|redeem| redeem.is_witness_program()) => {
@@ -144,7 +148,12 @@ fn output_type(known: &KnownCoin) -> OutputType {
     }
 }
 
-fn unspent_row(known: &KnownCoin, ancestry: Option<Ancestry>, show_reused: bool, network: bitcoin::Network) -> Value {
+fn unspent_row(
+    known: &KnownCoin<'_>,
+    ancestry: Option<Ancestry>,
+    show_reused: bool,
+    network: bitcoin::Network,
+) -> Value {
     let KnownCoin { coin, label, key, parent_descs } = known;
     let mut row = Value::obj().with("txid", coin.outpoint.txid).with("vout", coin.outpoint.vout);
     if let Some(address) = params::address_of(&coin.script, network) {

@@ -128,8 +128,14 @@ impl Wallet {
     fn count_balances(&self, min_depth: u32, avoid_used: bool, include_nonmempool: bool) -> Balances {
         let apart = avoid_used && self.meta.avoid_reuse;
         let mut cache = TrustCache::new();
-        let mut sums = Balances::default();
-        for (outpoint, record) in self.ledger.open_coins() {
+        // Only its script tells whether a coin counts as used.
+        let (trusted, others) = if apart {
+            (Amount::ZERO, self.ledger.open_coins().collect())
+        } else {
+            self.ledger.sum_spendable(min_depth)
+        };
+        let mut sums = Balances { trusted, ..Balances::default() };
+        for (outpoint, record) in others {
             let Some(output) = record.tx.output.get(outpoint.vout as usize) else { continue };
             let spent = self.how_spent(outpoint);
             match spent {

@@ -44,6 +44,8 @@ pub struct AddressBook {
     entries: BTreeMap<ScriptBuf, AddressEntry>,
     /// The named recipients, by [`name_key`].
     recipients: BTreeSet<(String, ScriptBuf)>,
+    /// False while no entry has been marked as spent, which saves a lookup for each coin.
+    may_have_spent: bool,
 }
 
 /// A name without case, spaces, punctuation or invisible characters.
@@ -65,7 +67,7 @@ impl AddressBook {
         let entries: BTreeMap<ScriptBuf, AddressEntry> =
             rows.into_iter().map(entry).collect::<Result<_, StorageError>>()?;
         let recipients = entries.iter().filter_map(|(script, entry)| recipient_key(script, entry)).collect();
-        Ok(Self { entries, recipients })
+        Ok(Self { may_have_spent: entries.values().any(|entry| entry.spent), entries, recipients })
     }
 
     pub(crate) fn row(&self, script: &Script) -> Result<Write, StorageError> {
@@ -88,7 +90,7 @@ impl AddressBook {
 
     /// True when a coin of this script has been spent.
     pub fn is_spent(&self, script: &Script) -> bool {
-        self.entries.get(script).is_some_and(|entry| entry.spent)
+        self.may_have_spent && self.entries.get(script).is_some_and(|entry| entry.spent)
     }
 
     /// Labelled scripts, in the order of their bytes.
@@ -135,6 +137,7 @@ impl AddressBook {
 
     /// True when this is news.
     pub(crate) fn set_spent(&mut self, script: &Script, spent: bool) -> bool {
+        self.may_have_spent |= spent;
         let entry = self.entries.entry(script.to_owned()).or_default();
         std::mem::replace(&mut entry.spent, spent) != spent
     }

@@ -15,7 +15,7 @@ pub mod review;
 mod select;
 pub mod sweep;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use bitcoin::absolute::LockTime;
 use bitcoin::transaction::Version;
@@ -307,14 +307,13 @@ impl Wallet {
             NoSelection::NotEnough => poor(),
         })?;
         let Choice { outpoints: picked, discount } = picked;
-        let mut by_outpoint: BTreeMap<OutPoint, Coin> = coins.into_iter().map(|coin| (coin.outpoint, coin)).collect();
         let mut added: Vec<(OutPoint, Input)> = picked
             .into_iter()
-            .filter_map(|outpoint| by_outpoint.remove(&outpoint))
+            .filter_map(|outpoint| coins.get(coins.binary_search_by_key(&outpoint, |coin| coin.outpoint).ok()?))
             .map(|coin| {
                 let spending = coin.spending.ok_or(SpendError::Unsolvable)?;
                 let input = Input {
-                    prevout: coin.output,
+                    prevout: coin.output.clone(),
                     key: key_of(coin.key),
                     weight: spending.weight,
                     segwit: spending.segwit,
@@ -429,28 +428,24 @@ fn check_recipients(params: &SpendParams) -> Result<(Amount, i64), SpendError> {
 
 /// Coins as they are chosen: one by one, or all of a script together.
 fn group_coins(coins: &[Coin], params: &SpendParams, together: bool, bumps: &HashMap<OutPoint, i64>) -> Vec<Group> {
-    let mut groups: Vec<Group> = Vec::new();
-    let mut open: BTreeMap<&ScriptBuf, usize> = BTreeMap::new();
-    let mut count: BTreeMap<&ScriptBuf, usize> = BTreeMap::new();
-    for coin in coins {
-        let one = group_of(coin, params, bumps);
-        let place = open.get(&coin.output.script_pubkey).copied().filter(|_| together);
-        let group =
-            place.and_then(|place| groups.get_mut(place)).filter(|group| group.outpoints.len() < MAX_GROUP_COINS);
-        if let Some(group) = group {
-            group.join(one);
-            continue;
-        }
-        open.insert(&coin.output.script_pubkey, groups.len());
-        groups.push(one);
-        if together {
-            *count.entry(&coin.output.script_pubkey).or_insert(0) += 1;
-        }
+    if !together {
+        return coins.iter().map(|coin| group_of(coin, params, bumps)).collect();
     }
-    for (_, place) in open.iter().filter(|(script, _)| count.get(*script).is_some_and(|count| *count > 1)) {
+    let mut groups: Vec<Group> = Vec::with_capacity(coins.len());
+    let mut latest: HashMap<&ScriptBuf, usize> = HashMap::with_capacity(coins.len());
+    for coin in coins {
+        let mut one = group_of(coin, params, bumps);
+        let place = latest.entry(&coin.output.script_pubkey).or_insert(groups.len());
         if let Some(group) = groups.get_mut(*place) {
-            group.partial = true;
+            if group.outpoints.len() < MAX_GROUP_COINS {
+                group.join(one);
+                continue;
+            }
+            // Of a script's several groups, only the last is partial.
+            (group.partial, one.partial) = (false, true);
         }
+        *place = groups.len();
+        groups.push(one);
     }
     groups
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use bitcoin::{Amount, OutPoint, Script, ScriptBuf, Transaction, Txid};
 use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
+use tss_wallet::wallet::balance::Spent;
 use tss_wallet::wallet::coins::CoinFilter;
 use tss_wallet::wallet::feed::SendNote;
 use tss_wallet::wallet::keychain::{AddressType, Branch, KeyId};
@@ -31,6 +32,21 @@ fn copy_rows(from: &dyn Storage, to: &dyn Storage) {
 fn load_paged(store: &MemoryStore, reader: Arc<dyn Reader>, kept: usize) -> Wallet {
     let options = WalletOptions { keypool_size: 20, ..WalletOptions::default() };
     Wallet::load_paged(Box::new(store.clone()), options, None, Paging { reader, kept }).unwrap()
+}
+
+/// Compares the answers that come from the indexes by height with a walk through all transactions and coins.
+fn assert_indexes_hold(wallet: &Wallet) {
+    let ledger = wallet.ledger();
+    assert!(ledger.unconfirmed().eq(ledger.ordered().filter(|record| !record.is_confirmed())));
+    for min_depth in [0, 1, 2, 5] {
+        let shallow = ledger.ordered().filter(|record| ledger.depth(record).abs() < i64::from(min_depth));
+        assert_eq!(ledger.shallower_than(i64::from(min_depth)), Vec::from_iter(shallow.map(|record| record.txid)));
+        let coins = wallet.unspent(&CoinFilter { min_depth, avoid_used: false, ..CoinFilter::default() });
+        // These events can leave rivals in the mempool together, which only the balance takes for spenders.
+        let counted = coins.iter().filter(|coin| wallet.how_spent(coin.outpoint) == Spent::No);
+        let sum: Amount = counted.map(|coin| coin.output.value).sum();
+        assert_eq!(wallet.balances(min_depth, false, false).trusted, sum);
+    }
 }
 
 /// The scene's wallet, and a paged one that is told the same.
@@ -204,10 +220,26 @@ fn a_paged_wallet_answers_as_one_in_memory_through_random_events() {
         for _ in 0..100 {
             pair.step();
             pair.assert_alike(&pair.paged);
+            assert_indexes_hold(&pair.paged);
             most_archived = most_archived.max(pair.paged.ledger().archived());
         }
         assert!(most_archived > 8, "seed {seed} archived {most_archived}");
     }
+}
+
+#[test]
+fn the_balance_follows_a_coinbase_across_its_maturity_in_both_directions() {
+    let mut scene = Scene::new();
+    let script = scene.address(AddressType::Bech32);
+    scene.mine_to(script, Vec::new());
+    scene.mine_empty(99);
+    let immature = scene.wallet.balances(0, false, false);
+    assert!(immature.trusted == Amount::ZERO && immature.immature > Amount::ZERO);
+    scene.mine_empty(1);
+    let mature = scene.wallet.balances(0, false, false);
+    assert_eq!((mature.trusted, mature.immature), (immature.immature, Amount::ZERO));
+    scene.disconnect();
+    assert_eq!(scene.wallet.balances(0, false, false), immature);
 }
 
 /// Deposits of 1 BTC, each spent in the next block. Returns their txids.

@@ -6,9 +6,10 @@ use std::collections::{BTreeSet, HashMap};
 use bitcoin::{Amount, OutPoint, Script, ScriptBuf, TxOut, Txid};
 use itertools::Itertools;
 
-use super::Ledger;
 use super::archive::{Receipt, Total};
 use super::outline::Outline;
+use super::records::UNCONFIRMED;
+use super::{COINBASE_MATURITY, Ledger};
 use crate::wallet::record::TxRecord;
 use crate::wallet::storage::KeyOrder;
 
@@ -61,15 +62,38 @@ impl Ledger {
 
     /// The transactions that are in no block, by order of arrival.
     pub fn unconfirmed(&self) -> impl Iterator<Item = &TxRecord> {
-        let records = self.records.loaded_entries().map(|entry| &entry.record);
-        records.filter(|record| !record.is_confirmed()).sorted_by_key(|record| (record.order, record.txid))
+        self.records.loaded_since(UNCONFIRMED).sorted_by_key(|record| (record.order, record.txid))
+    }
+
+    /// The lowest height whose block has fewer confirmations than `depth`.
+    fn first_height_below(&self, depth: i64) -> u32 {
+        u32::try_from((self.depth_at(0) + 1).saturating_sub(depth).max(0)).unwrap_or(UNCONFIRMED)
+    }
+
+    /// Sums the open coins that are mature, have a block and `min_depth` confirmations, and have no spender. Reads none of their
+    /// transactions. The other open coins are returned, and may include some of that kind, which the sum then omits.
+    pub(crate) fn sum_spendable(&self, min_depth: u32) -> (Amount, Vec<(OutPoint, &TxRecord)>) {
+        let records = &self.records;
+        let shallow = records.loaded_since(self.first_height_below(i64::from(min_depth))).map(|record| record.txid);
+        let immature = records.coinbases_since(self.first_height_below(COINBASE_MATURITY + 1));
+        let spent_from = records.loaded_since(UNCONFIRMED).flat_map(TxRecord::spent_coins).map(|coin| coin.txid);
+        let exceptions: BTreeSet<Txid> = shallow.chain(immature).chain(spent_from).collect();
+        let (mut sum, mut others) = (Amount::ZERO, Vec::new());
+        for (coin, amount) in records.open() {
+            if exceptions.contains(&coin.txid) {
+                others.extend(records.loaded(&coin.txid).map(|record| (*coin, record)));
+            } else {
+                sum += *amount;
+            }
+        }
+        (sum, others)
     }
 
     /// The transactions whose [depth](Self::depth), without its sign, is below `depth`, by order of arrival.
     pub fn shallower_than(&self, depth: i64) -> Vec<Txid> {
-        let loaded = self.records.loaded_entries().map(|entry| &entry.record);
+        let lowest = self.first_height_below(depth);
+        let loaded = self.records.loaded_since(lowest);
         let loaded = loaded.filter(|record| self.depth(record).abs() < depth).map(|record| (record.order, record.txid));
-        let lowest = u32::try_from(self.depth_at(0).saturating_sub(depth).max(0)).unwrap_or(u32::MAX);
         let archived = self.records.archive().by_height(lowest, KeyOrder::Ascending);
         let archived = archived.filter(|(height, ..)| self.depth_at(*height).abs() < depth);
         loaded.chain(archived.map(|(_, order, txid)| (order, txid))).sorted_unstable().map(|(_, txid)| txid).collect()

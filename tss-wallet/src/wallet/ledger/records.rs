@@ -4,28 +4,32 @@
 //! that no confirmed transaction spends. Knows nothing of Core's rules for states.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
 use bitcoin::hashes::Hash;
-use bitcoin::{OutPoint, Script, TxOut, Txid};
+use bitcoin::{Amount, OutPoint, Script, TxOut, Txid};
 use elsa::sync::FrozenMap;
 use itertools::Itertools;
 
 use super::archive::{Archive, Entry};
 use super::outline::Outline;
+use super::payees::LazyPayees;
 use crate::wallet::record::{Funding, TxRecord};
 use crate::wallet::storage::KeyOrder;
 
 /// The most transactions that one write archives.
 const ARCHIVE_BATCH: usize = 2_000;
+/// The height under which transactions outside any block are indexed.
+pub(super) const UNCONFIRMED: u32 = u32::MAX;
 
 struct Loaded {
     entry: Entry,
-    /// Its height in `Records::settled`.
-    settled_at: Option<u32>,
+    /// Its height in the indexes by height, once it is in them.
+    height: Option<u32>,
     /// Cached, since each takes a lookup for each input.
     funding: OnceLock<Funding>,
     is_from_me: OnceLock<bool>,
@@ -39,7 +43,9 @@ pub(super) struct Records {
     /// The wallet's outputs, by the hash of their script.
     by_script: BTreeSet<(u64, OutPoint)>,
     script_hasher: RandomState,
-    open: BTreeSet<OutPoint>,
+    open: BTreeMap<OutPoint, Amount>,
+    by_height: BTreeSet<(u32, Txid)>,
+    coinbases: BTreeSet<(u32, Txid)>,
     /// Confirmed transactions without an open coin, by height.
     settled: BTreeSet<(u32, Txid)>,
     /// How many of them stay in memory. `None` keeps all.
@@ -49,6 +55,7 @@ pub(super) struct Records {
     lent: FrozenMap<Txid, Box<Entry>>,
     /// Transactions that have entered or left the archive since they were last stored.
     moved: BTreeSet<Txid>,
+    pub payees: LazyPayees,
 }
 
 impl std::fmt::Debug for Records {
@@ -89,6 +96,16 @@ impl Records {
         &self.by_order
     }
 
+    /// The transactions in memory from a height up, which includes the [`UNCONFIRMED`] ones.
+    pub fn loaded_since(&self, height: u32) -> impl Iterator<Item = &TxRecord> {
+        self.by_height.range((height, Txid::all_zeros())..).filter_map(|(_, txid)| self.loaded(txid))
+    }
+
+    /// The coinbases among [`Self::loaded_since`].
+    pub fn coinbases_since(&self, height: u32) -> impl Iterator<Item = Txid> {
+        self.coinbases.range((height, Txid::all_zeros())..).map(|(_, txid)| *txid)
+    }
+
     /// An archived transaction stays in memory until [`Self::release`].
     pub fn entry(&self, txid: &Txid) -> Option<&Entry> {
         let archived = || self.lent.get(txid).or_else(|| Some(self.lent.insert(*txid, self.archive.get(txid)?.into())));
@@ -119,7 +136,7 @@ impl Records {
         self.by_order.insert((order, *txid));
     }
 
-    pub fn open(&self) -> &BTreeSet<OutPoint> {
+    pub fn open(&self) -> &BTreeMap<OutPoint, Amount> {
         &self.open
     }
 
@@ -153,7 +170,7 @@ impl Records {
 
     pub fn spenders(&self, coin: OutPoint) -> impl Iterator<Item = Txid> {
         // Archived transactions are confirmed, so none spends an open coin.
-        let may_be_archived = self.archive.len() > 0 && !self.open.contains(&coin);
+        let may_be_archived = self.archive.len() > 0 && !self.open.contains_key(&coin);
         let archived = may_be_archived.then_some(coin).into_iter().flat_map(|coin| self.archive.spenders(coin));
         self.loaded_spenders(coin).chain(archived)
     }
@@ -201,7 +218,7 @@ impl Records {
         self.by_script = outputs.map(|(coin, output)| (self.script_hash(output), coin)).collect();
         self.loaded = entries.into_iter().map(|entry| (entry.record.txid, Loaded::new(entry))).collect();
         let coins = self.loaded_entries().flat_map(|entry| self.open_outputs(entry));
-        self.open = coins.filter(|(_, is_open)| *is_open).map(|(coin, _)| coin).collect();
+        self.open = coins.filter_map(|(coin, amount)| Some((coin, amount?))).collect();
         self.loaded.keys().copied().collect_vec().iter().for_each(|txid| self.resettle(txid));
     }
 
@@ -235,8 +252,8 @@ impl Records {
     pub fn refresh(&mut self, txid: &Txid) {
         let Some(loaded) = self.loaded.get(txid) else { return };
         let tx = Arc::clone(&loaded.entry.record.tx);
-        for (coin, is_open) in self.open_outputs(&loaded.entry) {
-            self.set_open(coin, is_open);
+        for (coin, amount) in self.open_outputs(&loaded.entry) {
+            self.set_open(coin, amount);
         }
         self.resettle(txid);
         if !tx.is_coinbase() {
@@ -244,14 +261,12 @@ impl Records {
         }
     }
 
-    /// The wallet's outputs of a transaction, and whether each is open.
-    fn open_outputs(&self, entry: &Entry) -> Vec<(OutPoint, bool)> {
-        let mut coins = entry.own_outputs().map(|(coin, _)| (coin, !self.is_closed_in_memory(coin))).collect_vec();
-        if coins.iter().any(|(_, is_open)| *is_open) {
-            let spent: BTreeSet<u32> = self.archive.spends_from(&entry.record.txid).map(|(vout, _)| vout).collect();
-            coins.iter_mut().for_each(|(coin, is_open)| *is_open &= !spent.contains(&coin.vout));
-        }
-        coins
+    /// The wallet's outputs of a transaction, each with its amount if it is open.
+    fn open_outputs(&self, entry: &Entry) -> Vec<(OutPoint, Option<Amount>)> {
+        let spent_in_archive: LazyCell<BTreeSet<u32>, _> =
+            LazyCell::new(|| self.archive.spends_from(&entry.record.txid).map(|(vout, _)| vout).collect());
+        let is_open = |coin: OutPoint| !self.is_closed_in_memory(coin) && !spent_in_archive.contains(&coin.vout);
+        entry.own_outputs().map(|(coin, output)| (coin, is_open(coin).then_some(output.value))).collect()
     }
 
     fn is_closed_in_memory(&self, coin: OutPoint) -> bool {
@@ -261,33 +276,55 @@ impl Records {
     fn refresh_coin(&mut self, coin: OutPoint) {
         let is_open = !self.is_closed_in_memory(coin)
             && self.own_output(coin).is_some()
-            && (self.open.contains(&coin) || self.archive.spenders(coin).next().is_none());
+            && (self.open.contains_key(&coin) || self.archive.spenders(coin).next().is_none());
         if is_open {
             self.load(&coin.txid);
         }
-        if self.set_open(coin, is_open) {
+        let amount = self.loaded_output(coin).filter(|_| is_open).map(|output| output.value);
+        if self.set_open(coin, amount) {
             self.resettle(&coin.txid);
         }
     }
 
-    /// Returns true if that is a change.
-    fn set_open(&mut self, coin: OutPoint, is_open: bool) -> bool {
-        if is_open { self.open.insert(coin) } else { self.open.remove(&coin) }
+    /// Opens a coin, or with `None` closes it. Returns true if that is a change.
+    fn set_open(&mut self, coin: OutPoint, amount: Option<Amount>) -> bool {
+        match amount {
+            Some(amount) => self.open.insert(coin, amount).is_none(),
+            None => self.open.remove(&coin).is_some(),
+        }
     }
 
+    /// Updates the indexes by height, after a change of a transaction's state or open coins.
     fn resettle(&mut self, txid: &Txid) {
         let Some(loaded) = self.loaded.get_mut(txid) else { return };
-        let has_open_coin = self.open.range(OutPoint::new(*txid, 0)..).next().is_some_and(|coin| coin.txid == *txid);
-        let height = loaded.entry.record.confirmed().filter(|_| !has_open_coin).map(|block| block.height);
-        if let Some(before) = std::mem::replace(&mut loaded.settled_at, height) {
-            self.settled.remove(&(before, *txid));
+        let height = loaded.entry.record.confirmed().map_or(UNCONFIRMED, |block| block.height);
+        let (key, is_coinbase) = ((height, *txid), loaded.entry.record.tx.is_coinbase());
+        let before = loaded.height.replace(height);
+        if before != Some(height) {
+            self.unindex_height(before, *txid);
+            self.by_height.insert(key);
+            self.coinbases.extend(is_coinbase.then_some(key));
         }
-        self.settled.extend(height.map(|height| (height, *txid)));
+        let next_open = self.open.range(OutPoint::new(*txid, 0)..).next();
+        if height == UNCONFIRMED || next_open.is_some_and(|(coin, _)| coin.txid == *txid) {
+            self.settled.remove(&key);
+        } else {
+            self.settled.insert(key);
+        }
+    }
+
+    fn unindex_height(&mut self, height: Option<u32>, txid: Txid) {
+        let Some(height) = height else { return };
+        for index in [&mut self.by_height, &mut self.coinbases, &mut self.settled] {
+            index.remove(&(height, txid));
+        }
     }
 
     /// The wallet's outputs of a transaction have changed, and with them the funding of its children.
     fn forget_funding_from(&mut self, parent: Txid) {
+        self.payees.touch(parent);
         for child in self.children(parent) {
+            self.payees.touch(child);
             if let Some(loaded) = self.load(&child) {
                 (loaded.funding, loaded.is_from_me) = Default::default();
             }
@@ -355,11 +392,9 @@ impl Records {
     }
 
     fn unindex(&mut self, txid: &Txid) -> Option<Entry> {
-        let Loaded { entry, settled_at, .. } = *self.loaded.remove(txid)?;
+        let Loaded { entry, height, .. } = *self.loaded.remove(txid)?;
         self.by_order.remove(&(entry.record.order, *txid));
-        if let Some(height) = settled_at {
-            self.settled.remove(&(height, *txid));
-        }
+        self.unindex_height(height, *txid);
         for coin in entry.record.spent_coins() {
             self.spends.remove(&(coin, *txid));
         }
@@ -373,6 +408,6 @@ impl Records {
 
 impl Loaded {
     fn new(entry: Entry) -> Box<Self> {
-        Box::new(Self { entry, settled_at: None, funding: OnceLock::new(), is_from_me: OnceLock::new() })
+        Box::new(Self { entry, height: None, funding: OnceLock::new(), is_from_me: OnceLock::new() })
     }
 }
