@@ -53,15 +53,6 @@ pub fn after_export(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> Str
         lines.extend(listed("These descriptors may need other signers or have a timelock:", &scripts));
         lines.extend(CONDITIONS.map(str::to_owned));
     }
-    let watched = imported::watched_descriptors(epoch);
-    if !watched.is_empty() {
-        let heading = "Warning: the file lacks these descriptors, which were imported without private keys:";
-        lines.extend(listed(heading, &watched));
-        lines.push(
-            "If one has a key of this wallet, put that private key from the file in its place, and import it."
-                .to_owned(),
-        );
-    }
     let requests = descriptors::public(epoch).unwrap_or_default();
     let mut ranges = requests.iter().filter_map(|request| request.range);
     if ranges.any(|(start, end)| end.saturating_sub(start).saturating_add(extra) >= MAX_RANGE) {

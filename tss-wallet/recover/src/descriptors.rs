@@ -108,8 +108,7 @@ fn of_import(import: imported::Import) -> Request {
 
 /// The generated descriptors and the imported ones.
 pub fn public(epoch: &Epoch) -> Result<Vec<Request>, Failure> {
-    let mut imports = imported::public_descriptors(epoch).map_err(failed)?;
-    imports.extend(imported::watched_descriptors(epoch));
+    let imports = imported::public_descriptors(epoch).map_err(failed)?;
     Ok(generated(epoch, None)?.into_iter().chain(imports.into_iter().map(of_import)).collect())
 }
 

@@ -113,17 +113,6 @@ fn records(epoch: &Epoch) -> impl Iterator<Item = Result<Record<'_>, UnreadableR
     })
 }
 
-/// The descriptors that were imported without private keys.
-pub fn watched_descriptors(epoch: &Epoch) -> Vec<Import> {
-    let dealt: BTreeSet<&str> = records(epoch).filter_map(|record| record.ok()?.descriptor.split('#').next()).collect();
-    let watched = epoch
-        .ledger
-        .descriptors
-        .iter()
-        .filter(|(text, _)| !dealt.contains(text.as_str()) && !text.starts_with("unused("));
-    watched.map(|(text, extent)| Import { descriptor: text.clone(), extent: *extent, is_internal: false }).collect()
-}
-
 /// The descriptors of all records. One that was imported several times has its widest range and earliest time.
 pub fn public_descriptors(epoch: &Epoch) -> Result<Vec<Import>, UnreadableRecord> {
     let mut all: BTreeMap<String, Import> = BTreeMap::new();
