@@ -1,0 +1,134 @@
+"""A keylessd or bitcoind on regtest, its RPC, and waiting for conditions."""
+
+import base64
+import http.client
+import json
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+DEADLINE_S = 180
+AUTHORIZATION = "Basic " + base64.b64encode(b"test:test").decode()
+# The test carries blocks and transactions between the nodes, so that it decides when each one arrives.
+OPTIONS = [
+    *("server=1", "rpcuser=test", "rpcpassword=test", "rpcbind=127.0.0.1", "rpcallowip=127.0.0.1", "rpcthreads=4"),
+    *("listen=0", "connect=0", "dnsseed=0", "natpmp=0", "printtoconsole=0", "shrinkdebugfile=0", "logratelimit=0"),
+    *("checkblockindex=0", "checkmempool=0", "par=1", "maxsigcachesize=1", "mempoolexpiry=1", "fastprune=1"),
+]
+
+
+class Failure(Exception):
+    """Ends the run."""
+
+
+class Difference(Failure):
+    """Something is not as it should be, which may change in a moment."""
+
+
+class RpcError(Failure):
+    def __init__(self, node: str, method: str, error: dict[str, Any]) -> None:
+        super().__init__(f"{method} on {node}: {error}")
+        self.code: int = error["code"]
+        self.reason: str | None = error.get("data", {}).get("reason")
+
+
+def expect(condition: object, otherwise: str) -> None:
+    if not condition:
+        raise Difference(otherwise)
+
+
+def eventually(attempt: Callable[[], T], seconds: float = DEADLINE_S) -> T:
+    """Repeats an attempt until it finds no difference."""
+    end, pause = time.monotonic() + seconds, 0.01
+    while True:
+        try:
+            return attempt()
+        except Difference:
+            if time.monotonic() > end:
+                raise
+        time.sleep(pause)
+        pause = min(pause * 1.3, 1)
+
+
+class Process:
+    def __init__(self, program: Path, directory: Path) -> None:
+        self.program, self.directory, self.name = program, directory, directory.name
+        self._child: subprocess.Popen[bytes] | None = None
+        self._reserved: list[socket.socket] = []
+        self._port = self.reserve_port()
+        directory.mkdir()
+        self.configure("regtest=1", "[regtest]", f"rpcport={self._port}", *OPTIONS)
+
+    def reserve_port(self) -> int:
+        """A bound socket lets the node listen on the port, and keeps others from getting it during a restart."""
+        holder = socket.socket()
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        self._reserved.append(holder)
+        return int(holder.getsockname()[1])
+
+    def configure(self, *lines: str) -> None:
+        with (self.directory / "bitcoin.conf").open("a") as file:
+            file.writelines(f"{line}\n" for line in lines)
+
+    def command(self, *options: str) -> list[str]:
+        return [str(self.program), f"-datadir={self.directory}", *options]
+
+    @property
+    def is_running(self) -> bool:
+        return self._child is not None
+
+    def start(self, *options: str) -> None:
+        """Returns when the node has connected the blocks on its disk, and loaded its mempool."""
+        output = self.directory / "output"
+        with output.open("w") as file:
+            child = self._child = subprocess.Popen(self.command(*options), stdout=file, stderr=file)
+
+        def ready() -> None:
+            if child.poll() is not None:
+                raise Failure(f"{self.name} does not start: {output.read_text()}")
+            try:
+                expect(self.call("getmempoolinfo")["loaded"], f"{self.name} is still loading its blocks")
+            except (OSError, RpcError) as error:
+                raise Difference(f"{self.name} is not ready: {error}") from error
+
+        eventually(ready)
+
+    def stop(self) -> None:
+        if self._child:
+            self._child.terminate()
+            if status := self._child.wait(DEADLINE_S):
+                raise Failure(f"{self.name} has ended with status {status}")
+            self._child = None
+
+    def kill(self) -> None:
+        if self._child:
+            self._child.kill()
+            self._child.wait()
+            self._child = None
+
+    def call(self, method: str, *args: Any, wallet: str | None = None, **named: Any) -> Any:
+        params = {"args": args, **named} if named else args
+        return self._result(method, self._post({"id": 0, "method": method, "params": params}, wallet))
+
+    def batch(self, calls: Iterable[Sequence[Any]], wallet: str | None = None) -> list[Any]:
+        """Each call is a method, followed by its arguments."""
+        requests = [{"id": method, "method": method, "params": params} for method, *params in calls]
+        return [self._result(reply["id"], reply) for reply in self._post(requests, wallet)] if requests else []
+
+    def _post(self, body: object, wallet: str | None) -> Any:
+        with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=DEADLINE_S)) as connection:
+            path = f"/wallet/{wallet}" if wallet else "/"
+            connection.request("POST", path, json.dumps(body).encode(), {"Authorization": AUTHORIZATION})
+            return json.load(connection.getresponse())
+
+    def _result(self, method: str, reply: dict[str, Any]) -> Any:
+        if reply.get("error"):
+            raise RpcError(self.name, method, reply["error"])
+        return reply["result"]

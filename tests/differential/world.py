@@ -1,0 +1,291 @@
+"""A 2-of-3 quorum of processes beside bitcoind, on one mock clock, and the steps that events are made of."""
+
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import pairwise
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+
+from blocks import OP_RETURN, Output, Tx
+from chain import Chain, Truth, verify_with_utxo_set
+from checks import Inspection, Wallet, compare
+from outsider import Outsider
+from process import Difference, Process, RpcError, eventually, expect
+from twin import Twin
+
+ADDRESS_TYPES = ("legacy", "p2sh-segwit", "bech32", "bech32m")
+LABELS = ("", "alice", "bob", 'a, "b"')
+KEYPOOL = 20
+# Just over the 288 blocks that a node never prunes.
+ERA_BLOCKS = 290
+# The reasons of errors that end by themselves, such as while a member reconnects.
+PASSING = (
+    *("too_few_members", "timed_out", "busy", "ceremony_failed", "share_outdated", "superseded"),
+    *("chain_behind", "coins_reserved", "may_still_be_paid"),
+)
+
+
+class Programs(NamedTuple):
+    keylessd: Path
+    bitcoind: Path
+    has_wallet: bool
+
+
+class Era(NamedTuple):
+    """The blocks after `height`, which no member has pruned. Most pay `miner`, so a wallet of that script is large."""
+
+    height: int
+    time: int
+    miner: bytes
+
+
+class World:
+    def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, patience_s: float) -> None:
+        self.random, self.patience_s, self.now = Random(0), patience_s, int(time.time())
+        self.trace: list[str] = []
+        self.core = Process(programs.bitcoind, directory / "bitcoind")
+        self.members = [Process(programs.keylessd, directory / f"member{index}") for index in range(3)]
+        for node in (self.core, *self.members):
+            cleanup.callback(node.kill)
+        if programs.has_wallet:
+            self.core.configure("unsafesqlitesync=1", "walletbroadcast=0")
+        self.core.start(f"-mocktime={self.now}", "-fastprune=0")
+        self.chain = Chain(self.core)
+        self.outsider = Outsider(self.chain)
+        self.twin = Twin(self.outsider) if programs.has_wallet else None
+        self.era = Era(0, self.now, self.outsider.new_script())
+        # No reorganization goes below this height.
+        self.final_height = 0
+        self.shared = Wallet("shared", self.outsider.is_quorums, [*self.members], is_shared=True)
+        # Members repair each other's ledgers, which hides faults. So each also has a wallet to itself, of this script.
+        self.watched = self.outsider.new_script()
+        self.wallets = [self.shared, Wallet("watching", self.watched.__eq__, [*self.members])]
+        self.addresses: list[str] = []
+        # The epoch of the members' backups, if they hold all keys, and the end of the leases that they record.
+        self.backup_epoch: int | None = None
+        self.backup_leases = 0
+        self.restore_gap = 0
+        self._verified: object = None
+
+    def set_up(self, customers: int) -> None:
+        self._introduce_members()
+        for member in self.members:
+            self.start(member)
+            member.call("createwallet", "watching", disable_private_keys=True, load_on_startup=True)
+            self.import_into("watching", member, self.outsider.descriptor_of(self.watched))
+        self.wait_for_links()
+        self.ask(self.members[0], "createwallet", self.shared.name)
+        self.wait_for_wallet()
+        self.build(20, miner=self.outsider.purse)
+        self.build(ERA_BLOCKS)
+        self.build(txs=[self.outsider.split([block.txs[0].coin() for block in self.chain.active[1:21]], customers)])
+        self.final_height = self.chain.tip.height
+        self.mine()
+
+    def _introduce_members(self) -> None:
+        for member in self.members:
+            address = f"/ip4/127.0.0.1/tcp/{member.reserve_port()}"
+            (member.directory / "restore.conf").touch()
+            member.configure(f"cosignerbind={address}", "cosignerdiscovery=static", "threshold=2", "fallbackfee=0.0001")
+            member.configure("prune=1", "wallethistorycache=0", f"keypool={KEYPOOL}", "includeconf=restore.conf")
+            peer_id = subprocess.check_output(member.command("-printcosignerid"), text=True).strip()
+            for other in self.members:
+                if other is not member:
+                    other.configure(f"cosigner={peer_id}@{address}")
+
+    def note(self, text: str) -> None:
+        self.trace.append(f"      {text}")
+
+    def one_in(self, count: int) -> bool:
+        return self.random.randrange(count) == 0
+
+    # Members
+
+    @property
+    def running(self) -> list[Process]:
+        return [member for member in self.members if member.is_running]
+
+    @property
+    def present(self) -> list[Process]:
+        """The members that have the shared wallet loaded."""
+        return [member for member in self.running if member in self.shared.holders]
+
+    def anyone(self) -> Process:
+        member = self.random.choice(self.present)
+        self.note(f"on {member.name}")
+        return member
+
+    def start(self, member: Process, *options: str) -> None:
+        member.start(f"-mocktime={self.now}", *options)
+
+    def wait_for_links(self) -> None:
+        def count(member: Process) -> int:
+            return sum(row["online"] for row in member.call("enumeratecosigners"))
+
+        others = len(self.running) - 1
+        eventually(lambda: expect(all(count(each) >= others for each in self.running), "the members are not linked"))
+
+    def wait_for_wallet(self) -> None:
+        def is_loaded() -> bool:
+            return all(self.shared.name in member.call("listwallets") for member in self.present)
+
+        eventually(lambda: expect(is_loaded(), "a member has not loaded the shared wallet"))
+
+    def ask(self, member: Process, method: str, *args: Any, wallet: str = "shared", **named: Any) -> Any:
+        """A wallet call, repeated while it fails for a passing reason."""
+
+        def attempt() -> Any:
+            try:
+                return member.call(method, *args, wallet=wallet, **named)
+            except RpcError as error:
+                if error.reason in PASSING:
+                    self.note(f"{method} is repeated: {error.reason}")
+                    raise Difference(str(error)) from error
+                raise
+
+        return eventually(attempt)
+
+    # Wallets
+
+    def address(self) -> str:
+        """A new or used address of the shared wallet."""
+        if self.addresses and self.one_in(3):
+            return self.random.choice(self.addresses)
+        member, kind = self.random.choice(self.present), self.random.choice(ADDRESS_TYPES)
+        return self.hand_out(self.ask(member, "getnewaddress", self.random.choice(LABELS), kind))
+
+    def hand_out(self, address: str) -> str:
+        self.addresses.append(address)
+        if self.twin:
+            self.twin.watch([self.outsider.script_of(address)])
+        return address
+
+    def output(self, value: int = 1_000_000, address: str | None = None) -> Output:
+        return Output(value, self.outsider.script_of(address or self.address()))
+
+    def import_into(self, wallet: str, member: Process, descriptor: str, **fields: Any) -> None:
+        request = {"desc": descriptor, "timestamp": self.era.time} | fields
+
+        def attempt() -> None:
+            (result,) = self.ask(member, "importdescriptors", [request], wallet=wallet)
+            if not result["success"]:
+                error = RpcError(member.name, "importdescriptors", result["error"])
+                raise Difference(str(error)) if error.reason in PASSING else error
+
+        eventually(attempt)
+
+    @contextmanager
+    def temporary_wallet(self, member: Process, scripts: Sequence[bytes]) -> Iterator[Wallet]:
+        """An empty watch-only wallet, which must know these scripts by its next check, at the end at the latest."""
+        wallet = Wallet(f"temporary{len(self.trace)}", set(scripts).__contains__, [member])
+        self.note(f"creates {wallet.name}")
+        member.call("createwallet", wallet.name, disable_private_keys=True, load_on_startup=True)
+        self.wallets.append(wallet)
+        yield wallet
+        self.check()
+        self.wallets.remove(wallet)
+        member.call("unloadwallet", wallet.name, False)
+
+    # The chain
+
+    def pass_time(self, seconds: int) -> None:
+        self.now += seconds
+        for node in (self.core, *self.running):
+            node.call("setmocktime", self.now)
+
+    def build(self, count: int = 1, txs: Sequence[Tx] = (), miner: bytes | None = None) -> None:
+        """Adds blocks that no node has yet, with `txs` in the first. Their times do not always rise."""
+        for tx in txs:
+            self._announce(tx)
+        for index in range(count):
+            moment = self.now + self.random.randint(-300, 300)
+            self.chain.extend(moment, miner or self.era.miner, () if index else txs)
+
+    def fork(self, height: int, txs: Sequence[Tx] = ()) -> None:
+        """Builds a longer branch on the block at this height."""
+        height = max(height, self.final_height)
+        replaced = self.chain.tip.height - height
+        self.note(f"replaces {replaced} blocks after {height}, with {[tx.txid for tx in txs]}")
+        self.chain.rewind(height)
+        self.build(replaced + 1, txs)
+
+    def deliver(self) -> None:
+        for node in (self.core, *self.running):
+            self.chain.deliver(node)
+
+    def mine(self, count: int = 1, miner: bytes | None = None) -> None:
+        """Confirms bitcoind's mempool."""
+        self.chain.deliver(self.core)
+        self.build(count, [*self.chain.mempool().values()], miner)
+        self.deliver()
+
+    def confirm(self, tx: Tx) -> Tx:
+        """Mines a transaction that no mempool has seen."""
+        self.fork(self.chain.tip.height, [tx])
+        self.deliver()
+        return tx
+
+    def begin_era(self) -> None:
+        """Builds enough blocks that all earlier ones can be pruned."""
+        # A block that is larger than a file of -fastprune gets a file of its own.
+        self.build(txs=[self.outsider.pay([Output(0, OP_RETURN + bytes(1 << 16))])])
+        # A scan begins some hours before its timestamp.
+        self.pass_time(5 * 3600)
+        self.era = Era(self.chain.tip.height, self.now, self.outsider.new_script())
+        self.build(ERA_BLOCKS)
+
+    def _announce(self, tx: Tx) -> None:
+        self.chain.txs[tx.txid] = tx
+        if self.twin:
+            self.twin.watch_change(tx)
+
+    def broadcast(self, tx: Tx, node: Process | None = None) -> Tx:
+        self._announce(tx)
+        (node or self.core).call("sendrawtransaction", tx.encode().hex(), 0)
+        return tx
+
+    def settle(self) -> dict[str, Tx]:
+        """Gives all nodes one tip and one mempool. A block decides between rivals that cannot replace each other."""
+        self.deliver()
+        for attempt in range(1, 30):
+            pools = {node: self.chain.mempool(node) for node in (self.core, *self.running)}
+            union = {txid: tx for pool in pools.values() for txid, tx in pool.items()}
+            lacking = [(tx, node) for node, pool in pools.items() for txid, tx in union.items() if txid not in pool]
+            if not lacking:
+                return union
+            for tx, node in lacking:
+                with suppress(RpcError):
+                    self.broadcast(tx, node)
+            if attempt % 4 == 0:
+                self.note("a block settles the mempools")
+                self.mine()
+        raise Difference(f"the mempools differ: {[(tx.txid, node.name) for tx, node in lacking]}")
+
+    # The check
+
+    def truth(self) -> Truth:
+        return Truth(self.chain, self.settle(), self.shared.owns)
+
+    def check(self) -> None:
+        """Waits until every loaded wallet keeps the rule."""
+        depth, moment = self.random.choice((0, 1, 3, 10)), self.now - self.random.choice((0, 3600, 86_400))
+        eventually(lambda: self._check_once(depth, moment), self.patience_s)
+
+    def _check_once(self, depth: int, moment: int) -> None:
+        mempool = self.settle()
+        truths = [Truth(self.chain, mempool, wallet.owns) for wallet in self.wallets]
+        state = self.chain.tip.hash, [truth.confirmed_coins for truth in truths]
+        if state != self._verified:
+            verify_with_utxo_set(self.chain, truths)
+            self._verified = state
+        for wallet, truth in zip(self.wallets, truths, strict=True):
+            nodes = [node for node in self.running if node in wallet.holders]
+            texts = {node: Inspection(node, wallet, truth, depth, moment).run() for node in nodes}
+            statements = {node: dict(enumerate(text.splitlines())) for node, text in texts.items() if text}
+            for one, other in pairwise(statements):
+                compare(f"beside that of {one.name}, the statement of {other.name}", statements[other], statements[one])
+            if self.twin and wallet.is_shared:
+                self.twin.check(statements, wallet.name, truth, depth)
