@@ -159,7 +159,8 @@ pub(super) const PAGES: &[Page] = &[
         .examples(&[r#"["/mnt/backup/treasury.bak"]"#]),
     page("recordpapershare")
         .details(&["Call it once keyless-recover has checked the written words. The member then warns when a change of \
-                    members or threshold calls for a new set of papers."])
+                    members or threshold calls for a new set of papers. All members warn while fewer than the threshold \
+                    have recorded the same epoch."])
         .params(&[param("epoch", "The epoch in the paper's first line, or -1 if this member no longer has a paper.")])
         .examples(&["[0]"]),
 ];
