@@ -61,8 +61,11 @@ fn lasting(wallet: &Wallet) -> Option<String> {
     };
     let blocks =
         if gaps.missing().is_empty() { "Some blocks".to_owned() } else { format!("Blocks {}", gaps.missing()) };
-    let members =
-        if wallet.is_shared() { "load the wallet on a member that has them or has scanned them, or " } else { "" };
+    let members = if wallet.is_shared() {
+        "load the wallet on a member that has them or has scanned them (upgrade it if it runs 0.2.0 or earlier), or "
+    } else {
+        ""
+    };
     Some(format!(
         "{blocks} are pruned or missing, and the wallet has not scanned them.{symptom} To repair that, {members}{REINDEX}."
     ))

@@ -461,7 +461,8 @@ async fn rescan_can_be_aborted_only_once() {
         let wallet = Arc::clone(&wallet);
         tokio::spawn(async move { wallet.rescan(0, None).await })
     };
-    until("the rescan waits for a block", || cluster.chain.held() > 0).await;
+    // The members also read blocks, for Merkle proofs.
+    until("the rescan waits for a block", || wallet.scanning().is_some() && cluster.chain.held() > 0).await;
     assert!(wallet.abort_rescan());
     assert!(!wallet.abort_rescan(), "it is aborted already");
     cluster.chain.hold_blocks(false);
