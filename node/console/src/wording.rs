@@ -49,11 +49,8 @@ pub fn is_about_fingerprints(message: &str) -> bool {
     message.contains("fingerprint")
 }
 
-/// Text in double quotes is someone's own, and stays. So does the refusal of a whitelist, whose subject is a method.
+/// Text in double quotes is someone's own, and stays.
 pub fn for_console(message: &str) -> String {
-    if message.starts_with("-rpcwhitelist") {
-        return message.to_owned();
-    }
     let (mut out, mut rest) = (String::new(), message.strip_prefix("Error: ").unwrap_or(message));
     let keeps_fingerprints = is_about_fingerprints(message);
     while let Some(first) = rest.chars().next() {
