@@ -70,10 +70,10 @@ RARE: dict[Event, float] = {
     scans.kill_during_import: 1,
     scans.reindex_chainstate: 1,
     scans.reindex: 1,
-    pruning.prune_during_import: 0.6,
-    pruning.prune_while_away: 0.8,
-    pruning.prune: 0.6,
     pruning.prune_everywhere: 0.5,
+    pruning.prune_during_import: 0.8,
+    pruning.prune_while_away: 0.8,
+    pruning.prune: 0.8,
     outages.repair: 1,
 }
 WEIGHTS = DAILY | RARE
@@ -85,7 +85,7 @@ def run(programs: Programs, options: argparse.Namespace, seed: int, events: list
     with ExitStack() as cleanup:
         world = World(programs, directory, cleanup, options.patience)
         try:
-            world.set_up(customers=100 + 4 * len(events))
+            world.set_up(customers=30 + 3 * len(events))
             for step, event in enumerate(events, 1):
                 elapsed = time.monotonic() - began
                 world.trace.append(f"{step:5} {event.__name__} (height {world.chain.tip.height}, {elapsed:.1f} s)")

@@ -98,13 +98,15 @@ def kill_joint(world: World) -> Tx:
 
 
 def hear_of(world: World, tx: Tx) -> None:
-    """Waits for the members that have missed a dead transaction to get it from the others. Only then can it do harm."""
+    """A member that has missed a dead transaction gets it from the others, and must find out that it is dead."""
 
-    def is_listed(member: Process) -> bool:
-        return bool(world.ask(member, "listhistory", {"txid": tx.txid})["transactions"])
+    def is_conflicted() -> None:
+        for member in world.members:
+            rows = world.ask(member, "listhistory", {"txid": tx.txid})["transactions"]
+            expect(rows and rows[0]["confirmations"] < 0, f"{tx.txid} is not conflicted on {member.name}")
 
     gather(world)
-    eventually(lambda: expect(all(map(is_listed, world.members)), f"a member lacks {tx.txid}"), world.patience_s)
+    eventually(is_conflicted, world.patience_s)
 
 
 def dead_joint(world: World) -> None:

@@ -49,10 +49,14 @@ def prune(world: World) -> None:
 
 
 def prune_during_import(world: World) -> None:
-    member, old = choose(world), world.era
+    enable_pruning(world, world.members)
+    member = max(world.members, key=lambda member: len(world.eras_on(member)))
+    world.note(f"on {member.name}")
+    if world.eras_on(member) == [world.era]:
+        world.begin_era()
+        world.deliver()
+    old = world.eras[-2]
     descriptor = world.outsider.descriptor_of(old.miner)
-    world.begin_era()
-    world.deliver()
     outages.flush(member)
     with world.temporary_wallet(member, [old.miner]) as wallet:
 

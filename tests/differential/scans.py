@@ -164,10 +164,12 @@ def reindex_on(world: World, member: Process, *options: str) -> None:
 
 
 def reindex_with_large_wallet(world: World, member: Process, *options: str) -> None:
-    with world.temporary_wallet(member, [world.era.miner]) as wallet:
-        world.import_into(wallet.name, member, world.outsider.descriptor_of(world.era.miner))
+    eras = world.eras_on(member)[:3]
+    with world.temporary_wallet(member, [era.miner for era in eras]) as wallet:
+        for era in eras:
+            world.import_into(wallet.name, member, world.outsider.descriptor_of(era.miner), timestamp=era.time)
         # This check slows a short chain down, and this wallet loads first, so that the chain grows meanwhile.
-        slowly = f"-checkblockindex={1 + world.chain.tip.height // 700}"
+        slowly = f"-checkblockindex={1 + world.chain.tip.height // 1200}"
         reindex_on(world, member, slowly, f"-wallet={wallet.name}", *options)
 
 

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from blocks import OP_RETURN, Output, Tx
-from chain import Chain, Truth, verify_with_utxo_set
+from chain import COINBASE_MATURITY, Chain, Truth, verify_with_utxo_set
 from checks import Inspection, Wallet, compare
 from outsider import Outsider
 from process import Difference, Process, RpcError, eventually, expect
@@ -35,7 +35,7 @@ class Programs(NamedTuple):
 
 
 class Era(NamedTuple):
-    """The blocks after `height`, which no member has pruned. Most pay `miner`, so a wallet of that script is large."""
+    """The blocks after `height`, which are pruned together. Most pay `miner`, so a wallet of that script is large."""
 
     height: int
     time: int
@@ -56,7 +56,7 @@ class World:
         self.chain = Chain(self.core)
         self.outsider = Outsider(self.chain)
         self.twin = Twin(self.outsider) if programs.has_wallet else None
-        self.era = Era(0, self.now, self.outsider.new_script())
+        self.eras = [Era(0, self.now, self.outsider.new_script())]
         # No reorganization goes below this height.
         self.final_height = 0
         self.shared = Wallet("shared", self.outsider.is_quorums, [*self.members], is_shared=True)
@@ -79,9 +79,10 @@ class World:
         self.wait_for_links()
         self.ask(self.members[0], "createwallet", self.shared.name)
         self.wait_for_wallet()
-        self.build(20, miner=self.outsider.purse)
-        self.build(ERA_BLOCKS)
-        self.build(txs=[self.outsider.split([block.txs[0].coin() for block in self.chain.active[1:21]], customers)])
+        self.build(1 + customers // 400, miner=self.outsider.purse)
+        rewards = [block.txs[0].coin() for block in self.chain.active[1:]]
+        self.build(COINBASE_MATURITY)
+        self.build(txs=[self.outsider.split(rewards, customers)])
         self.final_height = self.chain.tip.height
         self.mine()
 
@@ -191,6 +192,15 @@ class World:
 
     # The chain
 
+    @property
+    def era(self) -> Era:
+        """The latest one, which no member has pruned."""
+        return self.eras[-1]
+
+    def eras_on(self, member: Process) -> list[Era]:
+        lowest = member.call("getblockchaininfo").get("pruneheight", 0)
+        return [era for era in self.eras if lowest <= era.height + 1]
+
     def pass_time(self, seconds: int) -> None:
         self.now += seconds
         for node in (self.core, *self.running):
@@ -230,11 +240,13 @@ class World:
 
     def begin_era(self) -> None:
         """Builds enough blocks that all earlier ones can be pruned."""
+        # The jump of the clock makes a node flush at its next block. These keep that point among the pruned blocks.
+        self.build(3)
         # A block that is larger than a file of -fastprune gets a file of its own.
         self.build(txs=[self.outsider.pay([Output(0, OP_RETURN + bytes(1 << 16))])])
         # A scan begins some hours before its timestamp.
         self.pass_time(5 * 3600)
-        self.era = Era(self.chain.tip.height, self.now, self.outsider.new_script())
+        self.eras.append(Era(self.chain.tip.height, self.now, self.outsider.new_script()))
         self.build(ERA_BLOCKS)
 
     def _announce(self, tx: Tx) -> None:
@@ -272,6 +284,7 @@ class World:
     def check(self) -> None:
         """Waits until every loaded wallet keeps the rule."""
         depth, moment = self.random.choice((0, 1, 3, 10)), self.now - self.random.choice((0, 3600, 86_400))
+        self.deliver()
         eventually(lambda: self._check_once(depth, moment), self.patience_s)
 
     def _check_once(self, depth: int, moment: int) -> None:
