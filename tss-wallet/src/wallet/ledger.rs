@@ -467,6 +467,27 @@ impl Ledger {
         }
     }
 
+    /// Gives a transaction's conflicts to the descendants that entered the ledger before it.
+    pub(crate) fn pass_conflicts_down(&mut self, txid: Txid) {
+        let Some(parent) = self.get(&txid) else { return };
+        let (state, rivals) = (parent.state, parent.mempool_conflicts.clone());
+        self.update_recursively(txid, |record| {
+            let before = (record.state, record.mempool_conflicts.len());
+            record.state = match (state, record.state) {
+                (_, TxState::Confirmed(_)) => return false,
+                (TxState::BlockConflicted { height, .. }, TxState::BlockConflicted { height: own, .. })
+                    if own <= height =>
+                {
+                    record.state
+                }
+                (TxState::BlockConflicted { .. }, _) => state,
+                _ => record.state,
+            };
+            record.mempool_conflicts.extend(&rivals);
+            record.txid == txid || before != (record.state, record.mempool_conflicts.len())
+        });
+    }
+
     /// Frees what a disconnected block had made impossible.
     pub(crate) fn unmark_conflicts_of(&mut self, tx: &Transaction, height: u32) {
         if tx.is_coinbase() {

@@ -240,6 +240,7 @@ impl Wallet {
         let parents = tx.input.iter().filter_map(|input| self.ledger.get(&input.previous_output.txid));
         let conflicts = parents.flat_map(|parent| &parent.mempool_conflicts).copied().collect();
         self.ledger.edit(&tx.compute_txid(), |record| record.mempool_conflicts = conflicts);
+        self.ledger.pass_conflicts_down(tx.compute_txid());
         self.store_changes(writes, Durability::Soon)?;
         Ok(touched)
     }

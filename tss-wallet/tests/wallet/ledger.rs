@@ -147,6 +147,20 @@ fn a_block_that_spends_our_coins_otherwise_conflicts_with_ours_and_its_children(
 }
 
 #[test]
+fn a_conflicted_parent_that_is_adopted_after_its_child_frees_the_childs_other_coin() {
+    let mut scene = Scene::new();
+    let coins = scene.fund(AddressType::Bech32, &[10 * BTC, 2 * BTC]);
+    let parent = transaction(&coins[..1], &[(scene.address(AddressType::Bech32), 9 * BTC)]);
+    let child = transaction(&[OutPoint::new(parent.compute_txid(), 0), coins[1]], &[(nowhere(1), 10 * BTC)]);
+    scene.mine(vec![transaction(&coins[..1], &[(nowhere(2), 9 * BTC)])]);
+    scene.wallet.adopt_inactive(&child, scene.now).unwrap();
+    assert_eq!(balances(&scene.wallet), (0, 0, 0));
+    scene.wallet.adopt_inactive(&parent, scene.now).unwrap();
+    assert_eq!(scene.wallet.transaction(&child.compute_txid()).unwrap().confirmations, -1);
+    assert_eq!(balances(&scene.wallet), (2 * BTC, 0, 0));
+}
+
+#[test]
 fn a_rival_in_the_mempool_frees_our_coins_and_binds_them_again_when_it_leaves() {
     let mut scene = Scene::new();
     let coins = scene.fund(AddressType::Bech32, &[10 * BTC]);
