@@ -57,6 +57,10 @@ fn a_quorum_restored_from_old_backups_hands_out_no_paid_address() {
     }
 }
 
+fn back_up(member: &Daemon) {
+    member.call("backupwallet", json!([member.datadir().join("w.bak")]));
+}
+
 #[track_caller]
 fn assert_backup_state(node: &Daemon, epoch: Option<i64>, outdated: bool, line: &str) {
     let info = node.call("getquoruminfo", json!([]));
@@ -80,6 +84,10 @@ fn a_change_of_shares_shows_as_an_outdated_backup_until_a_new_one_is_made() {
     quorum.members[1].call("backupwallet", json!([file]));
     assert_backup_state(&quorum.members[1], Some(0), false, "Last backup: epoch 0 (current)");
     quorum.members[1].call("verifysharebackup", json!([file]));
+    let has_warnings = || quorum.members[1].call("getquoruminfo", json!([]))["warnings"] != json!([]);
+    assert!(has_warnings(), "one backup does not restore a 2-of-2");
+    back_up(&quorum.members[0]);
+    until_true("the backups make a set", DEADLINE, || !has_warnings());
     assert_backup_state(&quorum.members[1], Some(0), false, "Last backup: epoch 0 (current)");
 
     quorum.members[0].call("refreshshares", json!([]));
@@ -115,8 +123,10 @@ fn a_backup_directory_gets_a_verified_file_for_each_share_and_passphrase() {
     assert!(warnings(node).contains("backup_failed") && warnings(node).contains("No such file"), "{}", warnings(node));
     fs::create_dir(dir.parent().unwrap()).unwrap();
     node.call("walletpassphrase", json!(["one", 3600]));
+    back_up(&quorum.members[0]);
     await_healthy(node, 1);
     quorum.members[0].call("refreshshares", json!([]));
+    back_up(&quorum.members[0]);
     await_healthy(node, 2);
     node.call("walletlock", json!([]));
     let earlier = files();
