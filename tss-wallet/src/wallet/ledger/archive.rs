@@ -171,6 +171,11 @@ fn decode_outline<'a>(key: &[u8], value: &[u8]) -> Option<Outline<'a>> {
     })
 }
 
+fn decode_height(key: &[u8], value: &[u8]) -> Option<(u32, u64, Txid)> {
+    let mut key = Fields::of(key);
+    Some((u32::from_be_bytes(key.take()?), decode(value)?, key.txid()?))
+}
+
 fn decode_receipt(key: &[u8], value: &[u8]) -> Option<(ScriptBuf, Receipt)> {
     let (mut key, (sat, order)) = (Fields::of(key), decode(value)?);
     let (script, height) = (key.script()?.to_owned(), u32::from_be_bytes(key.take()?));
@@ -214,12 +219,16 @@ fn rows_of(entry: &Entry, funding: Funding) -> Option<Vec<Row>> {
 pub(super) struct Archive {
     pub rows: Overlay,
     count: usize,
+    /// No transaction is in a higher block, so a poll for recent ones reads nothing. A removal does not lower it.
+    max_height: u32,
 }
 
 impl Archive {
     pub fn open(reader: Arc<dyn Reader>) -> Result<Self, StorageError> {
         let count = reader.get(TABLE, COUNT)?.map_or(Some(0), |value| decode(&value)).ok_or(CORRUPT)?;
-        Ok(Self { rows: Overlay::new(reader), count })
+        let archive = Self { rows: Overlay::new(reader), count, max_height: u32::MAX };
+        let max_height = archive.by_height(0, KeyOrder::Descending).next().map_or(0, |(height, ..)| height);
+        Ok(Self { max_height, ..archive })
     }
 
     pub fn len(&self) -> usize {
@@ -267,10 +276,8 @@ impl Archive {
 
     /// The height, order and txid of the transactions from a height up.
     pub fn by_height(&self, lowest: u32, order: KeyOrder) -> impl Iterator<Item = (u32, u64, Txid)> + use<'_> {
-        self.walk((HEIGHT, &lowest.to_be_bytes()), order, |key, value| {
-            let mut key = Fields::of(key);
-            Some((u32::from_be_bytes(key.take()?), decode(value)?, key.txid()?))
-        })
+        let walk = || self.walk((HEIGHT, &lowest.to_be_bytes()), order, decode_height);
+        (lowest <= self.max_height).then(walk).into_iter().flatten()
     }
 
     pub fn own_output(&self, coin: OutPoint) -> Option<TxOut> {
@@ -315,6 +322,7 @@ impl Archive {
         let (Some(rows), Some(block)) = (rows, entry.record.confirmed()) else { return };
         rows.into_iter().for_each(|(key, value)| self.rows.set(key, Some(value)));
         self.set_count(self.count + 1);
+        self.max_height = self.max_height.max(block.height);
         for (_, TxOut { value, script_pubkey: script }) in entry.own_outputs() {
             let total = self.total(script).unwrap_or(Total { amount: Amount::ZERO, last_height: 0 });
             let amount = total.amount.checked_add(*value).unwrap_or(Amount::MAX);
