@@ -70,14 +70,20 @@ pub(super) async fn gettransaction(ctx: Ctx, args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     let txid = args.txid(0, "txid")?;
     let verbose = args.opt_bool(2)?.unwrap_or(false);
-    lookup::transaction(wallet.as_ref(), txid).await?;
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
     let style = Style { network, label: None, min_depth: 0, long: false, replaceable };
-    let (mut out, tip, tx) = select::query(wallet.as_ref(), |ledger| {
-        let tx = ledger.transaction(&txid, false).ok_or_else(unknown)?;
-        let out = describe(ledger, &tx, txid, &style);
-        Ok::<_, RpcError>((out, last_processed_block(ledger), tx))
-    })??;
+    let find = || {
+        select::query(wallet.as_ref(), |ledger| {
+            let tx = ledger.transaction(&txid, false)?;
+            Some((describe(ledger, &tx, txid, &style), last_processed_block(ledger), tx))
+        })
+    };
+    let mut found = find()?;
+    if found.is_none() {
+        lookup::transaction(wallet.as_ref(), txid).await?;
+        found = find()?;
+    }
+    let (mut out, tip, tx) = found.ok_or_else(unknown)?;
     if verbose {
         out.push("decoded", decoded(&ctx, wallet.as_ref(), &tx).await?);
     }
