@@ -586,6 +586,10 @@ pub trait WalletHandle: Guarded {
     async fn allows_old_ecdsa(&self) -> Result<Option<bool>> {
         Ok(None)
     }
+    /// Like [`Self::signing_sessions`], but may omit the background payments, whose states take lookups in the ledger.
+    fn open_sessions(&self) -> Vec<SigningSession> {
+        self.signing_sessions()
+    }
     fn signing_sessions(&self) -> Vec<SigningSession>;
     /// The RPC error code of one of them that is a failed payment.
     fn payment_error_code(&self, _session: &str) -> Option<i32> {

@@ -166,7 +166,7 @@ pub(super) async fn getwalletinfo(ctx: Ctx, _args: Args) -> RpcResult {
     }
     if let Some(quorum) = quorum {
         let mut shown = quorum_summary(quorum, settings.devquorum);
-        shown.push("ceremonies", ceremonies(&wallet.signing_sessions()));
+        shown.push("ceremonies", ceremonies(&wallet.open_sessions()));
         out.push("quorum", shown);
     }
     Ok(out)

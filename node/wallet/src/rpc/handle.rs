@@ -436,8 +436,12 @@ impl WalletHandle for Handle {
         Reason::named(&self.wallet.payments.failure(session)?.reason?)
     }
 
+    fn open_sessions(&self) -> Vec<SigningSession> {
+        self.wallet.keys().map(|keys| views::sessions(&keys)).unwrap_or_default()
+    }
+
     fn signing_sessions(&self) -> Vec<SigningSession> {
-        let mut rows = self.wallet.keys().map(|keys| views::sessions(&keys)).unwrap_or_default();
+        let mut rows = self.open_sessions();
         rows.extend(views::background_payments(self.wallet.keys(), &self.wallet.payments));
         rows
     }
