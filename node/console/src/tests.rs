@@ -1,6 +1,7 @@
 //! The listener against a scripted node: access rules, escaping and subscribers.
 
 mod pages;
+mod paying;
 mod policy_forms;
 
 use std::collections::HashMap;

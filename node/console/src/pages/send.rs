@@ -28,8 +28,9 @@ pub async fn show_status(page: Page) -> Response {
 async fn status(page: &Page) -> CallResult<Markup> {
     let (sessions, id) = (page.rpc.get::<Vec<Session>>("listsigningsessions").await?, page.query.get("id"));
     let payment = sessions.iter().find(|session| session.id == id && session.kind == "payment");
-    let payment =
-        payment.ok_or_else(|| CallError::invalid("This payment is no longer listed. Look for it in the history."))?;
+    let payment = payment.ok_or_else(|| {
+        CallError::invalid("This payment is no longer listed. Look for it in Approvals and the history.")
+    })?;
     let is_signing = |session: &&Session| session.kind == "transaction" && session.txid == payment.txid;
     let step = sessions.iter().find(is_signing).map(|session| session.state.as_str());
     // Between two attempts a payment has no signing session, so only the quorum's state says what it waits for.
@@ -53,8 +54,8 @@ async fn status(page: &Page) -> CallResult<Markup> {
             @if let Some(error) = payment.error.as_deref() {
                 (banner(Tone::Bad, prose(page, error)))
                 p {
-                    "Look at the history before you pay again. If this was to speed up or cancel a payment, the original \
-                     still stands, and may have confirmed."
+                    "Look at Approvals and the history before you pay again. If this was to speed up or cancel a \
+                     payment, the original still stands, and may have confirmed."
                 }
                 div.actions {
                     a.button.primary href=(page.url("/wallet")) { "History" }

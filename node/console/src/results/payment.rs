@@ -206,6 +206,9 @@ pub struct Answer {
     pub reason: String,
 }
 
+/// The record of a request lists no more recipients than this.
+pub const RECORDED_RECIPIENTS: usize = 100;
+
 /// A row of `listpaymentrequests` or, with a `kind`, of `listchangerequests`.
 #[derive(Clone, Default, Deserialize)]
 #[cfg_attr(test, serde(default))]

@@ -9,12 +9,12 @@ use tempfile::TempDir;
 use super::Fixture;
 
 impl Fixture {
-    fn answer(&self, method: &'static str, result: Value) {
+    pub(super) fn answer(&self, method: &'static str, result: Value) {
         self.node.results.lock().insert(method, result);
     }
 
     /// A page without its menu.
-    async fn content(&self, user: &str, path: &str) -> String {
+    pub(super) async fn content(&self, user: &str, path: &str) -> String {
         let reply = self.get(&self.log_in(user).await, path).await;
         reply.text.split_once("<main").unwrap().1.to_owned()
     }
@@ -41,7 +41,7 @@ async fn a_paid_request_follows_its_transaction() {
         (Some("cancelled"), "03", "Cancelled"),
         (Some("replaced"), "03", "Replaced"),
     ] {
-        let versions = json!([{"txid": current, "status": "pending"}]);
+        let versions = json!([{"txid": current, "status": if state == "Paid" { "pending" } else { "confirmed" }}]);
         let row = json!({"wallet": "w", "txid": "02", "state": "paid", "outcome": outcome, "versions": versions});
         fixture.answer("listpaymentrequests", json!([row]));
         let content = fixture.content("admin", "/approvals").await;

@@ -7,15 +7,13 @@ use crate::markup::format::{abbreviated, address, btc, capitalized, count, relat
 use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
 use crate::readiness::Quorum;
-use crate::results::payment::{Course, Effect, sum};
+use crate::results::payment::{Course, Effect, RECORDED_RECIPIENTS, sum};
 use crate::view::member::{chip, person, prose};
 use crate::view::payment::{answers, note};
 use crate::view::quorum::absentees;
 
 /// How many requests of each kind are shown.
 const RECENT: usize = 25;
-/// The record of a request lists no more recipients than this.
-const RECORDED_RECIPIENTS: usize = 100;
 
 /// The newest comes first. Empty if there is no wallet, or the user may not list them.
 pub async fn load(page: &Page) -> Vec<Course> {
@@ -76,18 +74,20 @@ fn state(page: &Page, course: &Course) -> Markup {
     let state = course.outcome.as_deref().filter(|outcome| !stands(outcome)).unwrap_or(&course.state);
     let current = course.versions.iter().rfind(|version| stands(&version.status));
     let state = match current {
-        Some(version) if state == "paid" && version.status == "pending" => {
+        Some(version) if matches!(state, "paid" | "replaced" | "conflicted") && version.status == "pending" => {
             if version.effect == Effect::Cancellation && !course.payments.is_empty() {
                 "cancelling"
-            } else {
+            } else if state == "paid" {
                 "paid, unconfirmed"
+            } else {
+                "being replaced"
             }
         }
         _ => state,
     };
     let tone = match state {
         "paid" | "signed" | "done" => Tone::Good,
-        "waiting" | "partially_signed" | "cancelling" | "paid, unconfirmed" => Tone::Warn,
+        "waiting" | "partially_signed" | "cancelling" | "being replaced" | "paid, unconfirmed" => Tone::Warn,
         "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" => Tone::Plain,
         _ => Tone::Bad,
     };

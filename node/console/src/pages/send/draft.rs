@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
 use crate::node::CallResult;
 use crate::outcome::Outcome;
@@ -34,14 +35,21 @@ pub struct Reviewed {
     pub height: i64,
     /// The arguments of `sendtoaddress`, for a draft without a PSBT.
     pub by_address: Option<Value>,
+    /// The session that the last confirmation started.
+    pub session: Mutex<Option<String>>,
 }
 
 impl Draft {
-    /// The outcome that the review page shows.
-    pub async fn review(self, page: &Page) -> CallResult<Outcome> {
+    /// What the node says about the transaction now.
+    pub async fn describe(&self, page: &Page) -> CallResult<Review> {
         let names: BTreeMap<_, _> =
             self.list.recipients.iter().filter_map(|row| Some((&row.address, row.name.as_ref()?))).collect();
-        let mut review: Review = page.rpc.call("reviewpsbt", json!([self.psbt, {"names": names}])).await?;
+        page.rpc.call("reviewpsbt", json!([self.psbt, {"names": names}])).await
+    }
+
+    /// The outcome that the review page shows.
+    pub async fn review(self, page: &Page) -> CallResult<Outcome> {
+        let mut review = self.describe(page).await?;
         for payment in &mut review.payments {
             payment.label = page.rpc.call("getlabelinfo", json!([payment.address])).await.ok();
         }
@@ -57,7 +65,7 @@ impl Draft {
             policy,
             can_ask_others,
             height,
-            by_address: None,
+            ..Reviewed::default()
         }))
     }
 }

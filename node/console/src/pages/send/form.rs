@@ -15,7 +15,7 @@ use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::readiness::Quorum;
 use crate::results::payment::{Funded, Question, Recipient, RecipientList};
-use crate::results::wallet::{Balances, Unspent};
+use crate::results::wallet::{Available, Balances, Unspent};
 use crate::view::balance::Funds;
 use crate::view::quorum;
 use crate::view::{fee, layout};
@@ -191,6 +191,15 @@ pub fn chosen_coins(page: &Page) -> CallResult<Vec<Value>> {
 
 /// The coins that "send everything" spends, and their value.
 async fn everything(page: &Page, chosen: &[Value]) -> CallResult<(Vec<Value>, SignedAmount)> {
+    // The unspent coins include those of waiting payments, which no other payment can spend.
+    if chosen.is_empty() {
+        let funds: Option<Available> = page.rpc.if_allowed("getavailablebalance", json!([])).await?;
+        if funds.is_some_and(|funds| funds.reserved.is_positive()) {
+            return Err(CallError::invalid(
+                "A waiting payment holds some of the coins. Finish or cancel it first, or enter an amount.",
+            ));
+        }
+    }
     let unspent = page.rpc.call::<Vec<Unspent>>("listunspent", json!([0])).await?;
     let input = |coin: &Unspent| json!({"txid": coin.txid, "vout": coin.vout});
     let is_spent = |coin: &&Unspent| if chosen.is_empty() { coin.safe } else { chosen.contains(&input(coin)) };

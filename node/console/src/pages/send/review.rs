@@ -19,9 +19,10 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::{Page, download};
 use crate::pages::policy::decision;
-use crate::results::payment::{Recipient, Started};
+use crate::results::payment::{Recipient, Review, Started};
 use crate::results::quorum::Session;
 use crate::results::wallet::AddressInfo;
+use crate::view::duplicates::Duplicates;
 use crate::view::layout;
 use crate::view::payment::Summary;
 use crate::view::replacement::{self, payee};
@@ -37,16 +38,26 @@ fn submitted(page: &Page) -> Arc<Outcome> {
 
 fn reviewed<'a>(page: &Page, outcome: &'a Outcome) -> CallResult<&'a Reviewed> {
     let kept = outcome.shown::<Reviewed>().filter(|kept| kept.wallet == page.rpc.wallet);
-    kept.ok_or_else(|| CallError::invalid("This draft has expired. Check the history, then enter the payment again."))
+    kept.ok_or_else(|| {
+        CallError::invalid("This draft has expired. Check Approvals and the history before you enter it again.")
+    })
 }
 
 pub async fn show(page: Page) -> Response {
-    layout::page(&page, "Review", content(&page)).await
+    layout::page(&page, "Review", content(&page).await).await
 }
 
-fn content(page: &Page) -> CallResult<Markup> {
+async fn content(page: &Page) -> CallResult<Markup> {
     let (id, kept) = (page.query.get("outcome"), reviewed(page, &page.outcome)?);
     let Reviewed { draft, review, .. } = kept;
+    // A review can stay open for hours, while a colleague pays the same list.
+    let fresh = if kept.by_address.is_none() { draft.describe(page).await.ok() } else { None };
+    let current = fresh.as_ref().unwrap_or(review);
+    let duplicates = Duplicates::load(page, page.rpc.wallet.as_deref()).await;
+    let notices = html! {
+        (warnings(kept, current))
+        @if review.replaces.is_none() { (duplicates.warnings(page, &review.txid, &review.payments)) }
+    };
     let rate = review.vsize.map(|vsize| format!("{:.1} sat/vB", review.fee.to_sat() as f64 / vsize));
     let estimated = kept.by_address.as_ref().map(|_| "estimated".to_owned());
     let summary = Summary {
@@ -57,13 +68,13 @@ fn content(page: &Page) -> CallResult<Markup> {
         fee_remark: Vec::from_iter(rate.into_iter().chain(estimated)).join(", "),
         note: page.outcome.fields.get("comment"),
         replaces: review.replaces.as_ref(),
-        unusual: &review.unusual,
+        unusual: &current.unusual,
         listed: &draft.list.recipients,
     };
     Ok(html! {
         div #review .narrow.stack {
             (card(replacement::title(summary.replaces), html! {
-                (summary.head(warnings(kept), html! {}))
+                (summary.head(notices, html! {}))
                 @if let Some(policy) = &kept.policy { (decision(page, policy)) }
                 @if kept.can_ask_others {
                     p { "The other members can sign without this node, if their operators approve and their policies allow it." }
@@ -82,7 +93,7 @@ fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-fn warnings(Reviewed { draft, review, height, .. }: &Reviewed) -> Markup {
+fn warnings(Reviewed { draft, height, .. }: &Reviewed, review: &Review) -> Markup {
     let (lock_time, remarks) = (review.locktime, [draft.list.warnings.as_slice(), &draft.list.skipped].concat());
     html! {
         @if review.sent.is_some() { (banner(Tone::Plain, html! { "This transaction has already been sent." })) }
@@ -162,9 +173,12 @@ async fn send(page: &Page, kept: &Reviewed, typed: &Form) -> CallResult<Started>
     if let Some(params) = by_address {
         return page.rpc.call("sendtoaddress", params.clone()).await;
     }
+    // Between two attempts to sign, a session is listed without its transaction.
+    let mut last = kept.session.lock().await;
     let sessions: Vec<Session> = page.rpc.get("listsigningsessions").await?;
     let is_this_payment = |session: &Session| {
-        session.kind == "payment" && session.state != "failed" && session.txid.as_ref() == Some(&review.txid)
+        let is_same = session.txid.as_ref() == Some(&review.txid) || last.as_ref() == Some(&session.id);
+        session.kind == "payment" && session.state != "failed" && is_same
     };
     if let Some(session) = sessions.into_iter().find(is_this_payment) {
         return Ok(Started { session: Some(session.id), ..Started::default() });
@@ -174,7 +188,9 @@ async fn send(page: &Page, kept: &Reviewed, typed: &Form) -> CallResult<Started>
     let replaces = if typed.find("psbt").is_some() { shown } else { draft.replaces.as_ref() };
     let (comment, ask_others) = (typed.get("comment"), page.form.find("ask_others").is_some());
     let options = json!({"comment": comment, "replaces": replaces, "wait": false, "ask_others": ask_others, "notes": notes(kept)});
-    page.rpc.call("sendpsbt", json!([draft.psbt, options])).await
+    let started: Started = page.rpc.call("sendpsbt", json!([draft.psbt, options])).await?;
+    (*last).clone_from(&started.session);
+    Ok(started)
 }
 
 /// The note of each address: its memo, after its name in the list if the address keeps another label.

@@ -1,0 +1,100 @@
+//! What keeps a payer and an approver from paying twice.
+
+use bitcoin::Network;
+use serde_json::{Value, json};
+
+use super::Fixture;
+
+fn payments(count: usize, amount: f64) -> Value {
+    (0..count).map(|number| json!({"address": format!("address{number}"), "amount": amount})).collect()
+}
+
+impl Fixture {
+    /// The review and the approval page of the transaction "02".
+    async fn both_pages(&self, payments: Value) -> [String; 2] {
+        let transaction = json!({"id": "01", "txid": "02", "payments": payments});
+        self.answer("listpendingapprovals", json!([transaction]));
+        self.answer("reviewpsbt", transaction);
+        let review = self.submit(&self.log_in("admin").await, "/send/psbt", "psbt=AA").await;
+        [review.text, self.content("admin", "/approvals").await]
+    }
+}
+
+#[tokio::test]
+async fn a_waiting_request_for_the_same_list_is_pointed_out() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (txid, state, recorded, count, is_told) in [
+        ("03", "waiting", payments(2, 0.5), 2, true),
+        ("03", "waiting", payments(100, 0.5), 150, true),
+        ("02", "waiting", payments(2, 0.5), 2, false),
+        ("03", "rejected", payments(2, 0.5), 2, false),
+        ("03", "waiting", payments(2, 0.4), 2, false),
+        ("03", "waiting", payments(1, 0.5), 2, false),
+    ] {
+        fixture.answer("listpaymentrequests", json!([{"txid": txid, "state": state, "payments": recorded}]));
+        for page in fixture.both_pages(payments(count, 0.5)).await {
+            assert_eq!(page.contains("waiting in another request"), is_told, "{page}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_node_with_a_gap_says_that_it_can_miss_a_repeated_payment() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (warnings, is_told) in [(json!([]), false), (json!(["Blocks are pruned."]), true)] {
+        fixture.answer("getwalletinfo", json!({"quorum": {}, "warnings": warnings}));
+        for page in fixture.both_pages(payments(1, 0.5)).await {
+            assert_eq!(page.contains("history may be incomplete"), is_told, "{page}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_open_review_learns_that_its_list_was_paid_meanwhile() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    let review = fixture.submit(&login, "/send/psbt", "psbt=AA").await;
+    let path = format!("/send/review?outcome={}", review.between("name=\"draft\" value=\"", '"'));
+    fixture.answer("reviewpsbt", json!({"unusual": [{"type": "repeated", "message": "This pays it again."}]}));
+    assert!(fixture.get(&login, &path).await.text.contains("This pays it again."));
+}
+
+#[tokio::test]
+async fn confirming_a_stalled_payment_again_starts_nothing_until_it_has_failed() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    let review = fixture.submit(&login, "/send/psbt", "psbt=AA").await;
+    let draft = format!("draft={}", review.between("name=\"draft\" value=\"", '"'));
+    fixture.answer("sendpsbt", json!({"session": "07"}));
+    fixture.submit(&login, "/send/confirm", &draft).await;
+    for (state, started) in [("under way", 1), ("failed", 2)] {
+        fixture.answer("listsigningsessions", json!([{"id": "07", "kind": "payment", "state": state, "txid": null}]));
+        fixture.submit(&login, "/send/confirm", &draft).await;
+        assert_eq!(fixture.node.calls.lock().iter().filter(|(method, _)| method == "sendpsbt").count(), started);
+    }
+}
+
+#[tokio::test]
+async fn everything_is_not_drafted_while_a_payment_holds_coins() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    fixture.answer("listunspent", json!([{"amount": 1, "safe": true}]));
+    for (reserved, text) in [(1, "A waiting payment holds"), (0, "Sign and send")] {
+        fixture.answer("getavailablebalance", json!({"reserved": reserved}));
+        let page = fixture.submit(&login, "/send", "address=a&everything=on&rate=2").await.text;
+        assert!(page.contains(text), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_is_not_replaced_until_its_replacement_confirms() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for outcome in ["replaced", "conflicted"] {
+        for (effect, state) in [("cancellation", "Cancelling"), ("different", "Being replaced")] {
+            let versions = json!([{"txid": "03", "effect": effect, "status": "pending"}]);
+            let row = json!({"state": "paid", "outcome": outcome, "versions": versions, "payments": payments(1, 0.5)});
+            fixture.answer("listpaymentrequests", json!([row]));
+            assert!(fixture.content("admin", "/approvals").await.contains(state), "{outcome} {effect}");
+        }
+    }
+}
