@@ -137,7 +137,13 @@ pub(super) fn table(text: &str) -> Result<Table, Problem> {
 
 /// A comment, or a spreadsheet's note of its delimiter.
 fn is_remark(row: &Row) -> bool {
-    row.filled().next().is_none_or(|first| first.starts_with('#') || first.starts_with("sep="))
+    // A failed lookup leaves "#N/A" or "#REF!" in place of an address.
+    let is_payment = |first: &str| {
+        first.len() > 1
+            && !first.contains(|character: char| character == ' ' || character.is_lowercase())
+            && row.filled().any(|cell| Figure::parse(cell, None).is_ok())
+    };
+    row.filled().next().is_none_or(|first| (first.starts_with('#') && !is_payment(first)) || first.starts_with("sep="))
         && !may_hold_address(row)
 }
 
@@ -197,6 +203,8 @@ struct Columns {
     heading_unit: Option<Unit>,
     unit: Option<usize>,
     name: Option<usize>,
+    /// The second column of a name that is split into first and last.
+    rest_of_name: Option<usize>,
     note: Option<usize>,
     /// The state and the payment type in BTCPay Server's payout report.
     payout: Option<(usize, usize)>,
@@ -220,6 +228,13 @@ impl Columns {
         let [amount] = amounts[..] else {
             return Err(invalid(header.line, format!("exactly one column must hold the amounts. {NAME_THE_COLUMNS}")));
         };
+        if let Some(net) = others().find(|at| headings::may_be_net_of(&headings[*at], &headings[amount])) {
+            let (gross, net) = (&headings[amount], &headings[net]);
+            return Err(invalid(
+                header.line,
+                format!("\"{gross}\" or \"{net}\" may hold the amounts. {NAME_THE_COLUMNS}"),
+            ));
+        }
         let heading_unit = headings::unit(&headings[amount]);
         let titled = |title: &str| others().find(|at| words(&headings[*at]).concat() == title);
         let payout = titled("state").zip(titled("paymenttype"));
@@ -243,13 +258,16 @@ impl Columns {
         let [name, note] = [NAME_WORDS, NOTE_WORDS].map(|list| {
             list.split(' ').find_map(|word| take(&|at| words(&headings[at]).iter().any(|own| own == word)))
         });
+        let is_name_part =
+            |at: usize| is_in("firstname givenname lastname familyname surname", &words(&headings[at]).concat());
+        let rest_of_name = name.filter(|at| is_name_part(*at)).and_then(|_| take(&is_name_part));
         // Under an unknown heading, the cells after the amounts can show that they are units.
         let has_units = |at| rows.iter().any(|row| is_in("btc sat sats", &row.cell(at).to_lowercase()));
         let unit = unit.or_else(|| take(&|at| heading_unit.is_none() && at == amount + 1 && has_units(at)));
         let left_out = unused.iter().map(|at| &headings[*at]).filter(|heading| !heading.is_empty());
         skipped.extend(left_out.map(|heading| format!("The column \"{heading}\" is not used")));
         let count = headings.iter().rposition(|heading| !heading.is_empty()).map_or(0, |last| last + 1);
-        Ok(Self { count, address, amount, heading_unit, unit, name, note, payout, unused })
+        Ok(Self { count, address, amount, heading_unit, unit, name, rest_of_name, note, payout, unused })
     }
 
     /// The cell by which a payout report says that this row is not to be paid on-chain now.
@@ -287,7 +305,7 @@ impl Columns {
             amount: amount.to_owned(),
             unit,
             beside: beside.map(|at| row.cell(at).to_owned()),
-            name: cell(self.name),
+            name: [self.name, self.rest_of_name].map(cell).join(" ").trim().to_owned(),
             note: cell(self.note),
         })
     }

@@ -66,3 +66,10 @@ pub(super) fn is_unit_column(heading: &str) -> bool {
     words.retain(|word| !is_in("code symbol name of amount pay payment payout", word));
     matches!(&words[..], [word] if is_in(UNIT_WORDS, word))
 }
+
+/// Whether `other` may hold the net amounts, and `chosen` those before deductions.
+pub(super) fn may_be_net_of(other: &str, chosen: &str) -> bool {
+    let has = |heading: &str, list: &str| words(heading).iter().any(|word| is_in(list, word));
+    let may_be_gross = has(chosen, "gross brutto") || (unit(chosen).is_some() && unit(other).is_some());
+    may_be_gross && amount_fit(chosen) != Some(Fit::Certain) && has(other, "net netto") && !has(chosen, "net netto")
+}

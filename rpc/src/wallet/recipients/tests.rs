@@ -32,6 +32,8 @@ fn spellings_of_one_list_give_the_same_payments() {
         "address;amount;jednostka\n@1;0.5;BTC\n@2;125000000;sats",
         "address,sats,invoice\n@1,50000000,17\n@2,125000000,18",
         "@1,0.5,2024 bonus\n@2,1.25,17",
+        "# March, 2025\n@1,0.5\n#TODO\n@2,1.25",
+        "address;Gross;Net pay (BTC)\n@1;9;0.5\n@2;9;1.25",
         "@1,0.5,Ann\n@2,1.25,Bob",
         "@1 0.50 000 000 BTC\n@2 125 000 000 sats\nTotal: 1.75",
     ] {
@@ -105,6 +107,10 @@ fn what_could_be_misread_is_refused_with_its_line() {
         ("bitcoin:?lno=x", 1, "no on-chain address"),
         ("address;asset;amount;currency\n@1;BTC;9.5;USD", 1, "different units"),
         ("name;address;btc\nAnn;@1;1\nBob;;2", 3, "address is missing"),
+        ("address;btc;name\n@1;1;Ann\n#N/A;2;Bob", 3, "not a Bitcoin address"),
+        ("invoice;address;btc\n#17;@1;1\n#18;;2", 3, "address is missing"),
+        ("address;Gross (BTC);Net pay\n@1;2;1", 1, "may hold the amounts"),
+        ("address;Salary (BTC);Net after tax (BTC)\n@1;2;1", 1, "may hold the amounts"),
         ("", 1, "enter an address"),
     ] {
         let problem = list(text, None, None).unwrap_err();
@@ -133,6 +139,7 @@ fn a_memo_is_not_a_name() {
     for (text, expected) in [
         ("address,btc,memo\n@1,0.5,Rent", ["", "Rent", "Rent"]),
         ("address,btc,memo,name\n@1,0.5,Rent,Ann", ["Ann", "Rent", "Ann"]),
+        ("First name,Last name,address,btc\nAnn,Lee,@1,0.5", ["Ann Lee", "", "Ann Lee"]),
         ("bitcoin:@1?amount=1&label=Ann&message=Rent", ["Ann", "Rent", "Ann: Rent"]),
     ] {
         let Texts { name, note, label } = list(text, None, None).unwrap().recipients.remove(0).texts;
