@@ -4,8 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use keyless_tests::RpcClient;
+use bitcoin::{Address, Network, ScriptBuf};
 use keyless_tests::daemon::free_port;
+use keyless_tests::quorum::Discovery;
+use keyless_tests::wait::until_true;
+use keyless_tests::{Quorum, RpcClient};
 use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
@@ -22,11 +25,14 @@ const RUNS: usize = 5;
 const ANNOTATED: usize = 10;
 /// The most transactions that `listhistory` returns.
 const HISTORY_PAGE: usize = 10_000;
+const RECIPIENTS: u8 = 50;
+const DEADLINE: Duration = Duration::from_secs(300);
 
 /// A logged-in client of the console.
 struct Session {
     host: String,
     cookie: String,
+    csrf: String,
 }
 
 impl Session {
@@ -34,14 +40,15 @@ impl Session {
         let created = node.call("createconsolelink", json!([])).to_string();
         let link = created.split('"').find_map(|part| part.strip_prefix("http://")).expect("a link");
         let (host, path) = link.split_at(link.find('/').expect("a path"));
-        let mut session = Self { host: host.to_owned(), cookie: String::new() };
+        let mut session = Self { host: host.to_owned(), cookie: String::new(), csrf: String::new() };
         session.cookie = between(&session.request("GET", path, ""), "set-cookie: ", ';').to_owned();
+        session.csrf = between(&session.request("GET", "/", ""), "name=\"csrf\" value=\"", '"').to_owned();
         session
     }
 
     /// The whole response.
     fn request(&self, method: &str, path: &str, body: &str) -> String {
-        let Self { host, cookie } = self;
+        let Self { host, cookie, .. } = self;
         let mut stream = TcpStream::connect(host).expect("the console listens");
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{host}\r\nCookie: {cookie}\r\n\
@@ -56,9 +63,46 @@ impl Session {
 
     /// Submits a form, and returns the path that it leads to.
     fn submit(&self, path: &str, fields: &str) -> String {
-        let page = self.request("GET", "/", "");
-        let csrf = between(&page, "name=\"csrf\" value=\"", '"');
-        between(&self.request("POST", path, &format!("csrf={csrf}&{fields}")), "location: ", '\r').to_owned()
+        between(&self.request("POST", path, &format!("csrf={}&{fields}", self.csrf)), "location: ", '\r').to_owned()
+    }
+
+    /// Loads a page, which must contain `text`.
+    fn load(&self, path: &str, text: &str) {
+        let response = self.request("GET", path, "");
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains(text), "{path}: {response}");
+    }
+
+    /// Submits a payment's form, loads the review, and returns its path.
+    fn review(&self, form: &str, fields: &str) -> String {
+        let review = self.submit(form, fields);
+        self.load(&review, "Sign and send");
+        review
+    }
+}
+
+/// Prints a row for each page that it times.
+struct Table<'a> {
+    live: &'a Live,
+    /// The wallet on each member.
+    wallets: &'a [RpcClient],
+    slowest: Duration,
+}
+
+impl Table<'_> {
+    fn time<T>(&mut self, name: &str, runs: usize, load: impl Fn() -> T) {
+        let mut sample = Sample::default();
+        for _ in 0..runs {
+            // After a block, nothing of an earlier answer helps.
+            self.live.mine(1, &foreign(AddressType::Bech32m));
+            for wallet in self.wallets {
+                wallet.call("getwalletinfo", json!([]));
+            }
+            let start = Instant::now();
+            load();
+            sample.add(start.elapsed(), Vec::new());
+        }
+        println!("| `{name}` | {runs} | {} | {} |", ms(sample.median()), ms(sample.max()));
+        self.slowest = self.slowest.max(sample.median());
     }
 }
 
@@ -85,15 +129,40 @@ fn annotate(wallet: &RpcClient, size: usize) -> Value {
     oldest
 }
 
+/// Times a payment from its form to its approval page, and leaves it waiting. A member's first review builds its index of
+/// payees, so it has a row of its own and must precede the history's filters, which can build that index too.
+fn time_payment(table: &mut Table<'_>, payer: &Session) {
+    let wallets = table.wallets;
+    for wallet in &wallets[1..] {
+        wallet.call("setsigningpolicy", json!([{"max_tip_age": null, "rules": [{"name": "all", "action": "ask"}]}]));
+    }
+    let one = format!("address={}&amount=0.01&unit=btc&rate=2", foreign(AddressType::Bech32m));
+    table.time("/send to its review, the first time", 1, || payer.review("/send", &one));
+    table.time("/send to its review", RUNS, || payer.review("/send", &one));
+    let rows = (0..RECIPIENTS).map(|number| {
+        let address = Address::p2wsh(&ScriptBuf::from(vec![number]), Network::Regtest);
+        format!("{address},0.0001+BTC,Person+{number}")
+    });
+    let list = format!("list={}&rate=2", Vec::from_iter(rows).join("%0A"));
+    let name = format!("/send/list to its review, {RECIPIENTS} recipients");
+    table.time(&name, RUNS, || payer.review("/send/list", &list));
+    let review = payer.review("/send/list", &list);
+    table.time("/send/review, reloaded", RUNS, || payer.load(&review, "Sign and send"));
+
+    let draft = review.rsplit_once("outcome=").expect("an outcome").1;
+    let status = payer.submit("/send/confirm", &format!("draft={draft}"));
+    until_true("the approver is asked", DEADLINE, || wallets[1].call("listpendingapprovals", json!([]))[0].is_object());
+    let approver = Session::open(&wallets[1]);
+    for (name, runs) in [("/approvals of that list, the first time", 1), ("/approvals of that list", RUNS)] {
+        table.time(name, runs, || approver.load("/approvals", "First payment"));
+    }
+    table.time("/send/status", RUNS, || payer.load(&status, "Cancel payment"));
+}
+
 /// The name and the path of each page. The searches and filters have to read the whole history.
-fn pages(session: &Session, oldest: &Value, size: usize) -> Vec<(String, String)> {
+fn pages(oldest: &Value, size: usize) -> Vec<(String, String)> {
     let (txid, address) =
         (oldest["txid"].as_str().expect("an ID"), oldest["details"][0]["address"].as_str().expect("an address"));
-    let review =
-        session.submit("/send", &format!("address={}&amount=0.01&unit=btc&rate=2", foreign(AddressType::Bech32m)));
-    assert!(review.starts_with("/send/review"), "{review}");
-    let draft = review.rsplit_once("outcome=").expect("an outcome").1;
-    let status = session.submit("/send/confirm", &format!("draft={draft}"));
     let plain = [
         "/",
         "/wallet",
@@ -115,6 +184,8 @@ fn pages(session: &Session, oldest: &Value, size: usize) -> Vec<(String, String)
         "/approvals",
         "/members",
         "/policy",
+        "/policy/rule",
+        "/policy/limits",
         "/share",
         "/recovery",
         "/recovery/restore",
@@ -132,8 +203,6 @@ fn pages(session: &Session, oldest: &Value, size: usize) -> Vec<(String, String)
         ("/wallet, searching the start of an address", format!("/wallet?search={}", &address[..16])),
         ("/wallet/transaction", format!("/wallet/transaction?txid={txid}")),
         ("/receive, an address", format!("/receive?address={address}")),
-        ("/send/review", review),
-        ("/send/status", status),
     ];
     let pages = plain.into_iter().map(|path| (path, path.to_owned())).chain(with_arguments);
     pages.map(|(name, path)| (name.to_owned(), path)).collect()
@@ -142,32 +211,25 @@ fn pages(session: &Session, oldest: &Value, size: usize) -> Vec<(String, String)
 /// Prints a table, and returns whether every page is within the aim. With `keeps_coins`, the wallet has never paid, so each
 /// transaction has left it a coin.
 pub fn run(size: usize, keeps_coins: bool) -> bool {
-    let mut live = Live::start(2, 3);
-    live.quorum.members[0].options.conf.push(format!("uibind=127.0.0.1:{}", free_port()));
-    live.quorum.members[0].configure();
-    live.quorum.members[0].restart();
-    live.quorum.wait_connected(0);
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static);
+    // The payer and an approver.
+    for member in &mut quorum.members[..2] {
+        member.options.conf.push(format!("uibind=127.0.0.1:{}", free_port()));
+    }
+    let mut live = Live::start_configured(quorum);
     live.create_wallets(1);
-    let (_, wallet) = live.next_wallet();
+    let (name, wallet) = live.next_wallet();
     grow_to(&live, &wallet, &mut Crowd::new(&wallet), size, keeps_coins);
     let session = Session::open(&wallet);
-    let pages = pages(&session, &annotate(&wallet, size), size);
-    println!("| page, {size} transactions | median ms | slowest of {RUNS} ms |\n| --- | ---: | ---: |");
-    let mut slowest = Duration::ZERO;
+    let pages = pages(&annotate(&wallet, size), size);
+    println!("| page, {size} transactions | runs | median ms | slowest ms |\n| --- | ---: | ---: | ---: |");
+    let wallets = [0, 1, 2].map(|member| live.quorum.wallet(member, &name));
+    let mut table = Table { live: &live, wallets: &wallets, slowest: Duration::ZERO };
+    time_payment(&mut table, &session);
     for (name, path) in pages {
-        let mut sample = Sample::default();
-        for _ in 0..RUNS {
-            // After a block, nothing of an earlier answer helps.
-            live.mine(1, &foreign(AddressType::Bech32m));
-            wallet.call("getwalletinfo", json!([]));
-            let start = Instant::now();
-            let response = session.request("GET", &path, "");
-            sample.add(start.elapsed(), Vec::new());
-            assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
-        }
-        println!("| `{name}` | {} | {} |", ms(sample.median()), ms(sample.max()));
-        slowest = slowest.max(sample.median());
+        table.time(&name, RUNS, || session.load(&path, "<main"));
     }
+    let slowest = table.slowest;
     println!("\nThe highest median is {} ms (aim: {} ms).", ms(slowest), ms(AIM));
     live.stop();
     slowest <= AIM
