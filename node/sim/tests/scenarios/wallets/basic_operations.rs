@@ -449,24 +449,26 @@ async fn ours(wallet: &Arc<dyn WalletHandle>) -> ScriptBuf {
     wallet.new_address("", AddressType::Bech32).await.unwrap().script_pubkey()
 }
 
-/// Runs on threads: a rescan never yields.
+/// Runs on threads: a rescan never yields. A networked wallet would also scan and read blocks by itself.
 #[keyless_sim::test(threads)]
 async fn rescan_can_be_aborted_only_once() {
-    let cluster = Cluster::with_wallet(3).await;
-    let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    node.create("w").await.unwrap();
+    let wallet = node.wallet("w");
+    fund(&chain, &wallet).await;
     assert!(!wallet.abort_rescan(), "there is none");
-    cluster.chain.hold_blocks(true);
+    chain.hold_blocks(true);
     let rescan = {
         let wallet = Arc::clone(&wallet);
         tokio::spawn(async move { wallet.rescan(0, None).await })
     };
-    // The members also read blocks, for Merkle proofs.
-    until("the rescan waits for a block", || wallet.scanning().is_some() && cluster.chain.held() > 0).await;
+    until("the rescan waits for a block", || chain.held() > 0).await;
+    assert!(wallet.scanning().is_some());
     assert!(wallet.abort_rescan());
     assert!(!wallet.abort_rescan(), "it is aborted already");
-    cluster.chain.hold_blocks(false);
+    chain.hold_blocks(false);
     assert_eq!(rescan.await.unwrap().unwrap_err().message, "Rescan aborted.");
     drop(wallet);
-    cluster.shutdown().await;
+    node.manager.shutdown().await;
 }
