@@ -24,7 +24,8 @@ use keyless_cosigner::env::Instant;
 use parking_lot::Mutex;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::{RemovalReason, Touched};
-use tss_wallet::wallet::record::TxRecord;
+use tss_wallet::wallet::outbox::Change;
+use tss_wallet::wallet::record::{TxRecord, TxState};
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::chain_sync::filter::BlockSelector;
@@ -33,7 +34,10 @@ use crate::chain_sync::scan::{Blocks, Scan};
 use crate::chain_view::{BlockFacts, ChainView};
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::ledger::SharedLedger;
-use crate::prune_lock::PruneLock;
+use crate::prune_lock::{Hold, PruneLock};
+
+/// With more observations than this waiting for their proofs, all blocks are kept instead of looking each one up.
+const MAX_PROOF_LOOKUPS: usize = 256;
 
 /// Why a wallet could not be synchronized with the chain.
 #[derive(Debug, thiserror::Error)]
@@ -79,8 +83,20 @@ impl ChainSync {
                 |height: u32| self.chain.is_block_pending(height) || is_readable(self.chain.as_ref(), height);
             let awaited =
                 gaps.missing().ranges().iter().find(|range| is_coming(*range.end())).map(|range| *range.start());
-            unread.into_iter().chain(awaited).min().filter(|_| !gaps.is_paused())
+            let unscanned = unread.into_iter().chain(awaited).min().filter(|_| !gaps.is_paused());
+            let has_backlog = wallet.unproven().nth(MAX_PROOF_LOOKUPS).is_some();
+            let unproven = if has_backlog { Some(0) } else { lowest_unproven(wallet, MAX_PROOF_LOOKUPS) };
+            unscanned.into_iter().chain(unproven).min()
         });
+    }
+
+    /// Keeps the blocks of the next observations, which leave their queue before those blocks are read for proofs.
+    pub(crate) fn hold_unproven(&self, count: usize) -> Option<Hold<'_>> {
+        if !self.chain.is_pruning() {
+            return None;
+        }
+        let height = lowest_unproven(&self.ledger.lock(), count)?;
+        Some(self.prune_lock.hold(height))
     }
 
     /// Applies one event. After an error the wallet catches up at the next block.
@@ -347,4 +363,17 @@ impl ChainSync {
         let is_at_tip = self.ledger.lock().tip().is_some_and(|own| own.hash == tip.hash);
         is_at_tip && self.feed.is_settled()
     }
+}
+
+/// The lowest block that confirms or double-spends a transaction among the next `count` observations to prove.
+fn lowest_unproven(wallet: &Wallet, count: usize) -> Option<u32> {
+    let height_of = |change: &Change| {
+        let Change::Transaction(txid) = change else { return None };
+        let record = wallet.ledger().find(txid)?;
+        match record.state {
+            TxState::BlockConflicted { height, .. } => Some(height),
+            _ => record.confirmed().map(|position| position.height),
+        }
+    };
+    wallet.unproven().take(count).filter_map(height_of).min()
 }

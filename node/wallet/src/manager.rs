@@ -235,6 +235,9 @@ impl WalletManager {
         let is_running = !self.tasks.lock().is_empty();
         if is_running && !self.registry.names().is_empty() {
             prune_lock::commit_tip(self.node.chain.as_ref(), &self.node.feed).await;
+            for wallet in self.registry.all() {
+                wallet.replicator.await_proofs().await;
+            }
             self.update_prune_locks();
         }
     }

@@ -108,7 +108,7 @@ impl PruneLock {
     }
 
     /// Moves the lock to the lowest block that the wallet needs, now or after a crash. `lowest_gap` gives the lowest block
-    /// that is to be scanned again.
+    /// that is to be read again.
     pub(crate) fn update(&self, lowest_gap: impl FnOnce(&Wallet) -> Option<u32>) {
         let mut state = self.state.lock();
         let Some(kept) = state.height else { return };

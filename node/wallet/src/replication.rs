@@ -59,6 +59,8 @@ const CALLER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const ADOPTION_WAIT: Duration = Duration::from_secs(3);
 /// How long calls wait after a load for the wallet's unconfirmed transactions to pass the broadcast gate.
 const RESUBMISSION_WAIT: Duration = Duration::from_secs(3);
+/// How long `pruneblockchain` waits for Merkle proofs to be published.
+const PROOF_WAIT: Duration = Duration::from_secs(3);
 /// How long an unload waits for the task.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -255,6 +257,7 @@ impl Replicator {
         self.prove(follow_up)?;
 
         let is_current = share.exchange().is_current() && !share.facts().has_unapplied();
+        let _held = self.parts.sync.hold_unproven(BATCH);
         let (count, follow_up) = self.step(|step| {
             let adoptions = self.schedule.lock().take_adoptions(BATCH, is_current);
             adoptions.iter().try_for_each(|txid| topics::adopt(step, *txid))?;
@@ -264,8 +267,10 @@ impl Replicator {
             let due = self.schedule.lock().due_observations(queued, share.me().get(), is_current);
             let published = topics::publish_changes(step, Origin::Observed, due.min(BATCH))?;
             self.schedule.lock().note_published(published);
+            // A pruning node cannot keep its blocks until the whole chain is back.
+            let proven = if is_replaying && step.chain.is_pruning() { topics::prove_ahead(step, BATCH)? } else { 0 };
             self.report_adoptions(step);
-            Ok(adoptions.len() + published)
+            Ok(adoptions.len() + published + proven)
         })?;
         done += count;
         self.prove(follow_up)?;
@@ -329,6 +334,11 @@ impl Replicator {
     /// Waits until they are in the mempool, so that balances include their change.
     pub(crate) async fn await_resubmission(&self) {
         wait_until(2 * RESUBMISSION_WAIT, || !self.is_resubmitting() || self.parts.ledger.is_closed()).await;
+    }
+
+    /// Gives the task a moment to publish the Merkle proofs for which blocks are kept.
+    pub(crate) async fn await_proofs(&self) {
+        wait_until(PROOF_WAIT, || !self.parts.chain.is_pruning() || !self.task.lock().is_running).await;
     }
 
     /// Publishes what users have changed, and waits for the task of a closed wallet to end.

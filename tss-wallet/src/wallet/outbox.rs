@@ -62,6 +62,8 @@ pub enum Origin {
 pub(super) struct Outbox {
     queues: [VecDeque<(u64, Change)>; 2],
     next: u64,
+    /// How many of the oldest observations have had their proofs published ahead of them. It is not stored.
+    proven: usize,
 }
 
 fn row_key(number: u64) -> Vec<u8> {
@@ -95,8 +97,20 @@ impl Outbox {
         self.queues[origin as usize].iter().map(|(_, change)| change)
     }
 
+    /// The observations that may still need a proof from their block.
+    pub fn unproven(&self) -> impl Iterator<Item = &Change> {
+        self.queues[Origin::Observed as usize].iter().skip(self.proven).map(|(_, change)| change)
+    }
+
+    pub fn mark_proven(&mut self, count: usize) {
+        self.proven += count;
+    }
+
     /// Removes the oldest changes, and returns the deletions of their rows.
     pub fn remove(&mut self, origin: Origin, count: usize) -> Vec<Write> {
+        if origin == Origin::Observed {
+            self.proven = self.proven.saturating_sub(count);
+        }
         let queue = &mut self.queues[origin as usize];
         let removed = queue.drain(..count.min(queue.len()));
         removed.map(|(number, _)| Write { table: Table::Meta, key: row_key(number), value: None }).collect()

@@ -113,6 +113,20 @@ impl Wallet {
         self.store_changes(writes, Durability::Soon)
     }
 
+    /// The queued observations that may still need a proof from their block, oldest first.
+    pub fn unproven(&self) -> impl Iterator<Item = &Change> {
+        self.sharing.iter().flat_map(|sharing| sharing.outbox.unproven())
+    }
+
+    /// Takes the oldest of them, to publish their proofs early. They stay queued.
+    pub fn take_unproven(&mut self, count: usize) -> Vec<Change> {
+        let changes: Vec<Change> = self.unproven().take(count).cloned().collect();
+        if let Some(sharing) = &mut self.sharing {
+            sharing.outbox.mark_proven(changes.len());
+        }
+        changes
+    }
+
     /// Applies other nodes' changes. They are not queued again, and not synced to the disk one by one.
     pub fn apply_shared<T>(&mut self, apply: impl FnOnce(&mut Self) -> T) -> T {
         let was_applying = self.set_applying(true);
@@ -259,8 +273,9 @@ impl Wallet {
         now: u64,
     ) -> Result<Touched, StorageError> {
         let (txid, mut touched) = (tx.compute_txid(), Touched::new());
-        // A block that the wallet has read already may spend its coins.
+        // The mempool, or a block that the wallet has read already, may spend its coins.
         self.gaps.require_check(Check::Coins);
+        self.gaps.lacks_mempool |= self.ledger.get(&txid).is_none();
         self.ledger.mark_conflicts_of(tx, &position);
         let arrival = Arrival::Rescan { now, block_time_max: position.time };
         let mut writes = self.put_tx(tx, TxState::Confirmed(position), arrival, &mut touched)?;

@@ -42,6 +42,16 @@ pub(super) fn publish_changes(step: &mut Step<'_>, origin: Origin, count: usize)
     Ok(changes.len())
 }
 
+/// Notes the proofs that the next observations need, and leaves the observations in the outbox. Returns their number.
+pub(super) fn prove_ahead(step: &mut Step<'_>, count: usize) -> Result<usize> {
+    let changes = step.wallet.take_unproven(count);
+    let txid_of = |change: &Change| if let Change::Transaction(txid) = change { Some(*txid) } else { None };
+    let txids: Vec<Txid> = changes.iter().filter_map(txid_of).collect();
+    proofs::find_unproven(step, &txids)?;
+    conflicts::find_unproven(step, &txids)?;
+    Ok(changes.len())
+}
+
 /// Makes the ledger follow the facts on a subject.
 pub(super) fn apply(step: &mut Step<'_>, key: &FactKey) -> Result<()> {
     let outcome = match (key.topic, Txid::from_slice(&key.subject)) {

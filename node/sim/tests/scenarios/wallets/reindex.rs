@@ -13,7 +13,7 @@ use crate::replication::answers::stranger;
 use crate::wallets::scan_gaps::warning;
 
 /// Unloads the wallet, and empties the chain as a reindex does. Returns the blocks.
-async fn begin_reindex(node: &Node, chain: &FakeChain) -> Vec<Block> {
+pub async fn begin_reindex(node: &Node, chain: &FakeChain) -> Vec<Block> {
     chain.flush_chainstate();
     node.wallet("w").synced().await.unwrap();
     node.manager.unload("w", None).await.unwrap();
