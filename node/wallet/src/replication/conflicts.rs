@@ -41,9 +41,9 @@ fn prove(block: &Block, txids: &[Txid], rival: &Transaction) -> Conflict {
 /// The block that has double-spent a transaction, unless the ledger or a proof shows how.
 fn unproven_block(step: &Step<'_>, record: &TxRecord) -> Result<Option<BlockHash>> {
     let TxState::BlockConflicted { hash, .. } = record.state else { return Ok(None) };
-    let mut rivals = record.tx.input.iter().flat_map(|input| step.wallet.ledger().spenders(input.previous_output));
-    let is_shown =
-        rivals.any(TxRecord::is_confirmed) || proven(step, record)?.iter().any(|(_, block, _)| *block == hash);
+    let rivals = record.tx.input.iter().flat_map(|input| step.wallet.ledger().spenders(input.previous_output));
+    let is_shown = rivals.filter_map(TxRecord::confirmed).any(|position| position.hash == hash)
+        || proven(step, record)?.iter().any(|(_, block, _)| *block == hash);
     Ok((!is_shown).then_some(hash))
 }
 
@@ -66,17 +66,18 @@ pub(super) fn publish(step: &Step<'_>, block: &Block, txids: &[Txid], loser: Txi
 
 pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
     let Some(record) = step.wallet.ledger().get(&txid) else { return Ok(Outcome::Postponed) };
-    let is_decided = record.is_confirmed() || record.is_block_conflicted();
-    let rivals = if is_decided { Vec::new() } else { proven(step, record)? };
+    // The earliest conflict counts, because it outlasts a reorganization that undoes a later one.
+    let known = if let TxState::BlockConflicted { height, .. } = record.state { Some(height) } else { None };
+    let rivals = if record.is_confirmed() { Vec::new() } else { proven(step, record)? };
     for (rival, hash, index) in &rivals {
-        if let Some(block) = step.passed_block(hash) {
+        if let Some(block) = step.passed_block(hash).filter(|block| known.is_none_or(|known| block.height < known)) {
             let position = BlockPosition { hash: *hash, height: block.height, index: *index, time: block.time.into() };
             step.wallet.adopt_conflict(rival, position)?;
             step.touched.insert(txid);
             return Ok(Outcome::Applied);
         }
     }
-    Ok(Outcome::postponed_if(!rivals.is_empty()))
+    Ok(Outcome::postponed_if(known.is_none() && !rivals.is_empty()))
 }
 
 #[cfg(test)]

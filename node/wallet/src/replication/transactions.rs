@@ -68,8 +68,13 @@ pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result
     let Sighting { order, time_received, time_smart } = Sighting::of(record);
     let claim = place.is_none_or(|place| role < place.role).then_some(Place { role, order, time_received, time_smart });
     let is_unconfirmed = !record.is_confirmed();
-    let needs_witness =
-        is_unconfirmed && !is_self_evident && !is_attested(step, &reports) && own.is_none_or(|own| !own.is_unconfirmed);
+    // After a reorganization all reports may say "confirmed", and no member adopts such a transaction without a proof.
+    let is_adoptable = if is_self_evident {
+        reports.iter().any(|report| report.shared.is_unconfirmed)
+    } else {
+        is_attested(step, &reports)
+    };
+    let needs_witness = is_unconfirmed && !is_adoptable && own.is_none_or(|own| !own.is_unconfirmed);
     // Another author's copy may lack valid witnesses.
     let needs_bytes = own.is_none() && !reports.iter().any(|report| report.tx == *record.tx);
     if claim.is_some() || needs_witness || needs_bytes {

@@ -129,7 +129,11 @@ impl Wallet {
             Doubt::Unlisted(coin) => is_confirmed(coin) && self.ledger.own_output(coin).is_some(),
             Doubt::Spent(coin) => !is_confirmed(coin) || self.ledger.spenders(coin).any(TxRecord::is_confirmed),
             Doubt::Stranded(txid) => !matches!(state(txid), Some(TxState::Inactive { .. })),
-            Doubt::Freezing(txid) => state(txid) != Some(TxState::Inactive { abandoned: false }),
+            Doubt::Freezing(txid) => self.ledger.find(&txid).is_none_or(|record| {
+                // A parent that arrives later may show that the stranger's coin is the wallet's.
+                let is_all_own = record.spent_coins().all(|coin| self.ledger.own_output(coin).is_some());
+                is_all_own || record.state != TxState::Inactive { abandoned: false }
+            }),
         }
     }
 }

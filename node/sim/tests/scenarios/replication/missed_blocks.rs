@@ -101,7 +101,8 @@ async fn a_report_closes_no_gap_while_the_utxo_set_disagrees() {
 }
 
 /// Member 2 is away while a joint payment is signed and then double-spent. If it is not pruned, no member proves the conflict.
-async fn dead_joint_payment(is_pruned: bool) {
+/// With `is_spent_again`, the next block spends the wallet's coin too.
+async fn dead_joint_payment(is_pruned: bool, is_spent_again: bool) {
     let (cluster, chains, script) = with_address().await;
     let (own, foreign) = (receive(&cluster, script), foreign_coin(&cluster.chain));
     settle_all(&cluster).await;
@@ -125,23 +126,34 @@ async fn dead_joint_payment(is_pruned: bool) {
         chains[1].lose_blocks();
     }
     mine_transfer(&cluster.chain, foreign, stranger(1));
+    if is_spent_again {
+        mine_transfer(&cluster.chain, own, stranger(1));
+    }
     settle(&[first, second]).await;
     if is_pruned {
         prune_and_load(away, &chains[2]).await;
     } else {
         away.manager.load("w", None).await.unwrap();
     }
-    until("it knows the conflict", || transaction(away, joint.compute_txid()).is_some_and(|tx| tx.confirmations == -1))
-        .await;
-    end_with(cluster, &[own]).await;
+    let depth = if is_spent_again { -2 } else { -1 };
+    until("it knows the conflict", || {
+        transaction(away, joint.compute_txid()).is_some_and(|tx| tx.confirmations == depth)
+    })
+    .await;
+    end_with(cluster, (!is_spent_again).then_some(own).as_slice()).await;
 }
 
 #[keyless_sim::test]
 async fn a_member_finds_the_conflict_of_a_payment_that_it_adopts_late() {
-    dead_joint_payment(false).await;
+    dead_joint_payment(false, false).await;
 }
 
 #[keyless_sim::test]
 async fn a_pruned_member_gets_that_conflict_by_proof() {
-    dead_joint_payment(true).await;
+    dead_joint_payment(true, false).await;
+}
+
+#[keyless_sim::test]
+async fn a_later_conflict_does_not_hide_the_first() {
+    dead_joint_payment(true, true).await;
 }
