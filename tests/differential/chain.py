@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from blocks import COIN, NO_TXID, Block, OutPoint, Output, Tx, build_block, sats
@@ -83,33 +84,58 @@ class Entry(NamedTuple):
     is_receipt: bool
 
 
+@dataclass
+class Ledger:
+    """What a run of transactions means for one set of scripts."""
+
+    scripts: set[bytes] = field(default_factory=set)
+    # Each transaction's change of the balance, and whether it is a receipt.
+    changes: dict[str, tuple[int, bool]] = field(default_factory=dict)
+    coins: dict[OutPoint, int] = field(default_factory=dict)
+    tip: Block | None = None
+
+    def apply(self, txs: Iterable[Tx], owns: Callable[[bytes], bool]) -> None:
+        for tx in txs:
+            spent = [self.coins.pop(coin) for coin in tx.spends if coin in self.coins]
+            received = {tx.coin(vout): value for vout, (value, script) in enumerate(tx.outputs) if owns(script)}
+            if spent or received:
+                self.coins.update(received)
+                self.scripts.update(tx.outputs[coin.vout].script for coin in received)
+                self.changes[tx.txid] = sum(received.values()) - sum(spent), not spent
+
+    def follow(self, chain: Chain, owns: Callable[[bytes], bool]) -> None:
+        """Applies the new blocks, or after a reorganization all of them."""
+        if self.tip is not None and chain.active[self.tip.height] is not self.tip:
+            self.clear()
+        for block in chain.active[0 if self.tip is None else self.tip.height + 1 :]:
+            self.apply(block.txs, owns)
+        self.tip = chain.tip
+
+    def clear(self) -> None:
+        self.scripts, self.changes, self.coins, self.tip = set(), {}, {}, None
+
+
 class Truth:
-    """The history and the coins of a wallet that has missed nothing."""
+    """The history and the coins of a wallet that has missed nothing. `mined` is kept from one truth to the next."""
 
-    def __init__(self, chain: Chain, mempool: dict[str, Tx], owns: Callable[[bytes], bool]) -> None:
+    def __init__(self, chain: Chain, mempool: dict[str, Tx], owns: Callable[[bytes], bool], mined: Ledger) -> None:
         self.chain, self.mempool, self.owns = chain, mempool, owns
-        self.scripts: set[bytes] = set()
-        self.history: dict[str, Entry] = {}
-        self.coins: dict[OutPoint, int] = {}
-        for block in chain.active:
-            for tx in block.txs:
-                self._apply(tx)
-        self.confirmed_history, self.confirmed_coins = dict(self.history), dict(self.coins)
-        for tx in mempool.values():
-            self._apply(tx)
+        mined.follow(chain, owns)
+        ledger = Ledger(set(mined.scripts), dict(mined.changes), dict(mined.coins))
+        ledger.apply(mempool.values(), owns)
+        self.scripts, self.coins, self.confirmed_coins = ledger.scripts, ledger.coins, dict(mined.coins)
+        self.history = {txid: Entry(chain.confirmations(txid), *change) for txid, change in ledger.changes.items()}
+        self.confirmed_history = {txid: self.history[txid] for txid in mined.changes}
         self.mempool_spenders = {coin: txid for txid, tx in mempool.items() for coin in tx.spends}
-
-    def _apply(self, tx: Tx) -> None:
-        spent = [self.coins.pop(coin) for coin in tx.spends if coin in self.coins]
-        received = {tx.coin(vout): value for vout, (value, script) in enumerate(tx.outputs) if self.owns(script)}
-        if spent or received:
-            self.coins.update(received)
-            self.scripts.update(tx.outputs[coin.vout].script for coin in received)
-            net = sum(received.values()) - sum(spent)
-            self.history[tx.txid] = Entry(self.chain.confirmations(tx.txid), net, not spent)
+        self._buckets: dict[str, str] = {}
 
     def bucket(self, txid: str) -> str:
         """The field of `getbalances` that counts a transaction's outputs."""
+        if txid not in self._buckets:
+            self._buckets[txid] = self._find_bucket(txid)
+        return self._buckets[txid]
+
+    def _find_bucket(self, txid: str) -> str:
         spends, confirmations = self.chain.txs[txid].spends, self.chain.confirmations(txid)
         if confirmations:
             return "trusted" if spends or confirmations > COINBASE_MATURITY else "immature"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from blocks import OutPoint, Tx, sats
-from chain import Entry, Truth
+from chain import Entry, Ledger, Truth
 from process import Difference, Process, expect
 
 DAY_S = 86_400
@@ -28,6 +28,8 @@ class Wallet:
     missed_by: set[Process] = field(default_factory=set)
     # No member has the transactions of those blocks either.
     is_lost: bool = False
+    # Clear it when `owns` changes for a script that a block has paid.
+    mined: Ledger = field(default_factory=Ledger)
 
 
 def compare(what: str, shown: Mapping[Any, Any], right: Mapping[Any, Any]) -> None:
@@ -50,6 +52,9 @@ class Inspection:
 
     def ask(self, method: str, *args: Any) -> Any:
         return self.node.call(method, *args, wallet=self.wallet.name)
+
+    def ask_all(self, *calls: tuple[Any, ...]) -> list[Any]:
+        return self.node.batch(calls, self.wallet.name)
 
     def run(self) -> str | None:
         """Returns the statement, unless the wallet rightly warns that it may be wrong."""
@@ -120,23 +125,26 @@ class Inspection:
             elif bucket != "immature":
                 coins[coin] = value, confirmations
                 balances["deep enough"] += value if bucket == "trusted" and confirmations >= self.depth else 0
-        lists = {"listunspent": self.ask("listunspent", 0), "listcoins": self.ask("listcoins", ALL)["coins"]}
+        unspent, page, sums, deep_enough = self.ask_all(
+            ("listunspent", 0), ("listcoins", ALL), ("getbalances",), ("getbalance", "*", self.depth)
+        )
+        lists = {"listunspent": unspent, "listcoins": page["coins"]}
         for method, rows in lists.items():
             listed = {OutPoint(row["txid"], row["vout"]): (sats(row["amount"]), row["confirmations"]) for row in rows}
             compare(method, listed, coins)
             expect(len(rows) == len(coins), f"{method} repeats a coin")
-        shown = self.ask("getbalances")["mine"] | {"deep enough": self.ask("getbalance", "*", self.depth)}
+        shown = sums["mine"] | {"deep enough": deep_enough}
         compare("the balance", {name: sats(amount) for name, amount in shown.items()}, balances)
 
     def check_statements(self) -> str:
-        whole = self.ask("exporthistory")
+        day = time.strftime("%Y-%m-%d", time.gmtime(self.day_start))
+        whole, of_day = self.ask_all(("exporthistory",), ("exporthistory", day, day))
         nets = self.check_statement("the statement", whole, 0, sum(self.truth.confirmed_coins.values()))
         right = {txid: entry.net for txid, entry in self.truth.confirmed_history.items() if entry.net}
         compare("the statement", nets, right)
         expect(list(nets) == list(right), "the statement is not in the order of the chain")
-        day = time.strftime("%Y-%m-%d", time.gmtime(self.day_start))
         opening, closing = map(self.truth.balance_before, (self.day_start, self.day_start + DAY_S))
-        self.check_statement(f"the statement of {day}", self.ask("exporthistory", day, day), opening, closing)
+        self.check_statement(f"the statement of {day}", of_day, opening, closing)
         return str(whole["csv"])
 
     def check_statement(self, what: str, statement: dict[str, Any], opening: int, closing: int) -> dict[str, int]:
@@ -146,8 +154,9 @@ class Inspection:
         nets: Counter[str] = Counter()
         balance = opening
         for _, txid, _, address, label, _, amount, running in csv.reader(statement["csv"].splitlines()[1:]):
-            nets[txid] += sats(amount)
-            balance += sats(amount)
+            change = sats(amount)
+            nets[txid] += change
+            balance += change
             expect(0 <= sats(running) == balance, f"{what} has the balance {running} at {txid}")
             expect(label == self.wallet.labels.get(address, label), f"{what} has the label '{label}' for {address}")
         expect(balance == closing, f"the rows of {what} add up to {balance} instead of {closing}")

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 from blocks import COIN, OutPoint, Output, Tx
-from chain import Truth
 from checks import DAY_S
 from outsider import PAYEE_ADDRESS
 from process import Failure, RpcError, eventually, expect
@@ -12,6 +11,7 @@ from world import LABELS, World
 AMOUNTS = (1_000, 30_000, 400_000, 2_000_000)
 # The codes by which a node declines to act on a transaction, such as one that has descendants or has been replaced.
 DECLINED = (-1, -4, -5, -6, -8, -25, -26, -27)
+MEMPOOL_REJECTED = -26
 
 
 def act_on(world: World, candidates: list[Tx], make: Callable[[World], Tx], act: Callable[[Tx], object]) -> Tx:
@@ -83,10 +83,20 @@ def sweep(world: World) -> None:
 
 def spend_watched(world: World) -> None:
     """Somebody else spends from the watch-only wallets, sometimes a coin of no value."""
-    coins = [*Truth(world.chain, world.settle(), world.watched.__eq__).coins]
+    coins = [*world.truth(world.watching).coins]
     if not coins or world.one_in(4):
         coins = [world.confirm(world.outsider.pay([Output(0, world.watched)])).coin()]
-    world.broadcast(world.outsider.pay(also_spending=[world.random.choice(coins)]))
+    coin = world.random.choice(coins)
+    tx = world.outsider.pay(also_spending=[coin])
+    try:
+        world.broadcast(tx)
+    except RpcError as error:
+        # An old parent expires as its child arrives, and takes the child with it. Or the parent's cluster is full.
+        if error.code != MEMPOOL_REJECTED or coin.txid in world.chain.heights:
+            raise
+        world.note(str(error))
+        world.mine()
+        spend_watched(world)
 
 
 def bump(world: World) -> None:

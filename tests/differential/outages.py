@@ -27,6 +27,7 @@ def gather(world: World) -> None:
     if away:
         world.deliver()
         world.wait_for_links()
+        world.wait_for_wallet()
         world.check()
 
 

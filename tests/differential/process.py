@@ -3,11 +3,12 @@
 import base64
 import http.client
 import json
+import select
 import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,6 +21,7 @@ OPTIONS = [
     *("server=1", "rpcuser=test", "rpcpassword=test", "rpcbind=127.0.0.1", "rpcallowip=127.0.0.1", "rpcthreads=4"),
     *("listen=0", "connect=0", "dnsseed=0", "natpmp=0", "printtoconsole=0", "shrinkdebugfile=0", "logratelimit=0"),
     *("checkblockindex=0", "checkmempool=0", "par=1", "maxsigcachesize=1", "mempoolexpiry=1", "fastprune=1"),
+    "rpcservertimeout=86400",
 ]
 
 
@@ -53,14 +55,17 @@ def eventually(attempt: Callable[[], T], seconds: float = DEADLINE_S) -> T:
             if time.monotonic() > end:
                 raise
         time.sleep(pause)
-        pause = min(pause * 1.3, 1)
+        pause = min(pause * 1.3, 0.2)
 
 
 class Process:
-    def __init__(self, program: Path, directory: Path) -> None:
+    def __init__(self, program: Path, directory: Path, keeps_alive: bool = True) -> None:
         self.program, self.directory, self.name = program, directory, directory.name
         self._child: subprocess.Popen[bytes] | None = None
         self._reserved: list[socket.socket] = []
+        self._keeps_alive = keeps_alive
+        # Connections that no thread is using.
+        self._idle: list[http.client.HTTPConnection] = []
         self._port = self.reserve_port()
         directory.mkdir()
         self.configure("regtest=1", "[regtest]", f"rpcport={self._port}", *OPTIONS)
@@ -101,6 +106,8 @@ class Process:
         eventually(ready)
 
     def stop(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
         if self._child:
             self._child.terminate()
             if status := self._child.wait(DEADLINE_S):
@@ -122,11 +129,28 @@ class Process:
         requests = [{"id": method, "method": method, "params": params} for method, *params in calls]
         return [self._result(reply["id"], reply) for reply in self._post(requests, wallet)] if requests else []
 
+    def _take_connection(self) -> http.client.HTTPConnection:
+        with suppress(IndexError):
+            connection = self._idle.pop()
+            # An idle socket is readable only if the node has closed it. The next request then opens a new one.
+            if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+                connection.close()
+            return connection
+        return http.client.HTTPConnection("127.0.0.1", self._port, timeout=DEADLINE_S)
+
     def _post(self, body: object, wallet: str | None) -> Any:
-        with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=DEADLINE_S)) as connection:
+        connection = self._take_connection()
+        try:
             path = f"/wallet/{wallet}" if wallet else "/"
             connection.request("POST", path, json.dumps(body).encode(), {"Authorization": AUTHORIZATION})
-            return json.load(connection.getresponse())
+            reply = json.load(connection.getresponse())
+        except BaseException:
+            connection.close()
+            raise
+        if not self._keeps_alive:
+            connection.close()
+        self._idle.append(connection)
+        return reply
 
     def _result(self, method: str, reply: dict[str, Any]) -> Any:
         if reply.get("error"):

@@ -14,8 +14,7 @@ def enable_pruning(world: World, members: list[Process]) -> None:
         # -reindex-chainstate has turned it off.
         if not member.call("getblockchaininfo")["pruned"]:
             member.stop()
-            world.start(member)
-            world.wait_for_links()
+            world.rejoin(member)
 
 
 def choose(world: World) -> Process:
@@ -44,8 +43,7 @@ def prune(world: World) -> None:
         world.begin_era()
         prune_on(world, member)
         member.kill()
-        world.start(member)
-        world.wait_for_links()
+        world.rejoin(member)
 
 
 def prune_during_import(world: World) -> None:

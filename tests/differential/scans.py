@@ -87,8 +87,7 @@ def kill_during_import(world: World) -> None:
                 world.import_into(wallet.name, member, descriptor)
 
         during(world, member, wallet.name, scan, member.kill)
-        world.start(member)
-        world.wait_for_links()
+        world.rejoin(member)
         if not member.call("listdescriptors", wallet=wallet.name)["descriptors"]:
             world.import_into(wallet.name, member, descriptor)
 
@@ -110,6 +109,7 @@ def import_key(world: World) -> None:
 
     during(world, member, world.shared.name, scan, world.deliver)
     world.outsider.scripts.difference_update(keys.scripts)
+    world.shared.mined.clear()
     world.backup_epoch = None
     if world.twin:
         # Core counts the addresses of an inactive ranged descriptor as change.
@@ -143,8 +143,7 @@ def reindex_on(world: World, member: Process, *options: str) -> None:
     outages.flush(member)
     member.stop()
     confirmed, log_start = set(world.chain.heights), log.stat().st_size
-    world.start(member, "-debug=validation", *options)
-    world.wait_for_links()
+    world.rejoin(member, "-debug=validation", *options)
     # A pruned node has deleted its blocks.
     if (height := member.call("getblockcount")) < world.era.height:
         world.chain.deliver(member, up_to=world.random.randint(height, world.era.height))
@@ -153,7 +152,7 @@ def reindex_on(world: World, member: Process, *options: str) -> None:
         if world.one_in(3):
             world.note("is killed halfway")
             member.kill()
-            world.start(member, "-debug=validation")
+            world.rejoin(member, "-debug=validation")
     for wallet in world.wallets:
         wallet.missed_by.discard(member)
         wallet.is_lost = False

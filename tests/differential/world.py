@@ -46,7 +46,8 @@ class World:
     def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, patience_s: float) -> None:
         self.random, self.patience_s, self.now = Random(0), patience_s, int(time.time())
         self.trace: list[str] = []
-        self.core = Process(programs.bitcoind, directory / "bitcoind")
+        # bitcoind may leave a request waiting for its 50 ms poll if it follows the last reply on a connection at once.
+        self.core = Process(programs.bitcoind, directory / "bitcoind", keeps_alive=False)
         self.members = [Process(programs.keylessd, directory / f"member{index}") for index in range(3)]
         for node in (self.core, *self.members):
             cleanup.callback(node.kill)
@@ -62,13 +63,16 @@ class World:
         self.shared = Wallet("shared", self.outsider.is_quorums, [*self.members], is_shared=True)
         # Members repair each other's ledgers, which hides faults. So each also has a wallet to itself, of this script.
         self.watched = self.outsider.new_script()
-        self.wallets = [self.shared, Wallet("watching", self.watched.__eq__, [*self.members])]
+        self.watching = Wallet("watching", self.watched.__eq__, [*self.members])
+        self.wallets = [self.shared, self.watching]
         self.addresses: list[str] = []
         # The epoch of the members' backups, if they hold all keys, and the end of the leases that they record.
         self.backup_epoch: int | None = None
         self.backup_leases = 0
         self.restore_gap = 0
         self._verified: object = None
+        # A check begins where the last one has ended, so that it finds a lasting difference at once.
+        self._last_wallet, self._last_node = self.shared, self.members[0]
 
     def set_up(self, customers: int) -> None:
         self._introduce_members()
@@ -121,6 +125,12 @@ class World:
 
     def start(self, member: Process, *options: str) -> None:
         member.start(f"-mocktime={self.now}", *options)
+
+    def rejoin(self, member: Process, *options: str) -> None:
+        """Starts a member with its wallets. A load that another member has triggered may outlast the start."""
+        self.start(member, *options)
+        self.wait_for_links()
+        self.wait_for_wallet()
 
     def wait_for_links(self) -> None:
         def count(member: Process) -> int:
@@ -278,26 +288,30 @@ class World:
 
     # The check
 
-    def truth(self) -> Truth:
-        return Truth(self.chain, self.settle(), self.shared.owns)
+    def truth(self, wallet: Wallet | None = None) -> Truth:
+        wallet = wallet or self.shared
+        return Truth(self.chain, self.settle(), wallet.owns, wallet.mined)
 
     def check(self) -> None:
         """Waits until every loaded wallet keeps the rule."""
         depth, moment = self.random.choice((0, 1, 3, 10)), self.now - self.random.choice((0, 3600, 86_400))
-        self.deliver()
         eventually(lambda: self._check_once(depth, moment), self.patience_s)
 
     def _check_once(self, depth: int, moment: int) -> None:
         mempool = self.settle()
-        truths = [Truth(self.chain, mempool, wallet.owns) for wallet in self.wallets]
+        truths = [Truth(self.chain, mempool, wallet.owns, wallet.mined) for wallet in self.wallets]
         state = self.chain.tip.hash, [truth.confirmed_coins for truth in truths]
         if state != self._verified:
             verify_with_utxo_set(self.chain, truths)
             self._verified = state
-        for wallet, truth in zip(self.wallets, truths, strict=True):
+        pairs = zip(self.wallets, truths, strict=True)
+        for wallet, truth in sorted(pairs, key=lambda pair: pair[0] is not self._last_wallet):
             nodes = [node for node in self.running if node in wallet.holders]
-            texts = {node: Inspection(node, wallet, truth, depth, moment).run() for node in nodes}
-            statements = {node: dict(enumerate(text.splitlines())) for node, text in texts.items() if text}
+            statements: dict[Process, dict[int, str]] = {}
+            for node in sorted(nodes, key=lambda each: each is not self._last_node):
+                self._last_wallet, self._last_node = wallet, node
+                if text := Inspection(node, wallet, truth, depth, moment).run():
+                    statements[node] = dict(enumerate(text.splitlines()))
             for one, other in pairwise(statements):
                 compare(f"beside that of {one.name}, the statement of {other.name}", statements[other], statements[one])
             if self.twin and wallet.is_shared:
