@@ -172,6 +172,8 @@ fn read(text: &str, network: Network, options: Options) -> Result<List, Problem>
         let mut marks = figures().filter(|figure| is_in_sats(figure) == sats).filter_map(Figure::evident_mark);
         options.mark.or_else(|| marks.next().filter(|first| marks.all(|other| other == *first)))
     });
+    // In a list with both units, the option may answer a question about an amount in BTC only.
+    let doubtful_mark = options.mark.filter(|_| !figures().all(is_in_sats));
     let assumes_btc =
         options.assume_unit && options.unit.is_none() && figures().any(|figure| figure.implies_btc(btc_mark));
     if assumes_btc {
@@ -183,6 +185,11 @@ fn read(text: &str, network: Network, options: Options) -> Result<List, Problem>
         let typed = figure.map(|figure| {
             if figure.is_spaced() && figure.unit.or(unit) == Some(Unit::Btc) {
                 return Err(invalid(number, amounts::one_or_two(&figure.shown())));
+            }
+            if is_in_sats(&figure) && doubtful_mark.is_some_and(|mark| figure.has_ambiguous(mark)) {
+                let shown = figure.shown();
+                let reason = format!("\"{shown}\" sats may have decimals or thousands. Write it with digits only");
+                return Err(invalid(number, reason));
             }
             figure.amount(number, unit, if is_in_sats(&figure) { sat_mark } else { btc_mark })
         });

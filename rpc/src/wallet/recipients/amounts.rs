@@ -127,6 +127,11 @@ impl Figure {
         fits(Unit::Btc) || fits(Unit::Sat)
     }
 
+    /// Whether the number has this mark, and it may either group thousands or start the decimals.
+    pub(super) fn has_ambiguous(&self, mark: char) -> bool {
+        self.number.contains(mark) && self.evident_mark().is_none()
+    }
+
     /// Whether this is a whole number with a space in it.
     pub(super) fn is_spaced(&self) -> bool {
         self.number.contains('_') && !self.number.contains(MARKS)

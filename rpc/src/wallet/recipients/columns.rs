@@ -222,8 +222,8 @@ impl Columns {
         let others = || (0..headings.len()).filter(|at| *at != address);
         let fit = |at: usize| headings::amount_fit(&headings[at]);
         let best = others().filter_map(fit).max();
-        // Of "Amount" and "BTC", either may be meant.
-        let is_rival = |at: usize| fit(at) == Some(Fit::Likely) && headings::unit(&headings[at]).is_none();
+        // Of "Amount" and "BTC", or of "Amount (BTC)" and "Net (BTC)", either may be meant.
+        let is_rival = |at: usize| fit(at) == Some(Fit::Likely);
         let amounts: Vec<usize> = others().filter(|at| best.is_some() && (fit(*at) == best || is_rival(*at))).collect();
         let [amount] = amounts[..] else {
             return Err(invalid(header.line, format!("exactly one column must hold the amounts. {NAME_THE_COLUMNS}")));

@@ -70,6 +70,6 @@ pub(super) fn is_unit_column(heading: &str) -> bool {
 /// Whether `other` may hold the net amounts, and `chosen` those before deductions.
 pub(super) fn may_be_net_of(other: &str, chosen: &str) -> bool {
     let has = |heading: &str, list: &str| words(heading).iter().any(|word| is_in(list, word));
-    let may_be_gross = has(chosen, "gross brutto") || (unit(chosen).is_some() && unit(other).is_some());
-    may_be_gross && amount_fit(chosen) != Some(Fit::Certain) && has(other, "net netto") && !has(chosen, "net netto")
+    let may_be_paid = unit(other).is_some() || amount_fit(other).is_some() || words(other).len() == 1;
+    (has(chosen, "gross brutto") || may_be_paid) && has(other, "net netto") && !has(chosen, "net netto")
 }

@@ -34,6 +34,7 @@ fn spellings_of_one_list_give_the_same_payments() {
         "@1,0.5,2024 bonus\n@2,1.25,17",
         "# March, 2025\n@1,0.5\n#TODO\n@2,1.25",
         "address;Gross;Net pay (BTC)\n@1;9;0.5\n@2;9;1.25",
+        "address;Amount (BTC);Net (USD)\n@1;0.5;9\n@2;1.25;9",
         "@1,0.5,Ann\n@2,1.25,Bob",
         "@1 0.50 000 000 BTC\n@2 125 000 000 sats\nTotal: 1.75",
     ] {
@@ -63,6 +64,16 @@ fn an_ambiguous_amount_is_a_question_until_an_option_answers_it() {
     assert_eq!(sats("@1;1.250 sats\n@2;1,250 sats", None, None), [1_250, 1_250]);
     assert_eq!(sats("@1;0,5 BTC\n@2;750,000 sats", None, None), [50_000_000, 750_000]);
     assert_eq!(sats("@1;0,125", None, None), [12_500_000]);
+}
+
+#[test]
+fn an_answer_about_btc_does_not_turn_thousands_of_sats_into_decimals() {
+    for (mark, grouping) in [(',', '.'), ('.', ',')] {
+        let text = |separator: char| format!("@1;1{mark}250 BTC\n@2;750{separator}000 sats");
+        assert!(matches!(list(&text(mark), None, None), Err(Problem::DecimalMark { line: 1, .. })));
+        assert!(matches!(list(&text(mark), None, Some(mark)), Err(Problem::Invalid { line: 2, .. })));
+        assert_eq!(sats(&text(grouping), None, Some(mark)), [125_000_000, 750_000]);
+    }
 }
 
 #[test]
@@ -101,6 +112,11 @@ fn what_could_be_misread_is_refused_with_its_line() {
         ("address;amount;unit\n@1x;1;BTC\n@2;1;BTC", 2, "typing error"),
         ("address;Gross (BTC);Net (BTC)\n@1;2;1", 1, "exactly one column"),
         ("address;Amount;Net (BTC)\n@1;20.5;1", 1, "exactly one column"),
+        ("address;Amount (BTC);Net (BTC)\n@1;2;1", 1, "exactly one column"),
+        ("address;Amount (BTC);Payout (BTC)\n@1;2;1", 1, "exactly one column"),
+        ("address;Amount (BTC);Net after tax (BTC)\n@1;2;1", 1, "may hold the amounts"),
+        ("address;Amount;Net pay\n@1;2;1", 1, "may hold the amounts"),
+        ("address;Betrag (BTC);Netto\n@1;2;1", 1, "may hold the amounts"),
         ("address;Balance (BTC)\n@1;2", 1, "not a header"),
         ("@1;0.5\nTotal;0.5\n@2;0.25", 2, "add up to 0.75 BTC"),
         ("@1;0.5\nSubtotal;0.4\n@2;0.25", 2, "add up to 0.5 BTC"),
