@@ -28,6 +28,12 @@ const CONTROLS: &[(&str, &str)] = &[
     ("rescanblockchain", "the command line to rescan the chain"),
 ];
 
+/// Remedies for a doubtful balance. No page offers them, so the reader needs the argument that follows.
+const REMEDIES: [(&str, &str); 2] = [
+    ("Run: rescanblockchain ", "Use the command line to rescan the chain from block "),
+    ("run: abandontransaction ", "use the command line to abandon transaction "),
+];
+
 /// The words before a method that do not fit a page.
 const LEAD_INS: [(&str, &str); 5] =
     [("Run ", "Use "), ("run ", "use "), ("runs ", "uses "), ("Call ", "Use "), ("call ", "use ")];
@@ -59,6 +65,11 @@ pub fn for_console(message: &str) -> String {
             && is_dispensable(aside, keeps_fingerprints || out.ends_with(')'))
         {
             rest = after;
+            continue;
+        }
+        if let Some((old, new)) = REMEDIES.into_iter().find(|(old, _)| rest.starts_with(old)) {
+            out.push_str(new);
+            rest = &rest[old.len()..];
             continue;
         }
         let length = match first {

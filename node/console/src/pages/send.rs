@@ -17,12 +17,21 @@ use crate::page::Page;
 use crate::readiness::Quorum;
 use crate::results::payment::Request;
 use crate::results::quorum::Session;
-use crate::view::layout;
+use crate::results::wallet::{CoreEntry, Entry, History};
 use crate::view::member::{chip, prose};
 use crate::view::quorum::absentees;
+use crate::view::{history, layout};
 
 pub async fn show_status(page: Page) -> Response {
     layout::page(&page, "Payment", status(&page).await).await
+}
+
+/// The history's row of a transaction, if the user may read it.
+async fn history_row(page: &Page, txid: &str) -> CallResult<Option<Entry>> {
+    Ok(match page.rpc.if_allowed::<History>("listhistory", json!([{"txid": txid, "grouped": true}])).await? {
+        Some(mut listed) => listed.transactions.pop(),
+        None => page.rpc.if_allowed::<CoreEntry>("gettransaction", json!([txid])).await?.map(history::from_core_entry),
+    })
 }
 
 async fn status(page: &Page) -> CallResult<Markup> {
@@ -47,10 +56,14 @@ async fn status(page: &Page) -> CallResult<Markup> {
     };
     let steps = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
     let txid = payment.txid.as_deref().unwrap_or_default();
+    // A session ends with the broadcast, so only the history knows of a later cancellation or replacement.
+    let row = if payment.state == "done" && !txid.is_empty() { history_row(page, txid).await? } else { None };
+    let superseded = row.filter(|row| !row.status.counts_toward_balance());
+    let state = superseded.as_ref().map_or_else(|| badge(tone, state), history::status);
     let requests = page.rpc.get::<Vec<Request>>("listpendingapprovals").await.unwrap_or_default();
     let asks_operator = requests.iter().any(|request| request.txid.as_deref() == Some(txid));
     Ok(html! {
-        div #status .narrow { (card_with("Progress", html! { div role="status" { (badge(tone, state)) } }, html! {
+        div #status .narrow { (card_with("Progress", html! { div role="status" { (state) } }, html! {
             @if let Some(error) = payment.error.as_deref() {
                 (banner(Tone::Bad, prose(page, error)))
                 p {
@@ -76,6 +89,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                     }
                 }
                 @if current == steps.len() {
+                    @if superseded.is_some() { p { "This payment has changed since its broadcast. View it before you pay again." } }
                     (copyable(txid))
                     div.actions {
                         a.button.primary href=(page.url_with("/wallet/transaction", &[("txid", txid)])) {

@@ -175,3 +175,32 @@ async fn nothing_is_available_while_the_quorum_cannot_sign() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_progress_page_follows_a_payment_after_its_broadcast() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("listsigningsessions", json!([{"id": "07", "kind": "payment", "state": "done", "txid": "02"}]));
+    for (status, confirmations, state) in
+        [("unconfirmed", 0, "Sent"), ("cancelled", 0, "Cancelling"), ("cancelled", -1, "Cancelled")]
+    {
+        fixture.answer("listhistory", json!({"transactions": [{"status": status, "confirmations": confirmations}]}));
+        let content = fixture.content("admin", "/send/status?id=07").await;
+        assert!(content.contains(state), "{content}");
+        assert_eq!(content.contains("Sent"), state == "Sent", "{content}");
+    }
+    fixture.answer("gettransaction", json!({"confirmations": -1}));
+    assert!(fixture.content("reader", "/send/status?id=07").await.contains("Replaced"));
+}
+
+#[tokio::test]
+async fn a_warning_about_the_balance_names_no_method() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (warning, shown) in [
+        ("It was stopped. Run: rescanblockchain 7", "stopped. Use the command line to rescan the chain from block 7"),
+        ("To free the coins, run: abandontransaction 0a", "coins, use the command line to abandon transaction 0a"),
+    ] {
+        fixture.answer("getwalletinfo", json!({"quorum": {}, "warnings": [warning]}));
+        let content = fixture.content("admin", "/wallet").await;
+        assert!(content.contains(shown), "{content}");
+    }
+}

@@ -4,6 +4,7 @@ use bitcoin::SignedAmount;
 use maud::{Markup, html};
 use serde_json::json;
 
+use super::member::prose;
 use crate::markup::format::btc;
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, banner};
@@ -54,7 +55,7 @@ impl Funds {
             (self.own.immature, "/wallet", "mined and maturing"),
         ];
         html! {
-            @for warning in &self.warnings { (banner(Tone::Warn, html! { (warning) })) }
+            @for warning in &self.warnings { (banner(Tone::Warn, prose(page, warning))) }
             div.held {
                 @for (amount, path, cause) in causes {
                     @if amount.is_positive() { p { (btc(amount)) " " a href=(page.url(path)) { (cause) } } }
