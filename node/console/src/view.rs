@@ -2,7 +2,6 @@
 
 pub mod balance;
 pub mod chart;
-pub mod duplicates;
 pub mod fee;
 pub mod graph;
 pub mod history;

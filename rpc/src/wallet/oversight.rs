@@ -21,7 +21,8 @@ use super::backend::{
 use super::manage::with_warnings;
 use super::params::address_of;
 use super::policy::payments_value;
-use super::{audit, prefix, replacements, select, unusual};
+use super::unusual::{self, OutsideLedger};
+use super::{audit, prefix, replacements, select};
 
 const NO_SUCH_REQUEST: &str = "no such request is waiting for an approval";
 const DEFAULT_ENTRIES: u64 = 100;
@@ -114,28 +115,41 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 
 async fn listpendingapprovals(ctx: Ctx, args: Args) -> RpcResult {
     let (network, reviews) = (ctx.wallets()?.network(), args.opt_bool(0)?.unwrap_or(false));
-    let rows = pending(&ctx)?.into_iter().map(|row| {
-        match row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) {
-            Some(wallet) => with_records(wallet.as_ref(), row, reviews, network),
-            None => Ok(pending_value(row, network)),
+    let (requests, mut outside) = (pending(&ctx)?, BTreeMap::new());
+    if reviews {
+        let names: BTreeSet<String> = requests.iter().filter_map(|row| row.wallet.clone()).collect();
+        for name in names {
+            let Some(wallet) = ctx.wallets()?.get(&name) else { continue };
+            outside.insert(name, OutsideLedger::read(wallet.as_ref()).await);
         }
-    });
+    }
+    let rows =
+        requests.into_iter().map(|row| match row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) {
+            Some(wallet) => with_records(wallet.as_ref(), row, outside.get(wallet.name()), network),
+            None => Ok(pending_value(row, network)),
+        });
     let rows = rows.collect::<Result<_, _>>()?;
     super::shared::with_labels(&ctx, Value::Arr(rows)).await
 }
 
-/// A request, and what the wallet's own records add to it.
-fn with_records(wallet: &dyn WalletHandle, row: ApprovalRequest, reviews: bool, network: Network) -> RpcResult {
+/// A request, and what the wallet's own records add to it. With `outside`, that includes a review.
+fn with_records(
+    wallet: &dyn WalletHandle,
+    row: ApprovalRequest,
+    outside: Option<&OutsideLedger>,
+    network: Network,
+) -> RpcResult {
     let known = wallet.approval_context(&row.approval.id);
     let replaces = replacements::of_request(wallet, &row, known.may_pay_twice, network);
-    let reviewed = reviews.then(|| replacements::requested(&row)).flatten();
+    let reviewed = outside.and_then(|_| replacements::requested(&row));
     let (payments, fee) = (row.approval.payments.clone(), row.approval.fee);
     let answers = (!known.answers.is_empty()).then(|| Value::arr(known.answers.into_iter().map(answer_value)));
     let out = with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), known.earlier_answers);
     let out = out.with_opt("comment", known.comment).with_opt("answers", answers);
-    let Some(tx) = reviewed else { return Ok(out) };
+    let Some((tx, outside)) = reviewed.zip(outside) else { return Ok(out) };
     let total = payments.iter().map(|paid| paid.amount).chain(fee).try_fold(Amount::ZERO, Amount::checked_add);
-    let unusual = select::query(wallet, |ledger| unusual::describe(ledger, &tx, &payments, &BTreeMap::new(), network))?;
+    let unusual =
+        select::query(wallet, |ledger| unusual::describe(ledger, outside, &tx, &payments, &BTreeMap::new(), network))?;
     Ok(out.with_opt("user", known.user).with_opt("total", total).with("unusual", unusual))
 }
 

@@ -104,6 +104,7 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let Draft { tx, review, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
     let Review { coins, fee, vsize, .. } = review;
     let may_pay_twice = !spenders.others.is_empty() && wallet.may_pay_twice(&tx);
+    let outside = unusual::OutsideLedger::read(wallet.as_ref()).await;
     select::query(wallet.as_ref(), |ledger| {
         let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| {
             let row = Value::obj().with("txid", outpoint.txid).with("vout", outpoint.vout).with("amount", coin.value);
@@ -121,7 +122,7 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
             .with("fee", fee)
             .with("vsize", vsize)
             .with("locktime", if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 })
-            .with("unusual", unusual::describe(ledger, &tx, &payments, &names, network))
+            .with("unusual", unusual::describe(ledger, &outside, &tx, &payments, &names, network))
             .with_opt("sent", spenders.itself.as_ref().map(|sent| sent.txid()))
             .with_opt(
                 "replaces",

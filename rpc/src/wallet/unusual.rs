@@ -1,6 +1,6 @@
-//! What is unusual about a payment, by this member's own ledger and address book.
+//! What is unusual about a payment, by this member's own ledger, address book and record of requests.
 //!
-//! Both are read through indexes, and all of the history counts.
+//! The ledger and the address book are read through indexes, and all of the history counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -11,15 +11,56 @@ use tss_wallet::wallet::ledger::{AddressEnds, Lookalikes};
 
 use crate::json::Value;
 
-use super::backend::{Ledger, Payment};
+use super::backend::{Ledger, Payment, RequestCourse, RequestState, WalletHandle};
 use super::params::address_of;
-use super::replacements::is_live;
+use super::replacements::{is_live, spenders};
 
 /// How many addresses of one name are considered.
 const MAX_NAMESAKES: usize = 64;
 /// An identical payment is recent for about two weeks.
 const RECENT_BLOCKS: i64 = 2_016;
 const SHOWN_NAME_CHARACTERS: usize = 40;
+/// How many of a wallet's newest requests are compared.
+const COMPARED_REQUESTS: u64 = 100;
+/// The record of a request lists no more recipients than this.
+const RECORDED_RECIPIENTS: usize = 100;
+
+/// Ways to pay twice that the ledger cannot show: a request that still waits, and a gap in the history.
+pub(super) struct OutsideLedger {
+    requests: Vec<RequestCourse>,
+    has_gap: bool,
+}
+
+impl OutsideLedger {
+    pub(super) async fn read(wallet: &dyn WalletHandle) -> Self {
+        // A wallet without a share has no requests.
+        let requests = wallet.request_courses(false, COMPARED_REQUESTS, 0).await.unwrap_or_default();
+        Self { requests, has_gap: wallet.balance_warning().is_some() }
+    }
+
+    fn also_waiting(&self, txid: Txid, payments: &[Payment]) -> Option<Value> {
+        let wanted = output_set(payments);
+        let is_other = |request: &&RequestCourse| request.state == RequestState::Waiting && request.txid != Some(txid);
+        let same = self.requests.iter().filter(is_other).find(|request| {
+            let recorded = output_set(&request.payments);
+            recorded == wanted || (request.payments.len() >= RECORDED_RECIPIENTS && recorded.is_subset(&wanted))
+        })?;
+        let message = "The same payment is waiting in another request. Approving both can pay twice.";
+        let request = Value::obj().with("id", same.id.as_str()).with("coordinator", same.coordinator.as_str());
+        let request = request.with_opt("user", same.user.clone()).with("asked", same.asked);
+        Some(finding("also_waiting", message.to_owned(), Vec::new()).with("request", request))
+    }
+
+    fn incomplete_history(&self) -> Option<Value> {
+        let message =
+            "This node's history may be incomplete, so it can miss a repeated payment or a lookalike address.";
+        self.has_gap.then(|| finding("incomplete_history", message.to_owned(), Vec::new()))
+    }
+}
+
+fn output_set(payments: &[Payment]) -> BTreeSet<(&Script, Amount)> {
+    payments.iter().map(|paid| (paid.script.as_script(), paid.amount)).collect()
+}
 
 /// The wallet's payments that bear on a new one, and have confirmed or still can.
 #[derive(Default)]
@@ -155,6 +196,7 @@ impl Newcomers<'_> {
 /// The field `unusual`, the gravest finding first. `names` are the payer's names for recipients, beside their labels.
 pub(super) fn describe(
     ledger: &dyn Ledger,
+    outside: &OutsideLedger,
     tx: &Transaction,
     payments: &[Payment],
     names: &BTreeMap<ScriptBuf, String>,
@@ -176,8 +218,70 @@ pub(super) fn describe(
             .with("txid", txid)
             .with("time", time)
     });
-    [new.like_known_addresses(), new.with_known_names(names), repeated, new.first_payments(wanted.len())]
+    // A replacement takes the place of a payment, and adds none.
+    let (waiting, gap) = if spenders(ledger, tx).others.is_empty() {
+        (outside.also_waiting(tx.compute_txid(), payments), outside.incomplete_history())
+    } else {
+        (None, None)
+    };
+    [new.like_known_addresses(), new.with_known_names(names), repeated, waiting, gap, new.first_payments(wanted.len())]
         .into_iter()
         .flatten()
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use bitcoin::hashes::Hash;
+
+    use super::*;
+    use crate::wallet::backend::ApprovalKind;
+
+    fn payments(count: u8, sats: u64) -> Vec<Payment> {
+        (0..count)
+            .map(|number| Payment { script: ScriptBuf::from(vec![number]), amount: Amount::from_sat(sats) })
+            .collect()
+    }
+
+    #[test]
+    fn a_waiting_request_for_the_same_list_is_pointed_out() {
+        let [own, other] = [2, 3].map(|byte| Txid::from_byte_array([byte; 32]));
+        for (txid, state, recorded, count, is_told) in [
+            (other, RequestState::Waiting, payments(2, 500), 2, true),
+            (other, RequestState::Waiting, payments(100, 500), 150, true),
+            (own, RequestState::Waiting, payments(2, 500), 2, false),
+            (other, RequestState::Rejected, payments(2, 500), 2, false),
+            (other, RequestState::Waiting, payments(2, 400), 2, false),
+            (other, RequestState::Waiting, payments(1, 500), 2, false),
+        ] {
+            let request = RequestCourse {
+                id: "01".to_owned(),
+                kind: ApprovalKind::Transaction,
+                coordinator: "B".to_owned(),
+                user: None,
+                state,
+                reason: None,
+                txid: Some(txid),
+                payments: recorded,
+                fee: None,
+                quorum: None,
+                waiting_for: Vec::new(),
+                answers: Vec::new(),
+                asked: 0,
+                expires: 0,
+                ended: None,
+            };
+            let outside = OutsideLedger { requests: vec![request], has_gap: false };
+            assert_eq!(outside.also_waiting(own, &payments(count, 500)).is_some(), is_told, "{:?}", outside.requests);
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_gap_says_that_it_can_miss_a_repeated_payment() {
+        for has_gap in [false, true] {
+            let found = OutsideLedger { requests: Vec::new(), has_gap }.incomplete_history();
+            let kind = found.as_ref().and_then(|found| found.member("type").as_str());
+            assert_eq!(kind, has_gap.then_some("incomplete_history"));
+        }
+    }
 }

@@ -2,8 +2,6 @@
 
 mod history;
 
-use std::collections::HashMap;
-
 use axum::response::Response;
 use maud::{Markup, html};
 use serde_json::json;
@@ -18,7 +16,6 @@ use crate::page::{Page, url};
 use crate::readiness::Quorum;
 use crate::results::payment::Request;
 use crate::results::wallet::WalletInfo;
-use crate::view::duplicates::Duplicates;
 use crate::view::member::{Name, chip, person, prose, with_members};
 use crate::view::payment::{Summary, answers};
 use crate::view::{layout, quorum, replacement};
@@ -29,15 +26,11 @@ pub async fn show(page: Page) -> Response {
 
 async fn content(page: &Page) -> CallResult<Markup> {
     let (requests, courses) = (page.rpc.pending_approvals(&page.wallets, true).await?, history::load(page).await);
-    let (mut locked, mut duplicates) = (Vec::new(), HashMap::new());
+    let mut locked = Vec::new();
     for wallet in &page.wallets {
         if page.rpc.for_wallet(Some(wallet)).get::<WalletInfo>("getwalletinfo").await.is_ok_and(|info| info.is_locked())
         {
             locked.push(wallet);
-        }
-        if requests.iter().any(|request| request.wallet.as_ref() == Some(wallet)) {
-            let found = Duplicates::load(page, Some(wallet)).await;
-            duplicates.insert(Some(wallet.clone()), found);
         }
     }
     // Loading the quorum asks the other members, and a slow one must not delay an answer.
@@ -51,7 +44,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 p { "Payments that your policy asks about, and changes of members, appear here as they arrive." }
             })) }
         }
-        @for request in &requests { (card(page, request, duplicates.get(&request.wallet))) }
+        @for request in &requests { (card(page, request)) }
         (history::table(page, &courses, quorum.as_ref()))
     })
 }
@@ -73,7 +66,7 @@ pub fn may_answer(page: &Page, request: &Request) -> bool {
     page.rpc.is_administrator() || (is_for_signature(request) && page.rpc.is_offered_form("/approvals/approve"))
 }
 
-fn card(page: &Page, request: &Request, duplicates: Option<&Duplicates>) -> Markup {
+fn card(page: &Page, request: &Request) -> Markup {
     let summary = Summary {
         page,
         wallet: request.wallet.as_deref(),
@@ -96,7 +89,7 @@ fn card(page: &Page, request: &Request, duplicates: Option<&Duplicates>) -> Mark
                 h2 { (title(request)) @if let Some(wallet) = &request.wallet { span.muted { " · " bdi { (wallet) } } } }
                 span.muted { (relative_time(request.asked)) }
             }
-            @if request.txid.is_some() { (summary.head(warnings(page, request, duplicates), people)) } @else { (other_subject(page, request)) }
+            @if request.txid.is_some() { (summary.head(warnings(page, request), people)) } @else { (other_subject(page, request)) }
             footer { (controls(page, request)) }
             (summary.recipients())
             dl.facts.fine {
@@ -110,11 +103,8 @@ fn card(page: &Page, request: &Request, duplicates: Option<&Duplicates>) -> Mark
     }
 }
 
-fn warnings(page: &Page, request: &Request, duplicates: Option<&Duplicates>) -> Markup {
+fn warnings(page: &Page, request: &Request) -> Markup {
     html! {
-        @if let Some(duplicates) = duplicates.filter(|_| request.replaces.is_none()) {
-            (duplicates.warnings(page, request.txid.as_deref().unwrap_or_default(), &request.payments))
-        }
         @for input in &request.sighash {
             (banner(Tone::Bad, html! {
                 "Input " (input.input) " uses the sighash type " (input.kind)

@@ -126,6 +126,15 @@ pub struct Finding {
     pub recipients: Vec<SingledOut>,
     pub txid: Option<String>,
     pub time: Option<i64>,
+    pub request: Option<OtherRequest>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[cfg_attr(test, serde(default))]
+pub struct OtherRequest {
+    pub coordinator: String,
+    pub user: Option<String>,
+    pub asked: i64,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -134,6 +143,8 @@ pub enum Unusual {
     Lookalike,
     NewAddress,
     Repeated,
+    AlsoWaiting,
+    IncompleteHistory,
     #[default]
     FirstPayment,
 }

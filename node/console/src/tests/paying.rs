@@ -9,43 +9,19 @@ fn payments(count: usize, amount: f64) -> Value {
     (0..count).map(|number| json!({"address": format!("address{number}"), "amount": amount})).collect()
 }
 
-impl Fixture {
-    /// The review and the approval page of the transaction "02".
-    async fn both_pages(&self, payments: Value) -> [String; 2] {
-        let transaction = json!({"id": "01", "txid": "02", "payments": payments});
-        self.answer("listpendingapprovals", json!([transaction]));
-        self.answer("reviewpsbt", transaction);
-        let review = self.submit(&self.log_in("admin").await, "/send/psbt", "psbt=AA").await;
-        [review.text, self.content("admin", "/approvals").await]
-    }
-}
-
 #[tokio::test]
-async fn a_waiting_request_for_the_same_list_is_pointed_out() {
+async fn the_review_and_the_approval_show_the_findings_of_the_node() {
     let fixture = Fixture::start(Network::Regtest).await;
-    for (txid, state, recorded, count, is_told) in [
-        ("03", "waiting", payments(2, 0.5), 2, true),
-        ("03", "waiting", payments(100, 0.5), 150, true),
-        ("02", "waiting", payments(2, 0.5), 2, false),
-        ("03", "rejected", payments(2, 0.5), 2, false),
-        ("03", "waiting", payments(2, 0.4), 2, false),
-        ("03", "waiting", payments(1, 0.5), 2, false),
-    ] {
-        fixture.answer("listpaymentrequests", json!([{"txid": txid, "state": state, "payments": recorded}]));
-        for page in fixture.both_pages(payments(count, 0.5)).await {
-            assert_eq!(page.contains("waiting in another request"), is_told, "{page}");
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_node_with_a_gap_says_that_it_can_miss_a_repeated_payment() {
-    let fixture = Fixture::start(Network::Regtest).await;
-    for (warnings, is_told) in [(json!([]), false), (json!(["Blocks are pruned."]), true)] {
-        fixture.answer("getwalletinfo", json!({"quorum": {}, "warnings": warnings}));
-        for page in fixture.both_pages(payments(1, 0.5)).await {
-            assert_eq!(page.contains("history may be incomplete"), is_told, "{page}");
-        }
+    let unusual = json!([
+        {"type": "also_waiting", "message": "It waits twice.", "request": {"coordinator": "a", "user": "dana"}},
+        {"type": "incomplete_history", "message": "There is a gap."},
+    ]);
+    let transaction = json!({"id": "01", "txid": "02", "payments": payments(2, 0.5), "unusual": unusual});
+    fixture.answer("listpendingapprovals", json!([transaction]));
+    fixture.answer("reviewpsbt", transaction);
+    let review = fixture.submit(&fixture.log_in("admin").await, "/send/psbt", "psbt=AA").await;
+    for page in [review.text, fixture.content("admin", "/approvals").await] {
+        assert!(["It waits twice.", "dana", "There is a gap."].into_iter().all(|text| page.contains(text)), "{page}");
     }
 }
 

@@ -75,6 +75,9 @@ impl<'a> Summary<'a> {
             @if let Some((txid, time)) = finding.txid.as_deref().zip(finding.time) {
                 " " a href=(url("/wallet/transaction", self.wallet, &[("txid", txid)])) { "Paid " (relative_time(time)) }
             }
+            @if let Some(other) = &finding.request {
+                " Asked by " (person(self.page, &other.coordinator, other.user.as_deref())) " " (relative_time(other.asked)) "."
+            }
         };
         banner(describe(finding.kind).0, content)
     }
@@ -147,6 +150,8 @@ fn describe(kind: Unusual) -> (Tone, &'static str) {
         Unusual::Lookalike => (Tone::Bad, "Lookalike"),
         Unusual::NewAddress => (Tone::Bad, "New address"),
         Unusual::Repeated => (Tone::Warn, "Paid recently"),
+        Unusual::AlsoWaiting => (Tone::Warn, "Also waiting"),
+        Unusual::IncompleteHistory => (Tone::Warn, "Incomplete history"),
         Unusual::FirstPayment => (Tone::Plain, "First payment"),
     }
 }

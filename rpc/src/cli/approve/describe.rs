@@ -112,6 +112,11 @@ fn summary(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
     for finding in items(request.member("unusual")) {
         let label = if text(finding, "type") == "first_payment" { "Unusual" } else { "WARNING" };
         facts.extend([(label, text(finding, "message").to_owned()), ("Paid in", text(finding, "txid").to_owned())]);
+        if let Some(other) = finding.find("request") {
+            let id: String = text(other, "id").chars().take(SHORT_REQUEST_ID).collect();
+            let asker = members.short(text(other, "coordinator"));
+            facts.push(("Waiting", format!("request {id}, asked by {asker}{}", user(other))));
+        }
         for recipient in items(finding.member("recipients")) {
             if let Some(known) = recipient.member("known_address").as_str() {
                 facts.extend([("New", text(recipient, "address").to_owned()), ("Known", known.to_owned())]);
@@ -186,6 +191,21 @@ mod tests {
             "  Known:     y",
         ];
         assert_eq!(lines[5..11], expected);
+    }
+
+    #[test]
+    fn another_waiting_request_and_a_gap_in_the_history_are_warnings() {
+        let lines = shown(
+            r#"{"id":"01","coordinator":"B","txid":"ff00","unusual":[
+                {"type":"also_waiting","message":"Twice.","request":{"id":"0123456789","coordinator":"D","user":"dan"}},
+                {"type":"incomplete_history","message":"A gap."}]}"#,
+        );
+        let expected = [
+            "  WARNING:   Twice.",
+            "  Waiting:   request 01234567, asked by dave (0a1b 2c3d) (user dan)",
+            "  WARNING:   A gap.",
+        ];
+        assert!(lines.join("\n").contains(&expected.join("\n")), "{lines:?}");
     }
 
     #[test]

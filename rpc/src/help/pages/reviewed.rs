@@ -30,12 +30,13 @@ pub(super) const REPLACES: Field = object(
 
 pub(super) const UNUSUAL: Field = list(
     "unusual",
-    "What stands out, by this node's address book and its newest 5000 transactions. The gravest comes first.",
+    "What stands out, by this node's address book, history and waiting requests. The gravest comes first.",
     &[record(&[
         string(
             "type",
             "\"lookalike\" (an address resembles a known one), \"new_address\" (for a known name), \"repeated\" (the \
-             same payments within 2016 blocks) or \"first_payment\".",
+             same payments within 2016 blocks), \"also_waiting\" (the same payments in another request), \
+             \"incomplete_history\" (this node can miss a finding) or \"first_payment\".",
         ),
         string("message", "The finding in words."),
         list(
@@ -48,6 +49,17 @@ pub(super) const UNUSUAL: Field = list(
         ),
         hex("txid", "The payment that is repeated.").optional(),
         number("time", "That payment's time (Unix time).").optional(),
+        object(
+            "request",
+            "The other request that waits.",
+            &[
+                hex("id", "Its ID."),
+                string("coordinator", "The peer ID of the member that asks."),
+                string("user", "The RPC user who asked there.").optional(),
+                number("asked", "When it was asked (Unix time)."),
+            ],
+        )
+        .optional(),
     ])],
 );
 

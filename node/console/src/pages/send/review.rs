@@ -22,7 +22,6 @@ use crate::pages::policy::decision;
 use crate::results::payment::{Recipient, Review, Started};
 use crate::results::quorum::Session;
 use crate::results::wallet::AddressInfo;
-use crate::view::duplicates::Duplicates;
 use crate::view::layout;
 use crate::view::payment::Summary;
 use crate::view::replacement::{self, payee};
@@ -53,11 +52,6 @@ async fn content(page: &Page) -> CallResult<Markup> {
     // A review can stay open for hours, while a colleague pays the same list.
     let fresh = if kept.by_address.is_none() { draft.describe(page).await.ok() } else { None };
     let current = fresh.as_ref().unwrap_or(review);
-    let duplicates = Duplicates::load(page, page.rpc.wallet.as_deref()).await;
-    let notices = html! {
-        (warnings(kept, current))
-        @if review.replaces.is_none() { (duplicates.warnings(page, &review.txid, &review.payments)) }
-    };
     let rate = review.vsize.map(|vsize| format!("{:.1} sat/vB", review.fee.to_sat() as f64 / vsize));
     let estimated = kept.by_address.as_ref().map(|_| "estimated".to_owned());
     let summary = Summary {
@@ -74,7 +68,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         div #review .narrow.stack {
             (card(replacement::title(summary.replaces), html! {
-                (summary.head(notices, html! {}))
+                (summary.head(warnings(kept, current), html! {}))
                 @if let Some(policy) = &kept.policy { (decision(page, policy)) }
                 @if kept.can_ask_others {
                     p { "The other members can sign without this node, if their operators approve and their policies allow it." }
