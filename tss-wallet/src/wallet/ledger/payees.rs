@@ -2,17 +2,19 @@
 //!
 //! The index only grows and knows nothing of states, so a reader checks each transaction that it names.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bitcoin::{Address, Amount, Network, OutPoint, Script, Txid};
+use bitcoin::{Address, Amount, Network, OutPoint, Script, ScriptBuf, Txid};
 use itertools::Itertools;
 
 /// Two addresses resemble each other if this many characters at their two ends are equal: by chance, one pair in 10^8.
 const ALIKE_CHARACTERS: usize = 6;
 /// An index that nobody reads during this many changes is dropped.
 const MAX_CHANGED: usize = 100_000;
+/// How many payees' addresses are cached, so that a regular payee's is encoded once.
+const MAX_ENCODED: usize = 4_096;
 
 /// The characters of an address that people compare: its last ones, followed by its first ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -79,6 +81,7 @@ pub(super) struct Payees {
     payments: Vec<Payment>,
     /// Each output to another wallet, with the position of its payment.
     outputs: Vec<(AddressEnds, u32)>,
+    encoded: HashMap<ScriptBuf, AddressEnds>,
     hasher: RandomState,
     /// The wallet's outputs without value. No amount shows that a transaction spends one.
     pub zero_coins: Vec<OutPoint>,
@@ -96,7 +99,21 @@ impl Payees {
         // No memory holds 2^32 payments.
         let position = self.payments.len() as u32;
         self.payments.push(Payment { txid, order, list: self.hash(list) });
-        self.outputs.extend(list.iter().map(|(script, _)| (AddressEnds::of(script, network), position)));
+        for (script, _) in list {
+            let ends = self.ends_of(script, network);
+            self.outputs.push((ends, position));
+        }
+    }
+
+    fn ends_of(&mut self, script: &Script, network: Network) -> AddressEnds {
+        if let Some(ends) = self.encoded.get(script) {
+            return *ends;
+        }
+        let ends = AddressEnds::of(script, network);
+        if self.encoded.len() < MAX_ENCODED {
+            self.encoded.insert(script.to_owned(), ends);
+        }
+        ends
     }
 
     /// The payments of exactly this list, newest first.
