@@ -8,6 +8,7 @@ pub(crate) mod bump;
 mod coin_wait;
 pub(crate) mod error;
 pub(crate) mod funding;
+pub(crate) mod held;
 pub(crate) mod idempotent;
 mod mempool;
 mod payer;

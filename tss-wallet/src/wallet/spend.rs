@@ -15,7 +15,7 @@ pub mod review;
 mod select;
 pub mod sweep;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bitcoin::absolute::LockTime;
 use bitcoin::transaction::Version;
@@ -118,6 +118,17 @@ impl Wallet {
         preferred: Option<CoinPartition>,
         rng: &mut dyn RngCore,
     ) -> Result<Draft, SpendError> {
+        self.create_transaction_avoiding(params, preferred, &BTreeSet::new(), rng)
+    }
+
+    /// Like [`Self::create_transaction_preferring`]. Selects `avoided` coins only if the others cannot fund the payment.
+    pub fn create_transaction_avoiding(
+        &mut self,
+        params: &SpendParams,
+        preferred: Option<CoinPartition>,
+        avoided: &BTreeSet<OutPoint>,
+        rng: &mut dyn RngCore,
+    ) -> Result<Draft, SpendError> {
         let (recipients_sum, subtract) = check_recipients(params)?;
         let change = self.plan_change(params);
         // Version, lock time, one byte each for the count of inputs and the witness marker, the outputs.
@@ -148,11 +159,14 @@ impl Wallet {
                 .then(|| max_weight.min(TRUC_CHILD_MAX_WEIGHT).saturating_sub(no_inputs_vbytes * 4)),
         };
         let room = max_weight.saturating_sub(no_inputs_vbytes * 4);
-        let chosen =
-            self.choose_inputs(params, &aim, sats(recipients_sum), preferred, rng).map_err(|error| match error {
-                SpendError::InputsTooHeavy if room < change.output_vbytes * 4 => SpendError::NoRoomForChange,
-                other => other,
-            })?;
+        let mut chosen = self.choose_inputs(params, &aim, sats(recipients_sum), preferred, avoided, rng);
+        if chosen.is_err() && !avoided.is_empty() {
+            chosen = self.choose_inputs(params, &aim, sats(recipients_sum), preferred, &BTreeSet::new(), rng);
+        }
+        let chosen = chosen.map_err(|error| match error {
+            SpendError::InputsTooHeavy if room < change.output_vbytes * 4 => SpendError::NoRoomForChange,
+            other => other,
+        })?;
         self.assemble(params, &aim, change, chosen, subtract, max_weight, rng)
     }
 
@@ -248,6 +262,7 @@ impl Wallet {
         aim: &Aim,
         recipients_sum: i64,
         preferred: Option<CoinPartition>,
+        excluded: &BTreeSet<OutPoint>,
         rng: &mut dyn RngCore,
     ) -> Result<Chosen, SpendError> {
         let cost = |input: &Input| sats(params.fee_rate.fee(vbytes(input.weight))) + input.bump;
@@ -265,6 +280,7 @@ impl Wallet {
         let coins: Vec<Coin> = self
             .unspent(&params.coin_filter())
             .into_iter()
+            .filter(|coin| !excluded.contains(&coin.outpoint))
             .filter(|coin| !params.inputs.iter().any(|preset| preset.outpoint == coin.outpoint))
             .filter(|coin| {
                 let third = || params.mempool.chain_of(&coin.outpoint.txid).ancestors > 1;

@@ -1,5 +1,6 @@
 //! Coin selection and change for unsigned payments.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -215,18 +216,19 @@ pub(crate) fn draft(
     params: &SpendParams,
     max_extra: Option<Amount>,
 ) -> Result<Draft, FundingError> {
-    draft_preferring(wallet, params, max_extra, None)
+    draft_preferring(wallet, params, max_extra, None, &BTreeSet::new())
 }
 
-/// Like [`draft`], from the `preferred` coins if they serve as well.
+/// Like [`draft`], from the `preferred` coins if they serve as well, and without the `avoided` ones if possible.
 pub(crate) fn draft_preferring(
     wallet: &mut Wallet,
     params: &SpendParams,
     max_extra: Option<Amount>,
     preferred: Option<CoinPartition>,
+    avoided: &BTreeSet<OutPoint>,
 ) -> Result<Draft, FundingError> {
     let make = |wallet: &mut Wallet, params: &SpendParams| {
-        let made = wallet.create_transaction_preferring(params, preferred, &mut entropy::rng());
+        let made = wallet.create_transaction_avoiding(params, preferred, avoided, &mut entropy::rng());
         made.map_err(|error| classify(wallet, params, error))
     };
     let first = make(wallet, params)?;

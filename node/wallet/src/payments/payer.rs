@@ -7,6 +7,7 @@
 //! Owns the count of payments in progress.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +35,8 @@ use crate::options::WalletOptions;
 use crate::payments::attempts::Attempts;
 use crate::payments::coin_wait::CoinWait;
 use crate::payments::error::{PaymentError, Purpose};
-use crate::payments::funding::{Funder, FundingError, draft, draft_preferring};
+use crate::payments::funding::{Funder, FundingError, draft_preferring};
+use crate::payments::held::held_by_others;
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::reservation::CoinReservation;
 use crate::payments::retry;
@@ -115,8 +117,9 @@ impl Payer {
         let unfunded = |error| PaymentError::funding(Purpose::Draft, error);
         let (params, _) = self.funder.spend_params(request, &[]).map_err(unfunded)?;
         let draft_and_lock = || {
+            let held = self.held_coins();
             let mut wallet = self.ledger.lock();
-            let draft = draft(&mut wallet, &params, self.options.max_aps_fee)?;
+            let draft = draft_preferring(&mut wallet, &params, self.options.max_aps_fee, None, &held)?;
             if request.lock_unspents {
                 for outpoint in draft.outpoints() {
                     wallet.lock_coin(outpoint, false).map_err(DatabaseError::from)?;
@@ -132,6 +135,13 @@ impl Payer {
             .await?;
         let change_position = draft.change_position.and_then(|position| u32::try_from(position).ok());
         Ok(Funded { tx: draft.tx, fee: draft.fee, change_position })
+    }
+
+    /// The coins of other members' waiting payments. A draft avoids them, because it cannot select again after a collision.
+    /// They remain its last resort, so that one member's requests cannot block the wallet. Locks the ledger.
+    fn held_coins(&self) -> BTreeSet<OutPoint> {
+        let keys = self.quorum.keys();
+        keys.map(|keys| held_by_others(&self.ledger, &keys.share_state, self.chain.now()).0).unwrap_or_default()
     }
 
     /// Makes a payment whose inputs include the `required` coins.
@@ -293,8 +303,9 @@ impl Payer {
             }
         }
         // The claim's sync covers the change address too.
-        let draft =
-            wallet.without_sync(|wallet| draft_preferring(wallet, &params, self.options.max_aps_fee, preferred))?;
+        let draft = wallet.without_sync(|wallet| {
+            draft_preferring(wallet, &params, self.options.max_aps_fee, preferred, &BTreeSet::new())
+        })?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.claim(&draft.outpoints(), reservation) {
             if let Some(change) = &draft.change {

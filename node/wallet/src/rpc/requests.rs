@@ -1,9 +1,6 @@
 //! The records of requests as RPC results: the replicated record, completed by this member's ledger.
 
-use std::collections::BTreeSet;
-
 use bitcoin::hex::DisplayHex;
-use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
 use keyless_cosigner::protocol::requests::versions::may_pay_twice;
@@ -55,43 +52,6 @@ pub(crate) fn payment_record(
         (listed.outcome, listed.versions) = (Some(outcome), versions);
     }
     listed
-}
-
-/// The coins that other members' waiting payments spend, and the least that they need from further coins. A record names only a
-/// payment's first coins; a member that is asked to approve it knows all.
-pub(crate) fn held_by_others(
-    ledger: &SharedLedger,
-    share_state: &EpochState,
-    now: u64,
-) -> (BTreeSet<OutPoint>, Amount) {
-    let suspended = share_state.suspended();
-    let waiting = record::list(share_state, false, now).into_iter().filter(|record| {
-        record.state.is_waiting()
-            && share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
-            && !suspended.contains(&record.asker)
-    });
-    let (mut held, mut unnamed) = (BTreeSet::new(), Amount::ZERO);
-    let add = |sum: Amount, amount: Amount| Amount::MAX_MONEY.min(sum + amount);
-    for record in waiting {
-        let Matter::Payment { txid, recipients, fee } = record.matter else { continue };
-        let asked = share_state.enforcer().approval(&record.id).and_then(|(question, _)| question.version());
-        let coins = asked.map_or(record.inputs, |version| version.inputs);
-        let wallet = ledger.lock();
-        if coins.is_empty() || versions::settlement(&wallet, &record.state, Some(txid), &coins).is_some() {
-            continue;
-        }
-        // A replacement or a joint payment needs less of the free coins than it pays.
-        let free_value = |coin: &OutPoint| {
-            let is_free = !wallet.ledger().is_spent(*coin) && !held.contains(coin);
-            wallet.ledger().own_output(*coin).filter(|_| is_free).map(|output| output.value)
-        };
-        if let Some(named) = coins.iter().try_fold(Amount::ZERO, |sum, coin| Some(add(sum, free_value(coin)?))) {
-            let needed = recipients.iter().map(|(_, amount)| *amount).chain(fee).fold(Amount::ZERO, add);
-            unnamed = add(unnamed, needed.checked_sub(named).unwrap_or_default());
-        }
-        held.extend(coins);
-    }
-    (held, unnamed)
 }
 
 /// What the record tells the approver of a request.

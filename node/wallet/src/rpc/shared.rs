@@ -8,10 +8,10 @@ use keyless_cosigner::peer_name;
 use keyless_rpc::wallet::backend::{LabelOrigin, NoteOrigin, Noted, ReceiveRequest, Result, SharedWallet};
 
 use crate::database::DatabaseError;
+use crate::payments::held::held_by_others;
 use crate::replication::LabelSource;
 use crate::replication::confirmations::Confirmations;
 use crate::rpc::handle::Handle;
-use crate::rpc::requests::held_by_others;
 
 #[async_trait]
 impl SharedWallet for Handle {

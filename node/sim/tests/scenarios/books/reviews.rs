@@ -9,7 +9,7 @@ use keyless_sim::rpc::Client;
 use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
-use crate::support::office::{Office, a_while};
+use crate::support::office::{Office, a_while, supplier};
 use crate::support::transactions::{foreign_coin, sat, spend, stranger};
 
 fn psbt(coins: &[OutPoint], outputs: &[(&ScriptBuf, u64)]) -> Value {
@@ -73,4 +73,49 @@ async fn a_waiting_payment_holds_its_coins_on_every_member() {
     expect(1_900_000, 100_000).await;
     office.approve(1).await;
     expect(1_990_000, 0).await;
+}
+
+#[keyless_sim::test]
+async fn a_draft_takes_the_coins_of_another_members_waiting_payment_last() {
+    let office = Office(Cluster::with_wallet(3).await);
+    for (member, action) in [(1, "ask"), (2, "refuse")] {
+        office.set_action(member, action).await;
+    }
+    let coins = office.deposit(&[100_000; 10]).await;
+    office.send(0, &psbt(&coins[..8], &[(&stranger(0), 795_000)])).await;
+    a_while().await;
+    for member in [1, 2] {
+        for (amount, takes_held) in [("0.0015", false), ("0.0025", true)] {
+            let params = json!([[], [{supplier(): amount}], 0, {"fee_rate": 2}, true, 2, 0]);
+            let funded = office.call(member, "walletcreatefundedpsbt", params).await;
+            let tx = funded["psbt"].as_str().unwrap().parse::<Psbt>().unwrap().unsigned_tx;
+            let has_held = tx.input.iter().any(|input| coins[..8].contains(&input.previous_output));
+            assert_eq!(has_held, takes_held, "member {member}, {amount} BTC");
+        }
+    }
+}
+
+#[keyless_sim::test]
+async fn payer_and_approver_learn_that_the_same_payment_waits_in_another_request() {
+    let office = Office(Cluster::with_wallet(3).await);
+    for (member, action) in [(1, "ask"), (2, "refuse")] {
+        office.set_action(member, action).await;
+    }
+    let coins = office.deposit(&[100_000; 2]).await;
+    let [first, second] = [coins[0], coins[1]].map(|coin| psbt(&[coin], &[(&stranger(0), 99_000)]));
+    office.send(0, &first).await;
+    a_while().await;
+    let alone = office.call(1, "listpendingapprovals", json!([true])).await;
+    assert_eq!(alone[0]["unusual"][0]["type"], "first_payment");
+    let review = office.call(2, "reviewpsbt", json!([second])).await;
+    assert_eq!(review["unusual"][0]["type"], "also_waiting");
+    assert_eq!(review["unusual"][0]["request"]["id"], alone[0]["id"]);
+
+    office.send(0, &second).await;
+    a_while().await;
+    let both = office.call(1, "listpendingapprovals", json!([true])).await;
+    for (one, other) in [(0, 1), (1, 0)] {
+        assert_eq!(both[one]["unusual"][0]["type"], "also_waiting");
+        assert_eq!(both[one]["unusual"][0]["request"]["id"], both[other]["id"]);
+    }
 }
