@@ -84,7 +84,7 @@ fn a_change_of_shares_shows_as_an_outdated_backup_until_a_new_one_is_made() {
     quorum.members[1].call("backupwallet", json!([file]));
     assert_backup_state(&quorum.members[1], Some(0), false, "Last backup: epoch 0 (current)");
     quorum.members[1].call("verifysharebackup", json!([file]));
-    let has_warnings = || quorum.members[1].call("getquoruminfo", json!([]))["warnings"] != json!([]);
+    let has_warnings = || quorum.members[1].call("getquoruminfo", json!([]))["warning_details"] != json!([]);
     assert!(has_warnings(), "one backup does not restore a 2-of-2");
     back_up(&quorum.members[0]);
     until_true("the backups make a set", DEADLINE, || !has_warnings());
