@@ -193,9 +193,11 @@ fn a_name_comes_from_a_code_or_the_link_and_only_the_first_selects_a_member() {
 #[test]
 fn a_cosigner_line_that_core_would_skip_stops_the_start() {
     let mut node = Daemon::new(options().conf("Cosignerbind=127.0.0.1:0"));
+    let conf = std::fs::read_to_string(node.datadir().join("bitcoin.conf")).unwrap();
+    let line = 1 + conf.lines().position(|line| line.starts_with("Cosignerbind")).unwrap();
     assert_does_not_start(
         &mut node,
-        "bitcoin.conf, line 13: co-signer options would be ignored, because 'Cosignerbind'",
+        &format!("bitcoin.conf, line {line}: co-signer options would be ignored, because 'Cosignerbind'"),
     );
     let mut node = Daemon::new(options().conf("includeconf=quorum.conf"));
     let included = node.datadir().join("quorum.conf");
