@@ -7,6 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Waker};
 
 use jsonrpsee::types::{ErrorObjectOwned, Id, Params};
 use jsonrpsee::{ConnectionId, Extensions, MethodCallback, MethodResponse, RpcModule};
@@ -23,6 +24,9 @@ use crate::json::Value;
 use crate::methods;
 use crate::table::{Handler, Method};
 use crate::wallet::with_names;
+
+/// Wallet calls that are brief unless they wait for the chain or another member. Only then do they become a task.
+const USUALLY_BRIEF: [&str; 2] = ["getwalletinfo", "gettransaction"];
 
 /// Where a callback leaves the JSON text that it gives.
 type Slot = Arc<OnceLock<String>>;
@@ -80,7 +84,15 @@ impl Dispatcher {
                 let params = Params::new(Some(&params)).into_owned();
                 let answer = callback(Id::Number(0), params, ConnectionId(0), usize::MAX, extensions);
                 let answer = crate::caller::limited(crate::caller::is_limited(), answer);
-                self.tasks.spawn(Causes::current().scope(answer)).await.map_err(|failure| {
+                let mut answer = Box::pin(Causes::current().scope(answer));
+                if USUALLY_BRIEF.contains(&method) {
+                    let _runtime = self.tasks.enter();
+                    if let Poll::Ready(response) = answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                        drop(answer);
+                        return outcome(response, slot);
+                    }
+                }
+                self.tasks.spawn(answer).await.map_err(|failure| {
                     error!(target: "rpc", method, %failure, "a method ended abnormally");
                     RpcError::internal("the call was interrupted")
                 })?
