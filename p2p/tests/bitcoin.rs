@@ -219,7 +219,12 @@ fn an_orphan_waits_for_its_parent_which_is_asked_for() {
 fn transactions_are_not_handed_out_before_they_are_announced() {
     let node = Node::start();
     node.chain.mine(1);
+    // A round of announcements makes the whole mempool available. The first comes with the node's ping, and the stopped
+    // clock prevents another.
+    node.chain.set_time(node.chain.now());
     let mut peer = Client::ready(node.address());
+    peer.wait(|message| matches!(message, NetworkMessage::Ping(_)));
+    peer.sync();
     let tx = spend(None, 1);
     // In the mempool, but this peer was never told.
     node.chain.enter(&tx);
