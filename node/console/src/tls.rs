@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use rustls::{CertificateError, ServerConfig};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -30,6 +30,16 @@ pub enum TlsError {
     #[error("Unable to read a private key from {0}: {1}. Give -uitlskey a PEM file without a password.")]
     Key(PathBuf, pem::Error),
     #[error(
+        "The private key in {0} is not supported. Give -uitlskey an RSA key of 2048, 3072 or 4096 bits, an ECDSA key \
+         on P-256 or P-384, or an Ed25519 key."
+    )]
+    UnsupportedKey(PathBuf),
+    #[error(
+        "The first certificate in {0} is not supported: {1}. Give -uitlscert an X.509 version 3 certificate without \
+         unknown critical extensions."
+    )]
+    UnsupportedCertificate(PathBuf, CertificateError),
+    #[error(
         "The certificate of -uitlscert and the key of -uitlskey cannot be used together: {0}. The key must belong to \
          the first certificate in the file."
     )]
@@ -44,7 +54,7 @@ impl Tls {
     /// Reads a certificate chain and its key from PEM files.
     pub fn load(chain: &Path, key: &Path) -> Result<Self, TlsError> {
         let files = Files { chain: chain.to_owned(), key: key.to_owned() };
-        let loaded = Mutex::new((files.modified(), files.read()?));
+        let loaded = Mutex::new(Loaded { modified: files.modified(), certificate: files.read()?, failure: None });
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
@@ -89,7 +99,15 @@ impl Files {
             .and_then(|chain| if chain.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(chain) })
             .map_err(|error| TlsError::Certificate(self.chain.clone(), error))?;
         let key = PrivateKeyDer::from_pem_file(&self.key).map_err(|error| TlsError::Key(self.key.clone(), error))?;
-        Ok(Arc::new(CertifiedKey::from_der(chain, key, &ring::default_provider())?))
+        let key = ring::sign::any_supported_type(&key).map_err(|_| TlsError::UnsupportedKey(self.key.clone()))?;
+        let certified = CertifiedKey::new(chain, key);
+        match certified.keys_match() {
+            Ok(()) => Ok(Arc::new(certified)),
+            Err(rustls::Error::InvalidCertificate(cause)) => {
+                Err(TlsError::UnsupportedCertificate(self.chain.clone(), cause))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
@@ -97,23 +115,38 @@ impl Files {
 #[derive(Debug)]
 struct Renewing {
     files: Files,
-    /// The files' times at the last attempt to read them, and the last good certificate.
-    loaded: Mutex<(Modified, Arc<CertifiedKey>)>,
+    loaded: Mutex<Loaded>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    /// The last good certificate.
+    certificate: Arc<CertifiedKey>,
+    /// The files' times when it was read.
+    modified: Modified,
+    /// Why the latest reload failed, so that each cause is logged once.
+    failure: Option<String>,
 }
 
 impl ResolvesServerCert for Renewing {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let (mut loaded, modified) = (self.loaded.lock(), self.files.modified());
-        if loaded.0 != modified {
-            loaded.0 = modified;
+        // A repair, such as chmod, need not change the files' times.
+        if loaded.modified != modified || loaded.failure.is_some() {
             match self.files.read() {
                 Ok(renewed) => {
                     info!(target: "http", "The web console uses a new certificate");
-                    loaded.1 = renewed;
+                    *loaded = Loaded { certificate: renewed, modified, failure: None };
                 }
-                Err(error) => warn!(target: "http", "The web console keeps its previous certificate. {error}"),
+                Err(error) => {
+                    let failure = Some(error.to_string());
+                    if loaded.failure != failure {
+                        warn!(target: "http", "The web console keeps its previous certificate. {error}");
+                        loaded.failure = failure;
+                    }
+                }
             }
         }
-        Some(loaded.1.clone())
+        Some(loaded.certificate.clone())
     }
 }

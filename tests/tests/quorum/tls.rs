@@ -21,9 +21,15 @@ pub struct Certificate(TempDir);
 
 impl Certificate {
     pub fn generate() -> Self {
+        Self::with("P-256", "basicConstraints=CA:FALSE")
+    }
+
+    pub fn with(curve: &str, extension: &str) -> Self {
         let folder = TempDir::new().unwrap();
-        let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=test -keyout key \
-                         -out chain -addext subjectAltName=IP:127.0.0.1,DNS:localhost -addext basicConstraints=CA:FALSE";
+        let arguments = format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -days 2 -subj /CN=test -keyout key \
+             -out chain -addext subjectAltName=IP:127.0.0.1,DNS:localhost -addext {extension}"
+        );
         let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(&folder).output();
         let output = output.expect("openssl (contrib/install-deps --tests)");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -109,12 +115,19 @@ fn the_console_serves_its_certificate_and_takes_a_renewed_one() {
     let are_served = || [&trusts_first, &trusts_renewed].map(|client| client.request("GET /", "", "").is_ok());
     std::fs::copy(renewed.chain(), served.chain()).unwrap();
     assert_eq!(are_served(), [true, false]);
+    // Like chmod, this repair leaves the file's time as it was.
+    let modified = served.key().metadata().unwrap().modified().unwrap();
     std::fs::copy(renewed.key(), served.key()).unwrap();
+    std::fs::File::open(served.key()).unwrap().set_modified(modified).unwrap();
     assert_eq!(are_served(), [false, true]);
     node.stop();
+    assert_eq!(node.log().matches("keeps its previous certificate").count(), 1);
 
     let other = Certificate::generate();
+    let unsupported = Certificate::with("P-521", "1.2.3.4=critical,ASN1:NULL");
     for (option, said) in [
+        (format!("-uitlskey={}", unsupported.key().display()), "is not supported. Give -uitlskey an RSA key"),
+        (format!("-uitlscert={}", unsupported.chain().display()), "Give -uitlscert an X.509 version 3 certificate"),
         (format!("-uitlskey={}", other.key().display()), "The key must belong to the first certificate"),
         (format!("-uitlskey={}", other.chain().display()), "Unable to read a private key"),
         ("-uitlscert=missing.pem".to_owned(), "Unable to read a certificate"),
