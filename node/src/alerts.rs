@@ -11,12 +11,15 @@
 //! | `event` | an event as JSON and as a sentence |
 //! | `outbox` | the undelivered events of one webhook, on disk, and their retries |
 //! | `webhook`, `signature` | one signed POST |
+//! | `route`, `trust` | the proxy that carries a POST, and the TLS servers that may receive it |
 
 mod announced;
 mod event;
 pub mod options;
 mod outbox;
+mod route;
 mod signature;
+mod trust;
 mod watcher;
 mod webhook;
 

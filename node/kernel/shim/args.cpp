@@ -111,7 +111,7 @@ const Option COSIGNER_OPTIONS[]{
     {"-stocknonces", "Commit to taproot signing nonces ahead of requests, which saves one round trip for each payment. With 0, nonces are made on request and expire within seconds, so a memory snapshot of this machine holds fewer of them. Members may differ in this option (default: 0 on mainnet, otherwise 1)", ANY},
     {"-threshold=<n>", "How many members must take part in a signature of a new wallet; at least 2 (default: the smallest majority of the members)", ANY | ArgsManager::NETWORK_ONLY},
     {"-webhook=<url>", "Send requests, decisions, deposits and warnings to this https:// or http:// URL, as signed JSON POSTs. Failed deliveries are retried, also after a restart. Can be used multiple times (default: off)", SECRET},
-    {"-webhookcafile=<file>", "Verify the certificates of webhook servers against the certificate authorities in this PEM file (default: those of the system)", ANY},
+    {"-webhookcafile=<file>", "Verify the certificates of webhook servers against the certificate authorities or self-signed certificates in this PEM file (default: those of the system)", ANY},
     {"-webhookevents=<list>", "The events that -webhook and -webhooktext send: a comma-separated list of request, decision, deposit and warning (default: all)", ANY},
     {"-webhooksecretfile=<file>", "Sign webhooks with the secret in this file, which is created if it does not exist (default: webhooks/secret in the network's data directory)", ANY},
     {"-webhooktext=<url>", "Like -webhook, but send one sentence of plain text without addresses or amounts, for a push service such as ntfy. Can be used multiple times (default: off)", SECRET},

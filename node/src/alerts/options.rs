@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use keyless_kernel::Args;
-use rustls::RootCertStore;
+use keyless_p2p::bitcoin::config::Proxies;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use super::event::{Format, Topic};
+use super::trust::Authorities;
 use super::webhook::Target;
-use crate::console;
 use crate::option_error::OptionError;
 use crate::rpc_options::file_option;
+use crate::{console, proxy_options};
 
 /// Where Debian, Fedora (before and since release 44), openSUSE and Alpine keep the system's certificate authorities.
 const SYSTEM_BUNDLES: [&str; 5] = [
@@ -26,7 +27,8 @@ const SYSTEM_BUNDLES: [&str; 5] = [
 pub struct WebhookOptions {
     pub(super) destinations: Vec<Destination>,
     /// Empty if no destination uses TLS.
-    pub(super) authorities: RootCertStore,
+    pub(super) authorities: Authorities,
+    pub(super) proxies: Proxies,
     pub(super) directory: PathBuf,
     pub(super) secret_file: PathBuf,
     /// The console's first `-uiorigin`.
@@ -59,10 +61,6 @@ pub fn read(args: &Args) -> Result<Option<WebhookOptions>, OptionError> {
         for url in urls.iter().filter(|url| !url.is_empty()) {
             // The URL is not quoted, because its path may be a secret.
             let target: Target = url.parse().map_err(|error| OptionError(format!("Invalid {option}: {error}")))?;
-            if !target.is_loopback() && args.get_all("-proxy").iter().any(|proxy| !matches!(proxy.as_str(), "" | "0")) {
-                let server = target.authority();
-                args.init_warning(&format!("{option} does not use -proxy: {server} learns this node's IP address."));
-            }
             let destination = Destination { target, format, topics: topics.to_vec() };
             if !destinations.contains(&destination) {
                 destinations.push(destination);
@@ -76,7 +74,8 @@ pub fn read(args: &Args) -> Result<Option<WebhookOptions>, OptionError> {
     let directory = args.datadir_net().join("webhooks");
     Ok(Some(WebhookOptions {
         destinations,
-        authorities: if uses_tls { authorities(args)? } else { RootCertStore::empty() },
+        authorities: if uses_tls { authorities(args)? } else { Authorities::new(Vec::new()) },
+        proxies: proxy_options::read(args)?.0,
         secret_file: file_option(args, "-webhooksecretfile").unwrap_or_else(|| directory.join("secret")),
         directory,
         console_url: console::origins(args)?.first().map(ToString::to_string),
@@ -93,7 +92,7 @@ fn topics(args: &Args) -> Result<Vec<Topic>, OptionError> {
     list.split(',').map(parse).collect()
 }
 
-fn authorities(args: &Args) -> Result<RootCertStore, OptionError> {
+fn authorities(args: &Args) -> Result<Authorities, OptionError> {
     let of_system = || SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
     let file = file_option(args, "-webhookcafile").or_else(of_system).ok_or_else(|| {
         OptionError(
@@ -106,10 +105,14 @@ fn authorities(args: &Args) -> Result<RootCertStore, OptionError> {
             "Unable to read certificate authorities from {file}: {cause}. Give -webhookcafile a PEM file."
         ))
     };
-    let mut authorities = RootCertStore::empty();
     let certificates = CertificateDer::pem_file_iter(&file).map_err(|error| unusable(&error))?;
-    match authorities.add_parsable_certificates(certificates.map_while(Result::ok)) {
-        (0, _) => Err(unusable(&"it has no certificate")),
-        _ => Ok(authorities),
+    let certificates: Vec<_> = certificates.map_while(Result::ok).collect();
+    if certificates.is_empty() {
+        return Err(unusable(&"it has no certificate"));
     }
+    let authorities = Authorities::new(certificates);
+    if authorities.is_empty() {
+        return Err(unusable(&"its certificates are damaged or not supported"));
+    }
+    Ok(authorities)
 }

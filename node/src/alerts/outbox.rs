@@ -143,7 +143,7 @@ impl Outbox {
     }
 
     /// Posts one event at a time. An outage pauses all of them, which keeps their order. An event that the server
-    /// refuses waits alone, so that it cannot block the others.
+    /// refuses waits alone, so that it cannot block the others. Returns when the server answers 410.
     pub async fn deliver(self: Arc<Self>, client: Arc<Client>) {
         let Destination { target, format, .. } = &self.destination;
         let mut outages = 0_u32;
@@ -155,7 +155,12 @@ impl Outbox {
                 outages = 0;
                 continue;
             };
-            let pause = pause(if error.is_outage() { outages } else { failures });
+            if error.is_gone() {
+                warn!(webhook = self.server(), %error, "the webhook is disabled until a restart: correct or remove its URL");
+                return;
+            }
+            let backoff = pause(if error.is_outage() { outages } else { failures });
+            let pause = backoff.max(error.retry_after().unwrap_or_default());
             if unix_time().saturating_sub(time) >= MAX_AGE_SECS {
                 warn!(webhook = self.server(), event = id, %error, "an event was not delivered, and is now too old to retry");
                 self.remove(number);
@@ -184,13 +189,19 @@ fn parse_name(name: &str) -> Option<(u64, u64, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::RootCertStore;
+    use keyless_p2p::bitcoin::config::{Proxies, Proxy};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
     use crate::alerts::event::Format;
     use crate::alerts::signature::Secret;
+    use crate::alerts::trust::Authorities;
+
+    fn client(folder: &Path, proxies: Proxies) -> Arc<Client> {
+        let secret = Secret::open(&folder.join("secret")).unwrap();
+        Arc::new(Client::new(Authorities::new(Vec::new()), proxies, secret).unwrap())
+    }
 
     fn open(parent: &Path, url: &str) -> Arc<Outbox> {
         let destination = Destination { target: url.parse().unwrap(), format: Format::Json, topics: Vec::new() };
@@ -203,12 +214,18 @@ mod tests {
 
     /// Answers one request whose body ends with a brace, and returns its ID.
     async fn answer(listener: &TcpListener, status: u16) -> String {
-        let (mut stream, _) = listener.accept().await.unwrap();
+        answer_on(listener.accept().await.unwrap().0, status, "").await
+    }
+
+    async fn answer_on(mut stream: TcpStream, status: u16, headers: &str) -> String {
         let mut request = Vec::new();
         while !request.ends_with(b"}") {
             assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
         }
-        stream.write_all(format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n").as_bytes()).await.unwrap();
+        stream
+            .write_all(format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: 0\r\n\r\n").as_bytes())
+            .await
+            .unwrap();
         let request = String::from_utf8(request).unwrap();
         request.lines().find_map(|line| line.strip_prefix("webhook-id: ")).unwrap().to_owned()
     }
@@ -221,8 +238,7 @@ mod tests {
         fs::write(directory.join("0-1000-dead"), "{}").unwrap();
         let outbox = open(folder.path(), &url);
         ["0a", "0b"].into_iter().for_each(|id| outbox.push(id, b"{}".to_vec()));
-        let client = Client::new(RootCertStore::empty(), Secret::open(&folder.path().join("secret")).unwrap());
-        tokio::spawn(outbox.clone().deliver(Arc::new(client.unwrap())));
+        tokio::spawn(outbox.clone().deliver(client(folder.path(), Proxies::default())));
         // The first is too old for a second attempt.
         for (status, id) in [(400, "dead"), (503, "0a"), (400, "0a"), (200, "0b"), (204, "0a")] {
             assert_eq!(answer(&listener, status).await, id);
@@ -231,6 +247,36 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert!(ids(&outbox).is_empty());
+    }
+
+    #[tokio::test]
+    async fn retry_after_pauses_the_webhook_and_gone_stops_it_without_losing_events() {
+        let (folder, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let url = format!("http://{}/hook", listener.local_addr().unwrap());
+        let (outbox, start) = (open(folder.path(), &url), Instant::now());
+        ["0a", "0b"].into_iter().for_each(|id| outbox.push(id, b"{}".to_vec()));
+        let task = tokio::spawn(outbox.deliver(client(folder.path(), Proxies::default())));
+        assert_eq!(answer_on(listener.accept().await.unwrap().0, 429, "Retry-After: 2\r\n").await, "0a");
+        assert_eq!(answer(&listener, 410).await, "0a");
+        assert!(start.elapsed() >= Duration::from_secs(2));
+        tokio::time::timeout(Duration::from_secs(30), task).await.unwrap().unwrap();
+        assert_eq!(ids(&open(folder.path(), &url)), ["0a", "0b"]);
+    }
+
+    #[tokio::test]
+    async fn the_proxy_gets_the_name_and_is_asked_again_after_it_fails() {
+        let (folder, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let onion = Some(Proxy { address: listener.local_addr().unwrap().to_string(), randomize: false });
+        let outbox = open(folder.path(), "http://mock.onion/hook");
+        outbox.push("0a", b"{}".to_vec());
+        tokio::spawn(outbox.deliver(client(folder.path(), Proxies { onion, ..Proxies::default() })));
+        drop(listener.accept().await.unwrap());
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(&[5, 0, 5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await.unwrap();
+        let mut socks = [0_u8; 20];
+        stream.read_exact(&mut socks).await.unwrap();
+        assert_eq!(socks, *b"\x05\x01\x00\x05\x01\x00\x03\x0amock.onion\x00\x50");
+        assert_eq!(answer_on(stream, 204, "").await, "0a");
     }
 
     /// Also pins the stored layout.

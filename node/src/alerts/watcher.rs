@@ -64,7 +64,8 @@ impl Webhooks {
         durable::directory(directory).map_err(unusable)?;
         let secret = Secret::open(secret_file)
             .map_err(|error| format!("Unable to use the webhook secret {}: {error}.", secret_file.display()))?;
-        let client = Client::new(options.authorities.clone(), secret).map_err(|error| error.to_string())?;
+        let client = Client::new(options.authorities.clone(), options.proxies.clone(), secret)
+            .map_err(|error| error.to_string())?;
         let outboxes = options.destinations.iter().map(|to| Outbox::open(directory, to.clone()).map(Arc::new));
         let outboxes = outboxes.collect::<Result<_, _>>().map_err(unusable)?;
         let announced_file = directory.join("announced.json");

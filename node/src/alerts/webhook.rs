@@ -1,28 +1,34 @@
 //! One signed POST, over TLS or not. Redirects are not followed. A URL's path may be a secret, and is never logged.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use keyless_p2p::bitcoin::config::Proxies;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
+use super::route::{NoOnionProxy, proxy_for};
 use super::signature::Secret;
+use super::trust::{self, Authorities};
 use super::unix_time;
 
 /// From the first packet to the head of the answer.
 const DEADLINE: Duration = Duration::from_secs(10);
+/// Tor may have to build a circuit first.
+const PROXIED_DEADLINE: Duration = Duration::from_secs(30);
+/// A wrong header must not silence alerts for longer.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 
 /// Where to post.
 #[derive(Clone, PartialEq, Eq)]
@@ -96,31 +102,52 @@ impl Target {
     pub fn uses_tls(&self) -> bool {
         self.tls_name.is_some()
     }
-
-    pub fn is_loopback(&self) -> bool {
-        self.host.parse().map_or(self.host == "localhost", |address: IpAddr| address.is_loopback())
-    }
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum PostError {
-    #[error("no answer within {} s", DEADLINE.as_secs())]
-    Deadline,
+    #[error("no answer within {} s", .0.as_secs())]
+    Deadline(Duration),
+    #[error(transparent)]
+    Route(#[from] NoOnionProxy),
+    #[error("{error}. {advice}")]
+    Tls { error: std::io::Error, advice: &'static str },
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error(transparent)]
     Http(#[from] hyper::Error),
     #[error(transparent)]
     Request(#[from] hyper::http::Error),
-    #[error("it answered {0}")]
-    Status(StatusCode),
+    #[error("it answered {status}")]
+    Status { status: StatusCode, retry_after: Option<Duration> },
 }
 
 impl PostError {
+    fn of_handshake(error: std::io::Error) -> Self {
+        let advice = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()).and_then(trust::advice);
+        match advice {
+            Some(advice) => Self::Tls { error, advice },
+            None => Self::Io(error),
+        }
+    }
+
+    /// Whether the server wants no more posts.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::Status { status: StatusCode::GONE, .. })
+    }
+
+    /// The pause that the server asked for.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Status { retry_after, .. } => *retry_after,
+            _ => None,
+        }
+    }
+
     /// Whether any other post would fail too, because the server is down, overloaded or not trusted.
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Status(status) => matches!(status.as_u16(), 429 | 502..=504),
+            Self::Status { status, .. } => matches!(status.as_u16(), 429 | 502..=504),
             _ => true,
         }
     }
@@ -128,16 +155,18 @@ impl PostError {
 
 pub struct Client {
     tls: TlsConnector,
+    proxies: Proxies,
     secret: Secret,
 }
 
 impl Client {
-    pub fn new(authorities: RootCertStore, secret: Secret) -> Result<Self, rustls::Error> {
+    pub fn new(authorities: Authorities, proxies: Proxies, secret: Secret) -> Result<Self, rustls::Error> {
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(authorities)
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(authorities))
             .with_no_client_auth();
-        Ok(Self { tls: Arc::new(config).into(), secret })
+        Ok(Self { tls: Arc::new(config).into(), proxies, secret })
     }
 
     /// Posts on a connection of its own.
@@ -153,14 +182,24 @@ impl Client {
             .header("webhook-timestamp", time)
             .header("webhook-signature", self.secret.sign(id, time, &body))
             .body(Full::new(body))?;
+        let (host, port) = (target.host.as_str(), target.port);
+        let proxy = proxy_for(&self.proxies, host)?;
+        let deadline = if proxy.is_some() { PROXIED_DEADLINE } else { DEADLINE };
         let posted = async {
-            let stream = TcpStream::connect((target.host.as_str(), target.port)).await?;
-            match &target.tls_name {
-                Some(name) => exchange(self.tls.connect(name.clone(), stream).await?, request).await,
-                None => exchange(stream, request).await,
+            match proxy {
+                Some(proxy) => self.send(proxy.connect(host, port).await?, target, request).await,
+                None => self.send(TcpStream::connect((host, port)).await?, target, request).await,
             }
         };
-        tokio::time::timeout(DEADLINE, posted).await.unwrap_or(Err(PostError::Deadline))
+        tokio::time::timeout(deadline, posted).await.unwrap_or(Err(PostError::Deadline(deadline)))
+    }
+
+    async fn send<S>(&self, stream: S, target: &Target, request: Request<Full<Bytes>>) -> Result<(), PostError>
+    where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let Some(name) = &target.tls_name else { return exchange(stream, request).await };
+        exchange(self.tls.connect(name.clone(), stream).await.map_err(PostError::of_handshake)?, request).await
     }
 }
 
@@ -172,13 +211,42 @@ where
     // Ends with this function, however that ends.
     let mut driver = JoinSet::new();
     driver.spawn(connection);
-    let status = sender.send_request(request).await?.status();
-    if status.is_success() { Ok(()) } else { Err(PostError::Status(status)) }
+    let response = sender.send_request(request).await?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(());
+    }
+    let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+    Err(PostError::Status { status, retry_after: header.and_then(|text| parse_retry_after(text, SystemTime::now())) })
+}
+
+/// Seconds or a date (RFC 9110, section 10.2.3). `None` if it is malformed or past.
+fn parse_retry_after(text: &str, now: SystemTime) -> Option<Duration> {
+    let pause = match text.parse::<u64>() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok()?,
+    };
+    Some(pause.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_has_a_limit() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+        for (text, seconds) in [
+            ("120", Some(120)),
+            ("18446744073709551615", Some(3_600)),
+            ("Thu, 01 Jan 1970 00:01:30 GMT", Some(30)),
+            ("Thu, 01 Jan 1970 00:00:30 GMT", None),
+            ("-1", None),
+            ("", None),
+        ] {
+            assert_eq!(parse_retry_after(text, now), seconds.map(Duration::from_secs), "{text}");
+        }
+    }
 
     #[test]
     fn a_url_is_checked_at_the_start() {

@@ -202,7 +202,8 @@ fn events_arrive_signed_over_https_and_survive_an_outage_and_a_crash() {
 #[test]
 #[cfg_attr(lacks = "openssl", ignore = "needs openssl: contrib/install-deps --tests")]
 fn each_loosening_and_a_freeze_are_announced_while_the_wallet_is_unloaded() {
-    let certificate = Certificate::generate();
+    // Marked as an authority, which is the default of `openssl req -x509`.
+    let certificate = Certificate::with("P-256", "basicConstraints=critical,CA:TRUE");
     let receiver = Receiver::start(&certificate);
     let mut quorum = Quorum::configured(2, 3, Discovery::Static);
     let lines = [format!("webhook={}/b", receiver.url), format!("webhookcafile={}", certificate.chain().display())];
