@@ -23,6 +23,8 @@ mod command;
 pub mod config;
 mod connection;
 mod downloads;
+#[cfg(any(fuzzing, clippy))]
+pub mod fuzz;
 pub mod handle;
 mod i2p;
 mod inbox;

@@ -33,6 +33,8 @@
 pub mod address;
 pub mod carrier;
 pub mod config;
+#[cfg(any(fuzzing, clippy))]
+pub mod fuzz;
 pub mod identity;
 pub mod limits;
 pub mod link_status;

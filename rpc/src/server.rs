@@ -12,6 +12,8 @@ mod caller;
 mod connection;
 mod dispatch;
 mod envelope;
+#[cfg(any(fuzzing, clippy))]
+pub mod fuzz;
 mod gate;
 mod gateway;
 mod http1;

@@ -12,6 +12,8 @@ pub mod extension;
 pub mod facts;
 mod frame;
 pub mod freeze;
+#[cfg(any(fuzzing, clippy))]
+pub mod fuzz;
 pub mod idempotency;
 pub mod imports;
 pub mod older_ceremonies;

@@ -6,6 +6,8 @@
 mod amounts;
 mod columns;
 mod csv;
+#[cfg(any(fuzzing, clippy))]
+pub mod fuzz;
 mod headings;
 mod totals;
 mod uri;

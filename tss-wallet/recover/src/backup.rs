@@ -1,5 +1,8 @@
 //! Backup files: their parts, the public data of each stored epoch, and the sealed shares.
 
+#[cfg(any(fuzzing, clippy))]
+#[allow(dead_code, reason = "tests/parsers calls it")]
+pub mod fuzz;
 pub mod salvage;
 
 use std::collections::BTreeMap;

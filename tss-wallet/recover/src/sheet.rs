@@ -3,6 +3,9 @@
 //! A field is a name, a colon and a value, which may go on in the next lines. Each hexadecimal value ends with two check
 //! bytes, so that a mistake can be found, and the last field covers all others.
 
+#[cfg(any(fuzzing, clippy))]
+#[allow(dead_code, reason = "tests/parsers calls it")]
+pub mod fuzz;
 mod repair;
 #[cfg(test)]
 mod tests;
