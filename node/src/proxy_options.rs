@@ -23,8 +23,12 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, OptionError> {
     Err(OptionError(text.into()))
 }
 
-/// `host`, `host:port` or `unix:path` as an address to connect to; names are looked up.
-fn address(text: &str, default_port: u16) -> Option<String> {
+fn dns_allowed(args: &Args) -> bool {
+    args.get_bool("-dns", true)
+}
+
+/// `host`, `host:port` or `unix:path` as an address to connect to; names are looked up only with `dns`.
+fn address(text: &str, default_port: u16, dns: bool) -> Option<String> {
     if let Some(path) = text.strip_prefix("unix:") {
         return (1..MAX_SOCKET_PATH_BYTES).contains(&path.len()).then(|| text.to_owned());
     }
@@ -33,6 +37,9 @@ fn address(text: &str, default_port: u16) -> Option<String> {
     }
     if let Ok(ip) = text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
         return Some(SocketAddr::new(ip, default_port).to_string());
+    }
+    if !dns {
+        return None;
     }
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) => (host, port.parse::<u16>().ok()?),
@@ -68,7 +75,7 @@ pub fn read(args: &Args) -> Result<(Proxies, Nets), OptionError> {
         );
     }
     let randomize = args.get_bool("-proxyrandomize", true);
-    let mut proxies = general(&args.get_all("-proxy"), randomize)?;
+    let mut proxies = general(&args.get_all("-proxy"), randomize, dns_allowed(args))?;
     let onion_asked = asked_for(Net::Onion, reachable);
     onion(args, &mut proxies, randomize, onion_asked)?;
     if proxies.onion.is_none() {
@@ -82,7 +89,7 @@ pub fn read(args: &Args) -> Result<(Proxies, Nets), OptionError> {
     }
     match args.get("-i2psam").filter(|text| !text.is_empty()) {
         // A bridge is never a local socket.
-        Some(text) => match address(&text, I2P_SAM_PORT).filter(|_| !text.starts_with("unix:")) {
+        Some(text) => match address(&text, I2P_SAM_PORT, dns_allowed(args)).filter(|_| !text.starts_with("unix:")) {
             Some(address) => proxies.i2p = Some(Proxy { address, randomize: false }),
             None => return refuse(format!("Invalid -i2psam address or hostname: '{text}'")),
         },
@@ -94,7 +101,7 @@ pub fn read(args: &Args) -> Result<(Proxies, Nets), OptionError> {
     Ok((proxies, reachable))
 }
 
-fn general(values: &[String], randomize: bool) -> Result<Proxies, OptionError> {
+fn general(values: &[String], randomize: bool, dns: bool) -> Result<Proxies, OptionError> {
     let mut proxies = Proxies::default();
     for value in values {
         let (text, net) = match value.rsplit_once('=') {
@@ -106,7 +113,7 @@ fn general(values: &[String], randomize: bool) -> Result<Proxies, OptionError> {
         };
         let proxy = match text {
             "" | "0" => None,
-            _ => match address(text, TOR_SOCKS_PORT) {
+            _ => match address(text, TOR_SOCKS_PORT, dns) {
                 Some(address) => Some(Proxy { address, randomize }),
                 None => return refuse(format!("Invalid -proxy address or hostname: '{text}'")),
             },
@@ -153,7 +160,7 @@ pub fn tor(args: &Args, config: &Config) -> Option<TorControl> {
         ));
     }
     Some(TorControl {
-        address: tor_control_address(args),
+        address: tor_control_address(args)?,
         password: tor_password(args),
         key_file: args.datadir_net().join("onion_v3_private_key"),
         target,
@@ -163,8 +170,18 @@ pub fn tor(args: &Args, config: &Config) -> Option<TorControl> {
     })
 }
 
-fn tor_control_address(args: &Args) -> String {
-    socket_text(&args.get("-torcontrol").unwrap_or_else(|| "127.0.0.1".to_owned()), TOR_CONTROL_PORT)
+fn tor_control_address(args: &Args) -> Option<String> {
+    control_address(&args.get("-torcontrol").unwrap_or_else(|| "127.0.0.1".to_owned()), dns_allowed(args))
+}
+
+/// `None` for a name that may not be looked up. The node then runs without an onion service, as Core does.
+fn control_address(text: &str, dns: bool) -> Option<String> {
+    let address = socket_text(text, TOR_CONTROL_PORT);
+    if !dns && address.parse::<SocketAddr>().is_err() {
+        tracing::warn!("tor: No onion service: -dns=0 forbids looking up {text}. Set -torcontrol to an IP address.");
+        return None;
+    }
+    Some(address)
 }
 
 fn tor_password(args: &Args) -> Password {
@@ -192,8 +209,11 @@ pub fn cosigner_privacy(args: &Args, config: &Config) -> Privacy {
 
 /// The onion service of the co-signer port, if `-listenonion` is on.
 pub fn cosigner_onion(args: &Args, key_file: PathBuf, port: u16) -> Option<OnionService> {
-    args.get_bool("-listenonion", true).then(|| OnionService {
-        control_address: tor_control_address(args),
+    if !args.get_bool("-listenonion", true) {
+        return None;
+    }
+    Some(OnionService {
+        control_address: tor_control_address(args)?,
         password: tor_password(args),
         key_file,
         port,
@@ -249,7 +269,7 @@ fn onion(args: &Args, proxies: &mut Proxies, randomize: bool, asked_for: bool) -
             );
         }
         "0" => proxies.onion = None,
-        text => match address(text, TOR_SOCKS_PORT) {
+        text => match address(text, TOR_SOCKS_PORT, dns_allowed(args)) {
             Some(address) => proxies.onion = Some(Proxy { address, randomize }),
             None => return refuse(format!("Invalid -onion address or hostname: '{text}'")),
         },
@@ -262,7 +282,7 @@ mod tests {
     use super::*;
 
     fn of(values: &[&str]) -> Result<Proxies, OptionError> {
-        general(&values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>(), true)
+        general(&values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>(), true, true)
     }
 
     #[test]
@@ -273,6 +293,15 @@ mod tests {
         let two = of(&["127.0.0.1:1", "unix:/tmp/tor=onion", "0=ipv6"]).unwrap();
         assert_eq!(two.onion.unwrap().address, "unix:/tmp/tor");
         assert_eq!((two.ipv4.is_some(), two.ipv6, two.names), (true, None, None));
+    }
+
+    #[test]
+    fn without_dns_proxies_and_the_control_port_must_be_numeric() {
+        let accepted = |text: &str| general(&[text.to_owned()], true, false).is_ok();
+        assert_eq!(["localhost:1", "127.0.0.1", "[::1]:1", "unix:/tmp/tor"].map(accepted), [false, true, true, true]);
+        assert_eq!(control_address("localhost", false), None);
+        assert_eq!(control_address("localhost", true).unwrap(), "localhost:9051");
+        assert_eq!(control_address("::1", false).unwrap(), "[::1]:9051");
     }
 
     #[test]

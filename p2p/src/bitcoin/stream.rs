@@ -121,27 +121,59 @@ pub(crate) enum SocksError {
 }
 
 impl SocksError {
-    /// The proxy did not do its work; else it did, and the host could not be reached.
+    /// The proxy could not be reached. Any later failure counts against the host: Tor times out on a dead service.
     pub(crate) fn is_of_proxy(&self) -> bool {
-        !matches!(self, Self::Reply(_) | Self::LongName)
+        matches!(self, Self::Unreachable(..))
+    }
+}
+
+impl Proxy {
+    /// Connects to `host`, which the proxy looks up. Reaching the proxy and its answer each have 20 seconds.
+    pub async fn connect(
+        &self,
+        host: &str,
+        port: u16,
+    ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+        let stream = through(self, host, port).await;
+        let (read, write) =
+            stream.map_err(|error| io::Error::other(format!("through the proxy: {error}")))?.into_split();
+        Ok(tokio::io::join(read, write))
     }
 }
 
 /// Connects through a proxy, which looks the host up.
 pub(crate) async fn through(proxy: &Proxy, host: &str, port: u16) -> Result<Stream, SocksError> {
-    let unreachable = |error| SocksError::Unreachable(proxy.address.clone(), error);
+    through_within(proxy, host, port, SOCKS_DEADLINE).await
+}
+
+/// Like [`through`], with a deadline for reaching the proxy.
+pub(crate) async fn through_within(
+    proxy: &Proxy,
+    host: &str,
+    port: u16,
+    deadline: Duration,
+) -> Result<Stream, SocksError> {
     match proxy.address.strip_prefix("unix:") {
         Some(path) => {
-            let mut stream = UnixStream::connect(path).await.map_err(unreachable)?;
+            let mut stream = reach(proxy, deadline, UnixStream::connect(path)).await?;
             negotiate(&mut stream, proxy.randomize, host, port).await?;
             Ok(Stream::Unix(stream))
         }
         None => {
-            let mut stream = TcpStream::connect(&proxy.address).await.map_err(unreachable)?;
+            let mut stream = reach(proxy, deadline, TcpStream::connect(&proxy.address)).await?;
             negotiate(&mut stream, proxy.randomize, host, port).await?;
             Ok(Stream::Tcp(stream))
         }
     }
+}
+
+async fn reach<S>(
+    proxy: &Proxy,
+    deadline: Duration,
+    connect: impl Future<Output = io::Result<S>>,
+) -> Result<S, SocksError> {
+    let opened = tokio::time::timeout(deadline, connect).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    opened.map_err(|error| SocksError::Unreachable(proxy.address.clone(), error))
 }
 
 async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
@@ -255,6 +287,27 @@ mod tests {
         });
         talk(&mut near, true, "node", 8333).await.unwrap();
         proxy.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_blames_the_proxy_only_before_it_accepts() {
+        let proxy = Proxy { address: "proxy".to_owned(), randomize: false };
+        let never = std::future::pending::<io::Result<()>>();
+        assert!(reach(&proxy, Duration::from_secs(5), never).await.unwrap_err().is_of_proxy());
+        let (mut near, _far) = tokio::io::duplex(1_024);
+        let error = negotiate(&mut near, false, "node", 1).await.unwrap_err();
+        assert!(matches!(error, SocksError::Timeout) && !error.is_of_proxy());
+    }
+
+    /// CVE-2017-18350.
+    #[tokio::test]
+    async fn the_longest_name_in_a_reply_is_read_exactly() {
+        let (mut near, mut far) = tokio::io::duplex(1_024);
+        far.write_all(&[5, 0, 5, 0, 0, 3, 255]).await.unwrap();
+        far.write_all(&[0; 255 + 2]).await.unwrap();
+        far.write_all(&[42]).await.unwrap();
+        talk(&mut near, false, "node", 1).await.unwrap();
+        assert_eq!(near.read_u8().await.unwrap(), 42);
     }
 
     #[tokio::test]

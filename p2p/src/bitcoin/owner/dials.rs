@@ -1,19 +1,26 @@
 //! Whom to call: nodes that are to stay connected, and calls under way.
 
+mod redial;
+
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use bitcoin::p2p::ServiceFlags;
+use rand::Rng;
+
 use super::Owner;
-use super::connections::{Call, REBROADCAST_INTERVAL, SAVE_INTERVAL};
+use super::connections::{Call, SAVE_INTERVAL, rebroadcast_wait};
 use super::seeding::Seeding;
-use crate::bitcoin::config::{Config, Outbound, Proxy};
+use crate::bitcoin::config::{Config, Outbound};
+use crate::bitcoin::connect::{self, DialError, Dialed, NameRules, Route};
 use crate::bitcoin::handle::{AddedNode, ConnectionType};
 use crate::bitcoin::i2p;
-use crate::bitcoin::net_addr::{Net, NetAddr};
+use crate::bitcoin::net_addr::{Gossip, Net, NetAddr};
+use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;
-use crate::bitcoin::socket::{self, DialError, Dialed, Route};
+use crate::bitcoin::socket::{self, SocketEvent};
 use crate::bitcoin::transport::Opening;
+use redial::{MAX_ADDNODE_PAUSE, MAX_CONNECT_PAUSE, Redial};
 
 /// Core's `MAX_ADDNODE_CONNECTIONS`.
 const MAX_ADDNODE: usize = 8;
@@ -21,8 +28,8 @@ const MAX_ADDNODE: usize = 8;
 const MAX_DIALS: usize = 32;
 /// Nodes that may be added; Core sets no limit, we do.
 const MAX_ADDED: usize = 1_024;
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_LAST: Duration = Duration::from_secs(60);
+/// A feeler waits up to this long, so that its timing does not follow our loop.
+const FEELER_JITTER: Duration = Duration::from_secs(1);
 /// Between two looks for a new peer of our own choice.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -30,10 +37,29 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 struct Kept {
     node: String,
     v2: bool,
-    next_try: Instant,
-    backoff: Duration,
+    /// `None` for a host name.
+    target: Option<NetAddr>,
+    redial: Redial,
     /// Named by `-addnode` or `addnode`, not by `-connect`.
     added: bool,
+}
+
+impl Kept {
+    fn new(config: &Config, node: &str, v2: bool, added: bool, now: Instant) -> Self {
+        let redial = Redial::new(now, if added { MAX_ADDNODE_PAUSE } else { MAX_CONNECT_PAUSE });
+        Self { node: node.to_owned(), v2, target: address_of(config, node), redial, added }
+    }
+
+    fn matches(&self, peer: &Peer) -> bool {
+        peer.name == self.node || Some(peer.target) == self.target
+    }
+}
+
+/// The address that `node` spells, unless it is a host name. fc00::/8 is cjdns where that is reachable.
+fn address_of(config: &Config, node: &str) -> Option<NetAddr> {
+    let default_port = if node.ends_with(".i2p") { i2p::PORT } else { config.default_port };
+    let address = NetAddr::parse(&socket::with_port(node, default_port), default_port)?;
+    Some(address.as_cjdns(config.reachable.has(Net::Cjdns)))
 }
 
 #[derive(Debug)]
@@ -43,6 +69,8 @@ struct Pending {
     v2: bool,
     /// Where it is an address.
     target: Option<NetAddr>,
+    /// As listed in the address book.
+    services: ServiceFlags,
     /// A failure counts against the address in the book.
     count_failure: bool,
 }
@@ -61,13 +89,7 @@ pub(super) struct Dials {
 
 impl Dials {
     pub(super) fn new(config: &Config, now: Instant, clock: Duration) -> Self {
-        let kept = |node: &String, added| Kept {
-            node: node.clone(),
-            v2: config.v2_transport,
-            next_try: now,
-            backoff: RETRY_FIRST,
-            added,
-        };
+        let kept = |node: &String, added| Kept::new(config, node, config.v2_transport, added, now);
         let mut list: Vec<Kept> = config.added.iter().map(|node| kept(node, true)).collect();
         if let Outbound::Only(nodes) = &config.outbound {
             list.extend(nodes.iter().map(|node| kept(node, false)));
@@ -79,16 +101,24 @@ impl Dials {
             next_ticket: 0,
             next_search: now,
             seeding: Seeding::new(config, now, clock),
-            next_rebroadcast: now + REBROADCAST_INTERVAL,
+            next_rebroadcast: now + rebroadcast_wait(),
             next_save: now + SAVE_INTERVAL,
         }
     }
-}
 
-impl Dials {
-    /// Addresses that are being called.
-    pub(super) fn targets(&self, kind: ConnectionType) -> impl Iterator<Item = NetAddr> + '_ {
-        self.pending.values().filter(move |dial| dial.kind == kind).filter_map(|dial| dial.target)
+    /// Addresses that are being dialed, with their services.
+    pub(super) fn targets(&self, kind: ConnectionType) -> impl Iterator<Item = Gossip> + '_ {
+        let of_kind = self.pending.values().filter(move |dial| dial.kind == kind);
+        of_kind.filter_map(|dial| Some(Gossip { time: 0, services: dial.services, address: dial.target? }))
+    }
+
+    pub(super) fn is_dialing(&self, kind: ConnectionType) -> bool {
+        self.pending.values().any(|dial| dial.kind == kind)
+    }
+
+    /// On any port.
+    pub(super) fn is_dialing_host(&self, address: &NetAddr) -> bool {
+        self.pending.values().any(|dial| dial.target.map(NetAddr::without_port) == Some(address.without_port()))
     }
 }
 
@@ -98,46 +128,45 @@ impl Owner {
             + self.dials.pending.values().filter(|dial| dial.kind == kind).count()
     }
 
-    pub(super) fn is_connected_to(&self, node: &str) -> bool {
-        let address = self.numeric(node);
-        self.peers.values().any(|peer| peer.name == node || Some(peer.address) == address)
+    fn is_connected_to(&self, node: &str, target: Option<NetAddr>) -> bool {
+        self.peers.values().any(|peer| peer.name == node || Some(peer.target) == target)
             || self.dials.pending.values().any(|dial| dial.node == node)
     }
 
-    /// Kept connected by name or number.
+    /// Whether the operator added this address, or its host without a port.
     pub(super) fn is_added(&self, address: &NetAddr) -> bool {
-        self.dials.kept.iter().any(|kept| self.address_of(&kept.node).as_ref() == Some(address))
+        let host = address.host();
+        self.dials.kept.iter().any(|kept| kept.target == Some(*address) || kept.node == host)
     }
 
-    fn numeric(&self, node: &str) -> Option<SocketAddr> {
-        socket::with_port(node, self.config.default_port).parse().ok()
-    }
-
-    /// The address that a node's name is, if it is one; fc00::/8 is cjdns where that is reachable.
-    fn address_of(&self, node: &str) -> Option<NetAddr> {
-        let default_port = if node.ends_with(".i2p") { i2p::PORT } else { self.config.default_port };
-        let address = NetAddr::parse(&socket::with_port(node, default_port), default_port)?;
-        Some(address.as_cjdns(self.config.reachable.has(Net::Cjdns)))
-    }
-
-    /// Through whom to call it. `None`: there is no way.
-    fn route(&self, target: Option<&NetAddr>, kind: ConnectionType) -> Option<Route> {
-        let proxies = &self.config.proxies;
-        let through = |proxy: &Proxy| Route::Through(proxy.clone(), target.copied());
-        let Some(address) = target else {
-            return Some(proxies.names.as_ref().map_or(Route::Direct, through));
+    /// `None` if the options leave no way to reach the address.
+    fn route_to_address(&mut self, address: NetAddr, kind: ConnectionType) -> Option<Route> {
+        if address.net() == Net::I2p {
+            return self.i2p_way(kind).map(|way| Route::I2p(way, address));
+        }
+        let proxy = if kind == ConnectionType::PrivateBroadcast {
+            Some(self.private_proxy(address.net())?)
+        } else {
+            connect::proxy_for(&self.config.proxies, &address)
         };
-        if kind == ConnectionType::PrivateBroadcast {
-            return self.private_proxy(address.net()).map(through);
+        (proxy.is_some() || address.net() != Net::Onion).then(|| Route::Address(address, proxy.cloned()))
+    }
+
+    fn route_to_name(&self, node: &str) -> Option<Route> {
+        let name = socket::with_port(node, self.config.default_port);
+        if let Some(proxy) = &self.config.proxies.names {
+            return Some(Route::ProxiedName(name, proxy.clone()));
         }
-        match address.net() {
-            // It has no proxy of this kind.
-            Net::I2p => None,
-            Net::Onion => proxies.onion.as_ref().map(through),
-            // What is not on the public network is not behind a proxy either.
-            _ if !address.is_routable() => Some(Route::Direct),
-            net => Some(proxies.of(net).map_or(Route::Direct, through)),
+        if !self.config.dns {
+            tracing::debug!(target: "net", "Not looking up {node}, as -dns=0 forbids it");
+            return None;
         }
+        let rules = NameRules {
+            proxies: self.config.proxies.clone(),
+            cjdns_reachable: self.config.reachable.has(Net::Cjdns),
+            connected: self.peers.values().map(|peer| peer.target).collect(),
+        };
+        Some(Route::Name(name, Box::new(rules)))
     }
 
     /// Whether one more of a kind may be called; what the operator named by `onetry` or `-addnode` has no limit here.
@@ -171,10 +200,25 @@ impl Owner {
 
     /// Calls it, unless it is connected. With `count_failure` the address book takes note of a failure.
     pub(super) fn dial(&mut self, node: &str, kind: ConnectionType, v2: bool, count_failure: bool) {
-        if !self.active || self.is_connected_to(node) || self.dials.pending.len() >= MAX_DIALS {
+        let (target, services) = (address_of(&self.config, node), ServiceFlags::NONE);
+        self.launch(Pending { node: node.to_owned(), kind, v2, target, services, count_failure }, None);
+    }
+
+    /// Dials an anchor or an entry of the address book, with v2 only if the entry offers it.
+    pub(super) fn dial_entry(&mut self, entry: Gossip, kind: ConnectionType, count_failure: bool) {
+        let Gossip { address, services, .. } = entry;
+        let v2 = self.config.v2_transport && services.has(ServiceFlags::P2P_V2);
+        let delay =
+            (kind == ConnectionType::Feeler).then(|| rand::thread_rng().gen_range(Duration::ZERO..FEELER_JITTER));
+        let dial = Pending { node: address.to_string(), kind, v2, target: Some(address), services, count_failure };
+        self.launch(dial, delay);
+    }
+
+    fn launch(&mut self, dial: Pending, delay: Option<Duration>) {
+        let Pending { ref node, kind, v2, target, .. } = dial;
+        if !self.active || self.is_connected_to(node, target) || self.dials.pending.len() >= MAX_DIALS {
             return;
         }
-        let target = self.address_of(node);
         let hidden = target.filter(|address| address.net() == Net::I2p);
         if let Some(address) = hidden.filter(|address| address.port() != i2p::PORT) {
             tracing::debug!(
@@ -187,44 +231,47 @@ impl Owner {
             target: "net",
             "trying {} connection ({}) to {node}, lastseen=0.0hrs", if v2 { "v2" } else { "v1" }, kind.name()
         );
-        let route = match hidden {
-            Some(address) => self.i2p_way(kind).map(|way| Route::I2p(way, address)),
-            None => self.route(target.as_ref(), kind),
+        let route = match target {
+            Some(address) => self.route_to_address(address, kind),
+            None => self.route_to_name(node),
         };
         let Some(route) = route else {
             tracing::debug!(target: "net", "no way to reach {node}");
             return;
         };
-        if matches!(route, Route::Direct) && target.is_none() && !self.config.dns {
-            tracing::debug!(target: "net", "Not looking up {node}, as -dns=0 forbids it");
-            return;
-        }
         let ticket = self.dials.next_ticket;
         self.dials.next_ticket += 1;
-        self.dials.pending.insert(ticket, Pending { node: node.to_owned(), kind, v2, target, count_failure });
-        self.runtime.spawn(socket::dial(
-            ticket,
-            node.to_owned(),
-            self.config.default_port,
-            route,
-            self.config.connect_timeout,
-            self.events_in.clone(),
-        ));
+        self.dials.pending.insert(ticket, dial);
+        let (deadline, events) = (self.config.connect_timeout, self.events_in.clone());
+        self.runtime.spawn(async move {
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
+            let result = connect::dial(route, deadline).await;
+            let _ = events.send(SocketEvent::Dialed { ticket, result }).await;
+        });
     }
 
     pub(super) fn dialed(&mut self, ticket: u64, result: Result<Dialed, DialError>) {
         let Some(dial) = self.dials.pending.remove(&ticket) else { return };
         // A proxy that is not there says nothing about the node.
         let reached_proxy = result.as_ref().err().is_none_or(|error| !error.by_proxy);
-        if let Some(target) = dial.target.filter(|_| reached_proxy) {
+        let target = dial.target.or(result.as_ref().ok().and_then(|dialed| dialed.remote));
+        if let Some(target) = target.filter(|_| reached_proxy) {
             self.chain.book_attempt(&target, dial.count_failure);
         }
         let private = dial.kind == ConnectionType::PrivateBroadcast;
-        let Dialed { stream, remote, me, session } = match result {
+        let Dialed { stream, me, session, .. } = match result {
             Ok(connected) => connected,
             Err(mut error) => {
                 self.hidden.keep_session(error.session.take());
-                tracing::debug!(target: "net", "connect() to {} failed: {error}", dial.node);
+                if dial.kind == ConnectionType::Manual {
+                    tracing::info!("connect() to {} failed: {error}", dial.node);
+                } else if error.by_proxy && target.is_none_or(|address| address.net() != Net::I2p) {
+                    tracing::info!("{error}");
+                } else {
+                    tracing::debug!(target: "net", "connect() to {} failed: {error}", dial.node);
+                }
                 if private {
                     self.private_failed(&dial.node);
                 }
@@ -234,19 +281,18 @@ impl Owner {
         if !self.active {
             return;
         }
-        let target = dial.target.or(remote);
         if let Some(address) = target.filter(|address| self.peers.values().any(|peer| peer.target == *address)) {
             tracing::info!("Not opening a connection to {}, already connected to {address}", dial.node);
             return;
         }
         if let Some(kept) = self.dials.kept.iter_mut().find(|kept| kept.node == dial.node) {
-            kept.backoff = RETRY_FIRST;
+            kept.redial.on_open(Instant::now());
         }
         if private {
             self.private_opened(&dial.node);
         }
-        let ip = target.and_then(|address| address.ip()).filter(|_| dial.kind == ConnectionType::Manual);
-        let granted = ip.map_or(Permissions::NONE, |ip| self.config.whitelisted(ip, false));
+        let manual = target.filter(|_| dial.kind == ConnectionType::Manual);
+        let granted = manual.map_or(Permissions::NONE, |address| self.config.whitelisted(&address, false));
         let permissions = self.config.resolve_implicit(granted);
         let opening = if dial.v2 { Opening::Initiate } else { Opening::V1 };
         let onion = target.is_some_and(|address| address.net() == Net::Onion);
@@ -255,6 +301,7 @@ impl Owner {
             target,
             me,
             kind: dial.kind,
+            services: dial.services,
             permissions,
             onion,
             discouraged: false,
@@ -265,20 +312,13 @@ impl Owner {
     }
 
     pub(super) fn add_node(&mut self, node: &str, v2: bool) -> bool {
-        let address = self.numeric(node);
-        let known = self.dials.kept.iter().any(|kept| {
-            kept.added && (kept.node == node || (address.is_some() && self.numeric(&kept.node) == address))
-        });
+        let new = Kept::new(&self.config, node, v2, true, Instant::now());
+        let same = |kept: &Kept| kept.node == node || (new.target.is_some() && kept.target == new.target);
+        let known = self.dials.kept.iter().any(|kept| kept.added && same(kept));
         if known || self.dials.kept.len() >= MAX_ADDED {
             return false;
         }
-        self.dials.kept.push(Kept {
-            node: node.to_owned(),
-            v2,
-            next_try: Instant::now(),
-            backoff: RETRY_FIRST,
-            added: true,
-        });
+        self.dials.kept.push(new);
         true
     }
 
@@ -289,19 +329,47 @@ impl Owner {
     }
 
     pub(super) fn added_nodes(&self) -> Vec<AddedNode> {
-        let connected = |node: &str| {
-            let address = self.numeric(node);
-            self.peers
-                .values()
-                .find(|peer| peer.name == node || Some(peer.address) == address)
-                .map(|peer| (peer.address, peer.is_inbound()))
+        let connected = |kept: &Kept| {
+            self.peers.values().find(|peer| kept.matches(peer)).map(|peer| (peer.address, peer.is_inbound()))
         };
         self.dials
             .kept
             .iter()
             .filter(|kept| kept.added)
-            .map(|kept| AddedNode { node: kept.node.clone(), connected: connected(&kept.node) })
+            .map(|kept| AddedNode { node: kept.node.clone(), connected: connected(kept) })
             .collect()
+    }
+
+    /// Dials the nodes of `-addnode` and `-connect` whose pause is over. Only added nodes use the slots for added nodes.
+    fn redial(&mut self, now: Instant) {
+        let mut slots = MAX_ADDNODE;
+        let mut waiting: Vec<&mut Kept> = Vec::new();
+        for kept in &mut self.dials.kept {
+            let peer = self.peers.values().find(|peer| kept.matches(peer));
+            let dialing = self.dials.pending.values().any(|dial| dial.node == kept.node);
+            if peer.is_some_and(|peer| peer.ready) {
+                kept.redial.on_ready(now);
+            }
+            if dialing || peer.is_some_and(|peer| peer.kind == ConnectionType::Manual) {
+                slots = slots.saturating_sub(usize::from(kept.added));
+            } else if peer.is_none() && kept.redial.due() <= now {
+                waiting.push(kept);
+            }
+        }
+        // Longest wait first, so that unreachable nodes early in the list cannot hold every slot.
+        waiting.sort_by_key(|kept| kept.redial.due());
+        let room = MAX_DIALS.saturating_sub(self.dials.pending.len());
+        let mut due = Vec::new();
+        for kept in waiting {
+            if due.len() < room && (slots > 0 || !kept.added) {
+                slots -= usize::from(kept.added);
+                kept.redial.on_dial(now);
+                due.push((kept.node.clone(), kept.v2));
+            }
+        }
+        for (node, v2) in due {
+            self.dial(&node, ConnectionType::Manual, v2, false);
+        }
     }
 
     /// Calls who should be connected and is not.
@@ -311,30 +379,13 @@ impl Owner {
         }
         self.dial_privately();
         let now = Instant::now();
-        let mut due = Vec::new();
-        let manual = self.count(ConnectionType::Manual);
-        for at in 0..self.dials.kept.len() {
-            let Some(kept) = self.dials.kept.get(at) else { break };
-            if kept.next_try > now || self.is_connected_to(&kept.node.clone()) {
-                continue;
-            }
-            if kept.added && manual + due.len() >= MAX_ADDNODE {
-                continue;
-            }
-            if let Some(kept) = self.dials.kept.get_mut(at) {
-                kept.next_try = now + kept.backoff;
-                kept.backoff = (kept.backoff * 2).min(RETRY_LAST);
-                due.push((kept.node.clone(), kept.v2));
-            }
-        }
-        for (node, v2) in due {
-            self.start_dial(&node, ConnectionType::Manual, v2);
-        }
+        self.redial(now);
         if self.dials.next_search <= now {
             self.dials.next_search = now + SEARCH_INTERVAL;
             self.ask_seeds();
             if self.config.outbound == Outbound::Automatic {
                 self.seed();
+                self.fetch_addresses();
                 self.search();
             }
         }

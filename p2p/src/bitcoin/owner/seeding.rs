@@ -3,7 +3,7 @@
 //!
 //! Follows Core's `ThreadOpenConnections` and `ThreadDNSAddressSeed`, looked at twice a second.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use super::Owner;
 use super::service::random_wait;
 use crate::bitcoin::chain::AddressSource;
 use crate::bitcoin::config::{Config, Outbound};
+use crate::bitcoin::connect;
 use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::net_addr::{Gossip, Net, NetAddr, Nets, is_routable};
-use crate::bitcoin::socket;
 
 const FEELER_INTERVAL: Duration = Duration::from_secs(120);
 /// Anchors kept.
@@ -32,7 +32,8 @@ const ENOUGH_ADDRESSES: usize = 1_000;
 const ENOUGH_OUTBOUND: usize = 2;
 /// DNS seeds asked at once, unless there is no address at all.
 const SEEDS_AT_ONCE: usize = 3;
-const SEED_TIMEOUT: Duration = Duration::from_secs(30);
+/// The subdomain under which a DNS seed lists nodes with `NETWORK` and `WITNESS`.
+const SEED_PREFIX: &str = "x9.";
 /// Seed nodes have this long before DNS seeds are asked.
 const SEED_NODE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two seed nodes.
@@ -47,6 +48,10 @@ const PICKY_TRIES: usize = 30;
 const GOOD_PORT_TRIES: usize = 50;
 const RESTED: Duration = Duration::from_secs(600);
 
+/// Lasting outbound connections. Each keeps automatic peers out of its network group.
+const GROUPED_KINDS: [ConnectionType; 3] =
+    [ConnectionType::Manual, ConnectionType::OutboundFullRelay, ConnectionType::BlockRelay];
+
 /// What is left to be asked.
 #[derive(Debug)]
 pub(super) struct Seeding {
@@ -57,6 +62,8 @@ pub(super) struct Seeding {
     nodes: Vec<String>,
     next_node: Duration,
     any_nodes: bool,
+    /// Seeds to dial for addresses. Each configured seed enters at most once.
+    fetches: VecDeque<String>,
     fixed: bool,
     dns: Dns,
 }
@@ -83,11 +90,14 @@ impl Seeding {
     pub(super) fn new(config: &Config, now: Instant, clock: Duration) -> Self {
         let mut seeds = config.dns_seeds.clone();
         seeds.shuffle(&mut rand::thread_rng());
+        let mut nodes = config.seed_nodes.clone();
+        nodes.shuffle(&mut rand::thread_rng());
         let nodes_until = (!config.seed_nodes.is_empty()).then_some(now + SEED_NODE_TIMEOUT);
         Self {
             next_feeler: clock + random_wait(FEELER_INTERVAL),
             started: clock,
-            nodes: config.seed_nodes.clone(),
+            nodes,
+            fetches: VecDeque::new(),
             next_node: clock,
             any_nodes: !config.seed_nodes.is_empty(),
             fixed: config.fixed_seeds && config.outbound == Outbound::Automatic,
@@ -136,7 +146,6 @@ impl Owner {
         });
         // Core has no dials under way: it waits for each.
         let dialed = self.dials.targets(ConnectionType::BlockRelay);
-        let dialed = dialed.map(|address| Gossip { time: 0, services: ServiceFlags::NONE, address });
         let anchors: Vec<Gossip> = connected.chain(dialed).take(MAX_ANCHORS).collect();
         self.chain.keep_anchors(&anchors);
     }
@@ -150,7 +159,7 @@ impl Owner {
         let known = self.chain.book_size(None);
         let full = self.full_outbound();
         let (force, active) = (self.config.force_dns_seed, self.active);
-        let by_call = self.config.proxies.names.is_some() || !self.config.dns;
+        let proxied = self.config.proxies.names.is_some();
         let dns = &mut self.dials.seeding.dns;
         if !dns.announced {
             dns.announced = true;
@@ -220,20 +229,15 @@ impl Owner {
         dns.over = dns.seeds.is_empty();
         for seed in chosen {
             tracing::info!("Loading addresses from DNS seed {seed}");
-            if by_call {
-                // A proxy looks names up, but does not tell what it found: the seed itself is asked. Without a proxy, and
-                // where names may not be looked up, nothing comes of that.
+            // A proxy does not report the results of a lookup. An address, or a name with a port, is a single node.
+            if proxied || seed.contains(':') || NetAddr::parse(&seed, self.config.default_port).is_some() {
                 self.dials.seeding.dns.answered += 1;
-                self.start_dial(&seed, ConnectionType::AddrFetch, false);
+                self.dials.seeding.fetches.push_back(seed);
                 continue;
             }
-            let services = ServiceFlags::NETWORK | ServiceFlags::WITNESS;
-            self.runtime.spawn(socket::ask_seed(
-                format!("x{:x}.{seed}", services.to_u64()),
-                self.config.default_port,
-                SEED_TIMEOUT,
-                self.events_in.clone(),
-            ));
+            // As in Core, `-dnsseed` controls this lookup and `-dns` does not.
+            let name = format!("{SEED_PREFIX}{seed}");
+            self.runtime.spawn(connect::ask_seed(name, self.config.default_port, self.events_in.clone()));
         }
         self.seeds_answered();
     }
@@ -245,8 +249,11 @@ impl Owner {
         }
     }
 
-    /// A seed answered, perhaps with nothing.
+    /// Takes the answer of a DNS seed. A seed that lists no nodes is dialed for addresses instead.
     pub(super) fn resolved(&mut self, name: &str, addresses: &[SocketAddr]) {
+        if addresses.is_empty() {
+            self.dials.seeding.fetches.extend(name.strip_prefix(SEED_PREFIX).map(str::to_owned));
+        }
         let now = self.chain.now().as_secs();
         let day = 24 * 60 * 60;
         let mut rng = rand::thread_rng();
@@ -287,10 +294,22 @@ impl Owner {
                     NEXT_SEED_NODE.as_secs()
                 );
             }
-            self.start_dial(&node, ConnectionType::AddrFetch, self.config.v2_transport);
+            seeding.fetches.push_back(node);
         }
         if self.dials.seeding.fixed {
             self.take_fixed_seeds(clock);
+        }
+    }
+
+    /// Dials the next queued seed: one at a time, and only in a free outbound slot.
+    pub(super) fn fetch_addresses(&mut self) {
+        let kind = ConnectionType::AddrFetch;
+        if !self.dials.is_dialing(kind)
+            && self.has_room(kind)
+            && let Some(seed) = self.dials.seeding.fetches.pop_front()
+            && !self.start_dial(&seed, kind, self.config.v2_transport)
+        {
+            self.dials.seeding.fetches.push_front(seed);
         }
     }
 
@@ -353,8 +372,15 @@ impl Owner {
         }
         let clock = self.chain.now();
         let Some((kind, nets)) = self.missing_kind(clock) else { return };
-        let (groups, hidden) = self.outbound_groups();
-        let chosen = if kind == ConnectionType::BlockRelay { self.next_anchor(&groups) } else { None };
+        let (mut groups, hidden) = self.outbound_groups();
+        // Without two connections elsewhere we may be offline ourselves. A dial under way proves nothing about that.
+        let count_failure = groups.len() + hidden >= self.config.max_connections.saturating_sub(1).min(2);
+        for dial in GROUPED_KINDS.into_iter().flat_map(|kind| self.dials.targets(kind)) {
+            if matches!(dial.address.net(), Net::Ipv4 | Net::Ipv6) {
+                groups.insert(self.chain.address_group(&dial.address));
+            }
+        }
+        let chosen = if kind == ConnectionType::BlockRelay { self.next_anchor(&groups, clock) } else { None };
         let Some(chosen) = chosen.or_else(|| self.choose(kind, nets, &groups, clock)) else { return };
         if kind == ConnectionType::Feeler {
             tracing::debug!(target: "net", "Making feeler connection to {}", chosen.address);
@@ -365,24 +391,15 @@ impl Owner {
                 "Making network specific connection to {address} on {}.", address.net().name()
             );
         }
-        // Without two connections elsewhere we may be offline ourselves.
-        let elsewhere = self.config.max_connections.saturating_sub(1).min(2);
-        let count_failure = groups.len() + hidden >= elsewhere;
-        let v2 = self.config.v2_transport && chosen.services.has(ServiceFlags::P2P_V2);
-        self.dial(&chosen.address.to_string(), kind, v2, count_failure);
+        self.dial_entry(chosen, kind, count_failure);
     }
 
     /// Groups of the outbound peers, and how many are on networks without groups.
     fn outbound_groups(&self) -> (HashSet<Vec<u8>>, usize) {
         let mut groups = HashSet::new();
         let mut hidden = 0;
-        for peer in self.peers.values() {
-            let counts = matches!(
-                peer.kind,
-                ConnectionType::Manual | ConnectionType::OutboundFullRelay | ConnectionType::BlockRelay
-            );
+        for peer in self.peers.values().filter(|peer| GROUPED_KINDS.contains(&peer.kind)) {
             match peer.target.net() {
-                _ if !counts => {}
                 Net::Ipv4 | Net::Ipv6 => {
                     groups.insert(self.chain.address_group(&peer.target));
                 }
@@ -392,9 +409,12 @@ impl Owner {
         (groups, hidden)
     }
 
-    fn next_anchor(&mut self, groups: &HashSet<Vec<u8>>) -> Option<Gossip> {
+    fn next_anchor(&mut self, groups: &HashSet<Vec<u8>>, clock: Duration) -> Option<Gossip> {
         while let Some(anchor) = self.anchors.pop() {
             let fits = self.config.reachable.has(anchor.address.net())
+                && anchor.address.is_valid()
+                && !self.is_own(&anchor.address)
+                && !self.is_unwelcome(&anchor.address, clock)
                 && anchor.services.has(self.wants_services(anchor.services))
                 && !groups.contains(&self.chain.address_group(&anchor.address));
             if fits {
@@ -414,12 +434,17 @@ impl Owner {
     ) -> Option<Gossip> {
         let feeler = kind == ConnectionType::Feeler;
         let mut collision = self.chain.book_collision().filter(|_| feeler);
+        // A connected peer needs no feeler to keep its place in the tried table.
+        if let Some((entry, _)) = collision.take_if(|(entry, _)| self.has_peer_at(&entry.address)) {
+            self.chain.book_good(&entry.address);
+        }
         for tries in 1..=MAX_TRIES {
             let candidate = collision.take().or_else(|| self.chain.book_choose(feeler, nets));
             let (entry, last_try) = candidate?;
             let address = entry.address;
-            if self.is_own(&address) {
-                return None;
+            // A collision can be on any network, including one that `-onlynet` excludes.
+            if !nets.has(address.net()) || self.is_own(&address) {
+                continue;
             }
             let group = self.chain.address_group(&address);
             let useful = if feeler {
@@ -438,13 +463,20 @@ impl Owner {
         None
     }
 
-    /// Banned, discouraged, or connected.
+    /// Whether a peer, inbound or outbound, is on this host.
+    fn has_peer_at(&self, address: &NetAddr) -> bool {
+        self.peers.values().any(|peer| peer.target.without_port() == address.without_port())
+    }
+
+    /// Whether the host is banned, discouraged, connected or being dialed, on any port.
     pub(super) fn is_unwelcome(&self, address: &NetAddr, clock: Duration) -> bool {
-        self.bans.is_unwelcome(address, clock.as_secs()) || self.is_connected_to(&address.to_string())
+        self.bans.is_unwelcome(address, clock.as_secs())
+            || self.has_peer_at(address)
+            || self.dials.is_dialing_host(address)
     }
 
     pub(super) fn is_own(&self, address: &NetAddr) -> bool {
-        self.own_addresses().iter().any(|(own, _)| own == address)
+        self.own_addresses().iter().any(|(own, _)| own.without_port() == address.without_port())
             || self.listening.iter().any(|own| NetAddr::from(*own) == *address)
     }
 }
