@@ -11,7 +11,7 @@
 //! `inbox` the owner's queue, `net_addr` addresses on all networks, `i2p` the bridge to I2P, `tor` the control port of
 //! Tor, `bans` what is remembered about hosts, [`permissions`] what some peers may do beyond others, `rolling` sets that
 //! forget, `capture` the files of `-capturemessages`, `command` and `info` what a handle asks and is told, `connection` a
-//! connection's number and type.
+//! connection's number and type, `connect` name lookups and outgoing connections.
 //!
 //! The owner is a plain thread because the chain's calls block; sockets are tokio tasks. Nothing here calls
 //! the chain from a tokio worker.
@@ -21,6 +21,7 @@ mod capture;
 pub mod chain;
 mod command;
 pub mod config;
+mod connect;
 mod connection;
 mod downloads;
 #[cfg(any(fuzzing, clippy))]
@@ -42,6 +43,7 @@ mod transport;
 mod wire;
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use socket2::{Domain, Protocol, Socket, Type};
@@ -86,10 +88,20 @@ pub fn start(config: Config, chain: Arc<dyn Chain>) -> Result<Handle, StartError
     }
     let thread = std::thread::Builder::new()
         .name("b-msghand".to_owned())
-        .spawn(move || Owner::new(config, chain, wiring).run())
+        .spawn(move || run_owner(config, &chain, wiring))
         .map_err(StartError::Thread)?;
     handle.owns(thread);
     Ok(handle)
+}
+
+/// Runs the owner, and reports a panic so that the node does not continue without peers.
+fn run_owner(config: Config, chain: &Arc<dyn Chain>, wiring: Wiring) {
+    let inbox = Arc::clone(&wiring.inbox);
+    if catch_unwind(AssertUnwindSafe(|| Owner::new(config, Arc::clone(chain), wiring).run())).is_err() {
+        tracing::error!("The Bitcoin peer thread failed with an internal error. Restart the node and report this log.");
+        inbox.stop();
+        chain.network_failed();
+    }
 }
 
 fn open(address: SocketAddr) -> std::io::Result<TcpListener> {

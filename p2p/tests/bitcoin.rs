@@ -1,16 +1,22 @@
 //! Our nodes among themselves and against hand-made peers, over loopback, on a chain in memory.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "bitcoin/blocks.rs"]
+mod blocks;
 #[path = "bitcoin/client.rs"]
 mod client;
 #[path = "bitcoin/extra.rs"]
 mod extra;
 #[path = "bitcoin/hidden.rs"]
 mod hidden;
+#[path = "bitcoin/outbound.rs"]
+mod outbound;
 #[path = "bitcoin/sam.rs"]
 mod sam;
 #[path = "bitcoin/snapshot.rs"]
 mod snapshot;
+#[path = "bitcoin/turns.rs"]
+mod turns;
 #[path = "bitcoin/twin.rs"]
 mod twin;
 

@@ -13,7 +13,7 @@ use super::command::Command;
 
 /// Commands waiting at once; further callers are refused.
 const MAX_COMMANDS: usize = 1_024;
-/// Chain events waiting at once; the oldest go first.
+/// Chain events waiting at once; the oldest transaction is dropped first.
 const MAX_EVENTS: usize = 50_000;
 
 #[derive(Debug, Default)]
@@ -60,7 +60,8 @@ impl Inbox {
                 return;
             }
             if waiting.events.len() >= MAX_EVENTS {
-                waiting.events.pop_front();
+                let oldest = waiting.events.iter().position(|event| matches!(event, ChainEvent::Broadcast { .. }));
+                waiting.events.remove(oldest.unwrap_or(0));
             }
             waiting.events.push_back(event);
         }
@@ -78,6 +79,11 @@ impl Inbox {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.lock().stopping
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        let waiting = self.lock();
+        waiting.commands.is_empty() && waiting.events.is_empty()
     }
 
     pub(crate) fn take_command(&self) -> Option<Command> {

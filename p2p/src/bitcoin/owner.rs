@@ -1,9 +1,11 @@
 //! The one thread that owns all peer state.
 //!
-//! It waits for frames, commands and chain events, does what each asks, and looks at every peer ten times a second
-//! (Core's `SendMessages`). It may block in the chain; sockets meanwhile fill their bounded queues and then stop reading.
+//! It handles commands, socket events and chain events, and then gives each peer with work one turn (see `turns`). Every
+//! peer is also serviced ten times a second (Core's `SendMessages`). The thread may block in the chain; sockets meanwhile
+//! fill their bounded queues and then stop reading.
 //! While a peer is worked on it is out of the map, so a handler holds it and the owner at the same time.
 
+mod advertise;
 mod announce;
 mod blocks;
 mod commands;
@@ -23,6 +25,8 @@ mod report;
 mod seeding;
 mod service;
 mod transactions;
+mod turns;
+mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -50,16 +54,13 @@ use super::socket::SocketEvent;
 use super::transport::{Opening, TransportError};
 use super::wire::Frame;
 use dials::Dials;
-use inventory::RecentBlock;
 
-/// Frames and socket events waiting for the owner.
+/// Socket events waiting for the owner. Messages are not among them: each peer has its own queue.
 pub(super) const MAX_SOCKET_EVENTS: usize = 4_096;
 /// How often every peer is looked at.
 const TICK: Duration = Duration::from_millis(100);
-/// Socket events worked on before commands are looked at again.
-const BATCH: usize = 64;
-/// Up to so many peers, all are looked at whenever one sent something, as Core does; with more, the tick is soon enough.
-const FEW_PEERS: usize = 16;
+/// Commands, and socket events, handled between two rounds.
+const BATCH: usize = 256;
 /// Chain events worked on in one go.
 const EVENT_BATCH: usize = 1_000;
 
@@ -97,7 +98,7 @@ pub(super) struct Owner {
     events_in: mpsc::Sender<SocketEvent>,
     peers: BTreeMap<PeerId, Box<Peer>>,
     next_id: PeerId,
-    /// Peers that sent something in this round: looked at once when it ends.
+    /// Peers that get a turn in the next round.
     due: BTreeSet<PeerId>,
     /// Peers that the chain knows of.
     told_peers: usize,
@@ -105,6 +106,7 @@ pub(super) struct Owner {
     listening: Arc<Vec<SocketAddr>>,
     dials: Dials,
     bans: Bans,
+    own: advertise::OwnAddresses,
     samples: gossip::Samples,
     relay_keys: gossip::RelayKeys,
     private: private::Private,
@@ -120,13 +122,14 @@ pub(super) struct Owner {
     orphans_due: bool,
     /// The newest block that was announced before its validation, and its height.
     fast_announced: Option<(u32, BlockHash)>,
+    /// When the progress of a header presync was last logged.
+    presync_logged: Option<Instant>,
     /// Peers whose headers are being synced.
     syncing: usize,
     last_inv_headers_trigger: Option<BlockHash>,
-    /// Transactions of the newest block, once a peer asked for one.
-    recent_block: Option<RecentBlock>,
     /// The tip announced last.
     announced_tip: Option<(BlockHash, u32)>,
+    inbound_timers: announce::InboundTimers,
     extra: extra::Extra,
     received_total: u64,
     sent_total: u64,
@@ -154,6 +157,7 @@ impl Owner {
         let started = Instant::now();
         Self {
             bans: Bans::load(config.ban_file.clone(), now.as_secs()),
+            own: advertise::OwnAddresses::new(&config, &wiring.listening),
             samples: gossip::Samples::default(),
             relay_keys: gossip::RelayKeys::default(),
             private: private::Private::new(started),
@@ -178,11 +182,12 @@ impl Owner {
             announcers: Vec::new(),
             orphans_due: false,
             fast_announced: None,
+            presync_logged: None,
             syncing: 0,
             last_inv_headers_trigger: None,
-            recent_block: None,
             announced_tip: Some((tip.hash, tip.height)),
             extra: extra::Extra::new(started, now),
+            inbound_timers: announce::InboundTimers::default(),
             received_total: 0,
             sent_total: 0,
             uploads: report::Uploads::default(),
@@ -196,7 +201,8 @@ impl Owner {
         let runtime = self.runtime.clone();
         self.take_anchors();
         while !self.inbox.is_stopping() {
-            let first = runtime.block_on(self.wait());
+            let idle = self.due.is_empty() && self.inbox.is_empty();
+            let first = if idle { runtime.block_on(self.wait()) } else { None };
             self.work(first);
         }
         self.keep_anchors();
@@ -217,25 +223,22 @@ impl Owner {
     }
 
     fn work(&mut self, first: Option<SocketEvent>) {
-        while let Some(command) = self.inbox.take_command() {
+        for _ in 0..BATCH {
+            let Some(command) = self.inbox.take_command() else { break };
+            let written = self.peers.values_mut().map(|peer| peer.take_written()).sum();
+            self.count_upload(written);
             self.command(command);
-        }
-        for _ in 0..EVENT_BATCH {
-            let Some(event) = self.inbox.take_event() else { break };
-            self.chain_event(event);
         }
         let mut next = first;
         for _ in 0..BATCH {
             let Some(event) = next.take().or_else(|| self.events.try_recv().ok()) else { break };
             self.socket_event(event);
         }
-        let mut due = std::mem::take(&mut self.due);
-        if !due.is_empty() && self.peers.len() <= FEW_PEERS {
-            due.extend(self.peers.keys());
+        for _ in 0..EVENT_BATCH {
+            let Some(event) = self.inbox.take_event() else { break };
+            self.chain_event(event);
         }
-        for id in due {
-            self.with_peer(id, |owner, peer| owner.service(peer));
-        }
+        self.round();
         if self.last_tick.elapsed() >= TICK {
             self.tick();
         }
@@ -247,21 +250,26 @@ impl Owner {
 
     fn tick(&mut self) {
         self.last_tick = Instant::now();
-        let ids: Vec<PeerId> = self.peers.keys().copied().collect();
-        for id in ids {
-            self.with_peer(id, |owner, peer| {
-                owner.work_off(peer)?;
-                owner.service(peer)
-            });
+        for id in turns::shuffled(self.peers.keys().copied()) {
+            self.with_peer(id, |owner, peer| owner.service(peer));
         }
+        self.due.extend(self.peers.keys());
         self.check_extra_peers();
         self.dial_due();
         self.sweep();
     }
 
+    /// The upload target counts written bytes, so a peer cannot spend it without reading.
+    fn count_upload(&mut self, bytes: u64) {
+        if bytes > 0 {
+            self.uploads.add(bytes, self.chain.now());
+        }
+    }
+
     /// Runs `act` on a peer and disconnects it if that is the outcome.
     fn with_peer(&mut self, id: PeerId, act: impl FnOnce(&mut Self, &mut Peer) -> Step) {
         let Some(mut peer) = self.peers.remove(&id) else { return };
+        self.count_upload(peer.take_written());
         let mut outcome = act(self, &mut peer);
         if let Err(Halt::Malformed(reason)) = outcome {
             tracing::debug!(target: "net", "malformed message from peer={id}: {reason}");
@@ -283,87 +291,50 @@ impl Owner {
 
     fn socket_event(&mut self, event: SocketEvent) {
         match event {
-            SocketEvent::Accepted { stream, remote, bind } => self.accept(stream, remote, bind),
+            SocketEvent::Accepted { stream, remote, bind, _slot } => self.accept(stream, remote, bind),
             SocketEvent::AcceptedI2p { stream, remote, me } => self.accept_i2p(stream, remote, me),
             SocketEvent::Reachable { address, up } => self.reached_by(address, up),
             SocketEvent::OnionProxy(address) => self.onion_proxy(address),
             SocketEvent::Dialed { ticket, result } => self.dialed(ticket, result),
             SocketEvent::Resolved { name, addresses } => self.resolved(&name, &addresses),
-            SocketEvent::Frame { id, frame, permit } => {
-                self.with_peer(id, |owner, peer| {
-                    peer.look_at_counters(owner.chain.now());
-                    peer.count_received(&frame.command, frame.wire_bytes);
-                    peer.backlog.push_back((frame, permit));
-                    owner.due.insert(peer.id);
-                    owner.work_off(peer)
-                });
-                self.look_at_orphans();
-            }
-            SocketEvent::Dropped { id, error, wire_bytes } => {
+            SocketEvent::Ready { id } => {
                 if let Some(peer) = self.peers.get_mut(&id) {
-                    tracing::debug!(target: "net", "{error}, peer={id}");
-                    peer.count_received(super::peer::OTHER, wire_bytes);
+                    peer.collect_messages(self.chain.now());
+                    self.due.insert(id);
                 }
             }
-            SocketEvent::Drained { id } => self.with_peer(id, |owner, peer| {
-                owner.work_off(peer)?;
-                owner.service(peer)
-            }),
             SocketEvent::Opened { id, session } => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.transport = if session.is_some() { Transport::V2 } else { Transport::V1 };
                     peer.session = session.map(|id| super::wire::hex(&id)).unwrap_or_default();
                 }
             }
-            SocketEvent::Closed { id, reason } => self.closed(id, &reason),
-        }
-    }
-
-    /// A socket ended. Who hung up on an encrypted greeting is called again in the old way.
-    fn closed(&mut self, id: PeerId, reason: &TransportError) {
-        let mut again = None;
-        self.with_peer(id, |owner, peer| {
-            peer.look_at_counters(owner.chain.now());
-            let deaf = peer.transport == Transport::Detecting && peer.received_seen == 0;
-            if peer.opening == Opening::Initiate && deaf && peer.sent_seen > 0 {
-                tracing::debug!(target: "net", "retrying with v1 transport protocol for peer={id}");
-                again = Some((peer.name.clone(), peer.kind));
-            }
-            Err(gone(match reason {
-                TransportError::ByPeer => format!("socket closed, {}", peer.disconnecting()),
-                TransportError::Io(error) => {
-                    format!("socket recv error, {}: {error}", peer.disconnecting())
+            SocketEvent::Closed { id, reason } => {
+                if let Some(peer) = self.peers.get_mut(&id) {
+                    peer.collect_messages(self.chain.now());
+                    peer.closed = Some(reason);
+                    self.due.insert(id);
                 }
-                error => format!("{error}, peer={id}"),
-            }))
-        });
-        if let Some((node, kind)) = again {
-            self.start_dial(&node, kind, false);
+            }
         }
     }
 
-    /// Works on what waits for a peer, in order, until its send buffer is full (Core's `ProcessMessages`).
-    fn work_off(&mut self, peer: &mut Peer) -> Step {
-        loop {
-            if peer.misbehaved || peer.overflowed {
-                return Ok(());
-            }
-            if !peer.getdata.is_empty() {
-                self.serve_getdata(peer)?;
-            }
-            if !peer.getdata.is_empty() {
-                return Ok(());
-            }
-            if self.reconsider(peer) {
-                continue;
-            }
-            // What wants no answer is taken all the same: two full send buffers must not wait for each other.
-            let asks = peer.backlog.front().is_some_and(|(frame, _)| wants_answer(&frame.command));
-            if asks && peer.link.is_congested() {
-                return Ok(());
-            }
-            let Some((frame, _permit)) = peer.backlog.pop_front() else { return Ok(()) };
-            self.process(peer, &frame)?;
+    /// Ends a peer whose socket has closed.
+    fn closed(&mut self, peer: &Peer, reason: &TransportError) -> Halt {
+        self.retry_with_v1(peer);
+        gone(match reason {
+            TransportError::ByPeer => format!("socket closed, {}", peer.disconnecting()),
+            TransportError::Io(error) => format!("socket recv error, {}: {error}", peer.disconnecting()),
+            error => format!("{error}, peer={}", peer.id),
+        })
+    }
+
+    /// Dials a departing peer again with v1 if it never answered our v2 handshake.
+    fn retry_with_v1(&mut self, peer: &Peer) {
+        let silent = peer.transport == Transport::Detecting && peer.received_seen == 0;
+        if peer.opening == Opening::Initiate && silent && peer.sent_seen > 0 {
+            tracing::debug!(target: "net", "retrying with v1 transport protocol for peer={}", peer.id);
+            self.start_dial(&peer.name, peer.kind, false);
         }
     }
 
@@ -432,7 +403,6 @@ impl Owner {
             return;
         }
         self.capture.message(peer.address, command, &payload, false, self.chain.now());
-        self.uploads.add(payload.len() as u64 + 24, self.chain.now());
         peer.send(command, payload);
     }
 
@@ -446,11 +416,11 @@ impl Owner {
         match event {
             ChainEvent::TipChanged { hash, height, initial_download } => {
                 self.tip_changed(hash, height, initial_download);
-                self.serve_waiting();
+                self.wake_waiting();
             }
             ChainEvent::BlockRefused { hash, reason, punish } => {
                 self.block_refused(&hash, &reason, punish);
-                self.serve_waiting();
+                self.wake_waiting();
             }
             ChainEvent::NewBlock { hash, height } => self.announce_new_block(hash, height),
             ChainEvent::BlockConnected { hash } => self.block_connected(&hash),
@@ -458,22 +428,10 @@ impl Owner {
         }
     }
 
-    /// Peers that asked for a block which was being connected.
-    fn serve_waiting(&mut self) {
-        let waiting: Vec<PeerId> =
-            self.peers.iter().filter(|(_, peer)| !peer.getdata.is_empty()).map(|(id, _)| *id).collect();
-        for id in waiting {
-            self.with_peer(id, |owner, peer| owner.work_off(peer));
-        }
+    /// Gives a turn to peers that may have asked for a block while it was being connected.
+    fn wake_waiting(&mut self) {
+        self.due.extend(self.peers.values().filter(|peer| !peer.getdata.is_empty()).map(|peer| peer.id));
     }
-}
-
-/// Whether a message makes us send something.
-fn wants_answer(command: &str) -> bool {
-    matches!(
-        command,
-        "version" | "getdata" | "getblocks" | "getblocktxn" | "getheaders" | "getaddr" | "mempool" | "ping"
-    )
 }
 
 /// Core's null hash: no stop.

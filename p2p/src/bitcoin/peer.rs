@@ -10,16 +10,14 @@ use std::time::Duration;
 use bitcoin::p2p::ServiceFlags;
 use bitcoin::p2p::message_blockdata::Inventory;
 use bitcoin::{BlockHash, Txid, Wtxid};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::chain::{HeaderRef, LowWorkSync};
 use super::connection::{ConnectionType, PeerId};
 use super::net_addr::{Gossip, NetAddr};
 use super::permissions::Permissions;
 use super::rolling::RollingSet;
-use super::socket::{Link, Outgoing};
-use super::transport::{self, Opening};
-use super::wire::Frame;
+use super::socket::{Incoming, Link, Outgoing};
+use super::transport::{self, Opening, TransportError};
 
 /// Announcements remembered for each peer (Core's filter holds as many).
 const KNOWN_TXS: usize = 50_000;
@@ -65,7 +63,7 @@ const KNOWN_TYPES: [&str; 36] = [
     "feature",
 ];
 /// Core's `NET_MESSAGE_TYPE_OTHER`.
-pub(crate) const OTHER: &str = "*other*";
+const OTHER: &str = "*other*";
 
 /// Transaction relay with one peer; absent where none is wanted.
 #[derive(Debug)]
@@ -151,6 +149,8 @@ pub(crate) struct LowWork {
     pub(crate) sync: Box<dyn LowWorkSync>,
     /// Height reached, for reports.
     pub(crate) height: u64,
+    /// The chain has shown enough work, and is being downloaded again.
+    pub(crate) second_pass: bool,
 }
 
 impl std::fmt::Debug for LowWork {
@@ -206,6 +206,8 @@ pub(crate) struct Peer {
     pub(crate) ready: bool,
     pub(crate) version_sent: bool,
     pub(crate) services: ServiceFlags,
+    /// The services that the address book listed when the peer was dialed.
+    pub(crate) book_services: ServiceFlags,
     pub(crate) user_agent: String,
     pub(crate) address_of_us: Option<SocketAddr>,
     pub(crate) time_offset: i64,
@@ -226,6 +228,8 @@ pub(crate) struct Peer {
     pub(crate) last_unknown: Option<BlockHash>,
     pub(crate) best_header_sent: Option<HeaderRef>,
     pub(crate) last_common: Option<u32>,
+    /// The lowest block of its chain that we lacked at the last search.
+    pub(crate) first_missing: Option<super::chain::BlockRef>,
     pub(crate) sync_started: bool,
     pub(crate) headers_timeout: Option<Duration>,
     pub(crate) low_work: Option<LowWork>,
@@ -238,10 +242,14 @@ pub(crate) struct Peer {
     pub(crate) announce_by_inv: Vec<BlockHash>,
     pub(crate) continuation: Option<BlockHash>,
 
-    // Work that waits for room in the send buffer.
+    // Work that waits for the peer's turn.
     pub(crate) getdata: VecDeque<Inventory>,
-    /// Frames whose bytes still count against the reader.
-    pub(crate) backlog: VecDeque<(Frame, OwnedSemaphorePermit)>,
+    /// Messages and their times of arrival, bounded by the receive buffer.
+    pub(crate) backlog: VecDeque<(Incoming, Duration)>,
+    /// When the message being processed arrived.
+    pub(crate) message_time: Duration,
+    /// Why the socket closed, if it has.
+    pub(crate) closed: Option<TransportError>,
 
     pub(crate) txs: Option<TxRelay>,
     pub(crate) fee_filter_sent: u64,
@@ -256,6 +264,8 @@ pub(crate) struct Peer {
     // Accounting.
     pub(crate) received_seen: u64,
     pub(crate) sent_seen: u64,
+    /// Written bytes that the upload target has counted.
+    sent_counted: u64,
     pub(crate) last_received: Duration,
     pub(crate) last_sent: Duration,
     pub(crate) received_by_type: BTreeMap<String, u64>,
@@ -290,6 +300,7 @@ impl Peer {
             bound: new.bound,
             onion: new.onion,
             discouraged: new.discouraged,
+            book_services: ServiceFlags::NONE,
             kind: new.kind,
             permissions: new.permissions,
             connected: now,
@@ -320,6 +331,7 @@ impl Peer {
             last_unknown: None,
             best_header_sent: None,
             last_common: None,
+            first_missing: None,
             sync_started: false,
             headers_timeout: None,
             low_work: None,
@@ -332,6 +344,8 @@ impl Peer {
             continuation: None,
             getdata: VecDeque::new(),
             backlog: VecDeque::new(),
+            message_time: now,
+            closed: None,
             txs: None,
             fee_filter_sent: 0,
             next_fee_filter: Duration::ZERO,
@@ -354,6 +368,7 @@ impl Peer {
             misbehaved: false,
             received_seen: 0,
             sent_seen: 0,
+            sent_counted: 0,
             last_received: Duration::ZERO,
             last_sent: Duration::ZERO,
             received_by_type: BTreeMap::new(),
@@ -385,7 +400,13 @@ impl Peer {
 
     /// The peer must offer what we want, or go (Core's `ExpectServicesFromConn`).
     pub(crate) fn must_serve(&self) -> bool {
-        matches!(self.kind, ConnectionType::OutboundFullRelay | ConnectionType::BlockRelay | ConnectionType::AddrFetch)
+        matches!(
+            self.kind,
+            ConnectionType::OutboundFullRelay
+                | ConnectionType::BlockRelay
+                | ConnectionType::AddrFetch
+                | ConnectionType::PrivateBroadcast
+        )
     }
 
     pub(crate) fn can_serve_blocks(&self) -> bool {
@@ -427,8 +448,36 @@ impl Peer {
         }
     }
 
-    pub(crate) fn count_received(&mut self, command: &str, wire_bytes: usize) {
-        count(&mut self.received_by_type, command, wire_bytes as u64);
+    /// Moves what the socket has read to the backlog, and counts it.
+    pub(crate) fn collect_messages(&mut self, now: Duration) {
+        for incoming in self.link.receive() {
+            let (command, bytes) = match &incoming.message {
+                Ok(frame) => (frame.command.as_str(), frame.wire_bytes),
+                Err((_, bytes)) => (OTHER, *bytes),
+            };
+            count(&mut self.received_by_type, command, bytes as u64);
+            self.backlog.push_back((incoming, now));
+        }
+        self.look_at_counters(now);
+    }
+
+    /// The next message to process. While the send buffer is full, every message of the protocol waits; a damaged or
+    /// unknown one is only logged, so it need not.
+    pub(crate) fn next_message(&mut self) -> Option<Incoming> {
+        let (next, _) = self.backlog.front()?;
+        let known = next.message.as_ref().is_ok_and(|frame| KNOWN_TYPES.contains(&frame.command.as_str()));
+        if known && self.link.is_congested() {
+            return None;
+        }
+        let (next, time) = self.backlog.pop_front()?;
+        self.message_time = time;
+        Some(next)
+    }
+
+    /// Bytes written to the socket since the last call.
+    pub(crate) fn take_written(&mut self) -> u64 {
+        let sent = self.link.counters.sent.load(Ordering::Relaxed);
+        sent.saturating_sub(std::mem::replace(&mut self.sent_counted, sent))
     }
 
     /// Looks at the socket's counters; movement since the last look happened now.
@@ -456,9 +505,9 @@ impl Peer {
     pub(crate) fn queue_tx(&mut self, txid: Txid, wtxid: Wtxid, limit: usize) {
         use bitcoin::hashes::Hash;
         let id = if self.wtxid_relay { wtxid.to_byte_array() } else { txid.to_byte_array() };
-        let ready = self.ready;
         let Some(txs) = &mut self.txs else { return };
-        if ready && !txs.known.contains(&id) && txs.to_send.len() < limit {
+        // Before the first timer is set, a transaction would leave without delay and reveal when it arrived.
+        if !txs.next_send.is_zero() && !txs.known.contains(&id) && txs.to_send.len() < limit {
             txs.to_send.insert(wtxid);
         }
     }

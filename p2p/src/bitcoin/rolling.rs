@@ -1,36 +1,50 @@
 //! A set that remembers at least its last `n` members and forgets the rest.
 //!
-//! Where Core uses a rolling bloom filter; exact, so it cannot mistake one transaction for another.
+//! Used where Core has a rolling bloom filter. It stores 64-bit hashes under a secret key, so a peer cannot cause a collision.
 
 use std::collections::HashSet;
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::marker::PhantomData;
 
 #[derive(Debug)]
 pub(crate) struct RollingSet<T> {
     generation: usize,
-    new: HashSet<T>,
-    old: HashSet<T>,
+    key: RandomState,
+    new: HashSet<u64>,
+    old: HashSet<u64>,
+    member: PhantomData<T>,
 }
 
 impl<T: Hash + Eq> RollingSet<T> {
     /// Remembers the last `members`, and holds at most twice as many.
     pub(crate) fn new(members: usize) -> Self {
-        Self { generation: members.max(1), new: HashSet::new(), old: HashSet::new() }
+        Self {
+            generation: members.max(1),
+            key: RandomState::new(),
+            new: HashSet::new(),
+            old: HashSet::new(),
+            member: PhantomData,
+        }
     }
 
-    /// False if it was remembered already.
+    /// False if it was remembered already. Either way it now counts as recent.
     pub(crate) fn insert(&mut self, member: T) -> bool {
-        if self.contains(&member) {
+        let hash = self.key.hash_one(member);
+        if self.new.contains(&hash) {
             return false;
         }
+        let known = self.old.contains(&hash);
         if self.new.len() >= self.generation {
-            self.old = std::mem::take(&mut self.new);
+            std::mem::swap(&mut self.old, &mut self.new);
+            self.new.clear();
         }
-        self.new.insert(member)
+        self.new.insert(hash);
+        !known
     }
 
     pub(crate) fn contains(&self, member: &T) -> bool {
-        self.new.contains(member) || self.old.contains(member)
+        let hash = self.key.hash_one(member);
+        self.new.contains(&hash) || self.old.contains(&hash)
     }
 
     pub(crate) fn clear(&mut self) {
@@ -42,6 +56,16 @@ impl<T: Hash + Eq> RollingSet<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_member_is_not_forgotten() {
+        let mut set = RollingSet::new(10);
+        set.insert(0);
+        for n in 1..100 {
+            set.insert(n);
+            assert!(!set.insert(0));
+        }
+    }
 
     #[test]
     fn the_last_members_are_remembered_and_memory_is_bounded() {

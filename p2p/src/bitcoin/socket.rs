@@ -1,11 +1,11 @@
-//! The only tasks that do I/O: listeners, dials, and one reader and writer for each connection.
+//! Socket tasks: listeners, and one reader and writer for each connection.
 //!
-//! They hold no protocol state. Readers hand frames to the owner over one bounded queue and stop reading while
-//! the owner has not processed what they brought (permits count KiB). Writers take from a bounded queue.
+//! They hold no protocol state. Each connection has its own two queues, bounded in bytes. A reader pauses while its queue
+//! is full (permits count KiB), and has at most one [`SocketEvent::Ready`] in the queue that all sockets share.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bitcoin::p2p::Magic;
@@ -13,20 +13,23 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::config::Proxy;
+use super::connect::{DialError, Dialed};
 use super::connection::PeerId;
 use super::i2p;
 use super::net_addr::NetAddr;
-use super::stream::{self, Stream, WriteHalf};
+use super::stream::{Stream, WriteHalf};
 use super::transport::{self, Counters, Input, Opened, Opening, Seal, TransportError, Unseal};
-use super::wire::{Frame, FrameError, HEADER_BYTES, MAX_PAYLOAD};
+use super::wire::{Frame, FrameError};
 
-/// Messages waiting to be written to one peer; one more disconnects it.
-pub(crate) const MAX_OUTGOING: usize = 8_192;
+/// A peer is disconnected when this much waits beyond its send buffer. Its requests pause when the buffer is full, so the
+/// excess is one answer and our announcements.
+const MAX_SEND_EXCESS_BYTES: usize = 128 << 20;
+/// Memory charged for a queued message besides its payload.
+const MESSAGE_OVERHEAD_BYTES: usize = 128;
+/// Accepted sockets of one listener that wait for the owner. Further callers wait in the OS and use no descriptor.
+const MAX_WAITING_ACCEPTS: usize = 4;
 /// What was queued before a disconnect has this long to leave.
 const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
-/// Addresses taken from one name.
-const MAX_RESOLVED: usize = 256;
 
 /// What sockets tell the owner.
 #[derive(Debug)]
@@ -35,6 +38,7 @@ pub(crate) enum SocketEvent {
         stream: TcpStream,
         remote: SocketAddr,
         bind: usize,
+        _slot: OwnedSemaphorePermit,
     },
     AcceptedI2p {
         stream: TcpStream,
@@ -53,19 +57,8 @@ pub(crate) enum SocketEvent {
         ticket: u64,
         result: Result<Dialed, DialError>,
     },
-    Frame {
-        id: PeerId,
-        frame: Frame,
-        permit: OwnedSemaphorePermit,
-    },
-    /// One message was dropped; it took this many bytes.
-    Dropped {
-        id: PeerId,
-        error: FrameError,
-        wire_bytes: usize,
-    },
-    /// The send queue fell below its limit again.
-    Drained {
+    /// Messages have arrived, or the send buffer has room again.
+    Ready {
         id: PeerId,
     },
     /// The transport is settled; v2 has a session id.
@@ -83,39 +76,12 @@ pub(crate) enum SocketEvent {
     },
 }
 
-/// A call that was answered.
+/// A message that was read. It counts against its peer's receive buffer until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Dialed {
-    pub(crate) stream: Stream,
-    /// Unknown for a name that a proxy looked up.
-    pub(crate) remote: Option<NetAddr>,
-    /// Our end, where the socket does not know it.
-    pub(crate) me: Option<NetAddr>,
-    /// Has to live as long as the connection.
-    pub(crate) session: Option<Box<i2p::Session>>,
-}
-
-impl Dialed {
-    fn plain(stream: Stream, remote: Option<NetAddr>) -> Self {
-        Self { stream, remote, me: None, session: None }
-    }
-}
-
-/// A call that was not.
-#[derive(Debug, thiserror::Error)]
-#[error("{text}")]
-pub(crate) struct DialError {
-    text: String,
-    /// The proxy is at fault.
-    pub(crate) by_proxy: bool,
-    /// To be used again.
-    pub(crate) session: Option<Box<i2p::Session>>,
-}
-
-impl DialError {
-    fn of_node(text: String) -> Self {
-        Self { text, by_proxy: false, session: None }
-    }
+pub(crate) struct Incoming {
+    /// The frame, or why it is discarded and its size on the wire.
+    pub(crate) message: Result<Frame, (FrameError, usize)>,
+    _room: OwnedSemaphorePermit,
 }
 
 /// A message to write.
@@ -128,14 +94,16 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     /// What it counts for in the send buffer.
     fn counted(&self) -> usize {
-        self.payload.len() + HEADER_BYTES
+        self.payload.len() + MESSAGE_OVERHEAD_BYTES
     }
 }
 
 /// The owner's end of a connection. Dropping it flushes shortly and closes the socket.
 #[derive(Debug)]
 pub(crate) struct Link {
-    outgoing: Option<mpsc::Sender<Outgoing>>,
+    outgoing: Option<mpsc::UnboundedSender<Outgoing>>,
+    incoming: mpsc::UnboundedReceiver<Incoming>,
+    signalled: Arc<AtomicBool>,
     closing: Arc<Notify>,
     pub(crate) counters: Arc<Counters>,
     limit: usize,
@@ -146,11 +114,20 @@ impl Link {
     pub(crate) fn send(&self, message: Outgoing) -> bool {
         let bytes = message.counted();
         let Some(queue) = &self.outgoing else { return false };
-        self.counters.queued.fetch_add(bytes, Ordering::AcqRel);
-        queue.try_send(message).is_ok()
+        let queued = self.counters.queued.fetch_add(bytes, Ordering::AcqRel);
+        // A writer that has ended is reported by `SocketEvent::Closed`.
+        let _ = queue.send(message);
+        queued <= self.limit.saturating_add(MAX_SEND_EXCESS_BYTES)
     }
 
-    /// The send buffer is full: answer nothing more until [`SocketEvent::Drained`].
+    /// The messages that have arrived. A later one causes a new [`SocketEvent::Ready`].
+    pub(crate) fn receive(&mut self) -> Vec<Incoming> {
+        // A swap, unlike a store, also acquires the messages queued before the flag was set.
+        self.signalled.swap(false, Ordering::AcqRel);
+        std::iter::from_fn(|| self.incoming.try_recv().ok()).collect()
+    }
+
+    /// The send buffer is full: answer nothing more until [`SocketEvent::Ready`].
     pub(crate) fn is_congested(&self) -> bool {
         self.counters.queued.load(Ordering::Acquire) > self.limit
     }
@@ -178,8 +155,19 @@ struct Connection {
     config: SocketConfig,
     events: mpsc::Sender<SocketEvent>,
     counters: Arc<Counters>,
+    incoming: mpsc::UnboundedSender<Incoming>,
+    /// A [`SocketEvent::Ready`] is on its way to the owner.
+    signalled: Arc<AtomicBool>,
     /// Ends when the connection does.
     _session: Option<Box<i2p::Session>>,
+}
+
+impl Connection {
+    /// Asks the owner for a turn. False if the owner has stopped.
+    async fn signal(&self) -> bool {
+        self.signalled.swap(true, Ordering::AcqRel)
+            || self.events.send(SocketEvent::Ready { id: self.id }).await.is_ok()
+    }
 }
 
 /// Starts the tasks of a connection.
@@ -191,20 +179,25 @@ pub(crate) fn open(
     events: mpsc::Sender<SocketEvent>,
     session: Option<Box<i2p::Session>>,
 ) -> Link {
-    let (outgoing, queue) = mpsc::channel(MAX_OUTGOING);
+    let (outgoing, queue) = mpsc::unbounded_channel();
+    let (incoming, received) = mpsc::unbounded_channel();
+    let signalled = Arc::new(AtomicBool::new(false));
     let closing = Arc::new(Notify::new());
     let counters = Arc::new(Counters::default());
     let link = Link {
         outgoing: Some(outgoing),
+        incoming: received,
+        signalled: Arc::clone(&signalled),
         closing: Arc::clone(&closing),
         counters: Arc::clone(&counters),
         limit: config.max_send_bytes,
     };
-    runtime.spawn(run(stream, Connection { id, config, events, counters, _session: session }, queue, closing));
+    let connection = Connection { id, config, events, counters, incoming, signalled, _session: session };
+    runtime.spawn(run(stream, connection, queue, closing));
     link
 }
 
-async fn run(stream: Stream, connection: Connection, queue: mpsc::Receiver<Outgoing>, closing: Arc<Notify>) {
+async fn run(stream: Stream, connection: Connection, queue: mpsc::UnboundedReceiver<Outgoing>, closing: Arc<Notify>) {
     let (input, mut output) = stream.into_split();
     let mut input = Input::new(connection.id, input, Arc::clone(&connection.counters));
     let Connection { id, config, ref events, .. } = connection;
@@ -238,10 +231,13 @@ async fn run(stream: Stream, connection: Connection, queue: mpsc::Receiver<Outgo
     let _ = events.send(SocketEvent::Closed { id, reason }).await;
 }
 
+/// Permits of the receive buffer for this many bytes: one per KiB, and at least one.
+fn permits(bytes: usize) -> u32 {
+    u32::try_from((bytes / 1_024 + 1).min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX)
+}
+
 async fn read_loop(mut input: Input, mut unseal: Unseal, connection: &Connection) -> TransportError {
-    let most = connection.config.max_receive_bytes.max(MAX_PAYLOAD);
-    let kib = (most / 1_024).saturating_add(2).min(Semaphore::MAX_PERMITS);
-    let room = Arc::new(Semaphore::new(kib));
+    let room = Arc::new(Semaphore::new(permits(connection.config.max_receive_bytes) as usize));
     loop {
         if let Err(reason) = read_message(&mut input, &mut unseal, connection, &room).await {
             return reason;
@@ -255,33 +251,33 @@ async fn read_message(
     connection: &Connection,
     room: &Arc<Semaphore>,
 ) -> Result<(), TransportError> {
-    let id = connection.id;
+    // Buffered messages need no I/O, which would otherwise be the only point where this task yields.
+    tokio::task::coop::consume_budget().await;
     let next = unseal.next(input).await?;
-    let permits = u32::try_from(next.bytes() / 1_024 + 1).unwrap_or(u32::MAX);
-    let permit = Arc::clone(room).acquire_many_owned(permits).await.map_err(|_| TransportError::ByPeer)?;
-    let event = match unseal.message(next, input).await? {
-        None => return Ok(()),
-        Some(Ok(frame)) => SocketEvent::Frame { id, frame, permit },
-        Some(Err((error, wire_bytes))) => SocketEvent::Dropped { id, error, wire_bytes },
-    };
-    connection.events.send(event).await.map_err(|_| TransportError::ByPeer)
+    let needed = permits(next.bytes().min(connection.config.max_receive_bytes));
+    let Some(message) = unseal.message(next, input).await? else { return Ok(()) };
+    // As in Core, the buffer may be exceeded by one message, so that a message of any valid size gets through.
+    let permit = Arc::clone(room).acquire_many_owned(needed).await.map_err(|_| TransportError::ByPeer)?;
+    // If the owner has dropped the link, `run` still flushes the writer before it ends.
+    let _ = connection.incoming.send(Incoming { message, _room: permit });
+    if connection.signal().await { Ok(()) } else { Err(TransportError::ByPeer) }
 }
 
 async fn write_loop(
     mut output: WriteHalf,
     mut seal: Seal,
-    mut queue: mpsc::Receiver<Outgoing>,
+    mut queue: mpsc::UnboundedReceiver<Outgoing>,
     connection: &Connection,
 ) -> Result<(), TransportError> {
     let limit = connection.config.max_send_bytes;
     while let Some(message) = queue.recv().await {
         let bytes = seal.message(&message.command, &message.payload);
-        transport::write_all(&mut output, &bytes, &connection.counters).await?;
         let counted = message.counted();
+        drop(message);
+        transport::write_all(&mut output, &bytes, &connection.counters).await?;
         let before = connection.counters.queued.fetch_sub(counted, Ordering::AcqRel);
         let crossed = before > limit && before.saturating_sub(counted) <= limit;
-        let drained = SocketEvent::Drained { id: connection.id };
-        if crossed && connection.events.send(drained).await.is_err() {
+        if crossed && !connection.signal().await {
             break;
         }
     }
@@ -291,12 +287,14 @@ async fn write_loop(
 
 /// Accepts until the owner is gone.
 pub(crate) async fn listen(listener: TcpListener, bind: usize, events: mpsc::Sender<SocketEvent>) {
+    let slots = Arc::new(Semaphore::new(MAX_WAITING_ACCEPTS));
     loop {
+        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, remote)) => {
                     let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
-                    let event = SocketEvent::Accepted { stream, remote, bind };
+                    let event = SocketEvent::Accepted { stream, remote, bind, _slot: slot };
                     if events.send(event).await.is_err() {
                         return;
                     }
@@ -341,86 +339,6 @@ pub(crate) fn short_ipv4(text: &str) -> Option<Ipv4Addr> {
     let high: u32 = first.iter().enumerate().map(|(at, part)| part << shift(at)).sum();
     let room = 8 * (4 - u32::try_from(first.len()).ok()?);
     (u64::from(*last) < 1 << room).then(|| Ipv4Addr::from_bits(high | last))
-}
-
-async fn resolve(node: &str, default_port: u16) -> Result<Vec<SocketAddr>, String> {
-    let node = with_port(node, default_port);
-    if let Ok(address) = node.parse() {
-        return Ok(vec![address]);
-    }
-    let found = tokio::net::lookup_host(&node).await.map_err(|error| error.to_string())?;
-    Ok(found.take(MAX_RESOLVED).collect())
-}
-
-/// How to reach a node.
-#[derive(Debug)]
-pub(crate) enum Route {
-    /// Resolved here.
-    Direct,
-    /// By a proxy; the address, if it is one.
-    Through(Proxy, Option<NetAddr>),
-    I2p(i2p::Way, NetAddr),
-}
-
-/// Connects, all within `deadline`. Through a proxy the deadline is the proxy's own.
-pub(crate) async fn dial(
-    ticket: u64,
-    node: String,
-    default_port: u16,
-    route: Route,
-    deadline: Duration,
-    events: mpsc::Sender<SocketEvent>,
-) {
-    let result = match route {
-        Route::Direct => match tokio::time::timeout(deadline, directly(&node, default_port)).await {
-            Ok(result) => result,
-            Err(_) => Err(DialError::of_node("timeout".to_owned())),
-        },
-        Route::Through(proxy, address) => {
-            let (host, port) = match address {
-                Some(address) => (address.host(), address.port()),
-                None => split(&with_port(&node, default_port), default_port),
-            };
-            match stream::through(&proxy, &host, port).await {
-                Ok(stream) => Ok(Dialed::plain(stream, address)),
-                Err(error) => Err(DialError { by_proxy: error.is_of_proxy(), text: error.to_string(), session: None }),
-            }
-        }
-        Route::I2p(way, address) => match i2p::dial(way, &address).await {
-            Ok(i2p::Connected { stream, me, session }) => {
-                Ok(Dialed { stream: Stream::Tcp(stream), remote: Some(address), me: Some(me), session })
-            }
-            Err((error, session)) => {
-                Err(DialError { text: error.to_string(), by_proxy: error.is_of_bridge(), session })
-            }
-        },
-    };
-    let _ = events.send(SocketEvent::Dialed { ticket, result }).await;
-}
-
-fn split(node: &str, default_port: u16) -> (String, u16) {
-    match node.rsplit_once(':') {
-        Some((host, port)) => (host.to_owned(), port.parse().unwrap_or(default_port)),
-        None => (node.to_owned(), default_port),
-    }
-}
-
-async fn directly(node: &str, default_port: u16) -> Result<Dialed, DialError> {
-    let mut last = format!("Cannot resolve {node}");
-    for address in resolve(node, default_port).await.map_err(DialError::of_node)? {
-        match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(Dialed::plain(Stream::Tcp(stream), Some(address.into()))),
-            Err(error) => last = error.to_string(),
-        }
-    }
-    Err(DialError::of_node(last))
-}
-
-/// Asks a seed for addresses.
-pub(crate) async fn ask_seed(name: String, default_port: u16, deadline: Duration, events: mpsc::Sender<SocketEvent>) {
-    let found = tokio::time::timeout(deadline, resolve(&name, default_port)).await;
-    let addresses = found.ok().and_then(Result::ok).unwrap_or_default();
-    let _ = events.send(SocketEvent::Resolved { name, addresses }).await;
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bip324::{GarbageResult, Handshake, InboundCipher, OutboundCipher, PacketType, Role, VersionResult};
 use bitcoin::p2p::Magic;
 use rand::RngCore;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::connection::PeerId;
 use super::stream::{ReadHalf, WriteHalf};
@@ -108,14 +108,14 @@ pub(crate) struct Counters {
 #[derive(Debug)]
 pub(crate) struct Input {
     id: PeerId,
-    half: ReadHalf,
+    half: BufReader<ReadHalf>,
     kept: Vec<u8>,
     counters: std::sync::Arc<Counters>,
 }
 
 impl Input {
     pub(crate) fn new(id: PeerId, half: ReadHalf, counters: std::sync::Arc<Counters>) -> Self {
-        Self { id, half, kept: Vec::new(), counters }
+        Self { id, half: BufReader::new(half), kept: Vec::new(), counters }
     }
 
     async fn read_some(&mut self, into: &mut [u8]) -> Result<usize, TransportError> {
@@ -383,7 +383,7 @@ impl Unseal {
 }
 
 /// Type and payload of a v2 message.
-fn unpack(contents: &[u8]) -> Result<wire::Frame, (FrameError, usize)> {
+pub(super) fn unpack(contents: &[u8]) -> Result<wire::Frame, (FrameError, usize)> {
     let wire_bytes = contents.len() + PACKET_OVERHEAD;
     let bad = || (FrameError::Contents { bytes: contents.len() }, wire_bytes);
     let (id, rest) = contents.split_first().ok_or_else(bad)?;

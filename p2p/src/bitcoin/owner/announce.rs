@@ -1,5 +1,6 @@
-//! Announcing: new blocks by header or `inv`, transactions by `inv`, to each peer at its own pace.
+//! Announcing: new blocks by header or `inv`, transactions by `inv` after a random delay.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bitcoin::block::Header;
@@ -10,8 +11,9 @@ use super::Owner;
 use super::headers::reference;
 use super::inventory::{MAX_INV, spoken_id};
 use super::service::random_wait;
-use crate::bitcoin::chain::TxRef;
+use crate::bitcoin::chain::TxSummary;
 use crate::bitcoin::message;
+use crate::bitcoin::net_addr::NetAddr;
 use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;
 
@@ -20,6 +22,20 @@ const INBOUND_INVENTORY_INTERVAL: Duration = Duration::from_secs(5);
 const OUTBOUND_INVENTORY_INTERVAL: Duration = Duration::from_secs(2);
 const INVENTORY_TARGET: usize = 14 * 5;
 const INVENTORY_MAX: usize = 1_000;
+
+/// When inbound peers next hear of transactions, by our address and their network (Core's `NextInvToInbounds`).
+///
+/// With a timer each, an observer with many connections would hear of a payment almost at once, and so find its origin.
+/// With one timer for all, it could link our addresses on different networks.
+#[derive(Debug, Default)]
+pub(super) struct InboundTimers(HashMap<(Option<NetAddr>, &'static str), Duration>);
+
+impl InboundTimers {
+    fn next(&mut self, bound: Option<NetAddr>, network: &'static str, now: Duration) -> Duration {
+        self.0.retain(|_, due| *due >= now);
+        *self.0.entry((bound, network)).or_insert_with(|| now + random_wait(INBOUND_INVENTORY_INTERVAL))
+    }
+}
 
 impl Owner {
     /// Headers where the peer can connect them and wants them, else the tip by `inv`.
@@ -94,13 +110,17 @@ impl Owner {
         let mut items: Vec<Inventory> =
             std::mem::take(&mut peer.announce_by_inv).into_iter().map(Inventory::Block).collect();
         let inbound = peer.is_inbound();
+        let network = peer.network_name();
         let trusted = peer.has(Permissions::NO_BAN);
         if let Some(txs) = &mut peer.txs {
             let mut turn = trusted;
             if txs.next_send < now {
                 turn = true;
-                let mean = if inbound { INBOUND_INVENTORY_INTERVAL } else { OUTBOUND_INVENTORY_INTERVAL };
-                txs.next_send = now + random_wait(mean);
+                txs.next_send = if inbound {
+                    self.inbound_timers.next(peer.bound, network, now)
+                } else {
+                    now + random_wait(OUTBOUND_INVENTORY_INTERVAL)
+                };
             }
             if turn && !txs.wanted {
                 txs.to_send.clear();
@@ -116,37 +136,41 @@ impl Owner {
 
     fn announce_transactions(&mut self, peer: &mut Peer, items: &mut Vec<Inventory>) {
         let Some(mut txs) = peer.txs.take() else { return };
+        let fee_filter = txs.fee_filter;
+        let bloom = txs.bloom;
+        let passes = |tx: &TxSummary| {
+            pays(tx.fee_sat, tx.vsize, fee_filter) && (!bloom || self.chain.bloom_matches(peer.id, &tx.txid))
+        };
         if std::mem::take(&mut txs.send_mempool) {
-            for (txid, wtxid) in self.chain.mempool_ids() {
-                txs.to_send.remove(&wtxid);
-                let passes = self
-                    .chain
-                    .transaction(TxRef::Wtxid(wtxid))
-                    .is_some_and(|tx| pays(tx.fee_sat, tx.vsize, txs.fee_filter));
-                if passes && self.chain.bloom_matches(peer.id, &txid) {
-                    txs.known.insert(spoken_id(peer, &txid, &wtxid));
-                    items.push(item(peer, txid, wtxid));
+            for tx in self.chain.mempool_summaries() {
+                txs.to_send.remove(&tx.wtxid);
+                if passes(&tx) {
+                    txs.known.insert(spoken_id(peer, &tx.txid, &tx.wtxid));
+                    items.push(item(peer, tx.txid, tx.wtxid));
                 }
             }
         }
-        if !txs.to_send.is_empty() {
-            let room = (INVENTORY_TARGET + txs.to_send.len() / 1_000 * 5).min(INVENTORY_MAX);
-            let waiting: Vec<Wtxid> = std::mem::take(&mut txs.to_send).into_iter().collect();
-            // Those that left the mempool are not among them any more.
-            let best_first = self.chain.best_first(&waiting);
-            let mut told = 0;
-            for wtxid in best_first {
-                if told == room {
-                    txs.to_send.insert(wtxid);
-                    continue;
+        let mut room = (INVENTORY_TARGET + txs.to_send.len() / 1_000 * 5).min(INVENTORY_MAX);
+        // The whole queue is sorted only if the peer's filters refuse most of the best candidates.
+        for candidates in [4 * room, txs.to_send.len()] {
+            if room == 0 || txs.to_send.is_empty() {
+                break;
+            }
+            let waiting: Vec<Wtxid> = txs.to_send.iter().copied().collect();
+            let (best, departed) = self.chain.best_to_announce(&waiting, candidates);
+            for wtxid in &departed {
+                txs.to_send.remove(wtxid);
+            }
+            for tx in best {
+                if room == 0 {
+                    break;
                 }
-                let Some(tx) = self.chain.transaction(TxRef::Wtxid(wtxid)) else { continue };
-                let id = spoken_id(peer, &tx.txid, &wtxid);
-                let new = !txs.known.contains(&id) && pays(tx.fee_sat, tx.vsize, txs.fee_filter);
-                if new && self.chain.bloom_matches(peer.id, &tx.txid) {
+                txs.to_send.remove(&tx.wtxid);
+                let id = spoken_id(peer, &tx.txid, &tx.wtxid);
+                if !txs.known.contains(&id) && passes(&tx) {
                     txs.known.insert(id);
-                    items.push(item(peer, tx.txid, wtxid));
-                    told += 1;
+                    items.push(item(peer, tx.txid, tx.wtxid));
+                    room -= 1;
                 }
             }
         }
@@ -203,6 +227,16 @@ fn pays(fee_sat: u64, vsize: u64, rate: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inbound_peers_share_a_timer_only_within_their_network() {
+        let mut timers = InboundTimers::default();
+        let now = Duration::from_secs(1_000);
+        let due = timers.next(None, "ipv4", now);
+        assert_ne!(timers.next(None, "onion", now), due);
+        assert_eq!(timers.next(None, "ipv4", due), due);
+        assert!(timers.next(None, "ipv4", due + Duration::from_secs(1)) > due);
+    }
 
     #[test]
     fn a_fee_is_held_against_the_filter_rounded_up() {

@@ -1,11 +1,11 @@
 //! `inv`, `getdata`, `notfound`, `mempool`: who has what, and handing it out.
 
-use std::collections::HashMap;
+use std::collections::{HashSet, VecDeque};
 
+use bitcoin::BlockHash;
 use bitcoin::hashes::Hash;
 use bitcoin::p2p::ServiceFlags;
 use bitcoin::p2p::message_blockdata::Inventory;
-use bitcoin::{Block, BlockHash, Transaction};
 
 use super::handshake::misbehaving;
 use super::{Owner, Step, gone};
@@ -20,29 +20,10 @@ const MAX_ANNOUNCEMENTS: usize = 5_000;
 pub(super) const FILTERED_BLOCK: u32 = 3;
 /// Core's `MAX_INV_SZ`.
 pub(super) const MAX_INV: usize = 50_000;
-
-/// Transactions of the newest block, by either id.
-#[derive(Debug)]
-pub(super) struct RecentBlock {
-    hash: BlockHash,
-    transactions: Vec<Transaction>,
-    positions: HashMap<[u8; 32], usize>,
-}
-
-impl RecentBlock {
-    fn new(hash: BlockHash, transactions: Vec<Transaction>) -> Self {
-        let mut positions = HashMap::new();
-        for (at, tx) in transactions.iter().enumerate() {
-            positions.insert(tx.compute_txid().to_byte_array(), at);
-            positions.insert(tx.compute_wtxid().to_byte_array(), at);
-        }
-        Self { hash, transactions, positions }
-    }
-
-    fn find(&self, tx: &TxRef) -> Option<&Transaction> {
-        self.transactions.get(*self.positions.get(&tx.bytes())?)
-    }
-}
+/// Items of a `getdata` looked up in one turn.
+const TURN_ITEMS: usize = 1_000;
+/// A turn ends once it has served this many bytes of transactions.
+const TURN_TX_BYTES: usize = 100_000;
 
 /// The transaction that an item names, if it names one.
 pub(super) fn tx_ref(item: &Inventory) -> Option<TxRef> {
@@ -61,6 +42,11 @@ fn block_hash(item: &Inventory) -> Option<BlockHash> {
     }
 }
 
+fn log_inv(peer: &Peer, item: &Inventory, known: bool) {
+    let state = if known { "have" } else { "new" };
+    tracing::debug!(target: "net", "got inv: {} {state} peer={}", inventory_name(item), peer.id);
+}
+
 impl Owner {
     /// Core's `RejectIncomingTxs`: peers we told not to send transactions.
     pub(super) fn rejects_txs(&self, peer: &Peer) -> bool {
@@ -76,17 +62,12 @@ impl Owner {
             return Ok(());
         }
         let rejects = self.rejects_txs(peer);
-        let syncing = self.chain.is_initial_block_download();
-        let mut newest = None;
+        let (mut blocks, mut txs) = (Vec::new(), Vec::new());
         for item in &items {
             match item {
                 Inventory::Transaction(_) if peer.wtxid_relay => {}
                 Inventory::WTx(_) if !peer.wtxid_relay => {}
-                Inventory::Block(hash) => {
-                    if self.on_block_inv(peer, item, *hash) {
-                        newest = Some(*hash);
-                    }
-                }
+                Inventory::Block(hash) => blocks.push(*hash),
                 _ => match tx_ref(item) {
                     Some(_) if rejects => {
                         let name = inventory_name(item);
@@ -96,7 +77,7 @@ impl Owner {
                             peer.disconnecting()
                         )));
                     }
-                    Some(tx) => self.on_tx_inv(peer, item, tx, syncing),
+                    Some(_) => txs.push(item),
                     None => tracing::debug!(
                         target: "net",
                         "Unknown inv type \"{}\" received from peer={}", inventory_name(item), peer.id
@@ -104,33 +85,45 @@ impl Owner {
                 },
             }
         }
-        if let Some(hash) = newest {
-            self.headers_for_inv(peer, hash);
+        if !txs.is_empty() {
+            self.on_tx_invs(peer, &txs);
+        }
+        if !blocks.is_empty() {
+            self.on_block_invs(peer, &blocks);
         }
         Ok(())
     }
 
-    /// True if the block is to be asked for.
-    fn on_block_inv(&mut self, peer: &mut Peer, item: &Inventory, hash: BlockHash) -> bool {
-        let known = self.chain.header(&hash).is_some();
-        tracing::debug!(
-            target: "net",
-            "got inv: {} {} peer={}", inventory_name(item), if known { "have" } else { "new" }, peer.id
-        );
+    /// Notes which blocks the peer has, and asks for headers if one is unknown.
+    fn on_block_invs(&mut self, peer: &mut Peer, hashes: &[BlockHash]) {
+        let mut learned = HashSet::new();
+        let mut last_unknown = None;
+        for (hash, known) in hashes.iter().copied().zip(self.chain.known_headers(hashes)) {
+            log_inv(peer, &Inventory::Block(hash), known);
+            if !known {
+                last_unknown = Some(hash);
+            } else if learned.insert(hash) {
+                self.learn_block(peer, hash);
+            }
+        }
+        let Some(hash) = last_unknown else { return };
         self.learn_block(peer, hash);
-        !known && !self.chain.is_loading_blocks() && !self.downloads.is_requested(&hash)
+        if !self.chain.is_loading_blocks() && !self.downloads.is_requested(&hash) {
+            self.headers_for_inv(peer, hash);
+        }
     }
 
-    fn on_tx_inv(&mut self, peer: &mut Peer, item: &Inventory, tx: TxRef, syncing: bool) {
-        peer.knows_tx(tx.bytes());
-        if syncing {
+    fn on_tx_invs(&self, peer: &mut Peer, items: &[&Inventory]) {
+        let txs: Vec<TxRef> = items.iter().copied().filter_map(tx_ref).collect();
+        for tx in &txs {
+            peer.knows_tx(tx.bytes());
+        }
+        if self.chain.is_initial_block_download() {
             return;
         }
-        let known = self.chain.announced(peer.id, tx);
-        tracing::debug!(
-            target: "net",
-            "got inv: {} {} peer={}", inventory_name(item), if known { "have" } else { "new" }, peer.id
-        );
+        for (item, known) in items.iter().zip(self.chain.announced_all(peer.id, &txs)) {
+            log_inv(peer, item, known);
+        }
     }
 
     /// An unknown block was announced: ask for headers, but in the beginning from one more peer a block only.
@@ -170,60 +163,52 @@ impl Owner {
         self.serve_getdata(peer)
     }
 
-    /// Serves what was asked until the send buffer is full. Nothing else of the peer is read meanwhile, so the queue holds
-    /// one message's worth at most.
+    /// One turn's share of the open `getdata`: a bounded run of transactions, and at most one block. No other message of
+    /// the peer is processed until all is served, so the queue holds one message's worth at most.
     pub(super) fn serve_getdata(&mut self, peer: &mut Peer) -> Step {
         let mut missing = Vec::new();
-        while !peer.link.is_congested() && !peer.overflowed {
+        let mut served_bytes = 0;
+        for _ in 0..TURN_ITEMS {
+            if peer.link.is_congested() || served_bytes >= TURN_TX_BYTES {
+                break;
+            }
             let Some(item) = peer.getdata.pop_front() else { break };
             if let Some(tx) = tx_ref(&item) {
-                if peer.txs.is_some() && !self.serve_tx(peer, &item, tx) {
-                    missing.push(item);
+                if peer.txs.is_none() {
+                    continue;
+                }
+                match self.serve_tx(peer, &item, tx) {
+                    Some(bytes) => served_bytes += bytes,
+                    None => missing.push(item),
                 }
             } else if let Some(hash) = block_hash(&item) {
                 if self.is_being_connected(&hash) {
                     peer.getdata.push_front(item);
-                    break;
+                } else {
+                    self.send_inventory(peer, "notfound", &std::mem::take(&mut missing));
+                    self.serve_block(peer, &item, hash)?;
                 }
-                self.send_inventory(peer, "notfound", &std::mem::take(&mut missing));
-                self.serve_block(peer, &item, hash)?;
+                break;
             }
         }
         self.send_inventory(peer, "notfound", &missing);
+        if peer.getdata.is_empty() {
+            // Frees the allocation of a large request.
+            peer.getdata = VecDeque::new();
+        }
         Ok(())
     }
 
     /// Hands out a transaction that was in the mempool when we last announced to this peer, or left it in the last block.
-    fn serve_tx(&mut self, peer: &mut Peer, item: &Inventory, tx: TxRef) -> bool {
-        let last = peer.txs.as_ref().map_or(0, |txs| txs.last_inv_sequence);
-        let found = self.chain.transaction(tx).filter(|found| found.sequence < last);
-        let Some(found) = found else {
-            let Some(raw) = self.recently_confirmed(tx, matches!(item, Inventory::Transaction(_))) else {
-                return false;
-            };
-            self.send(peer, "tx", raw);
-            return true;
-        };
-        let raw = match item {
-            Inventory::Transaction(_) => message::transaction_without_witness(&found.raw),
-            _ => Some(found.raw),
-        };
-        let Some(raw) = raw else { return false };
-        self.send(peer, "tx", raw);
-        self.chain.remove_unbroadcast(&found.txid);
-        true
-    }
-
-    /// A transaction of the newest block: who was told of it before the block may still ask.
-    fn recently_confirmed(&mut self, tx: TxRef, bare: bool) -> Option<Vec<u8>> {
-        let tip = self.chain.tip().hash;
-        if self.recent_block.as_ref().is_none_or(|recent| recent.hash != tip) {
-            let block: Block = message::decode(&self.chain.read_block(&tip)?).ok()?;
-            self.recent_block = Some(RecentBlock::new(tip, block.txdata));
-        }
-        let found = self.recent_block.as_ref()?.find(&tx)?;
-        let raw = bitcoin::consensus::serialize(found);
-        if bare { message::transaction_without_witness(&raw) } else { Some(raw) }
+    /// Returns the bytes sent.
+    fn serve_tx(&mut self, peer: &mut Peer, item: &Inventory, tx: TxRef) -> Option<usize> {
+        let last = peer.txs.as_ref()?.last_inv_sequence;
+        let witness = !matches!(item, Inventory::Transaction(_));
+        let (txid, payload) = self.chain.transaction_for_peer(tx, last, witness)?;
+        let bytes = payload.len();
+        self.send(peer, "tx", payload);
+        self.chain.remove_unbroadcast(&txid);
+        Some(bytes)
     }
 
     pub(super) fn on_notfound(&mut self, peer: &mut Peer, payload: &[u8]) -> Step {

@@ -102,6 +102,9 @@ impl Owner {
                 peer.disconnecting()
             )));
         }
+        if peer.txs.is_none() {
+            return Ok(());
+        }
         match command {
             "filterload" => {
                 if !self.chain.bloom_load(peer.id, payload)? {
@@ -129,6 +132,9 @@ impl Owner {
 
     /// A `getdata` for a block as the peer's filter sees it; without a filter there is no answer.
     pub(super) fn serve_filtered_block(&mut self, peer: &mut Peer, hash: &BlockHash) {
+        if !peer.txs.as_ref().is_some_and(|txs| txs.bloom) {
+            return;
+        }
         let Some((merkle_block, transactions)) = self.chain.bloom_block(peer.id, hash) else { return };
         self.send(peer, "merkleblock", merkle_block);
         for raw in transactions {

@@ -27,7 +27,7 @@ pub(super) fn random_wait(mean: Duration) -> Duration {
 
 impl Owner {
     pub(super) fn service(&mut self, peer: &mut Peer) -> Step {
-        if peer.misbehaved {
+        if peer.misbehaved || peer.closed.is_some() {
             return Ok(());
         }
         let now = self.chain.now();
@@ -64,7 +64,7 @@ impl Owner {
     }
 
     /// Core's `InactivityCheck`.
-    fn check_inactivity(&self, peer: &Peer, now: Duration) -> Step {
+    fn check_inactivity(&mut self, peer: &Peer, now: Duration) -> Step {
         if !self.watches(peer, now) {
             return Ok(());
         }
@@ -87,6 +87,7 @@ impl Owner {
         } else {
             return Ok(());
         };
+        self.retry_with_v1(peer);
         Err(gone(format!("{reason}, {}", peer.disconnecting())))
     }
 
@@ -126,7 +127,7 @@ impl Owner {
             None => Some("Short payload"),
             Some(_) if peer.ping.nonce == 0 => Some("Unsolicited pong without ping"),
             Some(nonce) if nonce == peer.ping.nonce => {
-                let took = self.chain.now().checked_sub(peer.ping.start);
+                let took = peer.message_time.checked_sub(peer.ping.start);
                 if let Some(took) = took {
                     peer.ping.last = Some(took);
                     peer.ping.min = Some(peer.ping.min.map_or(took, |min| min.min(took)));
@@ -154,8 +155,10 @@ impl Owner {
     }
 
     fn maybe_send_headers_wish(&mut self, peer: &mut Peer) {
-        let enough = peer.best_known.is_some_and(|best| best.chain_work > self.chain.minimum_chain_work());
-        if !peer.sent_sendheaders && enough && peer.common_version >= SENDHEADERS_VERSION {
+        if peer.sent_sendheaders || peer.common_version < SENDHEADERS_VERSION {
+            return;
+        }
+        if peer.best_known.is_some_and(|best| best.chain_work > self.chain.minimum_chain_work()) {
             peer.sent_sendheaders = true;
             self.send(peer, "sendheaders", Vec::new());
         }
@@ -221,7 +224,7 @@ impl Owner {
             return Ok(());
         }
         let behind_tor = peer.onion && peer.is_inbound();
-        if peer.address.ip().is_loopback() || behind_tor {
+        if peer.target.is_local() || behind_tor {
             return Err(gone(format!(
                 "Warning: disconnecting but not discouraging {} peer {}!",
                 if behind_tor { "inbound onion" } else { "local" },

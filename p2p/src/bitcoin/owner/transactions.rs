@@ -6,7 +6,6 @@ use bitcoin::{Txid, Wtxid};
 use super::inventory::spoken_id;
 use super::{Owner, Step, gone};
 use crate::bitcoin::chain::{Relayed, TxRef};
-use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;
 
@@ -58,19 +57,6 @@ impl Owner {
         let Some(outcome) = self.chain.reconsider_orphan(peer.id) else { return false };
         self.relayed(peer, &outcome);
         true
-    }
-
-    /// After a transaction was taken, what waited for it, before anything else is read.
-    pub(super) fn look_at_orphans(&mut self) {
-        while std::mem::take(&mut self.orphans_due) {
-            let ids: Vec<PeerId> = self.peers.keys().copied().collect();
-            for id in ids {
-                self.with_peer(id, |owner, peer| {
-                    owner.reconsider(peer);
-                    Ok(())
-                });
-            }
-        }
     }
 
     fn relayed(&mut self, peer: &mut Peer, outcome: &Relayed) {

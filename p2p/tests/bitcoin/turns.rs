@@ -1,0 +1,109 @@
+//! Peers take turns, a full send buffer pauses its peer, and inbound peers share an announcement timer.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use bitcoin::hashes::Hash;
+use bitcoin::p2p::message::NetworkMessage;
+use bitcoin::p2p::message_blockdata::Inventory;
+use keyless_p2p::bitcoin::Chain;
+
+use crate::client::Client;
+use crate::twin::{spend, wall};
+use crate::{Node, until};
+
+/// Bytes of one message type that were queued for the first peer.
+fn queued(node: &Node, command: &str) -> u64 {
+    node.handle.peers()[0].bytes_sent_per_msg.get(command).copied().unwrap_or(0)
+}
+
+#[test]
+fn a_ping_is_answered_in_the_middle_of_another_peers_getdata() {
+    // The buffer holds the whole answer, so only the end of a turn can interrupt it.
+    let node = Node::with(|c| c.max_send_bytes = 100_000_000);
+    let tip = node.chain.mine(1);
+    let block_bytes = node.chain.read_block(&tip).unwrap().len() as u64 + 24;
+    let (mut busy, mut other) = (Client::ready(node.address()), Client::ready(node.address()));
+    busy.say(NetworkMessage::GetData(vec![Inventory::WitnessBlock(tip); 50_000]));
+    busy.wait(|message| matches!(message, NetworkMessage::Block(_)));
+    other.sync();
+    assert!(queued(&node, "block") < 50_000 * block_bytes);
+    until("every block is served", || queued(&node, "block") == 50_000 * block_bytes);
+}
+
+#[test]
+fn a_peer_that_does_not_read_is_paused_and_spends_no_upload_target() {
+    const TARGET: u64 = 32_000_000;
+    let node = Node::with(|c| c.max_upload_bytes = TARGET);
+    let (mut slow, mut other) = (Client::ready(node.address()), Client::ready(node.address()));
+    let id = node.handle.peers()[0].id;
+    // Far more than the operating system buffers.
+    for _ in 0..TARGET / 2_000_000 {
+        assert!(node.handle.send_raw(id, "filler", vec![0; 2_000_000]));
+    }
+    // Without the service, this message ends the connection as soon as it is processed.
+    slow.say(NetworkMessage::FilterClear);
+    until("the message arrived", || node.handle.peers()[0].bytes_recv_per_msg.contains_key("filterclear"));
+    other.sync();
+    assert_eq!(node.handle.peers().len(), 2);
+    assert!(node.handle.totals().upload.bytes_left_in_cycle > 0);
+    assert!(slow.is_closed());
+    until("the message was processed", || node.handle.peers().len() == 1);
+}
+
+#[test]
+fn a_getdata_of_several_turns_is_answered_before_the_next_message() {
+    // Both buffers are smaller than any message.
+    let node = Node::with(|c| (c.max_send_bytes, c.max_receive_bytes) = (0, 0));
+    let mut peer = Client::ready(node.address());
+    peer.say(NetworkMessage::GetData(vec![Inventory::WTx(bitcoin::Wtxid::all_zeros()); 2_500]));
+    peer.say(NetworkMessage::Ping(1));
+    let mut answers = Vec::new();
+    loop {
+        match peer.hear().unwrap() {
+            NetworkMessage::NotFound(items) => answers.push(items.len()),
+            NetworkMessage::Pong(1) => break,
+            _ => {}
+        }
+    }
+    assert_eq!(answers, [1_000, 1_000, 500]);
+}
+
+#[test]
+fn inbound_peers_hear_of_a_transaction_at_the_same_time() {
+    let node = Node::start();
+    let mut now = wall();
+    node.chain.set_time(now);
+    let mut peers: Vec<Client> = (0..8).map(|_| Client::ready(node.address())).collect();
+    let waiting = || node.handle.peers().iter().filter(|peer| peer.inv_to_send == 1).count();
+    node.chain.submit(&spend(None, 1));
+    until("the transaction is queued", || waiting() == 8);
+    until("the timer fires", || {
+        now += Duration::from_millis(500);
+        node.chain.set_time(now);
+        peers.iter_mut().for_each(Client::sync);
+        waiting() < 8
+    });
+    assert_eq!(waiting(), 0);
+}
+
+#[test]
+fn a_peer_that_ignores_the_v2_handshake_is_dialed_again_with_v1() {
+    let node = Node::with(|c| c.peer_timeout = Duration::from_secs(60));
+    let now = wall();
+    node.chain.set_time(now);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    node.handle.onetry(&silent.local_addr().unwrap().to_string(), true);
+    until("the key is sent", || node.handle.peers().iter().any(|peer| peer.bytes_sent > 0));
+    node.chain.set_time(now + Duration::from_secs(61));
+    until("v1 is tried", || node.handle.peers().iter().any(|peer| peer.transport == "v1"));
+}
+
+#[test]
+fn a_panic_of_the_peer_thread_is_reported_to_the_node() {
+    let node = Node::start();
+    let _peer = Client::ready(node.address());
+    node.chain.break_clock();
+    until("the failure is reported", || node.chain.has_network_failed());
+    assert!(node.handle.info().is_none());
+}
