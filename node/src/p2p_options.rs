@@ -10,13 +10,15 @@ use bitcoin::p2p::Magic;
 use keyless_kernel::Args;
 use keyless_kernel::chain::ChainParams;
 use keyless_p2p::bitcoin::NetAddr;
-use keyless_p2p::bitcoin::config::{Bind, Config, Outbound, parse_whitebind, parse_whitelist};
+use keyless_p2p::bitcoin::config::{Bind, Config, Outbound, Permissions, parse_whitebind, parse_whitelist};
 
 pub use crate::option_error::OptionError;
 
 const CLIENT_VERSION: &str = "31.99.0";
 /// Core's `MAX_SUBVERSION_LENGTH`, bytes.
 const MAX_USER_AGENT_BYTES: usize = 256;
+/// File descriptors that Core reserves: 150 for databases, one for `-capturemessages` and eight for added nodes.
+const RESERVED_FILES: usize = 159;
 const SAFE_COMMENT_PUNCTUATION: &str = " .,;-_?@";
 
 /// Reads all options of the Bitcoin network.
@@ -44,7 +46,7 @@ pub fn config(args: &Args, chain: &ChainParams) -> Result<Config, OptionError> {
     if args.get_bool("-dnsseed", matches!(config.outbound, Outbound::Automatic)) {
         config.dns_seeds.clone_from(&chain.dns_seeds);
     }
-    config.max_connections = count(args, "-maxconnections", config.max_connections);
+    config.max_connections = count(args, "-maxconnections", config.max_connections).min(connection_capacity(args));
     config.peer_timeout = seconds(args, "-peertimeout", config.peer_timeout)?;
     if let Some(ms) = args.get_int("-timeout").and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0) {
         config.connect_timeout = Duration::from_millis(ms);
@@ -62,8 +64,6 @@ pub fn config(args: &Args, chain: &ChainParams) -> Result<Config, OptionError> {
     config.network_active = args.get_bool("-networkactive", true);
     config.dns = args.get_bool("-dns", true);
     config.external = external_addresses(args, config.default_port, config.dns)?;
-    // Core keeps no address of its own that nobody can reach; by a network that it does not dial others may come.
-    config.external.retain(|address| address.is_routable());
     config.discover = args.get_bool("-discover", true);
     config.max_receive_bytes = kilobytes(args, "-maxreceivebuffer", config.max_receive_bytes);
     config.max_send_bytes = kilobytes(args, "-maxsendbuffer", config.max_send_bytes);
@@ -94,6 +94,38 @@ fn user_agent(comments: &[String]) -> Result<String, OptionError> {
         )));
     }
     Ok(text)
+}
+
+/// The connections that the limit on open files allows. The kernel has warned if `-maxconnections` is higher.
+fn connection_capacity(args: &Args) -> usize {
+    let limit = rlimit::Resource::NOFILE.get().ok().and_then(|(soft, _)| usize::try_from(soft).ok());
+    // Except on Linux, Core's figure is also bounded by `FD_SETSIZE`.
+    let most = if cfg!(target_os = "linux") { usize::MAX } else { 1_024 };
+    limit.map_or(most, |limit| limit.min(most)).saturating_sub(RESERVED_FILES + named_binds(args).max(1))
+}
+
+fn named_binds(args: &Args) -> usize {
+    args.get_all("-bind").len() + args.get_all("-whitebind").len()
+}
+
+/// Whether the node starts even if it cannot listen on `address`: the default `[::]`, since a system may lack IPv6.
+pub(crate) fn is_optional_bind(args: &Args, address: SocketAddr) -> bool {
+    address.is_ipv6() && named_binds(args) == 0
+}
+
+/// Whether the addresses of this machine's interfaces may be advertised. A bind for Tor must not reveal them.
+pub(crate) fn listens_on_all_interfaces(binds: &[Bind]) -> bool {
+    binds.iter().any(|bind| !bind.onion && bind.address.ip().is_unspecified())
+}
+
+/// The port to advertise: of the first `-bind` that names one, else of the first `-whitebind` without noban, else `-port`.
+fn listen_port(args: &Args, default_port: u16) -> Result<u16, OptionError> {
+    let read = |text: &str| Args::numeric_address(text, 0);
+    let plain = args.get_all("-bind").into_iter().filter_map(|text| read(&text));
+    let white = args.get_all("-whitebind").into_iter().filter_map(|text| parse_whitebind(&text, read).ok());
+    let public = white.filter(|(granted, _)| !granted.has(Permissions::NO_BAN)).map(|(_, address)| address);
+    let named = plain.chain(public).map(|address| address.port()).find(|port| *port != 0);
+    Ok(named.unwrap_or(port(args, default_port)?))
 }
 
 fn binds(args: &Args, default_port: u16) -> Result<Vec<Bind>, OptionError> {
@@ -172,10 +204,12 @@ fn outbound(args: &Args) -> Outbound {
 }
 
 fn external_addresses(args: &Args, default_port: u16, dns: bool) -> Result<Vec<NetAddr>, OptionError> {
-    let port = port(args, default_port)?;
+    let port = listen_port(args, default_port)?;
     let parse = |text: String| {
-        let address = NetAddr::parse(&text, port).or_else(|| if dns { looked_up(&text, port) } else { None });
-        address.ok_or_else(|| cannot_resolve("externalip", &text))
+        let address = NetAddr::parse(&text, port)
+            .or_else(|| Args::numeric_address(&text, port).map(NetAddr::from))
+            .or_else(|| if dns { looked_up(&text, port) } else { None });
+        address.filter(NetAddr::is_valid).ok_or_else(|| cannot_resolve("externalip", &text))
     };
     args.get_all("-externalip").into_iter().map(parse).collect()
 }
@@ -239,6 +273,13 @@ fn seconds(args: &Args, name: &str, default: Duration) -> Result<Duration, Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wildcard_bind_for_tor_reveals_no_interface() {
+        let any = Bind::plain(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 1)));
+        assert!(!listens_on_all_interfaces(&[Bind { onion: true, ..any }]));
+        assert!(listens_on_all_interfaces(&[any]));
+    }
 
     #[test]
     fn comments_stand_in_brackets_and_are_checked() {

@@ -2,6 +2,8 @@
 //! what it tells others.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "node/addresses.rs"]
+mod addresses;
 #[path = "node/hostile.rs"]
 mod hostile;
 #[path = "node/input.rs"]

@@ -276,14 +276,22 @@ impl Node {
         Ok(())
     }
 
-    fn start_network(&mut self, args: &Args, runtime: &Runtime, config: net::Config) -> Result<(), String> {
+    fn start_network(&mut self, args: &Args, runtime: &Runtime, mut config: net::Config) -> Result<(), String> {
         let wallets = self.wallets.as_ref().map(Arc::downgrade).unwrap_or_default();
         let chain = Arc::new(KernelChain::new(self.kernel.clone(), wallets));
         let _guard = runtime.enter();
-        let on_any = config.binds.iter().any(|bind| bind.address.ip().is_unspecified());
+        let on_any = p2p_options::listens_on_all_interfaces(&config.binds);
         self.kernel.find_own_addresses(on_any).map_err(|error| error.to_string())?;
         self.kernel.init_message("Starting network threads…");
-        let handle = net::start(config, chain).map_err(|error| match error {
+        let started = match net::start(config.clone(), chain.clone()) {
+            Err(net::StartError::Bind { address, reason }) if p2p_options::is_optional_bind(args, address) => {
+                tracing::info!("Listening without IPv6: unable to bind to {address}{reason}");
+                config.binds.retain(|bind| bind.address != address);
+                net::start(config, chain)
+            }
+            other => other,
+        };
+        let handle = started.map_err(|error| match error {
             net::StartError::Bind { .. } => {
                 args.init_error(&error.to_string());
                 "Failed to listen on any port. Use -listen=0 if you want this.".to_owned()

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -14,16 +13,21 @@ use super::rolling::RollingSet;
 
 /// Discouraged hosts remembered; Core's filter holds as many.
 const MAX_DISCOURAGED: usize = 50_000;
-/// A ban list larger than this is not read.
-const MAX_FILE_BYTES: u64 = 32 * 1024 * 1024;
 const ENTRY_VERSION: u32 = 1;
 
 #[derive(Debug, Deserialize, Serialize)]
 struct FileEntry {
     version: u32,
+    #[serde(deserialize_with = "signed_time")]
     ban_created: u64,
+    #[serde(deserialize_with = "signed_time")]
     banned_until: u64,
     address: String,
+}
+
+/// Core's times are signed. A negative one is in the past.
+fn signed_time<'de, D: serde::Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
+    Ok(serde_json::Number::deserialize(input)?.as_u64().unwrap_or(0))
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -36,12 +40,17 @@ pub(crate) struct Bans {
     file: Option<PathBuf>,
     banned: BTreeMap<Subnet, (u64, u64)>,
     discouraged: RollingSet<NetAddr>,
+    /// The last write failed.
+    unsaved: bool,
+}
+
+impl Drop for Bans {
+    fn drop(&mut self) {
+        self.retry_save();
+    }
 }
 
 fn read(path: &Path) -> io::Result<FileFormat> {
-    if std::fs::metadata(path)?.len() > MAX_FILE_BYTES {
-        return Err(io::Error::other("too large"));
-    }
     // An editor's byte order mark must not cost the bans.
     Ok(serde_json::from_str(std::fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?)
 }
@@ -49,7 +58,8 @@ fn read(path: &Path) -> io::Result<FileFormat> {
 impl Bans {
     /// Reads the file; one that cannot be read is replaced by the next write.
     pub(crate) fn load(file: Option<PathBuf>, now: u64) -> Self {
-        let mut bans = Self { file, banned: BTreeMap::new(), discouraged: RollingSet::new(MAX_DISCOURAGED) };
+        let mut bans =
+            Self { file, banned: BTreeMap::new(), discouraged: RollingSet::new(MAX_DISCOURAGED), unsaved: false };
         let Some(path) = bans.file.clone() else { return bans };
         let found = match read(&path) {
             Ok(found) => found,
@@ -71,7 +81,14 @@ impl Bans {
         bans
     }
 
-    fn save(&self) {
+    /// Repeats a write that failed.
+    pub(crate) fn retry_save(&mut self) {
+        if self.unsaved {
+            self.save();
+        }
+    }
+
+    fn save(&mut self) {
         let Some(path) = &self.file else { return };
         let entry = |(subnet, (created, until)): (&Subnet, &(u64, u64))| FileEntry {
             version: ENTRY_VERSION,
@@ -87,7 +104,9 @@ impl Bans {
             file.sync_all()?;
             std::fs::rename(&next, path)
         };
-        if let Err(error) = write() {
+        let written = write();
+        self.unsaved = written.is_err();
+        if let Err(error) = written {
             tracing::warn!("Failed to write the ban list {}: {error}", path.display());
         }
     }
@@ -103,14 +122,18 @@ impl Bans {
         changed
     }
 
-    pub(crate) fn is_banned(&self, address: IpAddr, now: u64) -> bool {
-        self.banned.iter().any(|(net, (_, until))| *until > now && net.contains(address))
+    pub(crate) fn is_banned(&self, address: &NetAddr, now: u64) -> bool {
+        if address.ip().is_none() {
+            // An onion name costs a hash, so it is computed once.
+            return self.banned.get(&Subnet::Hidden(address.host())).is_some_and(|(_, until)| *until > now);
+        }
+        self.banned.iter().any(|(net, (_, until))| *until > now && net.covers(address))
     }
 
     /// False if it was banned already: this subnet, or for a single address any subnet around it.
-    pub(crate) fn ban(&mut self, subnet: Subnet, address: Option<IpAddr>, now: u64, until: u64) -> bool {
+    pub(crate) fn ban(&mut self, subnet: Subnet, address: Option<NetAddr>, now: u64, until: u64) -> bool {
         let already = match address {
-            Some(address) => self.is_banned(address, now),
+            Some(address) => self.is_banned(&address, now),
             None => self.banned.get(&subnet).is_some_and(|(_, until)| *until > now),
         };
         if already {
@@ -131,7 +154,6 @@ impl Bans {
 
     pub(crate) fn clear(&mut self) {
         self.banned.clear();
-        self.discouraged.clear();
         self.save();
     }
 
@@ -154,9 +176,9 @@ impl Bans {
         self.discouraged.contains(&address.without_port())
     }
 
-    /// Either.
+    /// Banned or discouraged.
     pub(crate) fn is_unwelcome(&self, address: &NetAddr, now: u64) -> bool {
-        self.is_discouraged(address) || address.ip().is_some_and(|ip| self.is_banned(ip, now))
+        self.is_discouraged(address) || self.is_banned(address, now)
     }
 }
 
@@ -165,20 +187,45 @@ mod tests {
     use super::*;
 
     #[test]
+    fn clearing_lifts_a_ban_on_tor_and_keeps_discouragement() {
+        let name = "pg6mmjiyjmcrsslvykfwnntlaru7p5svn6y2ymmju6nubxndf4pscryd.onion";
+        let onion = NetAddr::parse(name, 1).unwrap();
+        let mut bans = Bans::load(None, 100);
+        assert!(bans.ban(name.parse().unwrap(), None, 100, 200));
+        assert!(bans.is_unwelcome(&onion, 150) && !bans.is_unwelcome(&onion, 200));
+        bans.discourage(NetAddr::parse(name, 2).unwrap());
+        bans.clear();
+        assert!(!bans.is_banned(&onion, 150) && bans.is_discouraged(&onion));
+    }
+
+    #[test]
+    fn bans_survive_a_failed_write_and_a_negative_time() {
+        let dir = std::env::temp_dir().join(format!("keyless-bans-retry-{}", std::process::id()));
+        let file = dir.join("banlist.json");
+        let mut bans = Bans::load(Some(file.clone()), 100);
+        assert!(bans.ban("10.0.0.0/8".parse().unwrap(), None, 100, 200));
+        std::fs::create_dir(&dir).unwrap();
+        drop(bans);
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("100", "-1")).unwrap();
+        assert_eq!(Bans::load(Some(file), 150).list(150).len(), 1);
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
     fn bans_run_out_and_survive_a_restart() {
         let dir = std::env::temp_dir().join(format!("keyless-bans-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let file = dir.join("banlist.json");
         let mut bans = Bans::load(Some(file.clone()), 100);
         let net: Subnet = "10.0.0.0/8".parse().unwrap();
-        let host: IpAddr = "10.1.2.3".parse().unwrap();
+        let host = NetAddr::parse("10.1.2.3", 1).unwrap();
         assert!(bans.ban(net.clone(), None, 100, 200));
         assert!(!bans.ban(net.clone(), None, 100, 200));
-        assert!(!bans.ban(Subnet::single(host), Some(host), 100, 200));
-        assert!(Bans::load(Some(file.clone()), 150).is_banned(host, 150));
+        assert!(!bans.ban(Subnet::single(host.ip().unwrap()), Some(host), 100, 200));
+        assert!(Bans::load(Some(file.clone()), 150).is_banned(&host, 150));
         std::fs::write(&file, format!("\u{feff}{}", std::fs::read_to_string(&file).unwrap())).unwrap();
         let mut again = Bans::load(Some(file), 150);
-        assert!(again.is_banned(host, 150) && !again.is_banned(host, 200));
+        assert!(again.is_banned(&host, 150) && !again.is_banned(&host, 200));
         assert_eq!(again.list(150).len(), 1);
         assert!(again.list(200).is_empty());
         assert!(!again.unban(&net));

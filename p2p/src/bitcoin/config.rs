@@ -2,7 +2,7 @@
 //!
 //! Owns no defaults of the command line beyond [`Config::new`], which gives Core's.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,6 +41,11 @@ impl Bind {
     pub fn plain(address: SocketAddr) -> Self {
         Self { address, permissions: None, onion: false }
     }
+
+    /// Whether the address and port may be advertised.
+    pub(crate) fn is_public(&self) -> bool {
+        !self.onion && !self.permissions.is_some_and(|granted| granted.has(Permissions::NO_BAN))
+    }
 }
 
 /// Which peers the node looks for by itself.
@@ -75,6 +80,14 @@ pub struct Proxies {
 }
 
 impl Proxies {
+    /// Whether a proxy runs on this host.
+    pub(crate) fn run_on(&self, host: &NetAddr) -> bool {
+        Net::ALL
+            .into_iter()
+            .filter_map(|net| NetAddr::parse(&self.of(net)?.address, 0))
+            .any(|proxy| proxy.without_port() == host.without_port())
+    }
+
     pub fn of(&self, net: Net) -> Option<&Proxy> {
         match net {
             Net::Ipv4 => self.ipv4.as_ref(),
@@ -138,7 +151,7 @@ pub struct Config {
     pub default_port: u16,
     /// `Satoshi:31.99.0(comments)`, with the slashes.
     pub user_agent: String,
-    /// Sockets to open; empty for `-listen=0`. Where a bind has no permissions and is unspecified, failing is an error.
+    /// Sockets to open; empty for `-listen=0`. Failing to open any of them is an error.
     pub binds: Vec<Bind>,
     pub outbound: Outbound,
     /// `-addnode`.
@@ -169,7 +182,7 @@ pub struct Config {
     pub private_broadcast: bool,
     /// `-networkactive`.
     pub network_active: bool,
-    /// Addresses we are reached by: `-externalip`, and services on hidden networks while they are up.
+    /// `-externalip`. Unroutable addresses are ignored.
     pub external: Vec<NetAddr>,
     /// Networks to dial by ourselves (`-onlynet`, and those that have a way out).
     pub reachable: Nets,
@@ -274,12 +287,17 @@ impl Config {
         self.max_connections.saturating_sub(self.max_automatic())
     }
 
+    /// Reads an address in fc00::/8 as CJDNS if that network is reachable.
+    pub(crate) fn classify(&self, address: NetAddr) -> NetAddr {
+        address.as_cjdns(self.reachable.has(Net::Cjdns))
+    }
+
     /// Permissions of a peer from `address`, before those of the bind it came in by.
-    pub(crate) fn whitelisted(&self, address: IpAddr, inbound: bool) -> Permissions {
+    pub(crate) fn whitelisted(&self, address: &NetAddr, inbound: bool) -> Permissions {
         let mut granted = Permissions::NONE;
         for entry in &self.whitelist {
             let applies = if inbound { entry.inbound } else { entry.outbound };
-            if applies && entry.subnet.contains(address) {
+            if applies && entry.subnet.covers(address) {
                 granted = granted | entry.permissions;
             }
         }
@@ -299,5 +317,18 @@ impl Config {
             out = out | Permissions::RELAY;
         }
         out | Permissions::MEMPOOL | Permissions::NO_BAN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_of_a_proxy_is_recognized_on_any_port() {
+        let onion = Some(Proxy { address: "10.0.0.1:9050".to_owned(), randomize: true });
+        let proxies = Proxies { onion, ..Proxies::default() };
+        let found = ["10.0.0.1", "10.0.0.2"].map(|host| proxies.run_on(&NetAddr::parse(host, 1).unwrap()));
+        assert_eq!(found, [true, false]);
     }
 }

@@ -182,6 +182,22 @@ impl NetAddr {
         }
     }
 
+    /// Whether a host can have this address. The 0.0.0.0 of a peer whose name a proxy resolved is not valid.
+    pub fn is_valid(&self) -> bool {
+        match self.ip() {
+            Some(IpAddr::V4(ip)) => !ip.is_unspecified() && !ip.is_broadcast(),
+            Some(IpAddr::V6(ip)) if self.net == Net::Ipv6 => {
+                !ip.is_unspecified() && !matches!(ip.segments(), [0x2001, 0xdb8, ..])
+            }
+            _ => self.is_routable(),
+        }
+    }
+
+    /// Loopback, or in 0.0.0.0/8.
+    pub(crate) fn is_local(&self) -> bool {
+        self.ip().is_some_and(|ip| ip.is_loopback() || (ip.is_ipv4() && self.bytes[0] == 0))
+    }
+
     /// fc00::/8 is cjdns where that network is reachable, else just a private range.
     pub(crate) fn as_cjdns(self, reachable: bool) -> Self {
         let cjdns = reachable && self.net == Net::Ipv6 && self.bytes[0] == 0xfc;

@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::BitOr;
 use std::str::FromStr;
 
+use super::net_addr::{Net, NetAddr};
+
 /// A set of permissions, with Core's bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Permissions(u32);
@@ -104,6 +106,17 @@ impl Subnet {
         matches!(self, Self::Range(range) if range.contains(address))
     }
 
+    /// Matches valid addresses of the subnet's own network. Only a range within fc00::/8 matches CJDNS.
+    pub(crate) fn covers(&self, address: &NetAddr) -> bool {
+        match (self, address.ip()) {
+            (Self::Range(range), Some(ip)) => {
+                range.contains(ip) && address.is_valid() && (address.net() != Net::Cjdns || range.prefix >= 8)
+            }
+            (Self::Hidden(name), None) => *name == address.host(),
+            _ => false,
+        }
+    }
+
     /// The address, if it covers one only.
     pub fn single_address(&self) -> Option<IpAddr> {
         let Self::Range(range) = self else { return None };
@@ -138,14 +151,14 @@ impl FromStr for Subnet {
     fn from_str(text: &str) -> Result<Self, SubnetError> {
         let Some((address, mask)) = text.split_once('/') else {
             if text.ends_with(".onion") || text.ends_with(".b32.i2p") {
-                return Ok(Self::Hidden(text.to_ascii_lowercase()));
+                return NetAddr::parse(text, 0).map(|address| Self::Hidden(address.host())).ok_or(SubnetError);
             }
-            return text.parse().map(Self::single).map_err(|_| SubnetError);
+            return parse_ip(text).map(Self::single);
         };
-        let address: IpAddr = address.parse().map_err(|_| SubnetError)?;
+        let address = parse_ip(address)?;
         let prefix = match mask.parse::<u8>() {
             Ok(prefix) => Some(prefix),
-            Err(_) => match (address, mask.parse::<IpAddr>().map_err(|_| SubnetError)?) {
+            Err(_) => match (address, parse_ip(mask)?) {
                 (IpAddr::V4(_), IpAddr::V4(m)) => contiguous(m.to_bits().leading_ones(), m.to_bits().into(), 32),
                 (IpAddr::V6(_), IpAddr::V6(m)) => contiguous(m.to_bits().leading_ones(), m.to_bits(), 128),
                 _ => None,
@@ -153,6 +166,12 @@ impl FromStr for Subnet {
         };
         prefix.and_then(|prefix| IpRange::new(address, prefix)).map(Self::Range).ok_or(SubnetError)
     }
+}
+
+/// Reads an address with or without brackets. An IPv4-mapped address is IPv4.
+fn parse_ip(text: &str) -> Result<IpAddr, SubnetError> {
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    bare.parse::<IpAddr>().map(|ip| ip.to_canonical()).map_err(|_| SubnetError)
 }
 
 fn contiguous(ones: u32, mask: u128, width: u32) -> Option<u8> {
@@ -262,6 +281,28 @@ mod tests {
             PermissionError::NoPort("127.0.0.1".into())
         );
         assert_eq!(Permissions::ALL.names().len(), 7);
+    }
+
+    #[test]
+    fn a_subnet_covers_only_valid_addresses_of_its_network() {
+        let onion = "pg6mmjiyjmcrsslvykfwnntlaru7p5svn6y2ymmju6nubxndf4pscryd.onion";
+        let hosts = ["0.0.0.0", "1.2.3.4", "::1", "fc00::1", onion];
+        for (text, expected) in [
+            ("0.0.0.0/0", "1.2.3.4"),
+            ("::ffff:1.2.3.0/24", "1.2.3.4"),
+            ("::/0", "::1"),
+            ("[::1]", "::1"),
+            ("fc00::1", "fc00::1"),
+            ("fc00::/8", "fc00::1"),
+            (onion, onion),
+        ] {
+            let subnet: Subnet = text.parse().unwrap();
+            for host in hosts {
+                let address = NetAddr::parse(host, 1).unwrap().as_cjdns(true);
+                assert_eq!(subnet.covers(&address), host == expected, "{text}, {host}");
+            }
+        }
+        assert_eq!("mistyped.onion".parse::<Subnet>(), Err(SubnetError));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! What callers ask through the handle.
 
+use std::net::SocketAddr;
 use std::sync::mpsc::SyncSender;
 
 use super::Owner;
@@ -69,13 +70,14 @@ impl Owner {
     }
 
     fn covered(&self, subnet: &Subnet) -> Vec<PeerId> {
-        self.peers.values().filter(|p| subnet.contains(p.address.ip())).map(|p| p.id).collect()
+        self.peers.values().filter(|p| subnet.covers(&p.target)).map(|p| p.id).collect()
     }
 
     fn ban(&mut self, subnet: Subnet, until: u64, exact: bool) -> bool {
         let now = self.chain.now().as_secs();
         let until = if until == 0 { now + self.config.ban_time.as_secs() } else { until };
-        let address = subnet.single_address().filter(|_| !exact);
+        let address =
+            subnet.single_address().filter(|_| !exact).map(|ip| self.config.classify(SocketAddr::new(ip, 0).into()));
         let banned = self.bans.ban(subnet.clone(), address, now, until);
         if banned {
             self.disconnect(&Whom::Subnet(subnet));

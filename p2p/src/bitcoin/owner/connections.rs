@@ -3,6 +3,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use bitcoin::p2p::ServiceFlags;
+use rand::Rng;
 use tokio::net::TcpStream;
 
 use super::Owner;
@@ -18,8 +20,12 @@ use crate::bitcoin::transport::Opening;
 
 /// Unbroadcast transactions, saved addresses.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-pub(super) const REBROADCAST_INTERVAL: Duration = Duration::from_secs(12 * 60);
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(15 * 60);
+
+/// The time until unbroadcast transactions are announced again. A fixed period would identify their origin.
+pub(super) fn rebroadcast_wait() -> Duration {
+    rand::thread_rng().gen_range(Duration::from_secs(10 * 60)..Duration::from_secs(15 * 60))
+}
 
 /// Who came in.
 pub(super) struct Arrival {
@@ -27,6 +33,7 @@ pub(super) struct Arrival {
     /// Our end, where the socket does not know it.
     pub(super) me: Option<NetAddr>,
     pub(super) onion: bool,
+    /// Those of the bind.
     pub(super) permissions: Permissions,
 }
 
@@ -37,6 +44,8 @@ pub(super) struct Call {
     pub(super) target: Option<NetAddr>,
     /// Our end, where the socket does not know it.
     pub(super) me: Option<NetAddr>,
+    /// What the address book lists for an automatically chosen peer.
+    pub(super) services: ServiceFlags,
     pub(super) kind: ConnectionType,
     pub(super) permissions: Permissions,
     pub(super) onion: bool,
@@ -51,16 +60,16 @@ impl Owner {
     pub(super) fn accept(&mut self, stream: TcpStream, remote: SocketAddr, bind: usize) {
         let bind = self.config.binds.get(bind).cloned();
         let onion = bind.as_ref().is_some_and(|bind| bind.onion);
-        let mut permissions = bind.and_then(|bind| bind.permissions).unwrap_or(Permissions::NONE);
-        if !onion {
-            permissions = permissions | self.config.whitelisted(remote.ip(), true);
-        }
-        let permissions = self.config.resolve_implicit(permissions);
-        self.admit(stream, Arrival { remote: remote.into(), me: None, onion, permissions });
+        let permissions = bind.and_then(|bind| bind.permissions).unwrap_or(Permissions::NONE);
+        let remote = self.config.classify(remote.into());
+        self.admit(stream, Arrival { remote, me: None, onion, permissions });
     }
 
     pub(super) fn admit(&mut self, stream: TcpStream, arrival: Arrival) {
         let Arrival { remote, me, onion, permissions } = arrival;
+        // Every peer of the onion service has Tor's address.
+        let listed = if onion { Permissions::NONE } else { self.config.whitelisted(&remote, true) };
+        let permissions = self.config.resolve_implicit(permissions | listed);
         if !self.active {
             tracing::debug!(
                 target: "net",
@@ -69,8 +78,7 @@ impl Owner {
             return;
         }
         let trusted = permissions.has(Permissions::NO_BAN);
-        let banned = |ip| self.bans.is_banned(ip, self.chain.now().as_secs());
-        if !trusted && remote.ip().is_some_and(banned) {
+        if !trusted && self.bans.is_banned(&remote, self.chain.now().as_secs()) {
             tracing::debug!(target: "net", "connection from {remote} dropped (banned)");
             return;
         }
@@ -91,8 +99,18 @@ impl Owner {
         let opening = if self.config.v2_transport { Opening::Respond } else { Opening::V1 };
         let kind = ConnectionType::Inbound;
         let name = remote.to_string();
-        let call =
-            Call { name, target: Some(remote), me, kind, permissions, onion, discouraged, opening, session: None };
+        let call = Call {
+            name,
+            target: Some(remote),
+            me,
+            services: ServiceFlags::NONE,
+            kind,
+            permissions,
+            onion,
+            discouraged,
+            opening,
+            session: None,
+        };
         self.connect_stream(Stream::Tcp(stream), call);
         tracing::debug!(target: "net", "connection from {remote} accepted");
     }
@@ -102,7 +120,7 @@ impl Owner {
         self.next_id += 1;
         let bound = call.me.or_else(|| stream.local().map(NetAddr::from));
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let target = call.target.unwrap_or(nowhere.into());
+        let target = self.config.classify(call.target.unwrap_or(nowhere.into()));
         let config = SocketConfig {
             magic: self.config.magic,
             opening: call.opening,
@@ -125,7 +143,8 @@ impl Owner {
             opening: call.opening,
         };
         let now = self.chain.now();
-        let peer = Peer::new(new, link, now);
+        let mut peer = Peer::new(new, link, now);
+        peer.book_services = call.services;
         tracing::debug!(target: "net", "Added connection {}", peer.log());
         self.peers.insert(id, Box::new(peer));
         self.with_peer(id, |owner, peer| owner.service(peer));
@@ -193,13 +212,14 @@ impl Owner {
         let now = self.chain.now();
         self.bans.sweep(now.as_secs());
         if self.dials.next_rebroadcast <= self.last_sweep {
-            self.dials.next_rebroadcast = self.last_sweep + REBROADCAST_INTERVAL;
+            self.dials.next_rebroadcast = self.last_sweep + rebroadcast_wait();
             self.announce_unbroadcast();
         }
         self.retry_privately();
         if self.dials.next_save <= self.last_sweep {
             self.dials.next_save = self.last_sweep + SAVE_INTERVAL;
             self.chain.book_save();
+            self.bans.retry_save();
         }
     }
 
@@ -221,6 +241,10 @@ impl Owner {
     }
 
     pub(super) fn disconnect_host(&mut self, address: &NetAddr) {
+        // Peers whose names a proxy resolved share one invalid address.
+        if !address.is_valid() {
+            return;
+        }
         let host = address.without_port();
         let same: Vec<_> =
             self.peers.values().filter(|peer| peer.target.without_port() == host).map(|peer| peer.id).collect();
@@ -243,5 +267,16 @@ impl Owner {
                 self.with_peer(id, |_, peer| Err(super::gone(format!("Network not active, {}", peer.disconnecting()))));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn rebroadcasts_are_spread_between_ten_and_fifteen_minutes() {
+        let minutes: BTreeSet<u64> = (0..1_000).map(|_| super::rebroadcast_wait().as_secs() / 60).collect();
+        assert_eq!(minutes, BTreeSet::from([10, 11, 12, 13, 14]));
     }
 }

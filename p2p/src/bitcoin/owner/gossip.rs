@@ -1,23 +1,21 @@
 //! `addr`, `addrv2`, `getaddr`: addresses of other nodes, taken slowly and passed on to few.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bitcoin::p2p::ServiceFlags;
 use rand::Rng;
 use rand::seq::SliceRandom;
 
+use super::advertise::Audience;
 use super::handshake::misbehaving;
-use super::report::LOCAL_MANUAL;
 use super::service::random_wait;
 use super::{Owner, Step, gone};
 use crate::bitcoin::chain::AddressSource;
 use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::message;
-use crate::bitcoin::net_addr::{Gossip, Net, NetAddr, is_routable};
+use crate::bitcoin::net_addr::{Gossip, NetAddr};
 use crate::bitcoin::peer::Peer;
 use crate::bitcoin::permissions::Permissions;
 
@@ -263,38 +261,19 @@ impl Owner {
         }
     }
 
-    /// Core's `mapLocalHost`: where we may be reached, by what we were told and by what was found out.
+    /// Where we may be reached, with scores.
     pub(super) fn own_addresses(&self) -> Vec<(NetAddr, u32)> {
-        let told = self.config.external.iter().map(|address| (*address, LOCAL_MANUAL));
-        let found = self.chain.own_addresses().into_iter().filter(|(own, _)| !self.config.external.contains(own));
-        told.chain(found).collect()
+        self.own.all(&self.chain.own_addresses())
     }
 
-    /// Core's `GetLocalAddrForPeer`: what we tell this peer to reach us by.
     fn address_for(&self, peer: &Peer) -> Option<NetAddr> {
-        let theirs = if peer.onion { Net::Onion } else { peer.target.net() };
-        // Not to tie an address of a network that hides us to one that does not.
-        let hides = |net: Net| matches!(net, Net::Onion | Net::I2p | Net::Cjdns);
-        let tellable = |own: &NetAddr| own.net() == theirs || !(hides(own.net()) || hides(theirs));
-        let own = self.own_addresses().into_iter().filter(|(own, _)| tellable(own));
-        let known = own.min_by_key(|(own, score)| (own.net() != theirs, Reverse(*score))).map(|(own, _)| own);
-        let listening_port = self.listening.first().map(SocketAddr::port)?;
-        // What the peer sees us as may be right: of an outbound connection without the port, which is a random one.
-        let seen = peer.address_of_us.filter(|seen| {
-            self.config.discover
-                && peer.target.is_routable()
-                && is_routable(seen.ip())
-                && self.config.reachable.has(NetAddr::from(*seen).net())
-        });
-        let guess = seen.map(|seen| {
-            let port = if peer.is_inbound() { seen.port() } else { known.map_or(listening_port, |own| own.port()) };
-            NetAddr::from(SocketAddr::new(seen.ip(), port))
-        });
-        let known = known.filter(NetAddr::is_routable);
-        match (known, guess) {
-            (Some(known), Some(guess)) => Some(if rand::random() { guess } else { known }),
-            (known, guess) => known.or(guess),
-        }
+        let audience = Audience {
+            address: peer.target,
+            inbound: peer.is_inbound(),
+            onion: peer.onion,
+            sees_us_as: peer.address_of_us,
+        };
+        self.own.choose(&self.chain.own_addresses(), audience, &self.config, &mut rand::thread_rng())
     }
 }
 

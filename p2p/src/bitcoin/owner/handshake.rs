@@ -68,7 +68,8 @@ impl Owner {
     /// Core's `PushNodeVersion`.
     pub(super) fn send_version(&mut self, peer: &mut Peer) {
         let tip = self.chain.tip();
-        let them = Some(peer.address).filter(|address| is_routable(address.ip()));
+        let them =
+            Some(peer.address).filter(|address| is_routable(address.ip()) && !self.config.proxies.run_on(&peer.target));
         let version = if peer.is_private() {
             private::version(peer.nonce)
         } else {
@@ -83,7 +84,8 @@ impl Owner {
                 relay: !self.rejects_txs(peer),
             }
         };
-        self.send(peer, "version", version.encode(0));
+        let their_services = if peer.is_private() { 0 } else { peer.book_services.to_u64() };
+        self.send(peer, "version", version.encode(their_services));
         tracing::debug!(
             target: "net",
             "send version message: version={}, blocks={}, txrelay={}, peer={}",
@@ -134,6 +136,9 @@ impl Owner {
             return Err(Halt::Gone);
         }
         if peer.is_inbound() {
+            if let Some(dialed) = theirs.receiver {
+                self.own.vote(dialed.into(), &self.chain.own_addresses());
+            }
             self.send_version(peer);
         }
         self.take_version(peer, &theirs, services, version);
@@ -198,8 +203,10 @@ impl Owner {
             tracing::debug!(target: "net", "ignoring redundant verack message from peer={}", peer.id);
             return Ok(());
         }
+        let mapped =
+            self.chain.mapped_as(&peer.target).map(|number| format!(", mapped_as={number}")).unwrap_or_default();
         let text = format!(
-            "New {} peer connected: transport: {}, version: {}, {}",
+            "New {} peer connected: transport: {}, version: {}, {}{mapped}",
             peer.kind.name(),
             peer.transport.name(),
             peer.version,
@@ -259,6 +266,10 @@ impl Owner {
         let leave = |what: &str| Err(gone(format!("{what}, {}", peer.disconnecting())));
         if peer.ready {
             return leave("sendtxrcncl received after verack");
+        }
+        // Hanging up would reveal `-txreconciliation` on an anonymous connection.
+        if peer.is_private() {
+            return Ok(());
         }
         if self.rejects_txs(peer) {
             return leave("sendtxrcncl received to which we indicated no tx relay");

@@ -6,7 +6,6 @@ use tokio::sync::mpsc;
 
 use super::Owner;
 use super::connections::Arrival;
-use super::report::LOCAL_MANUAL;
 use crate::bitcoin::config::{Config, Proxy};
 use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::i2p::{self, Own, Session, Way};
@@ -75,12 +74,10 @@ impl Owner {
 
     /// Core's `AddLocal` and `RemoveLocal`.
     pub(super) fn reached_by(&mut self, address: NetAddr, up: bool) {
-        self.config.external.retain(|own| *own != address);
         if !up {
-            tracing::info!("RemoveLocal({address})");
+            self.own.remove(address);
         } else if self.config.reachable.has(address.net()) {
-            tracing::info!("AddLocal({address},{LOCAL_MANUAL})");
-            self.config.external.push(address);
+            self.own.add(address);
         }
     }
 }

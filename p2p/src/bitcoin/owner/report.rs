@@ -11,8 +11,6 @@ use crate::bitcoin::peer::Peer;
 const TIMEFRAME: Duration = Duration::from_secs(24 * 60 * 60);
 /// Kept free for new blocks: one full block for each block interval left.
 const MAX_BLOCK_BYTES: u64 = 4_000_000;
-/// Score of an address that the operator named.
-pub(super) const LOCAL_MANUAL: u32 = 4;
 
 /// Bytes sent in the running day.
 #[derive(Debug, Default)]
@@ -105,8 +103,6 @@ impl Owner {
     }
 
     pub(super) fn info(&self) -> NetworkInfo {
-        let listens = !self.listening.is_empty();
-        let own = if listens { self.own_addresses() } else { Vec::new() };
         NetworkInfo {
             user_agent: self.config.user_agent.clone(),
             protocol_version: PROTOCOL_VERSION,
@@ -117,7 +113,7 @@ impl Owner {
             connections: self.counts(),
             reachable: self.config.reachable,
             proxies: self.config.proxies.clone(),
-            local_addresses: own,
+            local_addresses: self.own_addresses(),
         }
     }
 
