@@ -186,23 +186,24 @@ impl Downloads {
 
     /// Whether the peer is late by now. `interval` is the time between blocks.
     pub(crate) fn late(&mut self, peer: PeerId, now: Duration, interval: Duration) -> Option<Late> {
-        let others = self.peers.values().filter(|p| !p.blocks.is_empty()).count().saturating_sub(1);
         let entry = self.peers.get(&peer)?;
         if entry.stalling_since.is_some_and(|since| since + self.stalling_timeout < now) {
             self.stalling_timeout = (self.stalling_timeout * 2).min(STALLING_TIMEOUT_MAX);
             return Some(Late::Stalling(self.stalling_timeout));
         }
+        let first = entry.blocks.front().filter(|_| now > entry.since + interval)?;
+        let others = self.peers.values().filter(|p| !p.blocks.is_empty()).count().saturating_sub(1);
         let allowed = interval + interval / 2 * u32::try_from(others).unwrap_or(u32::MAX);
-        let first = entry.blocks.front()?;
         (now > entry.since + allowed).then_some(Late::Timeout(first.hash))
     }
 
-    /// A block arrived and moved the tip: Core lets the stalling timeout sink back. True if it changed.
+    /// A block arrived and moved the tip: Core lets the stalling timeout sink back. The new timeout, if it changed.
     pub(crate) fn relax(&mut self) -> Option<Duration> {
         if self.stalling_timeout == STALLING_TIMEOUT_DEFAULT {
             return None;
         }
-        self.stalling_timeout = self.stalling_timeout.mul_f64(0.85).max(STALLING_TIMEOUT_DEFAULT);
+        self.stalling_timeout =
+            Duration::from_secs(self.stalling_timeout.as_secs() * 85 / 100).max(STALLING_TIMEOUT_DEFAULT);
         Some(self.stalling_timeout)
     }
 }
@@ -250,6 +251,12 @@ mod tests {
         assert_eq!(downloads.late(1, T(12), T(600)), None);
         assert_eq!(downloads.late(1, T(13), T(600)), Some(Late::Stalling(T(4))));
         assert_eq!(downloads.pick(1, &missing, 4).staller, None, "a peer does not wait for itself");
+    }
+
+    #[test]
+    fn the_stalling_timeout_sinks_in_whole_seconds() {
+        let mut downloads = Downloads { stalling_timeout: T(8), ..Downloads::default() };
+        assert_eq!(std::iter::from_fn(|| downloads.relax()).collect::<Vec<_>>(), [6, 5, 4, 3, 2].map(T));
     }
 
     #[test]

@@ -8,8 +8,9 @@ use bitcoin::p2p::message_blockdata::{GetHeadersMessage, Inventory};
 
 use super::handshake::misbehaving;
 use super::headers::{deserves_punishment, no_work, reference};
+use super::work::work_of_blocks;
 use super::{Owner, Step, gone};
-use crate::bitcoin::chain::{BlockOutcome, BlockRef, HeaderInfo};
+use crate::bitcoin::chain::{BlockOutcome, BlockRef, HeaderInfo, MUTATED_BLOCK};
 use crate::bitcoin::connection::PeerId;
 use crate::bitcoin::message::{self, MAX_HEADERS, MessageError};
 use crate::bitcoin::peer::Peer;
@@ -23,18 +24,16 @@ const GETBLOCKS_LIMIT: usize = 500;
 const MAX_SOURCES: usize = 4_096;
 /// Core's `STALE_RELAY_AGE_LIMIT`.
 const STALE_RELAY_AGE_SECS: u64 = 30 * 24 * 60 * 60;
+/// The same limit in blocks' worth of work.
+const STALE_RELAY_BLOCKS: u32 = 30 * 144;
 /// Core's `HISTORICAL_BLOCK_AGE`.
 const HISTORICAL_AGE_SECS: u64 = 7 * 24 * 60 * 60;
 /// Core's `NODE_NETWORK_LIMITED_MIN_BLOCKS`, and two for races.
 const LIMITED_BLOCKS: u32 = 288 + 2;
-/// Verdicts that say the data is not what the header commits to.
-const MUTATED: [&str; 5] = [
-    "bad-txnmrklroot",
-    "bad-txns-duplicate",
-    "bad-witness-nonce-size",
-    "bad-witness-merkle-match",
-    "unexpected-witness",
-];
+/// Blocks that a pruning node names in answer to `getblocks`: those it must keep, less an hour's.
+const PRUNED_GETBLOCKS_DEPTH: u32 = 288 - 6;
+/// Bytes of one entry of a `headers` message.
+const HEADERS_ENTRY_BYTES: usize = 81;
 
 /// Who sent the blocks that are stored but not yet judged: beside the best chain, or waiting for others.
 #[derive(Default)]
@@ -87,16 +86,15 @@ impl Owner {
         tracing::debug!(target: "net", "received block {hash} peer={}", peer.id);
         let parent = self.chain.header(&header.prev_blockhash);
         // Work is claimed by the target; without the proof it counts for nothing.
-        let proven = header.validate_pow(header.target()).is_ok();
+        let proven = self.chain.has_valid_proof_of_work(&[header]);
         let enough_work =
-            proven && parent.as_ref().is_some_and(|info| info.chain_work + header.work() >= self.anti_dos_work());
+            proven && parent.as_ref().is_some_and(|info| info.chain_work + header.work() >= self.chain.anti_dos_work());
         let requested = self.downloads.is_requested(&hash);
-        self.end_request(&hash, Some(peer.id));
         let outcome = self.process_block(peer, hash, payload, requested, enough_work, false);
         if let Some(text) = outcome.malformed {
             return Err(super::Halt::Malformed(text));
         }
-        self.judge_block(peer, &outcome, parent.is_some());
+        self.judge_block(peer, &outcome);
         Ok(())
     }
 
@@ -110,9 +108,18 @@ impl Owner {
         enough_work: bool,
         compact: bool,
     ) -> BlockOutcome {
-        let outcome = self.chain.accept_block(raw, requested, enough_work);
+        let outcome = self.relay_and_accept(raw, requested, enough_work);
+        // Bytes that are no block must not restart the sender's download timers.
+        if outcome.malformed.is_some() {
+            return outcome;
+        }
+        self.end_request(&hash, Some(peer.id));
+        if outcome.verdict.is_some() {
+            // A refusal is also reported by hash, and must not fall on the sender of another copy.
+            self.block_sources.take(&hash);
+        }
         if outcome.new {
-            if outcome.verdict.is_none() {
+            if outcome.verdict.is_none() && !outcome.valid {
                 self.block_sources.note(hash, peer.id, compact);
             }
             peer.last_block = self.chain.now();
@@ -125,8 +132,40 @@ impl Owner {
         outcome
     }
 
+    /// A block on top of the tip goes to high-bandwidth peers once it is stored, before its scripts are checked (BIP152).
+    fn relay_and_accept(&mut self, raw: &[u8], requested: bool, enough_work: bool) -> BlockOutcome {
+        let awaited =
+            self.peers.values().any(|other| other.high_bandwidth_from) && !self.chain.is_initial_block_download();
+        let parent = awaited
+            .then(|| self.chain.tip())
+            .filter(|tip| message::block_header(raw).is_some_and(|header| header.prev_blockhash == tip.hash));
+        let mut new = false;
+        if let Some(parent) = parent
+            && let Some(stored) = self.chain.store_block(raw, requested, enough_work)
+        {
+            if stored.verdict.is_some() || stored.malformed.is_some() {
+                return stored;
+            }
+            new = stored.new;
+            if new {
+                self.announce_new_block(stored.hash, parent.height.saturating_add(1));
+            }
+        }
+        let mut outcome = self.chain.accept_block(raw, requested, enough_work);
+        outcome.new |= new;
+        outcome
+    }
+
     pub(super) fn block_connected(&mut self, hash: &BlockHash) {
-        self.block_sources.take(hash);
+        let source = self.block_sources.take(hash);
+        if let Some((source, _)) =
+            source.filter(|_| self.downloads.total() == 0 && !self.chain.is_initial_block_download())
+        {
+            self.with_peer(source, |owner, peer| {
+                owner.prefer_announcer(peer);
+                Ok(())
+            });
+        }
         if let Some(timeout) = self.downloads.relax() {
             tracing::debug!(
                 target: "net",
@@ -135,10 +174,9 @@ impl Owner {
         }
     }
 
-    fn judge_block(&self, peer: &mut Peer, outcome: &BlockOutcome, connects: bool) {
+    fn judge_block(&self, peer: &mut Peer, outcome: &BlockOutcome) {
         let Some(reason) = &outcome.verdict else { return };
-        if connects && MUTATED.contains(&reason.as_str()) {
-            tracing::debug!(target: "validation", "Block mutated: {reason}, {}", outcome.detail);
+        if reason == MUTATED_BLOCK {
             tracing::debug!(target: "net", "Received mutated block from peer={}", peer.id);
             misbehaving(peer, "mutated block");
         } else if deserves_punishment(peer, reason, outcome.punish) {
@@ -170,11 +208,10 @@ impl Owner {
         let best = self.chain.best_header();
         let Some(best) = self.chain.header(&best.hash) else { return false };
         let age = u64::from(best.header.time).saturating_sub(u64::from(info.header.time));
-        let blocks = u64::from(best.height.saturating_sub(info.height));
         info.validated
             && !info.failed
             && age < STALE_RELAY_AGE_SECS
-            && blocks * self.block_interval().as_secs() < STALE_RELAY_AGE_SECS
+            && best.chain_work < info.chain_work + work_of_blocks(&best.header, STALE_RELAY_BLOCKS)
     }
 
     /// Core's `ProcessGetBlockData`.
@@ -188,12 +225,12 @@ impl Owner {
             );
             return Ok(());
         }
-        self.check_upload(peer, &info)?;
+        self.check_upload(peer, &info, matches!(item, Inventory::Unknown { .. }))?;
         let tip = self.chain.tip();
-        let services = self.services();
-        let limited = services.has(ServiceFlags::NETWORK_LIMITED)
-            && !services.has(ServiceFlags::NETWORK)
-            && tip.height.saturating_sub(info.height) > LIMITED_BLOCKS;
+        let limited = tip.height.saturating_sub(info.height) > LIMITED_BLOCKS && {
+            let services = self.services();
+            services.has(ServiceFlags::NETWORK_LIMITED) && !services.has(ServiceFlags::NETWORK)
+        };
         if limited && !peer.has(Permissions::NO_BAN) {
             return Err(gone(format!(
                 "Ignore block request below NODE_NETWORK_LIMITED threshold, {}",
@@ -206,6 +243,7 @@ impl Owner {
         match item {
             Inventory::Unknown { .. } => {
                 self.serve_filtered_block(peer, &hash);
+                self.after_block(peer, hash, tip.hash);
                 return Ok(());
             }
             Inventory::CompactBlock(_) if self.worth_compacting(&info, tip.height) => {
@@ -217,12 +255,16 @@ impl Owner {
             }
             _ => {}
         }
-        let block = self.chain.read_block(&hash).and_then(|raw| match item {
-            Inventory::Block(_) => message::block_without_witness(&raw),
-            _ => Some(raw),
-        });
+        let block = match item {
+            Inventory::Block(_) => self.chain.read_block_without_witness(&hash),
+            _ => self.chain.read_block(&hash),
+        };
         let Some(block) = block else {
-            return Err(gone(format!("Cannot load block from disk, {}", peer.disconnecting())));
+            if self.chain.header(&hash).is_some_and(|info| !info.have_data) {
+                return Err(gone(format!("Block {hash} was pruned meanwhile, {}", peer.disconnecting())));
+            }
+            tracing::error!("Cannot load block from disk, {}", peer.disconnecting());
+            return Err(super::Halt::Gone);
         };
         self.send(peer, "block", block);
         self.after_block(peer, hash, tip.hash);
@@ -242,12 +284,17 @@ impl Owner {
         }
     }
 
-    fn check_upload(&mut self, peer: &Peer, info: &HeaderInfo) -> Step {
+    /// At the upload target, neither old blocks nor filtered ones are served.
+    fn check_upload(&mut self, peer: &Peer, info: &HeaderInfo, filtered: bool) -> Step {
+        if peer.has(Permissions::DOWNLOAD)
+            || !self.uploads.reached(self.config.max_upload_bytes, true, self.chain.now())
+        {
+            return Ok(());
+        }
         let best = self.chain.best_header();
         let newest = self.chain.header(&best.hash).map_or(0, |info| u64::from(info.header.time));
         let historical = newest.saturating_sub(u64::from(info.header.time)) > HISTORICAL_AGE_SECS;
-        let spent = self.uploads.reached(self.config.max_upload_bytes, true, self.chain.now());
-        if spent && historical && !peer.has(Permissions::DOWNLOAD) {
+        if historical || filtered {
             return Err(gone(format!("historical block serving limit reached, {}", peer.disconnecting())));
         }
         Ok(())
@@ -268,16 +315,20 @@ impl Owner {
             "getblocks {} to {} limit {GETBLOCKS_LIMIT} from peer={}",
             found.first().map_or(-1, |block| i64::from(block.height)), stop_name(&ask.stop_hash), peer.id
         );
-        let kept = self.chain.prune_height();
-        for (count, block) in found.iter().enumerate() {
-            if block.hash == ask.stop_hash || block.height < kept {
-                break;
-            }
-            peer.announce_by_inv.push(block.hash);
-            if count + 1 == GETBLOCKS_LIMIT {
-                peer.continuation = Some(block.hash);
-            }
+        // A fixed depth: the real prune height would identify this node across networks.
+        let pruning = self.chain.is_pruning();
+        let lowest = if pruning { self.chain.tip().height.saturating_sub(PRUNED_GETBLOCKS_DEPTH - 1) } else { 0 };
+        let stored = |block: &BlockRef| !pruning || self.chain.header(&block.hash).is_some_and(|info| info.have_data);
+        let items: Vec<Inventory> = found
+            .iter()
+            .take_while(|block| block.hash != ask.stop_hash && block.height >= lowest && stored(block))
+            .map(|block| Inventory::Block(block.hash))
+            .collect();
+        if items.len() == GETBLOCKS_LIMIT {
+            peer.continuation = found.last().map(|block| block.hash);
         }
+        // Sent at once, so that the answer counts against the send buffer.
+        self.send_inventory(peer, "inv", &items);
         Ok(())
     }
 
@@ -306,7 +357,7 @@ impl Owner {
             self.send(peer, "headers", message::encode_headers(&[]));
             return Ok(());
         }
-        let headers = if ask.locator_hashes.is_empty() {
+        let (answer, last) = if ask.locator_hashes.is_empty() {
             let Some(info) = self.chain.header(&ask.stop_hash) else { return Ok(()) };
             if !self.may_serve(&info) {
                 tracing::debug!(
@@ -316,24 +367,17 @@ impl Owner {
                 );
                 return Ok(());
             }
-            vec![info.header]
+            (message::encode_headers(&[info.header]), Some(ask.stop_hash))
         } else {
-            self.chain.headers_after(&ask.locator_hashes, &ask.stop_hash, MAX_HEADERS)
+            self.chain.headers_payload(&ask.locator_hashes, &ask.stop_hash, MAX_HEADERS)
         };
-        tracing::debug!(
-            target: "net",
-            "getheaders {} to {} from peer={}",
-            self.first_height(&headers), stop_name(&ask.stop_hash), peer.id
-        );
-        let last = headers.last().map_or(self.chain.tip().hash, |header| header.block_hash());
+        let last = last.unwrap_or_else(|| self.chain.tip().hash);
         peer.best_header_sent = self.chain.header(&last).map(|info| reference(last, &info));
-        self.send(peer, "headers", message::encode_headers(&headers));
+        let count = (answer.len() / HEADERS_ENTRY_BYTES) as i64;
+        let first = peer.best_header_sent.filter(|_| count > 0).map_or(-1, |last| i64::from(last.height) + 1 - count);
+        tracing::debug!(target: "net", "getheaders {first} to {} from peer={}", stop_name(&ask.stop_hash), peer.id);
+        self.send(peer, "headers", answer);
         Ok(())
-    }
-
-    fn first_height(&self, headers: &[bitcoin::block::Header]) -> i64 {
-        let first = headers.first().and_then(|header| self.chain.header(&header.block_hash()));
-        first.map_or(-1, |info| i64::from(info.height))
     }
 
     /// Whether the peer's best chain is one to follow.

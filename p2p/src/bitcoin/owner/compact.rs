@@ -78,8 +78,8 @@ impl Owner {
         if self.fast_announced.is_some_and(|(announced, _)| height <= announced) {
             return;
         }
+        let Some(info) = self.chain.header(&hash).filter(|info| !info.failed) else { return };
         self.fast_announced = Some((height, hash));
-        let Some(info) = self.chain.header(&hash) else { return };
         let parent = info.header.prev_blockhash;
         let ids: Vec<PeerId> = self.peers.keys().copied().collect();
         let mut payload = None;
@@ -165,9 +165,9 @@ impl Owner {
             return Ok(());
         };
         // Work is claimed by the target; without the proof it counts for nothing.
-        let proven = header.validate_pow(header.target()).is_ok();
-        if !proven && parent.chain_work < self.anti_dos_work()
-            || proven && parent.chain_work + header.work() < self.anti_dos_work()
+        let proven = self.chain.has_valid_proof_of_work(&[header]);
+        if !proven && parent.chain_work < self.chain.anti_dos_work()
+            || proven && parent.chain_work + header.work() < self.chain.anti_dos_work()
         {
             tracing::debug!(target: "net", "Ignoring low-work compact block from peer {}", peer.id);
             return Ok(());
@@ -340,10 +340,7 @@ impl Owner {
 
     /// A rebuilt block counts as asked for: it is near the tip and has more work.
     fn take_compact(&mut self, peer: &mut Peer, hash: BlockHash, raw: &[u8]) {
-        let outcome = self.process_block(peer, hash, raw, true, true, true);
-        if outcome.new && outcome.verdict.is_none() {
-            self.end_request(&hash, None);
-        }
+        self.process_block(peer, hash, raw, true, true, true);
     }
 
     pub(super) fn on_get_block_transactions(&mut self, peer: &mut Peer, payload: &[u8]) -> Step {

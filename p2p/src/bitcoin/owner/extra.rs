@@ -126,7 +126,7 @@ impl Owner {
             return;
         }
         let mut youngest: Vec<(PeerId, Duration)> =
-            self.peers.values().filter(|peer| peer.kind == kind).map(|peer| (peer.id, peer.last_block)).collect();
+            self.standing(kind).map(|peer| (peer.id, peer.last_block)).collect();
         youngest.sort_unstable_by_key(|(id, _)| std::cmp::Reverse(*id));
         let chosen = match youngest.as_slice() {
             [first, second, ..] if first.1 > second.1 => second.0,
@@ -157,9 +157,8 @@ impl Owner {
         if self.standing(kind).count() <= self.config.max_full_relay() {
             return;
         }
-        let candidates = self.peers.values().filter(|peer| {
-            peer.kind == kind && !peer.chain_sync.protect && self.kept_on(counted_net(&peer.target)) > 1
-        });
+        let candidates =
+            self.standing(kind).filter(|peer| !peer.chain_sync.protect && self.kept_on(counted_net(&peer.target)) > 1);
         let chosen = candidates.min_by_key(|peer| (peer.last_block_announcement.as_secs(), std::cmp::Reverse(peer.id)));
         let Some(chosen) = chosen.map(|peer| peer.id) else { return };
         let in_flight = self.downloads.count(chosen);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bitcoin::BlockHash;
 use bitcoin::p2p::message_blockdata::Inventory;
 
-use super::headers::{HEADERS_RESPONSE_TIME, reference};
+use super::headers::{HEADERS_RESPONSE_TIME, awaits_headers, reference};
 use super::{Owner, Step};
 use crate::bitcoin::chain::{BlockRef, HeaderRef, Snapshot, TxRef};
 use crate::bitcoin::downloads::{Late, MAX_IN_FLIGHT, WINDOW};
@@ -39,6 +39,9 @@ impl Owner {
         let time = u64::from(info.header.time);
         let close = time > now.as_secs().saturating_sub(DAY);
         if !close && (self.syncing > 0 || !self.syncs_from(peer)) {
+            return;
+        }
+        if awaits_headers(peer, now) {
             return;
         }
         // From the block before the best header, so that an answer is never empty and tells what the peer has.
@@ -171,16 +174,25 @@ impl Owner {
             return;
         }
         let wanted = self.downloads.total() + MAX_IN_FLIGHT + 1;
-        let missing = self.chain.missing_blocks(&best.hash, u32::MAX, wanted);
+        // Resume where the last search found a gap, so that a long side branch is not walked again for each block.
+        let resume = peer.first_missing.filter(|block| {
+            self.chain.active_hash(block.height) != Some(block.hash)
+                && self.chain.ancestor(&best.hash, block.height) == Some(block.hash)
+        });
+        let mut missing = match resume {
+            Some(block) => self.chain.missing_from(block.height, &best.hash, wanted),
+            None => self.chain.missing_blocks(&best.hash, u32::MAX, wanted),
+        };
+        peer.first_missing = missing.first().copied();
         // Below the first missing block all is here, though perhaps not connected: a branch of more than a window's length
         // becomes active only when it is complete.
         let base = missing.first().map_or(best.height, |first| first.height.saturating_sub(1));
         peer.last_common = Some(base);
-        let reachable: Vec<_> = missing
-            .into_iter()
-            .filter(|block| !peer.is_limited() || best.height.saturating_sub(block.height) < LIMITED_BLOCKS)
-            .collect();
-        let pick = self.downloads.pick(peer.id, &reachable, base.saturating_add(WINDOW));
+        let lowest_kept = best.height.saturating_sub(LIMITED_BLOCKS - 1);
+        if peer.is_limited() && base.saturating_add(1) < lowest_kept {
+            missing = self.chain.missing_from(lowest_kept, &best.hash, wanted);
+        }
+        let pick = self.downloads.pick(peer.id, &missing, base.saturating_add(WINDOW));
         self.request_picked(peer, &pick.blocks);
         let staller = pick.staller.filter(|_| self.downloads.count(peer.id) == 0);
         if let Some(staller) = staller.filter(|staller| self.downloads.stalls(*staller, now)) {
@@ -228,6 +240,9 @@ impl Owner {
         let Some(peer) = self.peers.get(&id) else { return Err(FetchError::NoPeer) };
         if !peer.can_serve_witnesses() {
             return Err(FetchError::PreSegwit);
+        }
+        if !peer.ready || self.chain.is_loading_blocks() {
+            return Err(FetchError::Failed);
         }
         self.end_request(&hash, None);
         let block = BlockRef { hash, height: info.height };

@@ -7,7 +7,7 @@ use bitcoin::p2p::message_blockdata::Inventory;
 use bitcoin::{BlockHash, Work};
 
 use super::handshake::misbehaving;
-use super::{Owner, Step, gone, no_stop};
+use super::{Halt, Owner, Step, no_stop};
 use crate::bitcoin::chain::{HeaderInfo, HeaderRef};
 use crate::bitcoin::connection::ConnectionType;
 use crate::bitcoin::downloads::{MAX_IN_FLIGHT, WINDOW};
@@ -17,8 +17,6 @@ use crate::bitcoin::permissions::Permissions;
 
 /// Core's `HEADERS_RESPONSE_TIME`.
 pub(super) const HEADERS_RESPONSE_TIME: Duration = Duration::from_secs(120);
-/// Blocks of work below the tip from which forks are taken.
-const FORK_DEPTH: u32 = 144;
 /// Core's `MAX_OUTBOUND_PEERS_TO_PROTECT_FROM_DISCONNECT`.
 const MAX_PROTECTED: usize = 4;
 /// A tip younger than this many block intervals: fetch new blocks at once.
@@ -46,27 +44,10 @@ impl Owner {
         self.chain.header(&tip.hash).map_or_else(no_work, |info| info.chain_work)
     }
 
-    /// Work that a chain of headers needs before it is stored.
-    pub(super) fn anti_dos_work(&self) -> Work {
-        let tip = self.chain.tip();
-        let near_tip = self.chain.header(&tip.hash).map_or_else(no_work, |info| {
-            let mut left = info.chain_work;
-            for _ in 0..FORK_DEPTH {
-                let proof = info.header.work();
-                if left <= proof {
-                    return no_work();
-                }
-                left = left - proof;
-            }
-            left
-        });
-        near_tip.max(self.chain.minimum_chain_work())
-    }
-
     /// Core's `MaybeSendGetHeaders`: not while an earlier one may still be answered.
     pub(super) fn ask_headers(&mut self, peer: &mut Peer, locator: Vec<BlockHash>) -> bool {
         let now = self.chain.now();
-        if now.saturating_sub(peer.last_getheaders) <= HEADERS_RESPONSE_TIME && peer.last_getheaders != Duration::ZERO {
+        if awaits_headers(peer, now) {
             return false;
         }
         peer.last_getheaders = now;
@@ -92,7 +73,7 @@ impl Owner {
             peer.last_getheaders = Duration::ZERO;
             return Ok(());
         }
-        if headers.iter().any(|header| header.validate_pow(header.target()).is_err()) {
+        if !self.chain.has_valid_proof_of_work(&headers) {
             misbehaving(peer, "header with invalid proof of work");
             return Ok(());
         }
@@ -131,23 +112,23 @@ impl Owner {
     /// Feeds a running low-work sync. `None`: there is nothing to process.
     fn continue_low_work(&mut self, peer: &mut Peer, headers: &[Header], full: bool) -> Option<Ready> {
         let low_work = peer.low_work.as_mut()?;
-        low_work.height += headers.len() as u64;
         let step = low_work.sync.process(headers, full);
         let Some(step) = step else {
             peer.low_work = None;
             return None;
         };
+        if !step.success {
+            // What came does not fit the sync: it is judged like any other headers.
+            peer.low_work = None;
+            return Some(Ready { headers: headers.to_vec(), validated: false });
+        }
+        low_work.height = low_work.sync.presync_height().map_or(low_work.height + headers.len() as u64, u64::from);
         peer.last_getheaders = Duration::ZERO;
         match step.more {
             Some(locator) => {
                 self.ask_headers(peer, locator);
             }
             None => peer.low_work = None,
-        }
-        if !step.success {
-            // What came does not fit the sync: it is judged like any other headers.
-            peer.low_work = None;
-            return Some(Ready { headers: headers.to_vec(), validated: false });
         }
         (!step.ready.is_empty()).then_some(Ready { headers: step.ready, validated: true })
     }
@@ -157,7 +138,7 @@ impl Owner {
         let height = u64::from(start.height) + headers.len() as u64;
         if full {
             let hash = start.header.block_hash();
-            if let Some(sync) = self.chain.low_work_sync(&hash, self.anti_dos_work(), peer.id) {
+            if let Some(sync) = self.chain.low_work_sync(&hash, self.chain.anti_dos_work(), peer.id) {
                 peer.low_work = Some(LowWork { sync, height: u64::from(start.height) });
                 self.continue_low_work(peer, headers, full);
             }
@@ -191,7 +172,7 @@ impl Owner {
             }
         }
         let total = headers.iter().fold(start.chain_work, |work, header| work + header.work());
-        total >= self.anti_dos_work()
+        total >= self.chain.anti_dos_work()
     }
 
     fn take_headers(&mut self, peer: &mut Peer, headers: &[Header], new: bool, full: bool) -> Step {
@@ -199,6 +180,13 @@ impl Owner {
             Ok(last) => last,
             Err(error) if error.unconnecting => return Ok(()),
             Err(error) => {
+                if error.reason == "duplicate-invalid" && !peer.is_inbound() {
+                    tracing::warn!(
+                        "Outbound peer={} sent a header that this node has marked invalid. If all peers do so, the block \
+                         database may be damaged: restart with -reindex.",
+                        peer.id
+                    );
+                }
                 if deserves_punishment(peer, &error.reason, error.punish) {
                     misbehaving(peer, "invalid header received");
                 } else {
@@ -239,7 +227,8 @@ impl Owner {
         let best = peer.best_known.map(|header| header.chain_work);
         let too_little = best.is_some_and(|work| work < self.chain.minimum_chain_work());
         if !more && too_little && peer.is_outbound_or_block_relay() && self.chain.is_initial_block_download() {
-            return Err(gone(format!("outbound peer headers chain has insufficient work, {}", peer.disconnecting())));
+            tracing::info!("outbound peer headers chain has insufficient work, {}", peer.disconnecting());
+            return Err(Halt::Gone);
         }
         if peer.kind == ConnectionType::OutboundFullRelay
             && !peer.chain_sync.protect
@@ -322,6 +311,11 @@ struct Ready {
     headers: Vec<Header>,
     /// Their work is known to suffice.
     validated: bool,
+}
+
+/// Whether our last `getheaders` to the peer may still be answered.
+pub(super) fn awaits_headers(peer: &Peer, now: Duration) -> bool {
+    peer.last_getheaders != Duration::ZERO && now.saturating_sub(peer.last_getheaders) <= HEADERS_RESPONSE_TIME
 }
 
 /// Inbound peers may follow a chain that we know to be invalid; peers of our choice may not.
