@@ -6,10 +6,13 @@
 //! `keyless-bench node [--short]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
 //! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`,
+//! `keyless-bench peers [ROW...] [reading] [not-reading]`,
+//! `keyless-bench sync [--keep DIR] [--grow] [--runs N] [small-20000] [small-200000] [full-200] [pruned] [unpruned]`,
 //! `keyless-bench scale [--embedded] [--keep DIR] [--grow] [transactions] [addresses] [coins] [SIZE...]`
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ceremonies;
+mod chain;
 mod compare;
 mod console;
 mod cpu;
@@ -21,9 +24,11 @@ mod losses;
 mod many_wallets;
 mod node;
 mod payments;
+mod peers;
 mod replication;
 mod scale;
 mod stats;
+mod sync;
 mod wallet;
 
 use std::process::ExitCode;
@@ -40,6 +45,9 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench replication [--short]\n       \
                      keyless-bench console [--unspent] [COUNT]\n       \
                      keyless-bench node [--short]\n       \
+                     keyless-bench peers [ROW...] [reading] [not-reading]\n       \
+                     keyless-bench sync [--keep DIR] [--grow] [--runs N] [small-20000] [small-200000] [full-200] \
+                     [pruned] [unpruned]\n       \
                      keyless-bench many-wallets [--short]\n       \
                      keyless-bench payments [COUNT] [bech32|bech32m]\n       \
                      keyless-bench scale [--embedded] [--keep DIR] [--grow] [transactions] [addresses] [coins] [SIZE...]\n       \
@@ -69,6 +77,8 @@ fn main() -> ExitCode {
         Some((&"ceremonies", rest)) => ceremonies_command(rest),
         Some((&"compare", rest)) => compare_command(rest),
         Some((&"scale", rest)) => scale_command(rest),
+        Some((&"peers", rest)) => peers_command(rest),
+        Some((&"sync", rest)) => sync_command(rest),
         Some((&"payments", rest)) => payments_command(rest),
         Some((&"console", ["--unspent", rest @ ..])) => console_command(rest, true),
         Some((&"console", rest)) => console_command(rest, false),
@@ -153,11 +163,29 @@ fn compare_command(args: &[&str]) -> ExitCode {
 fn scale_command(args: &[&str]) -> ExitCode {
     match scale::Plan::parse(args) {
         Ok(plan) => beside_bitcoind(|bitcoind| scale::run(&plan, bitcoind)),
-        Err(why) => {
-            eprintln!("error: {why}");
-            usage()
-        }
+        Err(why) => usage_error(&why),
     }
+}
+
+fn sync_command(args: &[&str]) -> ExitCode {
+    match sync::Plan::parse(args) {
+        Ok(plan) => beside_bitcoind(|bitcoind| sync::run(&plan, bitcoind)),
+        Err(why) => usage_error(&why),
+    }
+}
+
+fn peers_command(args: &[&str]) -> ExitCode {
+    let plan = match peers::Plan::parse(args) {
+        Ok(plan) => plan,
+        Err(why) => return usage_error(&why),
+    };
+    println!("{}", machine());
+    if peers::run(&plan) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn usage_error(why: &str) -> ExitCode {
+    eprintln!("error: {why}");
+    usage()
 }
 
 fn beside_bitcoind(run: impl FnOnce(&compare::Bitcoind) -> bool) -> ExitCode {

@@ -182,7 +182,7 @@ fn throughput(node: &Daemon, method: &str, params: &Value, secs: u64) -> f64 {
 }
 
 /// Of an even number the mean of the two in the middle.
-fn median(mut values: Vec<f64>) -> f64 {
+pub fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
 }
@@ -233,6 +233,10 @@ impl std::fmt::Display for Aim {
     }
 }
 
+pub fn verdict(is_met: bool) -> &'static str {
+    if is_met { "met" } else { "MISSED" }
+}
+
 /// The table; counts what was missed.
 #[derive(Default)]
 struct Table {
@@ -248,7 +252,7 @@ impl Table {
 
     fn row(&mut self, what: &str, [keyless, core]: [f64; 2], unit: &str, aim: Aim) {
         let ratio = keyless / core;
-        let verdict = if aim.is_met(ratio) { "met" } else { "MISSED" };
+        let verdict = verdict(aim.is_met(ratio));
         println!("| {what} | {keyless:.3} {unit} | {core:.3} {unit} | {ratio:.2} | {aim} | {verdict} |");
         if !aim.is_met(ratio) {
             self.missed.push(what.to_owned());
@@ -259,7 +263,7 @@ impl Table {
 const KINDS: [Kind; 2] = [Kind::Keyless, Kind::Core];
 
 /// Places in [`KINDS`], another one first in every second run: who comes first finds another machine.
-fn order(run: usize) -> [usize; 2] {
+pub fn order(run: usize) -> [usize; 2] {
     if run.is_multiple_of(2) { [0, 1] } else { [1, 0] }
 }
 
