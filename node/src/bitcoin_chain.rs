@@ -12,7 +12,9 @@ use bitcoin::hashes::Hash;
 use bitcoin::p2p::ServiceFlags;
 use bitcoin::{BlockHash, Txid, Work, Wtxid};
 use keyless_kernel::chain::{BlockInfo, BlockVerdict, BlockVerdictKind};
+use keyless_kernel::mempool::MempoolListing;
 use keyless_kernel::{Kernel, KernelError};
+use keyless_p2p::bitcoin::chain::TxSummary;
 use keyless_p2p::bitcoin::{
     BlockOutcome, BlockRef, Chain, HeaderInfo, HeaderRef, HeadersError, LowWorkStep, LowWorkSync, MempoolTx, Snapshot,
     TxRef,
@@ -72,6 +74,42 @@ fn no_work() -> Work {
     Work::from_be_bytes([0; 32])
 }
 
+fn limit(max: usize) -> u32 {
+    u32::try_from(max).unwrap_or(u32::MAX)
+}
+
+fn block_refs(blocks: Vec<(u32, BlockHash)>) -> Vec<BlockRef> {
+    blocks.into_iter().map(|(height, hash)| BlockRef { hash, height }).collect()
+}
+
+fn summary(listing: MempoolListing) -> TxSummary {
+    TxSummary { txid: listing.txid, wtxid: listing.wtxid, fee_sat: listing.fee.to_sat(), vsize: listing.vsize }
+}
+
+fn block_outcome(raw: &[u8], result: Result<keyless_kernel::BlockOutcome, KernelError>) -> BlockOutcome {
+    let header = raw.get(..80).and_then(|bytes| deserialize::<Header>(bytes).ok());
+    let hash = header.map_or_else(BlockHash::all_zeros, |header| header.block_hash());
+    match result {
+        Ok(outcome) => {
+            let valid = outcome.verdict.as_ref().is_some_and(|verdict| verdict.kind == BlockVerdictKind::Valid);
+            let refused = outcome.verdict.filter(|verdict| verdict.kind != BlockVerdictKind::Valid);
+            let punish = refused.as_ref().is_some_and(|verdict| punishable(verdict.kind));
+            let detail = refused.as_ref().map(|verdict| verdict.debug.clone()).unwrap_or_default();
+            let verdict = refused.map(|verdict: BlockVerdict| verdict.reason);
+            BlockOutcome { hash, new: outcome.new, valid, malformed: None, verdict, detail, punish }
+        }
+        Err(error) => BlockOutcome {
+            hash,
+            new: false,
+            valid: false,
+            malformed: Some(exception(&error)),
+            verdict: Some(error.to_string()),
+            detail: String::new(),
+            punish: false,
+        },
+    }
+}
+
 impl Chain for KernelChain {
     fn now(&self) -> Duration {
         self.kernel.precise_time()
@@ -79,6 +117,10 @@ impl Chain for KernelChain {
 
     fn peers_connected(&self, count: usize) {
         self.kernel.set_peer_count(u32::try_from(count).unwrap_or(u32::MAX));
+    }
+
+    fn network_failed(&self) {
+        or_empty(self.kernel.abort("The thread that serves Bitcoin peers has failed."));
     }
 
     fn tip(&self) -> BlockRef {
@@ -114,16 +156,27 @@ impl Chain for KernelChain {
     }
 
     fn headers_after(&self, locator: &[BlockHash], stop: &BlockHash, max: usize) -> Vec<Header> {
-        or_empty(self.kernel.headers_after(locator, stop, u32::try_from(max).unwrap_or(u32::MAX)))
+        or_empty(self.kernel.headers_after(locator, stop, limit(max)))
     }
 
     fn block_hashes_after(&self, locator: &[BlockHash], stop: &BlockHash, max: usize) -> Vec<BlockRef> {
-        let headers = self.headers_after(locator, stop, max);
-        let Some(first) = headers.first().and_then(|header| self.header(&header.block_hash())) else {
-            return Vec::new();
-        };
-        let heights = first.height..;
-        headers.iter().zip(heights).map(|(header, height)| BlockRef { hash: header.block_hash(), height }).collect()
+        block_refs(or_empty(self.kernel.hashes_after(locator, stop, limit(max))))
+    }
+
+    fn headers_payload(&self, locator: &[BlockHash], stop: &BlockHash, max: usize) -> (Vec<u8>, Option<BlockHash>) {
+        self.kernel.headers_payload(locator, stop, limit(max)).unwrap_or_else(|_| (vec![0], None))
+    }
+
+    fn known_headers(&self, hashes: &[BlockHash]) -> Vec<bool> {
+        self.kernel.known_headers(hashes).unwrap_or_else(|_| vec![false; hashes.len()])
+    }
+
+    fn has_valid_proof_of_work(&self, headers: &[Header]) -> bool {
+        or_empty(self.kernel.has_valid_proof_of_work(headers))
+    }
+
+    fn anti_dos_work(&self) -> Work {
+        self.kernel.anti_dos_work().unwrap_or_else(|_| no_work())
     }
 
     fn low_work_sync(&self, start: &BlockHash, minimum_work: Work, peer: u64) -> Option<Box<dyn LowWorkSync>> {
@@ -147,38 +200,11 @@ impl Chain for KernelChain {
     }
 
     fn accept_block(&self, raw: &[u8], requested: bool, min_pow_checked: bool) -> BlockOutcome {
-        let hash = raw.get(..80).and_then(|bytes| deserialize::<Header>(bytes).ok()).map(|header| header.block_hash());
-        let Some(hash) = hash else {
-            let verdict = Some("block header is malformed".to_owned());
-            return BlockOutcome {
-                hash: BlockHash::all_zeros(),
-                new: false,
-                valid: false,
-                malformed: None,
-                verdict,
-                detail: String::new(),
-                punish: true,
-            };
-        };
-        match self.kernel.process_block(raw, requested, min_pow_checked) {
-            Ok(outcome) => {
-                let valid = outcome.verdict.as_ref().is_some_and(|verdict| verdict.kind == BlockVerdictKind::Valid);
-                let refused = outcome.verdict.filter(|verdict| verdict.kind != BlockVerdictKind::Valid);
-                let punish = refused.as_ref().is_some_and(|verdict| punishable(verdict.kind));
-                let detail = refused.as_ref().map(|verdict| verdict.debug.clone()).unwrap_or_default();
-                let verdict = refused.map(|verdict: BlockVerdict| verdict.reason);
-                BlockOutcome { hash, new: outcome.new, valid, malformed: None, verdict, detail, punish }
-            }
-            Err(error) => BlockOutcome {
-                hash,
-                new: false,
-                valid: false,
-                malformed: Some(exception(&error)),
-                verdict: Some(error.to_string()),
-                detail: String::new(),
-                punish: false,
-            },
-        }
+        block_outcome(raw, self.kernel.receive_block(raw, requested, min_pow_checked))
+    }
+
+    fn store_block(&self, raw: &[u8], requested: bool, min_pow_checked: bool) -> Option<BlockOutcome> {
+        Some(block_outcome(raw, self.kernel.store_block(raw, requested, min_pow_checked)))
     }
 
     fn ancestor(&self, of: &BlockHash, height: u32) -> Option<BlockHash> {
@@ -186,23 +212,17 @@ impl Chain for KernelChain {
     }
 
     fn is_loading_blocks(&self) -> bool {
-        self.kernel.chain_state().map_or(true, |state| state.loading_blocks)
+        self.kernel.chain_flags().map_or(true, |flags| flags.loading_blocks)
     }
 
     fn missing_blocks(&self, to: &BlockHash, window: u32, max: usize) -> Vec<BlockRef> {
         let Some(fork) = or_empty(self.kernel.fork_point(to)) else { return Vec::new() };
-        let Some(target) = or_empty(self.kernel.block_info(to)) else { return Vec::new() };
-        if target.failed {
-            return Vec::new();
-        }
-        let highest = fork.height.saturating_add(window);
-        let missing = self.missing_from(fork.height.saturating_add(1), to, max);
-        missing.into_iter().take_while(|block| block.height <= highest).collect()
+        let (from, through) = (fork.height.saturating_add(1), fork.height.saturating_add(window));
+        block_refs(or_empty(self.kernel.missing_between(to, from, through, limit(max))))
     }
 
     fn missing_from(&self, from: u32, to: &BlockHash, max: usize) -> Vec<BlockRef> {
-        let missing = or_empty(self.kernel.missing_blocks(to, from, u32::try_from(max).unwrap_or(u32::MAX)));
-        missing.into_iter().map(|(height, hash)| BlockRef { hash, height }).collect()
+        block_refs(or_empty(self.kernel.missing_blocks(to, from, limit(max))))
     }
 
     fn snapshot(&self) -> Option<Snapshot> {
@@ -212,11 +232,15 @@ impl Chain for KernelChain {
     }
 
     fn services(&self) -> ServiceFlags {
-        self.kernel.chain_state().map_or(ServiceFlags::NONE, |state| ServiceFlags::from(state.services))
+        self.kernel.chain_services().map_or(ServiceFlags::NONE, ServiceFlags::from)
     }
 
     fn read_block(&self, hash: &BlockHash) -> Option<Vec<u8>> {
-        or_empty(self.kernel.read_block_bytes(hash))
+        or_empty(self.kernel.block_payload(hash, true))
+    }
+
+    fn read_block_without_witness(&self, hash: &BlockHash) -> Option<Vec<u8>> {
+        or_empty(self.kernel.block_payload(hash, false))
     }
 
     fn is_initial_block_download(&self) -> bool {
@@ -224,7 +248,11 @@ impl Chain for KernelChain {
     }
 
     fn minimum_chain_work(&self) -> Work {
-        self.kernel.chain_state().map_or_else(|_| no_work(), |state| state.minimum_work)
+        self.kernel.chain_flags().map_or_else(|_| no_work(), |flags| flags.minimum_work)
+    }
+
+    fn is_pruning(&self) -> bool {
+        self.kernel.chain_flags().is_ok_and(|flags| flags.pruned)
     }
 
     fn prune_height(&self) -> u32 {
@@ -247,7 +275,24 @@ impl Chain for KernelChain {
     }
 
     fn has_transaction(&self, tx: TxRef) -> bool {
-        self.transaction(tx).is_some()
+        self.transaction_summary(tx).is_some()
+    }
+
+    fn transaction_for_peer(&self, tx: TxRef, before_sequence: u64, witness: bool) -> Option<(Txid, Vec<u8>)> {
+        or_empty(self.kernel.relay_payload(relay::name(&tx), before_sequence, witness))
+    }
+
+    fn transaction_summary(&self, tx: TxRef) -> Option<TxSummary> {
+        or_empty(self.kernel.mempool_listing(relay::name(&tx))).map(summary)
+    }
+
+    fn mempool_summaries(&self) -> Vec<TxSummary> {
+        or_empty(self.kernel.mempool_list()).into_iter().map(summary).collect()
+    }
+
+    fn best_to_announce(&self, wtxids: &[Wtxid], max: usize) -> (Vec<TxSummary>, Vec<Wtxid>) {
+        let (best, gone) = or_empty(self.kernel.mempool_best(wtxids, limit(max)));
+        (best.into_iter().map(summary).collect(), gone)
     }
 
     fn mempool_ids(&self) -> Vec<(Txid, Wtxid)> {
@@ -285,5 +330,9 @@ impl LowWorkSync for KernelHeadersSync {
         let step = self.sync.process(headers, full).ok()?;
         let more = if step.request_more { Some(self.sync.locator().ok()?) } else { None };
         Some(LowWorkStep { ready: step.ready, success: step.success, more })
+    }
+
+    fn presync_height(&self) -> Option<u32> {
+        self.sync.presync_height().ok()
     }
 }

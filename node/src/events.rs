@@ -98,6 +98,9 @@ impl Notifications for Events {
             Notification::BlockConnected { hash, height, block, background: false } => {
                 self.block_connected(height, hash, block);
             }
+            Notification::BlockConnected { hash, background: true, .. } => {
+                self.tell_network(ChainEvent::BlockConnected { hash });
+            }
             Notification::BlockDisconnected { hash, height, block } => {
                 self.publish(|publisher| {
                     if let Some(block) = decoded(height, &block) {

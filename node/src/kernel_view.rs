@@ -193,7 +193,9 @@ impl ChainView for KernelView {
         let is_stored =
             |height: &u32| self.active_hash(*height).and_then(|hash| info(&hash)).is_some_and(|block| block.have_data);
         let tip = self.tip().height;
-        Some((missing.height..tip).rev().take_while(is_stored).last().unwrap_or(tip))
+        // The background sync ends at the snapshot's base, so the blocks above it need no visit.
+        let top = or_empty(self.kernel.historical_range()).map_or(tip, |range| tip.min(range.base.0 + 1));
+        Some((missing.height..top).rev().take_while(is_stored).last().unwrap_or(top))
     }
 
     fn script_asm(&self, script: &Script) -> String {

@@ -48,18 +48,26 @@ uint64_t ChainServices(const ChainstateManager& chainman) EXCLUSIVE_LOCKS_REQUIR
 {
     uint64_t services{NODE_NETWORK_LIMITED | NODE_WITNESS};
     if (!chainman.m_blockman.IsPruneMode() && !chainman.HistoricalChainstate()) services |= NODE_NETWORK;
-    if (gArgs.GetBoolArg("-peerblockfilters", DEFAULT_PEERBLOCKFILTERS)) services |= NODE_COMPACT_FILTERS;
-    if (gArgs.GetBoolArg("-peerbloomfilters", DEFAULT_PEERBLOOMFILTERS)) services |= NODE_BLOOM;
+    static const bool block_filters{gArgs.GetBoolArg("-peerblockfilters", DEFAULT_PEERBLOCKFILTERS)};
+    static const bool bloom_filters{gArgs.GetBoolArg("-peerbloomfilters", DEFAULT_PEERBLOOMFILTERS)};
+    if (block_filters) services |= NODE_COMPACT_FILTERS;
+    if (bloom_filters) services |= NODE_BLOOM;
     return services;
 }
 
-std::vector<uint256> HashList(kl_in list)
+/** The active chain after the locator's fork, or after genesis, up to and including `stop`. */
+std::vector<const CBlockIndex*> BlocksAfter(const Call& call, kl_in locator, kl_in stop, uint32_t max) EXCLUSIVE_LOCKS_REQUIRED(::cs_main)
 {
-    const auto view{View(list)};
-    if (view.size() % uint256::size() != 0) throw Refused{"a list of hashes has a multiple of 32 bytes"};
-    std::vector<uint256> hashes;
-    for (size_t at{0}; at < view.size(); at += uint256::size()) hashes.emplace_back(view.subspan(at, uint256::size()));
-    return hashes;
+    const Chainstate& chainstate{call.chainman().ActiveChainstate()};
+    const CBlockIndex* const last{Lookup(call.chainman(), stop)};
+    const CBlockIndex* const shared{chainstate.FindForkInGlobalIndex(CBlockLocator{HashList(locator)})};
+    std::vector<const CBlockIndex*> blocks;
+    if (!shared) return blocks;
+    for (int height{shared->nHeight + 1}; height <= chainstate.m_chain.Height() && blocks.size() < max; ++height) {
+        blocks.push_back(chainstate.m_chain[height]);
+        if (blocks.back() == last) break;
+    }
+    return blocks;
 }
 
 } // namespace
@@ -136,7 +144,7 @@ kl_buf kl_fork_point(kl_in hash)
         LOCK(cs_main);
         const CChain& active{call.chainman().ActiveChain()};
         const CBlockIndex* const index{Lookup(call.chainman(), hash)};
-        WriteOptionalInfo(out, index ? active.FindFork(*index) : nullptr, active);
+        WriteOptionalInfo(out, index && active.Tip() ? LastCommonAncestor(index, active.Tip()) : nullptr, active);
     });
 }
 
@@ -157,25 +165,60 @@ kl_buf kl_headers_after(kl_in locator, kl_in stop, uint32_t max)
 {
     return Answer([&](Writer& out) {
         const Call call;
-        const uint256 last{Hash(stop)};
-        const std::vector<uint256> entries{HashList(locator)};
         LOCK(cs_main);
-        const Chainstate& chainstate{call.chainman().ActiveChainstate()};
-        const CBlockIndex* index{entries.empty() ? Lookup(call.chainman(), stop) : nullptr};
-        if (!entries.empty()) index = chainstate.m_chain.Next(*chainstate.FindForkInGlobalIndex(CBlockLocator{std::vector<uint256>{entries}}));
-        Writer headers;
-        uint32_t count{0};
-        for (; index && count < max; ++count) {
-            headers.consensus(index->GetBlockHeader());
-            const bool end{entries.empty() || index->GetBlockHash() == last};
-            index = end ? nullptr : chainstate.m_chain.Next(*index);
+        std::vector<const CBlockIndex*> blocks;
+        if (locator.len != 0) {
+            blocks = BlocksAfter(call, locator, stop, max);
+        } else if (const CBlockIndex* const only{Lookup(call.chainman(), stop)}; only && max > 0) {
+            blocks.push_back(only);
         }
-        out.u32(count);
-        out.raw(headers.view());
+        out.u32(static_cast<uint32_t>(blocks.size()));
+        for (const CBlockIndex* const block : blocks) out.consensus(block->GetBlockHeader());
     });
 }
 
-kl_buf kl_missing_blocks(kl_in target, uint32_t from, uint32_t max)
+kl_buf kl_headers_payload(kl_in locator, kl_in stop, uint32_t max)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        LOCK(cs_main);
+        const auto blocks{BlocksAfter(call, locator, stop, max)};
+        // Each header is followed by a transaction count of zero.
+        std::vector<std::pair<CBlockHeader, uint8_t>> headers;
+        headers.reserve(blocks.size());
+        for (const CBlockIndex* const block : blocks) headers.emplace_back(block->GetBlockHeader(), uint8_t{0});
+        out.consensus(headers);
+        out.boolean(!blocks.empty());
+        if (!blocks.empty()) out.hash(blocks.back()->GetBlockHash());
+    });
+}
+
+kl_buf kl_hashes_after(kl_in locator, kl_in stop, uint32_t max)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        LOCK(cs_main);
+        const auto blocks{BlocksAfter(call, locator, stop, max)};
+        out.u32(static_cast<uint32_t>(blocks.size()));
+        for (const CBlockIndex* const block : blocks) {
+            out.u32(static_cast<uint32_t>(block->nHeight));
+            out.hash(block->GetBlockHash());
+        }
+    });
+}
+
+kl_buf kl_known_headers(kl_in hashes)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const auto list{HashList(hashes)};
+        out.u32(static_cast<uint32_t>(list.size()));
+        LOCK(cs_main);
+        for (const uint256& hash : list) out.boolean(call.chainman().m_blockman.LookupBlockIndex(hash) != nullptr);
+    });
+}
+
+kl_buf kl_missing_blocks(kl_in target, uint32_t from, uint32_t through, uint32_t max)
 {
     return Answer([&](Writer& out) {
         const Call call;
@@ -184,12 +227,19 @@ kl_buf kl_missing_blocks(kl_in target, uint32_t from, uint32_t max)
         Writer blocks;
         uint32_t count{0};
         if (index && !(index->nStatus & BLOCK_FAILED_VALID)) {
-            for (int64_t height{from}; height <= index->nHeight && count < max; ++height) {
-                const CBlockIndex* const block{index->GetAncestor(static_cast<int>(height))};
-                if (block->nStatus & BLOCK_HAVE_DATA) continue;
-                blocks.u32(static_cast<uint32_t>(height));
-                blocks.hash(block->GetBlockHash());
-                ++count;
+            // One search from the distant target for each run, and parent links within it.
+            constexpr int64_t RUN_BLOCKS{64};
+            const int64_t last{std::min<int64_t>(through, index->nHeight)};
+            for (int64_t first{from}; first <= last && count < max; first += RUN_BLOCKS) {
+                std::vector<const CBlockIndex*> missing;
+                const CBlockIndex* block{index->GetAncestor(static_cast<int>(std::min(first + RUN_BLOCKS - 1, last)))};
+                for (; block && block->nHeight >= first; block = block->pprev) {
+                    if (!(block->nStatus & BLOCK_HAVE_DATA)) missing.push_back(block);
+                }
+                for (; !missing.empty() && count < max; missing.pop_back(), ++count) {
+                    blocks.u32(static_cast<uint32_t>(missing.back()->nHeight));
+                    blocks.hash(missing.back()->GetBlockHash());
+                }
             }
         }
         out.u32(count);
@@ -229,6 +279,36 @@ kl_buf kl_chain_state()
         if (height) out.u32(static_cast<uint32_t>(*height + 1));
         out.u64(ChainServices(chainman));
         out.boolean(chainman.m_blockman.LoadingBlocks());
+    });
+}
+
+kl_buf kl_chain_flags()
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const ChainstateManager& chainman{call.chainman()};
+        out.boolean(chainman.IsInitialBlockDownload());
+        out.boolean(chainman.m_blockman.LoadingBlocks());
+        out.boolean(chainman.m_blockman.IsPruneMode());
+        WriteWork(out, chainman.MinimumChainWork());
+    });
+}
+
+kl_buf kl_chain_services()
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        LOCK(cs_main);
+        out.u64(ChainServices(call.chainman()));
+    });
+}
+
+kl_buf kl_anti_dos_work()
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        LOCK(cs_main);
+        WriteWork(out, AntiDosWork(call.chainman()));
     });
 }
 

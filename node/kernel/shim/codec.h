@@ -75,9 +75,11 @@ public:
     template <typename T>
     void consensus(const T& value)
     {
-        DataStream stream;
-        stream << value;
-        bytes(std::span<const std::byte>{stream});
+        const size_t start{m_bytes.size()};
+        u32(0);
+        VectorWriter{m_bytes, m_bytes.size()} << value;
+        const auto length{static_cast<uint32_t>(m_bytes.size() - start - sizeof(uint32_t))};
+        std::memcpy(m_bytes.data() + start, &length, sizeof(length));
     }
 
     std::span<const uint8_t> view() const { return m_bytes; }
@@ -142,6 +144,15 @@ inline uint256 Hash(kl_in in)
 {
     if (in.len != uint256::size()) throw Refused{"a hash has 32 bytes"};
     return uint256{View(in)};
+}
+
+inline std::vector<uint256> HashList(kl_in list)
+{
+    const auto view{View(list)};
+    if (view.size() % uint256::size() != 0) throw Refused{"a list of hashes has a multiple of 32 bytes"};
+    std::vector<uint256> hashes;
+    for (size_t at{0}; at < view.size(); at += uint256::size()) hashes.emplace_back(view.subspan(at, uint256::size()));
+    return hashes;
 }
 
 /** Decodes the whole of `in` into `value` (a formatter such as TX_WITH_WITNESS). */

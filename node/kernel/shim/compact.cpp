@@ -58,23 +58,6 @@ bool SegwitAfter(const Call& call, const CBlockHeader& header)
     return parent && DeploymentActiveAfter(parent, call.chainman(), Consensus::DEPLOYMENT_SEGWIT);
 }
 
-/** A stored block; nullptr if it is not there (any more). */
-std::shared_ptr<const CBlock> Stored(const Call& call, const uint256& hash)
-{
-    const NewestBlock newest{RelayNewestBlock()};
-    if (newest.block && newest.block->GetHash() == hash) return newest.block;
-    node::BlockManager& blockman{call.chainman().m_blockman};
-    FlatFilePos position;
-    {
-        LOCK(cs_main);
-        const CBlockIndex* const index{blockman.LookupBlockIndex(hash)};
-        if (!index || !(index->nStatus & BLOCK_HAVE_DATA)) return nullptr;
-        position = index->GetBlockPos();
-    }
-    auto block{std::make_shared<CBlock>()};
-    return blockman.ReadBlock(*block, position, hash) ? block : nullptr;
-}
-
 } // namespace
 
 //! The `cmpctblock` payload of a stored block.
@@ -88,7 +71,7 @@ kl_buf kl_compact_make(kl_in hash)
             out.boolean(true);
             return out.consensus(*newest.compact);
         }
-        const auto block{Stored(call, id)};
+        const auto block{StoredBlock(call, id)};
         out.boolean(block != nullptr);
         if (block) out.consensus(CBlockHeaderAndShortTxIDs{*block, FastRandomContext().rand64()});
     });
@@ -197,7 +180,7 @@ kl_buf kl_compact_answer(kl_in payload)
         const Call call;
         BlockTransactionsRequest request;
         SpanReader{View(payload)} >> request;
-        const auto block{Stored(call, request.blockhash)};
+        const auto block{StoredBlock(call, request.blockhash)};
         if (!block) return out.u8(0);
         BlockTransactions answer{request};
         for (size_t i{0}; i < request.indexes.size(); ++i) {

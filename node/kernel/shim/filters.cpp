@@ -1,4 +1,5 @@
 // What light clients ask: block filters (BIP157) and bloom filters (BIP37).
+#include "relay.h"
 #include "state.h"
 
 #include <blockfilter.h>
@@ -84,8 +85,10 @@ kl_buf kl_filter_checkpoints(kl_in stop)
         BlockFilterIndex* const index{GetBlockFilterIndex(BlockFilterType::BASIC)};
         bool found{last && index};
         std::vector<uint256> headers(found ? static_cast<size_t>(last->nHeight / CHECKPOINT_INTERVAL) : 0);
-        for (size_t i{0}; found && i < headers.size(); ++i) {
-            found = index->LookupFilterHeader(last->GetAncestor(static_cast<int>(i + 1) * CHECKPOINT_INTERVAL), headers[i]);
+        const CBlockIndex* checkpoint{last};
+        for (size_t number{headers.size()}; found && number > 0; --number) {
+            checkpoint = checkpoint->GetAncestor(static_cast<int>(number) * CHECKPOINT_INTERVAL);
+            found = index->LookupFilterHeader(checkpoint, headers[number - 1]);
         }
         out.boolean(found);
         if (!found) return;
@@ -150,19 +153,17 @@ kl_buf kl_bloom_block(int64_t peer, kl_in hash)
 {
     return Answer([&](Writer& out) {
         const Call call;
-        node::BlockManager& blockman{call.chainman().m_blockman};
-        const CBlockIndex* const index{Index(call, hash)};
-        CBlock block;
-        const bool read{index && blockman.ReadBlock(block, *index)};
         Filters& filters{TheFilters()};
+        if (!WITH_LOCK(filters.mutex, return filters.of_peer.contains(peer))) return out.boolean(false);
+        const auto block{StoredBlock(call, Hash(hash))};
         LOCK(filters.mutex);
         const auto found{filters.of_peer.find(peer)};
-        const bool matches{read && found != filters.of_peer.end()};
+        const bool matches{block && found != filters.of_peer.end()};
         out.boolean(matches);
         if (!matches) return;
-        const CMerkleBlock merkle{block, *found->second};
+        const CMerkleBlock merkle{*block, *found->second};
         out.consensus(merkle);
         out.u32(static_cast<uint32_t>(merkle.vMatchedTxn.size()));
-        for (const auto& [position, txid] : merkle.vMatchedTxn) out.consensus(TX_NO_WITNESS(*block.vtx[position]));
+        for (const auto& [position, txid] : merkle.vMatchedTxn) out.consensus(TX_NO_WITNESS(*block->vtx[position]));
     });
 }

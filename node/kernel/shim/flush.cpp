@@ -18,7 +18,7 @@ using namespace std::chrono_literals;
 
 constexpr auto LOOK{500ms};
 constexpr auto QUIET{2s};
-//! How long new blocks can postpone a flush. During the initial download Core's own interval applies.
+//! How long new blocks can postpone a flush.
 constexpr auto LONGEST_FLUSH_DELAY{60s};
 
 //! The first and the last move of the tip since the last flush. Only the scheduler's thread uses it.
@@ -33,11 +33,15 @@ void FlushIfSettled()
     if (!g_moves) return;
     try {
         const Call call;
+        // The first sync keeps its coins in -dbcache, as does the one behind a snapshot: Core's own rules flush them.
+        if (call.chainman().IsInitialBlockDownload()) return;
         const auto now{SteadyClock::now()};
-        const bool overdue{now - g_moves->first >= LONGEST_FLUSH_DELAY && !call.chainman().IsInitialBlockDownload()};
+        const bool overdue{now - g_moves->first >= LONGEST_FLUSH_DELAY};
         if (now - g_moves->last < QUIET && !overdue) return;
         g_moves.reset();
-        FlushChainstates(call.chainman());
+        LOCK(cs_main);
+        Chainstate& active{call.chainman().ActiveChainstate()};
+        if (active.CanFlushToDisk()) active.ForceFlushStateToDisk(/*wipe_cache=*/false);
     } catch (const NotRunning&) {
         // Not loaded yet, or stopping, which flushes.
     }

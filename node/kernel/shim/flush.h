@@ -13,7 +13,7 @@ void FlushChainstates(ChainstateManager& chainman);
 /** The tip changed: it waits to be flushed. Call it from the validation queue. */
 void TipMoved();
 
-/** Flushes whenever the tip has been quiet, or has kept moving for a minute. */
+/** After the initial download, flushes whenever the tip has been quiet, or has kept moving for a minute. */
 void ScheduleSettledFlush(CScheduler& scheduler);
 
 } // namespace keyless

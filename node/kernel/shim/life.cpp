@@ -320,3 +320,11 @@ kl_buf kl_warnings()
 }
 
 int64_t kl_time() { return TicksSinceEpoch<std::chrono::seconds>(NodeClock::now()); }
+
+kl_buf kl_abort(kl_in reason)
+{
+    return Answer([&](Writer&) {
+        const Call call;
+        call.chainman().GetNotifications().fatalError(Untranslated(Text(reason)));
+    });
+}

@@ -38,9 +38,10 @@ kl_buf kl_log(kl_in category, int level, kl_in text)
 int kl_log_enabled(kl_in category, int level)
 {
     try {
-        const BCLog::LogFlags flag{CategoryOf(category)};
         const util::log::Level wanted{LevelOf(level)};
         if (wanted >= util::log::Level::Info) return 1;
+        if (LogInstance().GetCategoryMask() == BCLog::NONE) return 0;
+        const BCLog::LogFlags flag{CategoryOf(category)};
         // Without a category: with -debug=1, which sets every bit, also those no category has.
         if (flag == BCLog::ALL) return wanted == util::log::Level::Debug && (LogInstance().GetCategoryMask() >> 63) != 0;
         return LogInstance().WillLogCategoryLevel(flag, wanted) ? 1 : 0;

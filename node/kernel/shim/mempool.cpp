@@ -12,6 +12,8 @@
 #include <util/time.h>
 #include <validation.h>
 
+#include <algorithm>
+
 using namespace keyless;
 
 namespace {
@@ -70,6 +72,15 @@ void WriteEntry(Writer& out, const CTxMemPool& pool, const TxMempoolInfo& info)
     out.u64(entry->GetSequence());
 }
 
+void WriteListing(Writer& out, const TxMempoolInfo& info)
+{
+    out.hash(info.tx->GetHash());
+    out.hash(info.tx->GetWitnessHash());
+    out.i64(info.fee);
+    out.u64(static_cast<uint64_t>(info.vsize));
+    out.u64(static_cast<uint64_t>(info.m_time.count()));
+}
+
 COutPoint OutPoint(kl_in bytes)
 {
     COutPoint point;
@@ -123,19 +134,46 @@ kl_buf kl_mempool_get(kl_in id, int is_wtxid)
     });
 }
 
+kl_buf kl_mempool_listing(kl_in id, int is_wtxid)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const uint256 hash{Hash(id)};
+        const auto info{is_wtxid ? call.mempool().info(Wtxid::FromUint256(hash)) : call.mempool().info(Txid::FromUint256(hash))};
+        out.boolean(info.tx != nullptr);
+        if (info.tx) WriteListing(out, info);
+    });
+}
+
+//! The first `max` of `wtxids` in mining order, then those that are not in the mempool.
+kl_buf kl_mempool_best(kl_in wtxids, uint32_t max)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const CTxMemPool& pool{call.mempool()};
+        std::vector<Wtxid> present, gone;
+        LOCK(pool.cs);
+        for (const uint256& hash : HashList(wtxids)) {
+            const Wtxid id{Wtxid::FromUint256(hash)};
+            (pool.exists(id) ? present : gone).push_back(id);
+        }
+        const uint32_t count{std::min(max, static_cast<uint32_t>(present.size()))};
+        const auto is_earlier{[&](const Wtxid& a, const Wtxid& b) { return pool.CompareMiningScoreWithTopology(a, b); }};
+        std::partial_sort(present.begin(), present.begin() + count, present.end(), is_earlier);
+        out.u32(count);
+        for (uint32_t at{0}; at < count; ++at) WriteListing(out, pool.info(present[at]));
+        out.u32(static_cast<uint32_t>(gone.size()));
+        for (const Wtxid& id : gone) out.hash(id);
+    });
+}
+
 kl_buf kl_mempool_list()
 {
     return Answer([&](Writer& out) {
         const Call call;
         const auto entries{call.mempool().infoAll()};
         out.u32(static_cast<uint32_t>(entries.size()));
-        for (const TxMempoolInfo& info : entries) {
-            out.hash(info.tx->GetHash());
-            out.hash(info.tx->GetWitnessHash());
-            out.i64(info.fee);
-            out.u64(static_cast<uint64_t>(info.vsize));
-            out.u64(static_cast<uint64_t>(info.m_time.count()));
-        }
+        for (const TxMempoolInfo& info : entries) WriteListing(out, info);
     });
 }
 

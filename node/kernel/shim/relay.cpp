@@ -3,6 +3,7 @@
 #include <consensus/validation.h>
 #include <core_memusage.h>
 #include <logging.h>
+#include <node/blockstorage.h>
 #include <node/txdownloadman.h>
 #include <policy/packages.h>
 #include <random.h>
@@ -13,6 +14,7 @@
 #include <validation.h>
 
 #include <list>
+#include <map>
 #include <optional>
 #include <tuple>
 #include <utility>
@@ -52,6 +54,21 @@ struct Relay {
 Mutex g_mutex;
 std::unique_ptr<Relay> g_relay GUARDED_BY(g_mutex);
 NewestBlock g_newest GUARDED_BY(g_mutex);
+//! The newest block's transactions by id and whether it is a wtxid. Filled at the first lookup.
+std::map<std::pair<uint256, bool>, CTransactionRef> g_newest_txs GUARDED_BY(g_mutex);
+
+CTransactionRef FindInNewestBlock(const uint256& id, bool is_wtxid)
+{
+    LOCK(g_mutex);
+    if (g_newest.block && g_newest_txs.empty()) {
+        for (const CTransactionRef& tx : g_newest.block->vtx) {
+            g_newest_txs[{tx->GetHash().ToUint256(), false}] = tx;
+            g_newest_txs[{tx->GetWitnessHash().ToUint256(), true}] = tx;
+        }
+    }
+    const auto found{g_newest_txs.find(std::make_pair(id, is_wtxid))};
+    return found == g_newest_txs.end() ? nullptr : found->second;
+}
 
 /** What one message led to. */
 struct Outcome {
@@ -176,6 +193,20 @@ GenTxid Named(const uint256& id, bool is_wtxid)
     return Txid::FromUint256(id);
 }
 
+/** `ids`: for each a byte that says whether it is a wtxid, then 32 bytes. */
+std::vector<GenTxid> NamedList(kl_in ids)
+{
+    SpanReader reader{View(ids)};
+    std::vector<GenTxid> list;
+    while (!reader.empty()) {
+        uint8_t is_wtxid;
+        uint256 id;
+        reader >> is_wtxid >> id;
+        list.push_back(Named(id, is_wtxid != 0));
+    }
+    return list;
+}
+
 } // namespace
 
 void MakeRelay(CTxMemPool& pool, uint32_t max_extra_txs)
@@ -189,6 +220,7 @@ void EndRelay()
     LOCK(g_mutex);
     g_relay.reset();
     g_newest = {};
+    g_newest_txs.clear();
 }
 
 void RelayTipMoved()
@@ -215,9 +247,26 @@ void RelayNewBlock(const std::shared_ptr<const CBlock>& block)
     NewestBlock newest{block, std::make_shared<const CBlockHeaderAndShortTxIDs>(*block, FastRandomContext().rand64())};
     LOCK(g_mutex);
     if (g_relay) g_newest = std::move(newest);
+    g_newest_txs.clear();
 }
 
 NewestBlock RelayNewestBlock() { return WITH_LOCK(g_mutex, return g_newest); }
+
+std::shared_ptr<const CBlock> StoredBlock(const Call& call, const uint256& hash)
+{
+    const NewestBlock newest{RelayNewestBlock()};
+    if (newest.block && newest.block->GetHash() == hash) return newest.block;
+    node::BlockManager& blockman{call.chainman().m_blockman};
+    FlatFilePos position;
+    {
+        LOCK(cs_main);
+        const CBlockIndex* const index{blockman.LookupBlockIndex(hash)};
+        if (!index || !(index->nStatus & BLOCK_HAVE_DATA)) return nullptr;
+        position = index->GetBlockPos();
+    }
+    auto block{std::make_shared<CBlock>()};
+    return blockman.ReadBlock(*block, position, hash) ? block : nullptr;
+}
 
 std::vector<node::TxOrphanage::OrphanInfo> RelayOrphans()
 {
@@ -262,6 +311,33 @@ kl_buf kl_relay_announced(int64_t peer, kl_in id, int is_wtxid)
     });
 }
 
+kl_buf kl_relay_announced_all(int64_t peer, kl_in ids)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const auto list{NamedList(ids)};
+        const auto now{GetTime<std::chrono::microseconds>()};
+        out.u32(static_cast<uint32_t>(list.size()));
+        LOCK(g_mutex);
+        for (const GenTxid& id : list) out.boolean(Running().downloads.AddTxAnnouncement(peer, id, now));
+    });
+}
+
+kl_buf kl_relay_payload(kl_in id, int is_wtxid, uint64_t before_sequence, int witness)
+{
+    return Answer([&](Writer& out) {
+        const Call call;
+        const uint256 hash{Hash(id)};
+        CTransactionRef tx{is_wtxid ? call.mempool().info_for_relay(Wtxid::FromUint256(hash), before_sequence).tx
+                                    : call.mempool().info_for_relay(Txid::FromUint256(hash), before_sequence).tx};
+        if (!tx) tx = FindInNewestBlock(hash, is_wtxid != 0);
+        out.boolean(tx != nullptr);
+        if (!tx) return;
+        out.hash(tx->GetHash());
+        out.consensus((witness ? TX_WITH_WITNESS : TX_NO_WITNESS)(*tx));
+    });
+}
+
 kl_buf kl_relay_requests(int64_t peer)
 {
     return Answer([&](Writer& out) {
@@ -276,19 +352,11 @@ kl_buf kl_relay_requests(int64_t peer)
     });
 }
 
-//! `ids`: for each a byte that says whether it is a wtxid, then 32 bytes.
 kl_buf kl_relay_not_found(int64_t peer, kl_in ids)
 {
     return Answer([&](Writer&) {
         const Call call;
-        SpanReader reader{View(ids)};
-        std::vector<GenTxid> missing;
-        while (!reader.empty()) {
-            uint8_t is_wtxid;
-            uint256 id;
-            reader >> is_wtxid >> id;
-            missing.push_back(Named(id, is_wtxid != 0));
-        }
+        const auto missing{NamedList(ids)};
         LOCK(g_mutex);
         Running().downloads.ReceivedNotFound(peer, missing);
     });

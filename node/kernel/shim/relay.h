@@ -37,6 +37,9 @@ struct NewestBlock {
 };
 NewestBlock RelayNewestBlock();
 
+/** A stored block, from memory if it is the newest; nullptr if it is missing or pruned. */
+std::shared_ptr<const CBlock> StoredBlock(const Call& call, const uint256& hash);
+
 } // namespace keyless
 
 #endif // KEYLESS_RELAY_H

@@ -1,5 +1,4 @@
-// Core's rules about peers that need no socket: who makes room, what a fee filter tells, in which order transactions are
-// announced, whether clocks disagree.
+// Core's rules about peers that need no socket: who makes room, what a fee filter tells, whether clocks disagree.
 #include "state.h"
 
 #include <net.h>
@@ -100,26 +99,6 @@ kl_buf kl_rules_fee_filter(int64_t rate)
         const Call call;
         const CAmount least{call.mempool().m_opts.min_relay_feerate.GetFeePerK()};
         out.u64(static_cast<uint64_t>(std::max(RoundFeeFilter(rate), least)));
-    });
-}
-
-//! `wtxids` one after another; the answer has those in the mempool, the one to be mined first first.
-kl_buf kl_rules_best_first(kl_in wtxids)
-{
-    return Answer([&](Writer& out) {
-        const Call call;
-        const CTxMemPool& pool{call.mempool()};
-        const auto view{View(wtxids)};
-        if (view.size() % uint256::size() != 0) throw Refused{"a list of hashes has a multiple of 32 bytes"};
-        std::vector<Wtxid> ids;
-        LOCK(pool.cs);
-        for (size_t at{0}; at < view.size(); at += uint256::size()) {
-            const Wtxid id{Wtxid::FromUint256(uint256{view.subspan(at, uint256::size())})};
-            if (pool.exists(id)) ids.push_back(id);
-        }
-        std::sort(ids.begin(), ids.end(), [&](const Wtxid& a, const Wtxid& b) { return pool.CompareMiningScoreWithTopology(a, b); });
-        out.u32(static_cast<uint32_t>(ids.size()));
-        for (const Wtxid& id : ids) out.hash(id);
     });
 }
 

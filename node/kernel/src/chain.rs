@@ -3,6 +3,7 @@
 //! A block that was accepted for processing is not yet valid: [`BlockOutcome::verdict`] carries Core's judgement, and is
 //! `None` as long as there is none (a block beside the active chain is stored unjudged).
 
+mod peers;
 pub(crate) mod tip;
 pub(crate) mod verdict;
 
@@ -114,6 +115,20 @@ pub struct ChainState {
     pub loading_blocks: bool,
 }
 
+/// The part of [`ChainState`] that is read without a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChainFlags {
+    /// Initial block download is not over.
+    pub initial_download: bool,
+    /// Blocks are being imported or reindexed.
+    pub loading_blocks: bool,
+    /// Pruning is enabled.
+    pub pruned: bool,
+    /// The chain's configured minimum work.
+    pub minimum_work: Work,
+}
+
 /// Parameters of the chosen chain, custom signets included.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainParams {
@@ -185,8 +200,7 @@ impl Kernel {
     /// stands; else only when it may be of use. `min_pow_checked` as in [`Kernel::process_headers`].
     pub fn process_block(&self, block: &[u8], force: bool, min_pow_checked: bool) -> Result<BlockOutcome, KernelError> {
         let answer = Answer::new(ffi::kl_process_block(block.into(), c_int::from(force), c_int::from(min_pow_checked)));
-        let mut fields = answer.fields()?;
-        Ok(BlockOutcome { accepted: fields.bool()?, new: fields.bool()?, verdict: fields.option(read_verdict)? })
+        read_outcome(&mut answer.fields()?)
     }
 
     /// A stored block in consensus encoding; `None` when it is unknown, not yet there, or pruned.
@@ -213,8 +227,7 @@ impl Kernel {
         from: u32,
         max: u32,
     ) -> Result<Vec<(u32, BlockHash)>, KernelError> {
-        let answer = Answer::new(ffi::kl_missing_blocks(target.as_byte_array().into(), from, max));
-        answer.fields()?.list(|f| Ok((f.u32()?, f.block_hash()?)))
+        self.missing_between(target, from, u32::MAX, max)
     }
 
     /// While blocks below a loaded snapshot are being validated: the last one that was, and the snapshot's base.
@@ -229,7 +242,19 @@ impl Kernel {
         Answer::new(ffi::kl_fork_point(hash.as_byte_array().into())).fields()?.option(read_info)
     }
 
-    /// Initial download, work thresholds, pruning.
+    /// The chain's flags, at a cost that suits every message.
+    pub fn chain_flags(&self) -> Result<ChainFlags, KernelError> {
+        let answer = Answer::new(ffi::kl_chain_flags());
+        let mut f = answer.fields()?;
+        Ok(ChainFlags {
+            initial_download: f.bool()?,
+            loading_blocks: f.bool()?,
+            pruned: f.bool()?,
+            minimum_work: read_work(&mut f)?,
+        })
+    }
+
+    /// Initial download, work thresholds, pruning. The first call after a pruning walks the stored blocks.
     pub fn chain_state(&self) -> Result<ChainState, KernelError> {
         let answer = Answer::new(ffi::kl_chain_state());
         let mut f = answer.fields()?;
@@ -254,7 +279,7 @@ impl Kernel {
 
     /// Whether initial block download is still going on.
     pub fn is_initial_download(&self) -> Result<bool, KernelError> {
-        Ok(self.chain_state()?.initial_download)
+        Ok(self.chain_flags()?.initial_download)
     }
 
     /// An unspent output; with the mempool, outputs of its transactions count and what they spend does not.
@@ -276,8 +301,8 @@ impl Kernel {
         Answer::new(ffi::kl_set_prune_lock(name.into(), height.map_or(-1, i64::from))).done()
     }
 
-    /// Writes chainstate and block index to disk now. It happens by itself two seconds after the last new tip, from time
-    /// to time while blocks come in, and at the end.
+    /// Writes chainstate and block index to disk now. It happens by itself two seconds after the last new tip (except
+    /// in the initial download), from time to time while blocks come in, and at the end.
     pub fn flush(&self) -> Result<(), KernelError> {
         Answer::new(ffi::kl_flush()).done()
     }
@@ -307,6 +332,10 @@ pub(crate) fn read_info(f: &mut Fields<'_>) -> Result<BlockInfo, KernelError> {
         in_active_chain: flags & 4 != 0,
         failed: flags & 8 != 0,
     })
+}
+
+fn read_outcome(f: &mut Fields<'_>) -> Result<BlockOutcome, KernelError> {
+    Ok(BlockOutcome { accepted: f.bool()?, new: f.bool()?, verdict: f.option(read_verdict)? })
 }
 
 fn read_coin(f: &mut Fields<'_>) -> Result<Coin, KernelError> {

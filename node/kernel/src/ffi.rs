@@ -111,6 +111,7 @@ unsafe extern "C" {
     pub(crate) safe fn kl_shutdown_requested() -> c_int;
     pub(crate) safe fn kl_wait_shutdown();
     pub(crate) safe fn kl_exit_status() -> c_int;
+    pub(crate) safe fn kl_abort(reason: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_interrupt() -> Buffer;
     pub(crate) safe fn kl_shutdown() -> Buffer;
     pub(crate) safe fn kl_init_message(text: Bytes<'_>) -> Buffer;
@@ -141,13 +142,27 @@ unsafe extern "C" {
     pub(crate) safe fn kl_headers_after(locator: Bytes<'_>, stop: Bytes<'_>, max: u32) -> Buffer;
     pub(crate) safe fn kl_process_headers(headers: Bytes<'_>, min_pow_checked: c_int) -> Buffer;
     pub(crate) safe fn kl_process_block(block: Bytes<'_>, force: c_int, min_pow_checked: c_int) -> Buffer;
+    pub(crate) safe fn kl_receive_block(
+        block: Bytes<'_>,
+        force: c_int,
+        min_pow_checked: c_int,
+        connect: c_int,
+    ) -> Buffer;
+    pub(crate) safe fn kl_check_pow(headers: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_block_payload(hash: Bytes<'_>, witness: c_int) -> Buffer;
     pub(crate) safe fn kl_read_block(hash: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_read_undo(hash: Bytes<'_>) -> Buffer;
-    pub(crate) safe fn kl_missing_blocks(target: Bytes<'_>, from: u32, max: u32) -> Buffer;
+    pub(crate) safe fn kl_headers_payload(locator: Bytes<'_>, stop: Bytes<'_>, max: u32) -> Buffer;
+    pub(crate) safe fn kl_hashes_after(locator: Bytes<'_>, stop: Bytes<'_>, max: u32) -> Buffer;
+    pub(crate) safe fn kl_known_headers(hashes: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_missing_blocks(target: Bytes<'_>, from: u32, through: u32, max: u32) -> Buffer;
     pub(crate) safe fn kl_historical_range() -> Buffer;
     pub(crate) safe fn kl_fork_point(hash: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_ancestor(hash: Bytes<'_>, height: u32) -> Buffer;
     pub(crate) safe fn kl_chain_state() -> Buffer;
+    pub(crate) safe fn kl_chain_flags() -> Buffer;
+    pub(crate) safe fn kl_chain_services() -> Buffer;
+    pub(crate) safe fn kl_anti_dos_work() -> Buffer;
     pub(crate) safe fn kl_chain_params() -> Buffer;
     pub(crate) safe fn kl_coin(outpoint: Bytes<'_>, with_mempool: c_int) -> Buffer;
     pub(crate) unsafe fn kl_walk_utxo_set(visit: VisitFn, ctx: *mut c_void) -> Buffer;
@@ -159,6 +174,7 @@ unsafe extern "C" {
     // Low-work headers.
     pub(crate) safe fn kl_hsync_new(start: Bytes<'_>, min_work: Bytes<'_>, peer: i64) -> Buffer;
     pub(crate) safe fn kl_hsync_process(id: u64, headers: Bytes<'_>, full: c_int) -> Buffer;
+    pub(crate) safe fn kl_hsync_height(id: u64) -> Buffer;
     pub(crate) safe fn kl_hsync_locator(id: u64) -> Buffer;
     pub(crate) safe fn kl_hsync_free(id: u64);
 
@@ -166,6 +182,8 @@ unsafe extern "C" {
     pub(crate) safe fn kl_mempool_accept(tx: Bytes<'_>, test_accept: c_int) -> Buffer;
     pub(crate) safe fn kl_mempool_package(txs: Bytes<'_>, test_accept: c_int) -> Buffer;
     pub(crate) safe fn kl_mempool_get(id: Bytes<'_>, is_wtxid: c_int) -> Buffer;
+    pub(crate) safe fn kl_mempool_listing(id: Bytes<'_>, is_wtxid: c_int) -> Buffer;
+    pub(crate) safe fn kl_mempool_best(wtxids: Bytes<'_>, max: u32) -> Buffer;
     pub(crate) safe fn kl_mempool_list() -> Buffer;
     pub(crate) safe fn kl_mempool_info() -> Buffer;
     pub(crate) safe fn kl_mempool_spender(outpoint: Bytes<'_>) -> Buffer;
@@ -178,6 +196,9 @@ unsafe extern "C" {
     pub(crate) safe fn kl_relay_joined(peer: i64, preferred: c_int, relay_permission: c_int, wtxid: c_int) -> Buffer;
     pub(crate) safe fn kl_relay_left(peer: i64) -> Buffer;
     pub(crate) safe fn kl_relay_announced(peer: i64, id: Bytes<'_>, is_wtxid: c_int) -> Buffer;
+    pub(crate) safe fn kl_relay_announced_all(peer: i64, ids: Bytes<'_>) -> Buffer;
+    pub(crate) safe fn kl_relay_payload(id: Bytes<'_>, is_wtxid: c_int, before_sequence: u64, witness: c_int)
+    -> Buffer;
     pub(crate) safe fn kl_relay_requests(peer: i64) -> Buffer;
     pub(crate) safe fn kl_relay_not_found(peer: i64, ids: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_relay_decode(tx: Bytes<'_>) -> Buffer;
@@ -187,7 +208,6 @@ unsafe extern "C" {
     // Rules about peers.
     pub(crate) safe fn kl_rules_evict(inbound: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_rules_fee_filter(rate: i64) -> Buffer;
-    pub(crate) safe fn kl_rules_best_first(wtxids: Bytes<'_>) -> Buffer;
     pub(crate) safe fn kl_rules_note_clock(ahead_secs: i64) -> Buffer;
     pub(crate) safe fn kl_rules_clock_offset() -> Buffer;
     // Private broadcast.

@@ -50,6 +50,11 @@ impl HeadersSync {
         Ok(HeadersSyncStep { success: f.bool()?, request_more: f.bool()?, ready: f.list(|f| f.consensus())? })
     }
 
+    /// The height that the first pass has reached.
+    pub fn presync_height(&self) -> Result<u32, KernelError> {
+        Answer::new(ffi::kl_hsync_height(self.id)).fields()?.u32()
+    }
+
     /// Where to ask the peer to go on.
     pub fn locator(&self) -> Result<Vec<BlockHash>, KernelError> {
         Answer::new(ffi::kl_hsync_locator(self.id)).fields()?.list(|f| f.block_hash())

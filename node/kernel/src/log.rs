@@ -86,7 +86,7 @@ impl CoreLog {
 impl tracing::Subscriber for CoreLog {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
         let (target, level) = (metadata.target(), level_of(metadata.level()));
-        metadata.is_event() && (level >= Level::Warning || speaks(target)) && enabled(target, level)
+        metadata.is_event() && enabled(target, level) && (level >= Level::Warning || speaks(target))
     }
 
     fn register_callsite(&self, _: &'static tracing::Metadata<'static>) -> tracing::subscriber::Interest {

@@ -9,6 +9,7 @@ use crate::codec::{Answer, Fields};
 use crate::error::KernelError;
 use crate::ffi;
 use crate::node::Kernel;
+use crate::relay::{TxName, parts};
 
 /// What the mempool said to a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,9 +210,21 @@ impl Kernel {
 
     /// Everything in the mempool, parents before children.
     pub fn mempool_list(&self) -> Result<Vec<MempoolListing>, KernelError> {
-        Answer::new(ffi::kl_mempool_list()).fields()?.list(|f| {
-            Ok(MempoolListing { txid: f.txid()?, wtxid: f.wtxid()?, fee: f.amount()?, vsize: f.u64()?, time: f.u64()? })
-        })
+        Answer::new(ffi::kl_mempool_list()).fields()?.list(read_listing)
+    }
+
+    /// Ids, fee and size of a transaction of the mempool.
+    pub fn mempool_listing(&self, name: TxName) -> Result<Option<MempoolListing>, KernelError> {
+        let (id, is_wtxid) = parts(&name);
+        Answer::new(ffi::kl_mempool_listing((&id).into(), c_int::from(is_wtxid))).fields()?.option(read_listing)
+    }
+
+    /// The first `max` of `wtxids` in mining order, and those that are not in the mempool.
+    pub fn mempool_best(&self, wtxids: &[Wtxid], max: u32) -> Result<(Vec<MempoolListing>, Vec<Wtxid>), KernelError> {
+        let joined: Vec<u8> = wtxids.iter().flat_map(|id| id.to_byte_array()).collect();
+        let answer = Answer::new(ffi::kl_mempool_best(joined.as_slice().into(), max));
+        let mut f = answer.fields()?;
+        Ok((f.list(read_listing)?, f.list(|f| f.wtxid())?))
     }
 
     /// Size and fee rates of the mempool.
@@ -277,6 +290,10 @@ fn read_acceptance(f: &mut Fields<'_>) -> Result<Acceptance, KernelError> {
 
 fn read_rejection(f: &mut Fields<'_>) -> Result<Rejection, KernelError> {
     Ok(Rejection { kind: RejectKind::from_code(f.u8()?), reason: f.string()?, debug: f.string()? })
+}
+
+fn read_listing(f: &mut Fields<'_>) -> Result<MempoolListing, KernelError> {
+    Ok(MempoolListing { txid: f.txid()?, wtxid: f.wtxid()?, fee: f.amount()?, vsize: f.u64()?, time: f.u64()? })
 }
 
 fn read_entry(f: &mut Fields<'_>) -> Result<MempoolEntry, KernelError> {

@@ -72,6 +72,11 @@ impl Kernel {
         ffi::kl_request_shutdown();
     }
 
+    /// Reports a fatal error: the node shuts down in order, with a failing exit status.
+    pub fn abort(&self, reason: &str) -> Result<(), KernelError> {
+        Answer::new(ffi::kl_abort(reason.into())).done()
+    }
+
     /// Whether the node was asked to stop (signals included).
     pub fn shutdown_requested(&self) -> bool {
         ffi::kl_shutdown_requested() != 0

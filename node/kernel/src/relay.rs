@@ -72,6 +72,24 @@ impl Kernel {
         Answer::new(ffi::kl_relay_announced(peer, (&id).into(), c_int::from(is_wtxid))).fields()?.bool()
     }
 
+    /// [`Kernel::relay_announced`] for each of several transactions.
+    pub fn relay_announced_all(&self, peer: i64, names: &[TxName]) -> Result<Vec<bool>, KernelError> {
+        Answer::new(ffi::kl_relay_announced_all(peer, join_names(names).as_slice().into())).fields()?.list(|f| f.bool())
+    }
+
+    /// The txid and `tx` payload of a transaction that entered the mempool before `before_sequence`, or is in the newest
+    /// block. A younger transaction is not encoded, because the delay would reveal that the node has it.
+    pub fn relay_payload(
+        &self,
+        name: TxName,
+        before_sequence: u64,
+        witness: bool,
+    ) -> Result<Option<(Txid, Vec<u8>)>, KernelError> {
+        let (id, is_wtxid) = parts(&name);
+        let answer = Answer::new(ffi::kl_relay_payload((&id).into(), is_wtxid.into(), before_sequence, witness.into()));
+        answer.fields()?.option(|f| Ok((f.txid()?, f.bytes()?.to_vec())))
+    }
+
     /// What to ask from a peer now. Each counts as asked.
     pub fn relay_requests(&self, peer: i64) -> Result<Vec<TxName>, KernelError> {
         Answer::new(ffi::kl_relay_requests(peer))
@@ -81,12 +99,7 @@ impl Kernel {
 
     /// A peer does not have what it was asked for.
     pub fn relay_not_found(&self, peer: i64, names: &[TxName]) -> Result<(), KernelError> {
-        let mut ids = Vec::with_capacity(names.len() * 33);
-        for name in names {
-            let (id, is_wtxid) = parts(name);
-            ids.push(u8::from(is_wtxid));
-            ids.extend_from_slice(&id);
-        }
+        let ids = join_names(names);
         Answer::new(ffi::kl_relay_not_found(peer, ids.as_slice().into())).done()
     }
 
@@ -110,7 +123,17 @@ impl Kernel {
     }
 }
 
-fn parts(name: &TxName) -> ([u8; 32], bool) {
+fn join_names(names: &[TxName]) -> Vec<u8> {
+    let mut ids = Vec::with_capacity(names.len() * 33);
+    for name in names {
+        let (id, is_wtxid) = parts(name);
+        ids.push(u8::from(is_wtxid));
+        ids.extend_from_slice(&id);
+    }
+    ids
+}
+
+pub(crate) fn parts(name: &TxName) -> ([u8; 32], bool) {
     match name {
         TxName::Txid(id) => (id.to_byte_array(), false),
         TxName::Wtxid(id) => (id.to_byte_array(), true),

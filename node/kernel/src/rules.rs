@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use bitcoin::Wtxid;
-use bitcoin::hashes::Hash;
 
 use crate::codec::Answer;
 use crate::error::KernelError;
@@ -72,8 +71,7 @@ impl Kernel {
 
     /// Those that are in the mempool, the one to be mined first first: by feerate, parents before children.
     pub fn best_first(&self, wtxids: &[Wtxid]) -> Result<Vec<Wtxid>, KernelError> {
-        let joined: Vec<u8> = wtxids.iter().flat_map(|id| id.to_byte_array()).collect();
-        Answer::new(ffi::kl_rules_best_first(joined.as_slice().into())).fields()?.list(|f| f.wtxid())
+        Ok(self.mempool_best(wtxids, u32::MAX)?.0.iter().map(|listing| listing.wtxid).collect())
     }
 
     /// The clock of an outbound peer is ahead of ours by so much. When many are, Core warns.

@@ -11,7 +11,7 @@ pub(super) fn number(peer: PeerId) -> i64 {
     i64::try_from(peer).unwrap_or(i64::MAX)
 }
 
-fn name(tx: &TxRef) -> kernel::TxName {
+pub(super) fn name(tx: &TxRef) -> kernel::TxName {
     match tx {
         TxRef::Txid(id) => kernel::TxName::Txid(*id),
         TxRef::Wtxid(id) => kernel::TxName::Wtxid(*id),
@@ -38,6 +38,11 @@ impl TxRelay for KernelChain {
 
     fn announced(&self, peer: PeerId, tx: TxRef) -> bool {
         or_empty(self.kernel.relay_announced(number(peer), name(&tx)))
+    }
+
+    fn announced_all(&self, peer: PeerId, txs: &[TxRef]) -> Vec<bool> {
+        let names: Vec<kernel::TxName> = txs.iter().map(name).collect();
+        self.kernel.relay_announced_all(number(peer), &names).unwrap_or_else(|_| vec![false; txs.len()])
     }
 
     fn requests(&self, peer: PeerId) -> Vec<TxRef> {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use bitcoin::block::Header;
 use bitcoin::hashes::Hash;
 use bitcoin::p2p::ServiceFlags;
-use bitcoin::{BlockHash, Txid, Work, Wtxid};
+use bitcoin::{Block, BlockHash, Transaction, Txid, Work, Wtxid};
+
+use super::message;
 
 mod book;
 mod compact;
@@ -21,6 +23,12 @@ pub use compact::{CompactAnswer, CompactBlocks, CompactEnd, CompactStart, LightC
 pub use private::{PrivateBroadcast, PrivateTx};
 pub use relay::{Malformed, Received, RelayPeer, Relayed, TxRelay};
 pub use rules::{InboundPeer, PeerRules};
+
+/// The verdict on a body that its header does not commit to. It says nothing about the block with that hash.
+pub const MUTATED_BLOCK: &str = "mutated";
+
+/// A fork this many blocks below the tip is stored without a presync.
+const FORK_DEPTH: u32 = 144;
 
 /// A block of the active chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +129,19 @@ pub struct MempoolTx {
     pub sequence: u64,
 }
 
+/// What an announcement needs to know about a transaction of the mempool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TxSummary {
+    /// The id without witnesses.
+    pub txid: Txid,
+    /// The id with witnesses.
+    pub wtxid: Wtxid,
+    /// The fee, without priority deltas.
+    pub fee_sat: u64,
+    /// The virtual size, in vbytes.
+    pub vsize: u64,
+}
+
 /// What a batch of low-work headers led to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LowWorkStep {
@@ -137,9 +158,16 @@ pub struct LowWorkStep {
 pub trait LowWorkSync: Send {
     /// Takes connected headers that meet their own target. `full`: the message was as large as it may be. `None` when it is over.
     fn process(&mut self, headers: &[Header], full: bool) -> Option<LowWorkStep>;
+
+    /// The height that the first pass has reached, if the implementation tracks it.
+    fn presync_height(&self) -> Option<u32> {
+        None
+    }
 }
 
 /// What the node's chain and mempool answer. Implemented by the node over the kernel, and by a test twin.
+///
+/// The provided methods are built on the required ones, and are slow. A node on a public network overrides them.
 pub trait Chain:
     AddressBook + PeerRules + TxRelay + PrivateBroadcast + CompactBlocks + LightClients + Send + Sync + 'static
 {
@@ -202,6 +230,84 @@ pub trait Chain:
     fn unbroadcast(&self) -> Vec<(Txid, Wtxid)>;
     /// A peer asked for it: it is known outside.
     fn remove_unbroadcast(&self, txid: &Txid);
+
+    /// The peer thread has ended by a panic. A node should stop, since it no longer follows the chain.
+    fn network_failed(&self) {}
+
+    /// For each hash, whether its header is known.
+    fn known_headers(&self, hashes: &[BlockHash]) -> Vec<bool> {
+        hashes.iter().map(|hash| self.header(hash).is_some()).collect()
+    }
+
+    /// Whether each header meets its target. The node also checks that the chain allows that target.
+    fn has_valid_proof_of_work(&self, headers: &[Header]) -> bool {
+        headers.iter().all(|header| header.validate_pow(header.target()).is_ok())
+    }
+
+    /// The total work that a chain must show before its headers are stored.
+    fn anti_dos_work(&self) -> Work {
+        let minimum = self.minimum_chain_work();
+        let Some(tip) = self.header(&self.tip().hash) else { return minimum };
+        let proof = tip.header.work();
+        (0..FORK_DEPTH).fold(tip.chain_work, |left, _| left - proof.min(left)).max(minimum)
+    }
+
+    /// Whether pruning is enabled.
+    fn is_pruning(&self) -> bool {
+        self.prune_height() > 0
+    }
+
+    /// [`Chain::accept_block`] without activating the best chain, so that the block can be relayed before it is validated.
+    /// Call `accept_block` afterwards. `None`: the implementation cannot separate the steps, and did nothing.
+    fn store_block(&self, _raw: &[u8], _requested: bool, _min_pow_checked: bool) -> Option<BlockOutcome> {
+        None
+    }
+
+    /// [`Chain::read_block`] without witnesses.
+    fn read_block_without_witness(&self, hash: &BlockHash) -> Option<Vec<u8>> {
+        message::block_without_witness(&self.read_block(hash)?)
+    }
+
+    /// [`Chain::headers_after`] as a `headers` payload, and the hash of its last header.
+    fn headers_payload(&self, locator: &[BlockHash], stop: &BlockHash, max: usize) -> (Vec<u8>, Option<BlockHash>) {
+        let headers = self.headers_after(locator, stop, max);
+        (message::encode_headers(&headers), headers.last().map(Header::block_hash))
+    }
+
+    /// The txid and `tx` payload of a transaction that entered the mempool before `before_sequence`, or is in the newest block.
+    fn transaction_for_peer(&self, tx: TxRef, before_sequence: u64, witness: bool) -> Option<(Txid, Vec<u8>)> {
+        let is_wanted = |other: &&Transaction| match tx {
+            TxRef::Txid(id) => other.compute_txid() == id,
+            TxRef::Wtxid(id) => other.compute_wtxid() == id,
+        };
+        let (txid, raw) = match self.transaction(tx).filter(|found| found.sequence < before_sequence) {
+            Some(found) => (found.txid, found.raw),
+            None => {
+                let block: Block = message::decode(&self.read_block(&self.tip().hash)?).ok()?;
+                let found = block.txdata.iter().find(is_wanted)?;
+                (found.compute_txid(), bitcoin::consensus::serialize(found))
+            }
+        };
+        Some((txid, if witness { raw } else { message::transaction_without_witness(&raw)? }))
+    }
+
+    /// Ids, fee and size of a transaction of the mempool.
+    fn transaction_summary(&self, tx: TxRef) -> Option<TxSummary> {
+        let MempoolTx { txid, wtxid, fee_sat, vsize, .. } = self.transaction(tx)?;
+        Some(TxSummary { txid, wtxid, fee_sat, vsize })
+    }
+
+    /// The whole mempool, parents before children.
+    fn mempool_summaries(&self) -> Vec<TxSummary> {
+        self.mempool_ids().into_iter().filter_map(|(_, id)| self.transaction_summary(TxRef::Wtxid(id))).collect()
+    }
+
+    /// The first `max` of `wtxids` in mining order, and those that have left the mempool.
+    fn best_to_announce(&self, wtxids: &[Wtxid], max: usize) -> (Vec<TxSummary>, Vec<Wtxid>) {
+        let best = self.best_first(wtxids).into_iter().filter_map(|id| self.transaction_summary(TxRef::Wtxid(id)));
+        let gone = wtxids.iter().copied().filter(|id| !self.has_transaction(TxRef::Wtxid(*id)));
+        (best.take(max).collect(), gone.collect())
+    }
 }
 
 /// What the node tells the network. All of it is copied and queued; [`super::Handle::notify`] never blocks.

@@ -18,9 +18,10 @@ use bitcoin::{
     Amount, Block, BlockHash, Network, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut, Txid, Witness, Work,
     Wtxid, transaction,
 };
+use keyless_p2p::bitcoin::chain::MUTATED_BLOCK;
 use keyless_p2p::bitcoin::{
     BlockOutcome, BlockRef, Chain, ChainEvent, Gossip, Handle, HeaderInfo, HeaderRef, HeadersError, LowWorkSync,
-    MempoolTx, PeerId, Snapshot, TxRef,
+    MempoolTx, NetAddr, PeerId, Snapshot, TxRef,
 };
 use private::Private;
 
@@ -55,6 +56,18 @@ struct State {
     /// Addresses heard of.
     book: Vec<Gossip>,
     bad_ports: HashSet<u16>,
+    collision: Option<Gossip>,
+    good: Vec<NetAddr>,
+    /// Each dial, and whether its failure counts.
+    attempts: Vec<(NetAddr, bool)>,
+    loading: bool,
+    minimum_work: Option<Work>,
+    prune_height: u32,
+    /// Compact blocks are served, and blocks are stored before they are validated.
+    compact: bool,
+    failed: HashSet<BlockHash>,
+    clock_broken: bool,
+    network_failed: bool,
     private: Private,
 }
 
@@ -113,6 +126,47 @@ impl Twin {
     /// How many peers the network says it has.
     pub fn peers(&self) -> usize {
         self.lock().peers
+    }
+
+    pub fn set_loading(&self, on: bool) {
+        self.lock().loading = on;
+    }
+
+    pub fn set_minimum_work(&self, work: Work) {
+        self.lock().minimum_work = Some(work);
+    }
+
+    pub fn set_prune_height(&self, height: u32) {
+        self.lock().prune_height = height;
+    }
+
+    pub fn enable_compact(&self) {
+        self.lock().compact = true;
+    }
+
+    pub fn mark_failed(&self, hash: BlockHash) {
+        self.lock().failed.insert(hash);
+    }
+
+    pub fn set_collision(&self, entry: Gossip) {
+        self.lock().collision = Some(entry);
+    }
+
+    pub fn good(&self) -> Vec<NetAddr> {
+        self.lock().good.clone()
+    }
+
+    pub fn attempts(&self) -> Vec<(NetAddr, bool)> {
+        self.lock().attempts.clone()
+    }
+
+    /// Makes `now` panic.
+    pub fn break_clock(&self) {
+        self.lock().clock_broken = true;
+    }
+
+    pub fn has_network_failed(&self) -> bool {
+        self.lock().network_failed
     }
 
     pub fn poison(&self, hash: BlockHash) {
@@ -307,7 +361,13 @@ impl State {
 
 impl Chain for Twin {
     fn now(&self) -> Duration {
+        let broken = self.lock().clock_broken;
+        assert!(!broken, "the test broke the clock");
         self.lock().clock.unwrap_or_else(wall)
+    }
+
+    fn network_failed(&self) {
+        self.lock().network_failed = true;
     }
 
     fn peers_connected(&self, count: usize) {
@@ -335,7 +395,7 @@ impl Chain for Twin {
             chain_work: entry.work,
             have_data: entry.data.is_some(),
             in_active_chain: state.is_active(hash),
-            failed: false,
+            failed: state.failed.contains(hash),
             validated: entry.data.is_some(),
         })
     }
@@ -414,14 +474,14 @@ impl Chain for Twin {
                 new: false,
                 valid: false,
                 verdict: Some("malformed".into()),
-                malformed: None,
+                malformed: Some("end of data".into()),
                 detail: String::new(),
                 punish: false,
             };
         };
         let hash = block.block_hash();
         if !block.check_merkle_root() {
-            return refuse(hash, "bad-txnmrklroot");
+            return refuse(hash, MUTATED_BLOCK);
         }
         let (new, tip) = {
             let mut state = self.lock();
@@ -456,8 +516,25 @@ impl Chain for Twin {
         self.lock().ancestor(of, height)
     }
 
+    fn store_block(&self, raw: &[u8], _requested: bool, _min_pow_checked: bool) -> Option<BlockOutcome> {
+        if !self.lock().compact {
+            return None;
+        }
+        let block: Block = deserialize(raw).ok()?;
+        let new = self.lock().add_header(&block.header);
+        Some(BlockOutcome {
+            hash: block.block_hash(),
+            new,
+            valid: false,
+            verdict: None,
+            malformed: None,
+            detail: String::new(),
+            punish: false,
+        })
+    }
+
     fn is_loading_blocks(&self) -> bool {
-        false
+        self.lock().loading
     }
 
     fn missing_blocks(&self, to: &BlockHash, window: u32, max: usize) -> Vec<BlockRef> {
@@ -502,7 +579,7 @@ impl Chain for Twin {
 
     fn services(&self) -> ServiceFlags {
         let limited = ServiceFlags::NETWORK_LIMITED | ServiceFlags::WITNESS;
-        if self.snapshot().is_some() { limited } else { limited | ServiceFlags::NETWORK }
+        if self.snapshot().is_some() || self.is_pruning() { limited } else { limited | ServiceFlags::NETWORK }
     }
 
     fn read_block(&self, hash: &BlockHash) -> Option<Vec<u8>> {
@@ -516,11 +593,11 @@ impl Chain for Twin {
     }
 
     fn minimum_chain_work(&self) -> Work {
-        Work::from_be_bytes([0; 32])
+        self.lock().minimum_work.unwrap_or(Work::from_be_bytes([0; 32]))
     }
 
     fn prune_height(&self) -> u32 {
-        0
+        self.lock().prune_height
     }
 
     fn transaction(&self, tx: TxRef) -> Option<MempoolTx> {

@@ -63,6 +63,7 @@ fn a_chain_shown_twice_with_enough_work_is_let_through() {
     // Second pass: from the start again.
     assert_eq!(sync.locator().unwrap().first(), Some(&start.block_hash()));
     let mut ready = sync.process(&headers[..2_000], true).unwrap().ready;
+    assert_eq!(sync.presync_height().unwrap(), 3_500, "the second pass does not count");
     let step = sync.process(&headers[2_000..], false).unwrap();
     assert!(step.success && !step.request_more);
     ready.extend(step.ready);

@@ -3,12 +3,14 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod chain;
+mod first_sync;
 mod headers;
 mod life;
 mod mempool;
 mod options;
 #[path = "../../../sim/src/own_process.rs"]
 mod own_process;
+mod peers;
 mod pruning;
 mod rpc;
 mod rules;

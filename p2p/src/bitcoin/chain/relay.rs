@@ -50,6 +50,10 @@ pub trait TxRelay {
     fn peer_left(&self, peer: PeerId);
     /// A peer has a transaction. True if there is no need to ask for it.
     fn announced(&self, peer: PeerId, tx: TxRef) -> bool;
+    /// [`TxRelay::announced`] for each of several transactions.
+    fn announced_all(&self, peer: PeerId, txs: &[TxRef]) -> Vec<bool> {
+        txs.iter().map(|tx| self.announced(peer, *tx)).collect()
+    }
     /// What to ask from the peer now. Each counts as asked.
     fn requests(&self, peer: PeerId) -> Vec<TxRef>;
     /// The peer does not have what it was asked for.

@@ -76,14 +76,16 @@ impl TxRelay for Twin {
     }
 }
 
-/// None of these is offered: peers are answered with whole blocks.
+/// No block is rebuilt. After `enable_compact`, a compact block is a header without transactions.
 impl CompactBlocks for Twin {
-    fn compact_block(&self, _: &BlockHash) -> Option<Vec<u8>> {
-        None
+    fn compact_block(&self, hash: &BlockHash) -> Option<Vec<u8>> {
+        let state = self.lock();
+        let entry = state.entries.get(hash).filter(|_| state.compact)?;
+        Some([serialize(&entry.header), vec![0; 10]].concat())
     }
 
-    fn compact_header(&self, _: &[u8]) -> Result<Header, Malformed> {
-        Err(Malformed("no compact blocks here".into()))
+    fn compact_header(&self, payload: &[u8]) -> Result<Header, Malformed> {
+        payload.get(..80).and_then(|bytes| deserialize(bytes).ok()).ok_or_else(|| Malformed("no header".into()))
     }
 
     fn begin_compact(&self, _: PeerId, _: &[u8]) -> CompactStart {
@@ -181,11 +183,13 @@ impl AddressBook for Twin {
         !entries.is_empty()
     }
 
-    fn book_good(&self, _: &NetAddr) -> bool {
+    fn book_good(&self, address: &NetAddr) -> bool {
+        self.lock().good.push(*address);
         true
     }
 
-    fn book_attempt(&self, address: &NetAddr, _: bool) {
+    fn book_attempt(&self, address: &NetAddr, count_failure: bool) {
+        self.lock().attempts.push((*address, count_failure));
         self.lock().book.retain(|entry| entry.address != *address);
     }
 
@@ -200,7 +204,7 @@ impl AddressBook for Twin {
     }
 
     fn book_collision(&self) -> Option<(Gossip, Duration)> {
-        None
+        self.lock().collision.map(|entry| (entry, Duration::ZERO))
     }
 
     fn book_sample(&self, most: u32, _: u32) -> Vec<Gossip> {
@@ -216,7 +220,10 @@ impl AddressBook for Twin {
     }
 
     fn address_group(&self, address: &NetAddr) -> Vec<u8> {
-        address.host().into_bytes()
+        match address.ip() {
+            Some(std::net::IpAddr::V4(ip)) if !ip.is_loopback() => ip.octets()[..2].to_vec(),
+            _ => address.host().into_bytes(),
+        }
     }
 
     fn mapped_as(&self, _: &NetAddr) -> Option<u32> {
