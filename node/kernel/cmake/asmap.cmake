@@ -1,7 +1,7 @@
 # Embeds Core's map of autonomous systems, for -asmap=1 and exportasmap. WITH_EMBEDDED_ASMAP would generate a header with
 # 1.5 million initializers, compiled by each file that uses it. This header has the same interface, and the assembler reads the data.
 
-set(asmap_file "${CMAKE_SOURCE_DIR}/src/node/data/ip_asn.dat")
+set(asmap_file "${KEYLESS_KERNEL_DIR}/data/ip_asn.dat")
 file(SIZE "${asmap_file}" asmap_bytes)
 
 file(CONFIGURE OUTPUT "${CMAKE_BINARY_DIR}/src/node/data/ip_asn.dat.h" @ONLY CONTENT [=[

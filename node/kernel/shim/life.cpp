@@ -325,6 +325,6 @@ kl_buf kl_abort(kl_in reason)
 {
     return Answer([&](Writer&) {
         const Call call;
-        call.chainman().GetNotifications().fatalError(Untranslated(Text(reason)));
+        call.node().notifications->fatalError(Untranslated(Text(reason)));
     });
 }

@@ -118,7 +118,16 @@ fn asmap_without_a_file_uses_cores_map() {
         let book = node.rpc("getrawaddrman", json!([]));
         assert_eq!(book["new"].as_object().unwrap().values().next().unwrap()["mapped_as"], 15169);
         let exported = node.rpc("exportasmap", json!(["exported.dat"]));
-        let original = std::fs::read(format!("{}/src/node/data/ip_asn.dat", keyless_kernel::CORE_SOURCE)).unwrap();
-        assert!(std::fs::read(exported["path"].as_str().unwrap()).unwrap() == original);
+        assert_eq!(exported["file_hash"], "478d61986c59365cf86cd244485bbbe76a9ca0c630864717286dd19949879074");
+    });
+}
+
+#[test]
+fn a_fatal_error_stops_the_node_with_a_failing_status() {
+    crate::own_process!();
+    with_node(&[], |node| {
+        node.kernel.abort("A thread has failed.").unwrap();
+        assert!(node.kernel.shutdown_requested());
+        assert_eq!(node.kernel.exit_status(), 1);
     });
 }
