@@ -40,7 +40,6 @@ const CMAKE_OPTIONS: [&str; 14] = [
     "-DBUILD_KERNEL_LIB=OFF",
     "-DENABLE_EXTERNAL_SIGNER=OFF",
     "-DENABLE_IPC=OFF",
-    // `cmake/asmap.cmake` embeds the map instead.
     "-DWITH_EMBEDDED_ASMAP=OFF",
     "-DBUILD_FUZZ_BINARY=OFF",
 ];

@@ -8,4 +8,3 @@ cmake_language(DEFER DIRECTORY "${CMAKE_SOURCE_DIR}" CALL include "${KEYLESS_KER
 if(KEYLESS_DEV_PROFILE)
   cmake_language(DEFER DIRECTORY "${CMAKE_SOURCE_DIR}" CALL include "${KEYLESS_KERNEL_DIR}/cmake/dev.cmake")
 endif()
-cmake_language(DEFER DIRECTORY "${CMAKE_SOURCE_DIR}" CALL include "${KEYLESS_KERNEL_DIR}/cmake/asmap.cmake")

@@ -33,7 +33,6 @@
 #include <node/caches.h>
 #include <node/chainstate.h>
 #include <node/chainstatemanager_args.h>
-#include <node/data/ip_asn.dat.h>
 #include <node/interface_ui.h>
 #include <node/kernel_notifications.h>
 #include <node/mempool_args.h>
@@ -92,13 +91,7 @@ std::unique_ptr<NetGroupManager> NetGroups()
         LogInfo("Using /16 prefix for IP bucketing");
         return std::make_unique<NetGroupManager>(NetGroupManager::NoAsmap());
     }
-    if (gArgs.GetBoolArg("-asmap", false)) {
-        const std::span<const std::byte> embedded{node::data::ip_asn};
-        if (!CheckStandardAsmap(embedded)) Require(InitError(strprintf(_("Could not read embedded asmap data"))), "");
-        LogInfo("Opened asmap data (%d bytes) from embedded byte array", embedded.size());
-        LogInfo("Using asmap version %s for IP bucketing", AsmapVersion(embedded).ToString());
-        return std::make_unique<NetGroupManager>(NetGroupManager::WithEmbeddedAsmap(embedded));
-    }
+    if (gArgs.GetBoolArg("-asmap", false)) Require(InitError(strprintf(_("Embedded asmap data not available"))), "");
     fs::path path{gArgs.GetPathArg("-asmap")};
     if (!path.is_absolute()) path = gArgs.GetDataDirNet() / path;
     if (!fs::exists(path)) Require(InitError(strprintf(_("Could not find asmap file %s"), fs::quoted(fs::PathToString(path)))), "");

@@ -6,7 +6,6 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, BlockHash, CompactTarget, Wtxid};
 use keyless_kernel::relay::TxName;
 use keyless_kernel::{BlockVerdictKind, Notification};
-use serde_json::json;
 
 use crate::support::{Node, build};
 
@@ -107,19 +106,6 @@ fn a_target_above_the_chains_limit_is_no_proof_of_work() {
     assert!(node.kernel.has_valid_proof_of_work(&[genesis]).unwrap());
     assert!(!node.kernel.has_valid_proof_of_work(&[genesis, easy]).unwrap());
     node.close();
-}
-
-#[test]
-fn asmap_without_a_file_uses_cores_map() {
-    crate::own_process!();
-    with_node(&["-asmap=1"], |node| {
-        // The kernel has no sockets: the address only enters its table.
-        node.rpc("addpeeraddress", json!(["8.8.8.8", 8333]));
-        let book = node.rpc("getrawaddrman", json!([]));
-        assert_eq!(book["new"].as_object().unwrap().values().next().unwrap()["mapped_as"], 15169);
-        let exported = node.rpc("exportasmap", json!(["exported.dat"]));
-        assert_eq!(exported["file_hash"], "478d61986c59365cf86cd244485bbbe76a9ca0c630864717286dd19949879074");
-    });
 }
 
 #[test]
