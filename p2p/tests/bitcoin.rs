@@ -1,6 +1,8 @@
 //! Our nodes among themselves and against hand-made peers, over loopback, on a chain in memory.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "bitcoin/addresses.rs"]
+mod addresses;
 #[path = "bitcoin/blocks.rs"]
 mod blocks;
 #[path = "bitcoin/client.rs"]

@@ -122,8 +122,6 @@ pub(super) struct Owner {
     orphans_due: bool,
     /// The newest block that was announced before its validation, and its height.
     fast_announced: Option<(u32, BlockHash)>,
-    /// When the progress of a header presync was last logged.
-    presync_logged: Option<Instant>,
     /// Peers whose headers are being synced.
     syncing: usize,
     last_inv_headers_trigger: Option<BlockHash>,
@@ -182,7 +180,6 @@ impl Owner {
             announcers: Vec::new(),
             orphans_due: false,
             fast_announced: None,
-            presync_logged: None,
             syncing: 0,
             last_inv_headers_trigger: None,
             announced_tip: Some((tip.hash, tip.height)),

@@ -149,8 +149,6 @@ pub(crate) struct LowWork {
     pub(crate) sync: Box<dyn LowWorkSync>,
     /// Height reached, for reports.
     pub(crate) height: u64,
-    /// The chain has shown enough work, and is being downloaded again.
-    pub(crate) second_pass: bool,
 }
 
 impl std::fmt::Debug for LowWork {
