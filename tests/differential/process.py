@@ -66,9 +66,9 @@ class Process:
         self._keeps_alive = keeps_alive
         # Connections that no thread is using.
         self._idle: list[http.client.HTTPConnection] = []
-        self._port = self.reserve_port()
+        self.port = self.reserve_port()
         directory.mkdir()
-        self.configure("regtest=1", "[regtest]", f"rpcport={self._port}", *OPTIONS)
+        self.configure("regtest=1", "[regtest]", f"rpcport={self.port}", *OPTIONS)
 
     def reserve_port(self) -> int:
         """A bound socket lets the node listen on the port, and keeps others from getting it during a restart."""
@@ -100,7 +100,8 @@ class Process:
                 raise Failure(f"{self.name} does not start: {output.read_text()}")
             try:
                 expect(self.call("getmempoolinfo")["loaded"], f"{self.name} is still loading its blocks")
-            except (OSError, RpcError) as error:
+            # A node that is giving up its start answers without JSON.
+            except (OSError, ValueError, RpcError) as error:
                 raise Difference(f"{self.name} is not ready: {error}") from error
 
         eventually(ready)
@@ -136,7 +137,7 @@ class Process:
             if connection.sock and select.select([connection.sock], [], [], 0)[0]:
                 connection.close()
             return connection
-        return http.client.HTTPConnection("127.0.0.1", self._port, timeout=DEADLINE_S)
+        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)
 
     def _post(self, body: object, wallet: str | None) -> Any:
         connection = self._take_connection()

@@ -1,0 +1,113 @@
+"""Three keylessd processes beside bitcoind, and the Bitcoin network between them, which the test plays by RPC."""
+
+import subprocess
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from blocks import OutPoint, Output, Tx
+from books import NAMES, SHOP, STAFF, THIEF, THRESHOLD
+from calls import WALLET, account
+from chain import COINBASE_MATURITY, Chain
+from outsider import Outsider
+from process import Process, RpcError, eventually, expect
+
+CUSTOMERS = 100
+
+
+class Programs(NamedTuple):
+    keylessd: Path
+    bitcoind: Path
+
+
+class Quorum:
+    def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, now: int) -> None:
+        self.core = Process(programs.bitcoind, directory / "bitcoind", keeps_alive=False)
+        self.nodes = {name: Process(programs.keylessd, directory / name) for name in NAMES}
+        for node in (self.core, *self.nodes.values()):
+            cleanup.callback(node.kill)
+        self.core.start(f"-mocktime={now}")
+        self.chain = Chain(self.core)
+        self.outsider = Outsider(self.chain)
+        self.peer_ids = {name: self._configure(node) for name, node in self.nodes.items()}
+        self.names = {peer_id: name for name, peer_id in self.peer_ids.items()}
+        for node in self.nodes.values():
+            node.start(f"-mocktime={now}")
+        self.wait_for_links()
+        self.nodes[NAMES[0]].call("createwallet", WALLET)
+        for name in NAMES:
+            self.wait_for_wallet(name)
+        for _ in range(1 + COINBASE_MATURITY):
+            self.chain.extend(now, self.outsider.purse, ())
+        self.mine(now, [self.outsider.split([self.chain.active[1].txs[0].coin()], CUSTOMERS)])
+
+    def _configure(self, node: Process) -> str:
+        address = f"/ip4/127.0.0.1/tcp/{node.reserve_port()}"
+        node.configure(f"cosignerbind={address}", "cosignerdiscovery=static", f"threshold={THRESHOLD}")
+        # After a start, a mempool then holds only what the wallet or the test has sent.
+        node.configure("persistmempool=0", "keypool=20", "restoregap=100", "fallbackfee=0.0002")
+        node.configure(*account(SHOP, "payer"), *account(THIEF, "administrator"))
+        for user in STAFF[node.name]:
+            node.configure(*account(user, "payer,approver"))
+        peer_id = subprocess.check_output(node.command("-printcosignerid"), text=True).strip()
+        for other in self.nodes.values():
+            if other is not node:
+                other.configure(f"cosigner={peer_id}@{address}")
+        return peer_id
+
+    @property
+    def running(self) -> list[Process]:
+        return [node for node in self.nodes.values() if node.is_running]
+
+    def call(self, name: str, method: str, *args: Any, **named: Any) -> Any:
+        """A wallet call by the member's administrator, who never answers a payment request."""
+        return self.nodes[name].call(method, *args, wallet=WALLET, **named)
+
+    def wait_for_links(self) -> None:
+        def are_linked() -> bool:
+            counts = [sum(row["online"] for row in node.call("enumeratecosigners")) for node in self.running]
+            return all(count == len(counts) - 1 for count in counts)
+
+        eventually(lambda: expect(are_linked(), "the running members are not linked"))
+
+    def wait_for_wallet(self, name: str) -> None:
+        eventually(lambda: expect(WALLET in self.nodes[name].call("listwallets"), f"{name} has not loaded the wallet"))
+
+    def wallet_directory(self, name: str) -> Path:
+        return self.nodes[name].directory / "regtest/wallets" / WALLET
+
+    def new_recipient(self) -> tuple[str, bytes]:
+        script = self.outsider.new_script()
+        return self.core.call("decodescript", script.hex())["address"], script
+
+    def deposit(self, address: str, sats: int) -> Tx:
+        return self.outsider.pay([Output(sats, self.outsider.script_of(address))])
+
+    def send(self, txs: Iterable[Tx], node: Process) -> None:
+        """A node may refuse a transaction, such as one that has been replaced."""
+        for tx in txs:
+            with suppress(RpcError):
+                node.call("sendrawtransaction", tx.encode().hex(), 0)
+
+    def relay(self) -> tuple[dict[str, dict[str, Tx]], dict[str, Tx]]:
+        """Passes transactions on. Returns the members' mempools from before that, and bitcoind's from after it."""
+        pools = {node.name: self.chain.mempool(node) for node in self.running}
+        network = self.chain.mempool()
+        if news := {txid: tx for pool in pools.values() for txid, tx in pool.items() if txid not in network}:
+            self.send(news.values(), self.core)
+            network = self.chain.mempool()
+        for name, pool in pools.items():
+            self.send((tx for txid, tx in network.items() if txid not in pool), self.nodes[name])
+        return pools, network
+
+    def mine(self, now: int, txs: Sequence[Tx] = ()) -> None:
+        """Confirms bitcoind's mempool and `txs`."""
+        self.chain.extend(now, self.outsider.purse, [*self.chain.mempool().values(), *txs])
+        for node in (self.core, *self.running):
+            self.chain.deliver(node)
+        for node in self.running:
+            node.call("syncwithvalidationinterfacequeue")
+
+    def is_unspent(self, coin: OutPoint) -> bool:
+        return self.core.call("gettxout", *coin) is not None
