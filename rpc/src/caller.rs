@@ -1,7 +1,12 @@
-//! The RPC user on whose behalf the current task runs.
+//! The RPC user on whose behalf the current task runs, and the reply that the user waits for.
 //!
 //! The server sets it for each call. A backend reads it to name the user in its records, without an argument in every method of
 //! its traits. A task that a call spawns does not inherit it.
+
+mod reply;
+
+pub(crate) use self::reply::Owed;
+pub use self::reply::{Delivery, Reply};
 
 tokio::task_local! {
     static USER: String;

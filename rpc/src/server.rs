@@ -16,6 +16,7 @@ mod envelope;
 pub mod fuzz;
 mod gate;
 mod gateway;
+mod hang_up;
 mod http1;
 mod listen;
 mod psbt_size;

@@ -16,6 +16,7 @@ use jsonrpsee::server::{ConnectionGuard, ConnectionState, PingConfig, ServerConf
 use jsonrpsee::types::{ErrorObjectOwned, Params};
 use jsonrpsee::{Extensions, Methods, RpcModule};
 use serde_json::value::RawValue;
+use tokio::sync::watch;
 
 use crate::app::App;
 use crate::connection::Connection;
@@ -48,9 +49,19 @@ pub fn methods(names: &[&'static str], feed: Arc<Feed>) -> Result<Methods, Regis
     Ok(module.into())
 }
 
+/// Ends when the client's connection does.
+#[derive(Clone)]
+struct Open(watch::Receiver<()>);
+
 async fn forward(method: &str, params: Params<'static>, extensions: Extensions) -> CallResult<Box<RawValue>> {
     let client = extensions.get::<Client>().ok_or_else(|| CallError::internal("The call has no user"))?;
-    let result = client.call_raw(method, params.as_str().unwrap_or("[]")).await?;
+    let mut open = extensions.get::<Open>().ok_or_else(|| CallError::internal("The call has no connection"))?.clone();
+    // Dropping the call tells the node that its result is undelivered, so that a retry joins a payment.
+    let result = tokio::select! {
+        biased;
+        result = client.call_raw(method, params.as_str().unwrap_or("[]")) => result?,
+        _ = open.0.changed() => return Err(CallError::internal("The connection is closed")),
+    };
     RawValue::from_string(result).map_err(|error| CallError::internal(error.to_string()))
 }
 
@@ -68,6 +79,8 @@ pub async fn upgrade(
         return (StatusCode::BAD_REQUEST, "This path takes only WebSocket connections.\n").into_response();
     }
     request.extensions_mut().insert(Client { node: app.node.clone(), user, wallet: wallet.map(|Path(name)| name) });
+    let (is_open, open) = watch::channel(());
+    request.extensions_mut().insert(Open(open));
     // The listener limits the number of connections.
     let Some(permit) = ConnectionGuard::new(1).try_acquire() else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
@@ -88,6 +101,7 @@ pub async fn upgrade(
                     () = ended(session) => {}
                 }
                 connection.hang_up();
+                drop(is_open);
             });
             response.map(Body::new)
         }

@@ -18,6 +18,9 @@ pub enum State {
     Waiting {
         expires: u64,
         is_released: bool,
+        /// The rejection that stands. It is not stored, because the replicated answers supply it after a restart.
+        #[serde(skip)]
+        rejection: Option<String>,
     },
     /// Stopped, but other members may complete the transaction.
     Unsettled(Ending),
@@ -33,7 +36,9 @@ pub enum Event {
     },
     /// The asker's partial signature is about to leave it.
     Release,
-    /// The asker gives up its transaction to select other coins.
+    /// An operator has rejected the request, for this reason. `None` once every rejection is taken back.
+    Rejection(Option<String>),
+    /// The asker gives up its transaction to select other coins. A rejected request keeps its transaction.
     Reselect,
     /// The current Unix time.
     Clock(u64),
@@ -47,6 +52,10 @@ pub enum Event {
 impl State {
     pub const NEW: Self = Self::Running { is_released: false };
 
+    pub const fn waiting(expires: u64, is_released: bool) -> Self {
+        Self::Waiting { expires, is_released, rejection: None }
+    }
+
     /// The state after an event. An event that does not apply changes nothing, so nothing reopens a request.
     #[must_use]
     pub fn after(self, event: Event) -> Self {
@@ -55,16 +64,25 @@ impl State {
             (paid @ Ended(Ending::Paid(_)), _) => paid,
             // A request that has taken effect says so, however it had ended.
             (_, Event::End(ending @ (Ending::Paid(_) | Ending::Done))) => Ended(ending),
+            // A rejected request that stops for a lost coin or its deadline must not look like one that is safe to send again.
+            (
+                Waiting { expires, is_released, rejection: Some(reason) },
+                Event::End(cause @ (Ending::Expired | Ending::Failed(_))),
+            ) => Self::waiting(expires, is_released)
+                .after(Event::End(Ending::Rejected(format!("{reason}; afterwards {cause}")))),
             (Running { is_released: true } | Waiting { is_released: true, .. }, Event::End(ending)) => {
                 Unsettled(ending)
             }
             (Running { .. } | Waiting { .. }, Event::End(ending)) | (Unsettled(ending), Event::Conflict) => {
                 Ended(ending)
             }
-            (Running { is_released }, Event::Wait { expires }) => Waiting { expires, is_released },
+            (Running { is_released }, Event::Wait { expires }) => Self::waiting(expires, is_released),
             (Running { .. }, Event::Release) => Running { is_released: true },
-            (Waiting { expires, .. }, Event::Release) => Waiting { expires, is_released: true },
-            (Waiting { is_released: false, .. }, Event::Reselect) => Self::NEW,
+            (Waiting { expires, rejection, .. }, Event::Release) => Waiting { expires, is_released: true, rejection },
+            (Waiting { expires, is_released, .. }, Event::Rejection(rejection)) => {
+                Waiting { expires, is_released, rejection }
+            }
+            (Waiting { is_released: false, rejection: None, .. }, Event::Reselect) => Self::NEW,
             (waiting @ Waiting { expires, .. }, Event::Clock(now)) if now >= expires => {
                 waiting.after(Event::End(Ending::Expired))
             }
@@ -116,7 +134,7 @@ mod tests {
     use bitcoin::Txid;
     use bitcoin::hashes::Hash;
 
-    use super::Event::{Clock, Conflict, End, Release, Reselect, Restart};
+    use super::Event::{Clock, Conflict, End, Rejection, Release, Reselect, Restart};
     use super::*;
 
     const WAIT: Event = Event::Wait { expires: 100 };
@@ -128,7 +146,7 @@ mod tests {
 
     #[test]
     fn events_lead_to_the_states_of_the_diagram() {
-        let waiting = |is_released| State::Waiting { expires: 100, is_released };
+        let waiting = |is_released| State::waiting(100, is_released);
         for (events, expected) in [
             (vec![Clock(u64::MAX), Conflict], State::NEW),
             (vec![WAIT, Clock(99), Restart, Event::Wait { expires: 200 }], waiting(false)),
@@ -144,6 +162,19 @@ mod tests {
         ] {
             assert_eq!(events.iter().cloned().fold(State::NEW, State::after), expected, "{events:?}");
         }
+    }
+
+    #[test]
+    fn a_rejected_request_keeps_its_coins_and_ends_as_rejected() {
+        let rejected = [WAIT, Rejection(Some("no".to_owned()))].into_iter().fold(State::NEW, State::after);
+        assert_eq!(rejected.clone().after(Reselect), rejected);
+        for stop in [Clock(100), End(Ending::Expired), End(Ending::Failed("a coin was spent".to_owned()))] {
+            let ended = rejected.clone().after(stop.clone());
+            assert!(matches!(&ended, State::Ended(Ending::Rejected(reason)) if reason.starts_with("no;")), "{ended:?}");
+            assert!(matches!(rejected.clone().after(Release).after(stop), State::Unsettled(Ending::Rejected(_))));
+        }
+        assert_eq!(rejected.clone().after(End(paid())), State::Ended(paid()));
+        assert_eq!(rejected.after(Rejection(None)).after(Clock(100)), State::Ended(Ending::Expired));
     }
 
     #[test]

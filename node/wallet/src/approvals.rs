@@ -1,20 +1,21 @@
 //! Applies the operator's answer to a request. Embedded co-signers share one operator, so an answer applies to all of them.
 
 use bitcoin::hex::FromHex;
-use keyless_cosigner::protocol::requests::{self, record, versions};
+use keyless_cosigner::env::caller;
+use keyless_cosigner::protocol::requests::{self, record, rejections, versions};
 use keyless_cosigner::protocol::signing::gate;
-use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::schema::approval::{Answer, Concern};
 use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::{Message, SessionHeader};
-use keyless_cosigner::{Cosigner, EpochState};
+use keyless_cosigner::{Cosigner, EpochState, peer_name};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
 use crate::payments::versions::signed;
 use crate::policy::local_cosigners;
-use crate::quorum::{NoKeysError, QuorumAccess};
+use crate::quorum::{NoKeysError, Quorum, QuorumAccess};
 
 /// Warning for an operator who rejects a request after this member has released its partial signature.
 const TOO_LATE: &str = "This member has already given its part of the signature, so the others may still complete it.";
@@ -74,10 +75,18 @@ pub(crate) fn answer(
         matches!(ending, Some(Ending::Paid(_) | Ending::Done)) || is_in_ledger(ledger, &keys.share_state, &request);
     let (mut applied, mut others) = (Vec::new(), Vec::new());
     for (cosigner, share_state) in local_cosigners(&keys) {
+        let mut known = Vec::new();
         if *answer == Answer::Approved {
+            known = rejections::to_overrule(cosigner.me(), &share_state, &request, now);
+            // Among embedded co-signers, every rejection is the one operator's own.
+            if !matches!(keys.quorum, Quorum::Embedded(_))
+                && let Some(warning) = show_unseen(&share_state, &request, &known)
+            {
+                return Ok(vec![warning]);
+            }
             prepare_approval(&cosigner, &share_state, &request)?;
         }
-        match share_state.enforcer().answer(&request, answer.clone(), now) {
+        match share_state.enforcer().answer_knowing(&request, answer.clone(), &known, now) {
             Ok(approval) => {
                 tracing::warn!(
                     wallet = share_state.name(),
@@ -112,6 +121,23 @@ pub(crate) fn answer(
     }
     let warning = too_late.then_some(TOO_LATE).or((is_signed && answered.txid.is_some()).then_some(SIGNED_BY_OTHERS));
     Ok(Vec::from_iter(warning.map(str::to_owned)))
+}
+
+/// Quotes the rejections that the approving user has not been shown, if there are any. The request then stays open.
+fn show_unseen(share_state: &EpochState, request: &[u8; 32], known: &[Concern]) -> Option<String> {
+    let unseen = share_state.enforcer().unseen(request, known);
+    let quote = |concern: &Concern| match concern {
+        Concern::RejectedBy { member, reason, .. } => format!("{} has rejected it (\"{reason}\")", peer_name(member)),
+        other => other.to_string(),
+    };
+    (!unseen.is_empty()).then(|| {
+        share_state.enforcer().note_listed(request, caller::user(), known.to_vec());
+        format!(
+            "This approval does not count, because you were not shown a rejection of this payment: {}. The request stays open. \
+             To overrule the rejection, approve again.",
+            Vec::from_iter(unseen.iter().map(quote)).join("; ")
+        )
+    })
 }
 
 /// The ledger can show that a request is paid before its asker says so.

@@ -6,6 +6,7 @@ mod abort;
 mod attempts;
 pub(crate) mod bump;
 mod coin_wait;
+pub(crate) mod entry;
 pub(crate) mod error;
 pub(crate) mod funding;
 pub(crate) mod held;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use bitcoin::hex::FromHex;
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::{Environment, caller};
+use keyless_rpc::caller::{Delivery, Reply};
 use keyless_rpc::wallet::backend::{BumpRequest, Bumped, FeeReason, Funded, Reviewed, SendNote, Sent, SpendRequest};
 use tss_wallet::SessionId;
 
@@ -39,13 +41,14 @@ use crate::failure::Failure;
 use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::payments::bump::{BumpError, FeeBumper};
+use crate::payments::entry::Entry;
 use crate::payments::error::{BackgroundError, PaymentError};
 use crate::payments::funding::Funder;
 use crate::payments::idempotent::{IdempotentPayment, SendError};
 use crate::payments::payer::Payer;
 use crate::payments::reservation::release_stale;
 use crate::payments::stored::Call;
-use crate::payments::table::{Active, Begun, Entry, PaymentTable};
+use crate::payments::table::{Active, Begun, PaymentTable};
 use crate::quorum::{QuorumAccess, WithStaleNote};
 use crate::signer::Signer;
 
@@ -122,6 +125,11 @@ impl Payments {
         self.payer.table.select(|entry| entry.payment.is_listed)
     }
 
+    /// The payment with this id, unless it has ended.
+    pub(crate) fn open(&self, id: SessionId) -> Option<Entry> {
+        self.payer.table.select(|entry| entry.payment.id == id && entry.payment.state.ending().is_none()).pop()
+    }
+
     /// The error of a listed payment that has failed.
     pub(crate) fn failure(&self, session: &str) -> Option<Failure> {
         let id = parse_id(session)?;
@@ -148,11 +156,21 @@ impl Payments {
         Ok(funded)
     }
 
-    /// Funds, signs, records and broadcasts a payment.
-    pub(crate) async fn send(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent, WithStaleNote<SendError>> {
+    /// Funds, signs, records and broadcasts a payment. Without a `reply`, the result counts as delivered when this returns.
+    pub(crate) async fn send(
+        &self,
+        request: &SpendRequest,
+        note: &SendNote,
+        reply: Option<Reply>,
+    ) -> Result<Sent, WithStaleNote<SendError>> {
         let payment = self.payer.table.begin(self.call_of(request, note));
-        let sent = self.send_request(&payment, request, note).await?;
-        payment.finish(Ok(sent.txid));
+        let sent = delivering(reply, async |reply| {
+            let sent = self.send_request(&payment, request, note, reply).await;
+            payment.finish(sent.as_ref().map(|sent| sent.txid).map_err(Failure::from));
+            drop(payment);
+            sent
+        });
+        let sent = sent.await?;
         self.pool.refill_in_background();
         Ok(sent)
     }
@@ -162,10 +180,11 @@ impl Payments {
         payment: &Active,
         request: &SpendRequest,
         note: &SendNote,
+        reply: &Reply,
     ) -> Result<Sent, WithStaleNote<SendError>> {
         let Self { payer, sync, .. } = self;
         payer.table.settle();
-        let retried = retry::join(&payer.table, &payer.quorum, payment, payer.chain.now()).await;
+        let retried = retry::join(&payer.table, &payer.quorum, payment, reply).await;
         if let Some(txid) = retried.map_err(|error| payer.quorum.note_if_stale(SendError::Payment(error.into())))? {
             return Ok(Sent { txid, fee_reason: FeeReason::None });
         }
@@ -186,7 +205,8 @@ impl Payments {
         note: SendNote,
     ) -> Result<String, BackgroundError> {
         self.in_background(self.call_of(&request, &note), async move |this: &Self, payment: &Active| {
-            this.send_request(payment, &request, &note).await.map(|sent| sent.txid).map_err(Failure::from)
+            let sent = delivering(None, async |reply| this.send_request(payment, &request, &note, reply).await);
+            sent.await.map(|sent| sent.txid).map_err(Failure::from)
         })
     }
 
@@ -267,11 +287,21 @@ impl Payments {
     }
 }
 
+/// Runs a call with its reply. A call without a connection has its result when it ends.
+async fn delivering<T>(reply: Option<Reply>, call: impl AsyncFnOnce(&Reply) -> T) -> T {
+    let (is_local, reply) = (reply.is_none(), reply.unwrap_or_default());
+    let result = call(&reply).await;
+    if is_local {
+        reply.report(Delivery::Delivered);
+    }
+    result
+}
+
 /// A call whose coins are given: a sweep, a reviewed transaction or a replacement.
 fn call_with_coins(is_delegated: bool) -> Call {
     Call { user: caller::user(), is_delegated, ..Call::default() }
 }
 
-fn parse_id(text: &str) -> Option<SessionId> {
+pub(crate) fn parse_id(text: &str) -> Option<SessionId> {
     <[u8; 32]>::from_hex(text).ok().map(SessionId)
 }

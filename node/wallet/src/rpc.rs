@@ -7,6 +7,7 @@ pub(crate) mod changes;
 mod errors;
 mod guarded;
 mod handle;
+mod obstacles;
 mod requests;
 mod scripts;
 mod shared;

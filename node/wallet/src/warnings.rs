@@ -2,7 +2,9 @@
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::freeze::frozen_members;
-use keyless_cosigner::protocol::warnings::{failed_disks, outdated_members, recent_loosenings};
+use keyless_cosigner::protocol::warnings::{
+    failed_disks, members_without_guarantees, outdated_members, recent_loosenings,
+};
 use keyless_cosigner::share::suspensions::Suspension;
 use keyless_cosigner::wire::freeze::Freeze;
 use keyless_cosigner::wire::refusal::peer_name;
@@ -39,6 +41,7 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
     warnings.extend(rules::warnings(share_state));
     warnings.extend(absence::warnings(keys));
     warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
+    warnings.extend(members_without_guarantees(quorum.core().peers(), share_state).iter().map(without_guarantees));
     warnings.extend(automatic.problem().map(|message| Warning::new(WarningKind::BackupFailed, message)));
     warnings.extend(backup(share_state));
     warnings.extend(paper::warning(share_state).map(|message| Warning::new(WarningKind::PaperOutdated, message)));
@@ -111,6 +114,15 @@ pub(crate) fn outdated(member: &MemberId) -> Warning {
                      request or one that a suspended member made, and does not announce when it loosens its policy. Until all \
                      members are upgraded, an identical transaction that is sent again keeps its request ID and the earlier \
                      answers. Upgrade Keyless there.";
+    self_reported(WarningKind::MemberOutdated, member, predicate)
+}
+
+/// Names the guarantees that wait for the upgrade of a member of 0.3.0.
+fn without_guarantees(member: &MemberId) -> Warning {
+    let predicate = "runs Keyless 0.3.0, so guarantees 2, 4 to 7 and 9 to 15 of the manual wait for its upgrade. It may sign a \
+                     rejected payment by an earlier approval, pay a repeated call twice, take the coins of a waiting payment, \
+                     send a payment made with -walletbroadcast=0, and sign by an old policy after a restore or damage. Its own \
+                     waiting payments name no obstacle. Upgrade Keyless there.";
     self_reported(WarningKind::MemberOutdated, member, predicate)
 }
 

@@ -6,7 +6,7 @@ mod replaced;
 
 use super::format::now;
 use super::members::Members;
-use super::node::{Node, is_locked, items, text};
+use super::node::{Node, is_locked, is_set, items, text};
 use super::terminal::{StatusLine, confirm_or_skip, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
@@ -51,8 +51,9 @@ fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
         Some(false) => ("rejectsigning", Answer::Rejected, "Rejected."),
         None => return Ok(Answer::Postponed),
     };
-    if node.submit(method, Value::arr([text(request, "id")]))?.is_none() {
-        return Ok(Answer::Failed);
+    let Some(result) = node.submit(method, Value::arr([text(request, "id")]))? else { return Ok(Answer::Failed) };
+    if is_set(&result, "asked_again") {
+        return self::answer(node, request);
     }
     say(report);
     Ok(answer)

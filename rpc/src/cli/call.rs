@@ -123,6 +123,13 @@ impl<'a> Client<'a> {
             }
             _ => {}
         }
+        if let Some(session) = &answer.joined {
+            super::complain(&format!(
+                "Note: this call repeats one that was cut off, so no second payment is made. listsigningsessions shows the \
+                 payment as {:.8}.",
+                session.escape_debug().to_string()
+            ));
+        }
         if answer.body.is_empty() {
             return Err(CliError::other("no response from server"));
         }

@@ -14,6 +14,8 @@ const MAX_ANSWER_BYTES: usize = 1 << 30;
 pub struct Answer {
     pub status: u16,
     pub body: String,
+    /// The session ID of the payment that the call has joined.
+    pub joined: Option<String>,
 }
 
 fn failed(text: impl Into<String>) -> CliError {
@@ -127,7 +129,8 @@ fn parse(bytes: &[u8]) -> Result<Answer, CliError> {
             None => body.to_vec(),
         }
     };
-    Ok(Answer { status, body: String::from_utf8_lossy(&body).into_owned() })
+    let joined = header(&head, "keyless-joined").map(str::to_owned);
+    Ok(Answer { status, body: String::from_utf8_lossy(&body).into_owned(), joined })
 }
 
 /// The chunks joined; `None` when the last one has not arrived.
@@ -164,7 +167,11 @@ mod tests {
             "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1;x\r\n}\r\n0\r\n\r\n",
             "HTTP/1.0 200 OK\r\n\r\n{}",
         ] {
-            assert_eq!(parse(text.as_bytes()).unwrap(), Answer { status: 200, body: "{}".into() }, "{text}");
+            assert_eq!(
+                parse(text.as_bytes()).unwrap(),
+                Answer { status: 200, body: "{}".into(), joined: None },
+                "{text}"
+            );
         }
         for text in ["", "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n{}", "FTP/1 200\r\n\r\n"] {
             assert!(parse(text.as_bytes()).is_err(), "{text}");

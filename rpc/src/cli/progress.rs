@@ -149,6 +149,11 @@ fn session_progress(session: &Value, members: &Members) -> String {
         state => state,
     };
     let age = duration(now() - session.member("started").as_i64().unwrap_or(0));
+    let obstacle = session.member("obstacle");
+    // The line for an approval names the awaited members.
+    if !obstacle.is_null() && (text(obstacle, "type") != "approval" || awaited.is_empty()) {
+        return format!("{} ({age}): {}", title(session), text(obstacle, "message"));
+    }
     let separator = if awaited.is_empty() { "" } else { ": " };
     format!("{} ({age}), {state}{separator}{awaited}", title(session))
 }

@@ -14,10 +14,12 @@ use tracing::{debug, warn};
 
 use super::Shared;
 use super::envelope::{Envelope, Version, legacy_status};
+use super::hang_up::{self, Client};
 use super::http1::{BadRequest, Parser, Request, Response};
 use super::rest;
 use super::url::url_decode;
 use crate::backend::{Ctx, Services};
+use crate::caller::{Delivery, Owed, Reply};
 use crate::code;
 use crate::error::{Explained, RpcError};
 use crate::json::Value;
@@ -72,15 +74,31 @@ pub async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: Arc<Shared>,
                 return;
             }
         };
-        let mut stops = false;
-        let response = answer(&request, sender.take(), peer, &shared, &mut stops).await;
+        let (mut stops, owed) = (false, Owed::default());
+        let call = answer(&request, sender.take(), peer, &shared, &mut stops);
+        let (response, client) = hang_up::watch(&mut stream, &mut buffer, &owed.0, call).await;
+        let response = Response { joined: owed.0.take_joined(), ..response };
+        // Before the write, because a client may act on the reply at once, and even kill the node.
+        if client == Client::Connected {
+            owed.0.report(Delivery::Delivered);
+        }
         if stops && let Some(held) = shared.stop_answers.get().and_then(Weak::upgrade) {
             if let Err(error) = held.add(stream, encode(&response, &request)) {
                 warn!(target: "http", %peer, %error, "the answer to stop cannot be sent");
             }
             return;
         }
-        if !write(&mut stream, &response, &request, shared.timeout).await || !request.keeps_alive() {
+        if !write(&mut stream, &response, &request, shared.timeout).await {
+            return;
+        }
+        // With further requests to answer, the connection cannot be closed to find out.
+        if client == Client::HalfClosed
+            && owed.0.is_watched()
+            && (!buffer.is_empty() || hang_up::is_acknowledged(&mut stream).await)
+        {
+            owed.0.report(Delivery::Delivered);
+        }
+        if !request.keeps_alive() {
             return;
         }
     }
@@ -314,6 +332,8 @@ async fn batch(mut envelope: Envelope, requests: Vec<Value>, ctx: &Ctx, shared: 
             }
             Err(error) => envelope.reply(Err(&error.into())),
         };
+        // Only a call's own result may say that it has joined a payment.
+        Reply::current().and_then(|reply| reply.take_joined());
         if !envelope.is_notification() {
             replies.push(reply);
         }

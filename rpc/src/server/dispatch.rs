@@ -84,6 +84,7 @@ impl Dispatcher {
                 let params = Params::new(Some(&params)).into_owned();
                 let answer = callback(Id::Number(0), params, ConnectionId(0), usize::MAX, extensions);
                 let answer = crate::caller::limited(crate::caller::is_limited(), answer);
+                let answer = crate::caller::Reply::inherit(answer);
                 let mut answer = Box::pin(Causes::current().scope(answer));
                 if USUALLY_BRIEF.contains(&method) {
                     let _runtime = self.tasks.enter();

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use super::Shared;
 use super::connection::LONG_CALL;
 use crate::backend::Ctx;
+use crate::caller::{Delivery, Owed};
 use crate::error::{Explained, RpcError, code};
 use crate::json::Value;
 use crate::methods;
@@ -79,7 +80,11 @@ impl Gateway {
             wallet: wallet.map(str::to_owned),
             uri: "/".to_owned(),
         };
-        Some(dispatch(&shared, method, params, ctx).await)
+        // A listener drops the call when its client hangs up.
+        let owed = Owed::default();
+        let result = owed.0.clone().scope(dispatch(&shared, method, params, ctx)).await;
+        owed.0.report(Delivery::Delivered);
+        Some(result)
     }
 }
 

@@ -270,7 +270,7 @@ impl<'a> Reader<'a> {
 }
 
 /// What is sent back.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
     /// Ask for a user and a password.
@@ -278,6 +278,8 @@ pub struct Response {
     /// Empty for Core's default, which stands at another place among the headers.
     pub content_type: &'static str,
     pub body: Vec<u8>,
+    /// The session ID of the payment that the call has joined.
+    pub joined: Option<String>,
 }
 
 impl Response {
@@ -288,7 +290,7 @@ impl Response {
 
     /// A status with a line of text.
     pub fn text(status: u16, body: &str) -> Response {
-        Response { status, challenge: false, content_type: "", body: body.as_bytes().to_vec() }
+        Response { status, body: body.as_bytes().to_vec(), ..Response::default() }
     }
 
     /// 401.
@@ -299,17 +301,17 @@ impl Response {
     /// JSON on one line, with a newline after it.
     pub fn json(status: u16, mut body: String) -> Response {
         body.push('\n');
-        Response { status, challenge: false, content_type: "application/json", body: body.into_bytes() }
+        Response { status, content_type: "application/json", body: body.into_bytes(), ..Response::default() }
     }
 
     /// Plain text.
     pub fn plain(body: String) -> Response {
-        Response { status: 200, challenge: false, content_type: "text/plain", body: body.into_bytes() }
+        Response { status: 200, content_type: "text/plain", body: body.into_bytes(), ..Response::default() }
     }
 
     /// Bytes.
     pub fn bytes(body: Vec<u8>) -> Response {
-        Response { status: 200, challenge: false, content_type: "application/octet-stream", body }
+        Response { status: 200, content_type: "application/octet-stream", body, ..Response::default() }
     }
 
     /// The bytes on the wire, in answer to `request`; `date` as RFC 9110 writes it.
@@ -334,6 +336,9 @@ impl Response {
         }
         if has_body && self.content_type.is_empty() {
             header("Content-Type", "text/html; charset=ISO-8859-1");
+        }
+        if let Some(session) = &self.joined {
+            header("Keyless-Joined", session);
         }
         if request.connection_is("close") {
             header("Connection", "close");

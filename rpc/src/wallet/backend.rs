@@ -35,7 +35,9 @@ pub use fallback::{FallbackExport, FallbackInfo};
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus};
 pub use health::{Health, HealthReason, HealthState, MemberState};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
-pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
+pub use payments::{
+    ApprovalContext, EarlierAnswer, Obstacle, ObstacleType, PaymentOutcome, PaymentRecord, PaymentVersion,
+};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
     LedgerInfo, Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
@@ -654,6 +656,10 @@ pub trait WalletHandle: Guarded {
     }
     /// The reason of such a payment's error.
     fn payment_error_reason(&self, _session: &str) -> Option<Reason> {
+        None
+    }
+    /// What one of them waits for, if it is a payment or its request.
+    fn session_obstacle(&self, _session: &str) -> Option<Obstacle> {
         None
     }
     /// Ends one of them here. False if there is none of that id under way.

@@ -15,7 +15,7 @@ use crate::local;
 use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{
-    ApprovalRequest, Blame, EarlierAnswer, MemberChange, PaymentOutcome, PaymentRecord, PaymentVersion,
+    ApprovalRequest, Blame, EarlierAnswer, MemberChange, Obstacle, PaymentOutcome, PaymentRecord, PaymentVersion,
     PendingApproval, RequestAnswer, WalletHandle,
 };
 use super::manage::with_warnings;
@@ -146,6 +146,7 @@ fn with_records(
     let answers = (!known.answers.is_empty()).then(|| Value::arr(known.answers.into_iter().map(answer_value)));
     let out = with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), known.earlier_answers);
     let out = out.with_opt("comment", known.comment).with_opt("answers", answers);
+    let out = out.with_opt("obstacle", known.obstacle.map(obstacle_value));
     let Some((tx, outside)) = reviewed.zip(outside) else { return Ok(out) };
     let total = payments.iter().map(|paid| paid.amount).chain(fee).try_fold(Amount::ZERO, Amount::checked_add);
     payments.retain(|paid| wallet.successor_owning(&paid.script).is_none());
@@ -187,6 +188,10 @@ async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> RpcResult {
                 if error.reason() != Some(Reason::UnknownRequest) {
                     unknown = error;
                 }
+            }
+            Ok(warnings) if !warnings.is_empty() && rejection.is_none() => {
+                let is_open = wallet.approval_requests()?.iter().any(|row| row.approval.id == id);
+                return answered(&warnings).map(|out: Value| out.with_opt("asked_again", is_open.then_some(true)));
             }
             result => return answered(&result?),
         }
@@ -300,13 +305,18 @@ fn answer_value(answer: RequestAnswer) -> Value {
     out.with_opt("user", answer.user).with_opt("reason", answer.rejection).with("time", answer.time)
 }
 
+pub(super) fn obstacle_value(obstacle: Obstacle) -> Value {
+    let out = Value::obj().with("type", obstacle.kind.as_str()).with("members", Value::arr(obstacle.members));
+    out.with("message", obstacle.message)
+}
+
 fn with_earlier_answers(out: Value, earlier: Vec<EarlierAnswer>) -> Value {
     let row = |earlier: EarlierAnswer| answer_value(earlier.answer).with("request", earlier.request);
     out.with_opt("earlier_answers", (!earlier.is_empty()).then(|| Value::arr(earlier.into_iter().map(row))))
 }
 
 fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value {
-    let PaymentRecord { course, comment, earlier_answers, outcome, versions } = record;
+    let PaymentRecord { course, comment, earlier_answers, outcome, versions, obstacle } = record;
     let version = |version: PaymentVersion| {
         let out = Value::obj().with("txid", version.txid).with("effect", replacements::effect_name(version.effect));
         out.with("status", version.status.as_str())
@@ -333,6 +343,7 @@ fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value 
         .with_opt("versions", outcome.map(|_| Value::arr(versions.into_iter().map(version))))
         .with_opt("reason", course.reason)
         .with("waiting_for", Value::arr(course.waiting_for))
+        .with_opt("obstacle", obstacle.map(obstacle_value))
         .with("asked", course.asked)
         .with("expires", course.expires)
         .with_opt("ended", course.ended)

@@ -11,8 +11,8 @@ use super::backend::Wallets;
 fn prose_fields(method: &str) -> &'static [&'static str] {
     match method {
         "getquoruminfo" => &["refuses", "message", "cause", "next_step"],
-        "listsigningsessions" => &["error"],
-        "listpaymentrequests" | "listchangerequests" => &["reason"],
+        "listsigningsessions" => &["error", "message"],
+        "listpaymentrequests" | "listchangerequests" => &["reason", "message"],
         "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
         "comparesigningpolicy" | "getsigningpolicy" | "setsigningpolicy" => &["loosens"],
         "listpendingapprovals" => &["message", "rule"],

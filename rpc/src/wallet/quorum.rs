@@ -13,6 +13,7 @@ use super::backend::{
     SetupRequest, ShareChange, SigningSession, Warning,
 };
 use super::manage::with_warnings;
+use super::oversight::obstacle_value;
 use super::{fallback, prefix, select};
 
 pub(super) async fn getcosignerinfo(ctx: Ctx, _args: Args) -> RpcResult {
@@ -245,7 +246,9 @@ pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
         let failed_in = wallet.as_ref().filter(|_| session.error.is_some());
         let code = failed_in.and_then(|wallet| wallet.payment_error_code(&session.id));
         let reason = failed_in.and_then(|wallet| wallet.payment_error_reason(&session.id));
-        session_value(session).with_opt("error_code", code).with_opt("error_reason", reason.map(Reason::name))
+        let obstacle = wallet.as_ref().and_then(|wallet| wallet.session_obstacle(&session.id));
+        let out = session_value(session).with_opt("obstacle", obstacle.map(obstacle_value));
+        out.with_opt("error_code", code).with_opt("error_reason", reason.map(Reason::name))
     };
     let wallets = ctx.wallets()?;
     let change_value = |change: ShareChange| {

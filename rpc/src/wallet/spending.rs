@@ -5,6 +5,7 @@ use bitcoin::{OutPoint, Transaction};
 
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::caller::Reply;
 use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
@@ -73,9 +74,17 @@ async fn send_money(wallet: &dyn WalletHandle, request: SpendRequest, note: Send
     }
     let Sent { txid, fee_reason } = wallet.send(&request, &note).await?;
     if verbose {
-        return Ok(Value::obj().with("txid", txid).with("fee_reason", fee_reason.as_str()));
+        return Ok(Value::obj()
+            .with("txid", txid)
+            .with("fee_reason", fee_reason.as_str())
+            .with_opt("joined", joined()));
     }
     Ok(txid.into())
+}
+
+/// Present if the call has joined the payment of an earlier one.
+fn joined() -> Option<bool> {
+    Reply::current()?.joined().map(|_| true)
 }
 
 pub(super) async fn fundrawtransaction(ctx: Ctx, args: Args) -> RpcResult {
@@ -153,7 +162,7 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
     if own && is_sent_at_once(wallet.as_ref(), &options) {
         let note = SendNote { idempotency_key: params::idempotency_key(args.opt_str(6)?)?, ..SendNote::default() };
         let sent = wallet.send(&request, &note).await.map_err(as_wallet_error)?;
-        return Ok(Value::obj().with("txid", sent.txid).with("complete", true));
+        return Ok(Value::obj().with("txid", sent.txid).with("complete", true).with_opt("joined", joined()));
     }
     if params::idempotency_key(args.opt_str(6)?)?.is_some() {
         return Err(RpcError::invalid_parameter("idempotency_key needs a payment that is signed and sent at once"));

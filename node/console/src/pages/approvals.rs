@@ -10,11 +10,10 @@ use super::setup;
 use crate::markup::format::{address, btc, relative_time};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, banner, empty, hidden};
-use crate::node::CallResult;
+use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::{Page, url};
-use crate::quorum::Quorum;
-use crate::results::payment::Request;
+use crate::results::payment::{Approved, Request};
 use crate::results::wallet::WalletInfo;
 use crate::view::member::{Name, chip, person, prose, with_members};
 use crate::view::payment::{Summary, answers};
@@ -33,9 +32,6 @@ async fn content(page: &Page) -> CallResult<Markup> {
             locked.push(wallet);
         }
     }
-    // Loading the quorum asks the other members, and a slow one must not delay an answer.
-    let may_be_stalled = requests.is_empty() && courses.iter().any(|course| course.state == "waiting");
-    let quorum = if may_be_stalled { Quorum::load(page).await.ok().flatten() } else { None };
     Ok(html! {
         (setup::last_step(page).await)
         @for wallet in &locked { (quorum::locked_banner(page, wallet)) }
@@ -45,7 +41,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             })) }
         }
         @for request in &requests { (card(page, request)) }
-        (history::table(page, &courses, quorum.as_ref()))
+        (history::table(page, &courses))
     })
 }
 
@@ -111,6 +107,9 @@ fn warnings(page: &Page, request: &Request) -> Markup {
                 ". Whoever has that signature can change the transaction afterwards."
             }))
         }
+        @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| !obstacle.is_approval()) {
+            (banner(Tone::Warn, prose(page, &obstacle.message)))
+        }
         @if !request.earlier_answers.is_empty() {
             (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, &request.earlier_answers)) }))
         }
@@ -146,7 +145,9 @@ fn controls(page: &Page, request: &Request) -> Markup {
     html! {
         // The notice above says that such a replacement can never confirm.
         @if request.replaces.as_ref().is_none_or(|replaces| !replaces.confirmed) {
-            (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! { (id) button.primary { "Approve" } }))
+            (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
+                (id) (hidden("rejections", &request.rejections().to_string())) button.primary { "Approve" }
+            }))
         }
         (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
             (id)
@@ -157,8 +158,24 @@ fn controls(page: &Page, request: &Request) -> Markup {
 }
 
 pub async fn approve(page: Page) -> Response {
-    let result = page.rpc.act("approvesigning", json!([page.form.get("id")])).await;
-    page.finish("/approvals", result.map(|warnings| Outcome::done("Approved.", &warnings)))
+    page.finish("/approvals", approve_as_shown(&page).await)
+}
+
+/// Every page lists the requests for its menu, so only the form knows which rejections the user has seen.
+async fn approve_as_shown(page: &Page) -> CallResult<Outcome> {
+    const REJECTED: &str = "Not approved: someone has rejected this payment since the page was loaded. Read the reason, and \
+                            approve again only if the payment is right.";
+    let (id, shown) = (page.form.get("id"), page.form.get("rejections").parse().unwrap_or(usize::MAX));
+    let requests = page.requests(false).await.unwrap_or_default();
+    if requests.iter().any(|request| request.id == id && request.rejections() > shown) {
+        return Err(CallError::invalid(REJECTED));
+    }
+    let result: Approved = page.rpc.call("approvesigning", json!([id])).await.map(Option::unwrap_or_default)?;
+    if result.asked_again {
+        Err(CallError::invalid(REJECTED))
+    } else {
+        Ok(Outcome::done("Approved.", &result.warnings))
+    }
 }
 
 pub async fn reject(page: Page) -> Response {

@@ -17,11 +17,9 @@ use crate::markup::{Tone, badge, banner, card_with, copyable, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::quorum::Quorum;
 use crate::results::payment::Request;
 use crate::results::quorum::Session;
 use crate::results::wallet::{CoreEntry, Entry, History};
-use crate::view::health::absentees;
 use crate::view::member::{chip, prose};
 use crate::view::{history, layout};
 
@@ -45,16 +43,15 @@ async fn status(page: &Page) -> CallResult<Markup> {
     })?;
     let is_signing = |session: &&Session| session.kind == "transaction" && session.txid == payment.txid;
     let step = sessions.iter().find(is_signing).map(|session| session.state.as_str());
-    // Between two attempts a payment has no signing session, so only the quorum's state says what it waits for.
-    let quorum = if payment.state == "under way" { Quorum::load(page).await.ok().flatten() } else { None };
-    let lacking = quorum.filter(|quorum| quorum.members().iter().any(|member| member.cause.is_some()));
+    let obstacle = payment.obstacle.as_ref();
     let (current, tone, state) = match (payment.state.as_str(), step) {
         ("done", _) => (4, Tone::Good, "Sent"),
         ("failed", _) => (0, Tone::Bad, "Failed"),
-        (_, None) if lacking.is_some() => (1, Tone::Warn, "Waiting for members"),
-        (_, None) => (0, Tone::Plain, "Preparing"),
         (_, Some("signing")) => (2, Tone::Plain, "Signing"),
-        (_, Some("waiting for approval")) => (1, Tone::Warn, "Waiting for approval"),
+        _ if obstacle.is_some_and(|obstacle| obstacle.kind == "coins") => (0, Tone::Warn, "Waiting for coins"),
+        _ if obstacle.is_some_and(|obstacle| !obstacle.is_approval()) => (1, Tone::Warn, "Waiting for members"),
+        (_, None) if obstacle.is_none() => (0, Tone::Plain, "Preparing"),
+        (_, None | Some("waiting for approval")) => (1, Tone::Warn, "Waiting for approval"),
         (_, Some(_)) => (1, Tone::Plain, "Asking the members"),
     };
     let steps = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
@@ -102,11 +99,10 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         }
                     }
                 } @else {
-                    @if let Some(quorum) = &lacking {
-                        (banner(if quorum.health().can_sign { Tone::Plain } else { Tone::Warn }, html! {
-                            strong { "Not ready to sign" }
-                            (absentees(page, quorum))
-                            p { "The payment goes on by itself once the members that it needs are ready." }
+                    @if let Some(obstacle) = obstacle.filter(|it| !it.is_approval() || payment.waiting_for.is_empty()) {
+                        (banner(Tone::Warn, html! {
+                            p { (prose(page, &obstacle.message)) }
+                            p { "The payment then goes on by itself." }
                         }))
                     }
                     @if asks_operator {

@@ -205,6 +205,7 @@ pub struct Request {
     pub answers: Vec<Answer>,
     #[serde(default)]
     pub earlier_answers: Vec<Answer>,
+    pub obstacle: Option<Obstacle>,
     #[serde(default)]
     pub unusual: Vec<Finding>,
     pub agreed: Vec<String>,
@@ -229,6 +230,36 @@ pub struct Answer {
     pub user: Option<String>,
     #[serde(default)]
     pub reason: String,
+}
+
+impl Request {
+    /// How many rejections of this payment the request shows.
+    pub fn rejections(&self) -> usize {
+        self.answers.iter().chain(&self.earlier_answers).filter(|answer| !answer.approved).count()
+    }
+}
+
+/// `approvesigning`
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Approved {
+    pub warnings: Vec<String>,
+    pub asked_again: bool,
+}
+
+/// What a waiting payment needs next.
+#[derive(Clone, Default, Deserialize)]
+#[cfg_attr(test, serde(default))]
+pub struct Obstacle {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub message: String,
+}
+
+impl Obstacle {
+    pub fn is_approval(&self) -> bool {
+        self.kind == "approval"
+    }
 }
 
 /// The record of a request lists no more recipients than this.
@@ -258,6 +289,7 @@ pub struct Course {
     pub versions: Vec<SignedVersion>,
     pub reason: Option<String>,
     pub waiting_for: Vec<String>,
+    pub obstacle: Option<Obstacle>,
     pub asked: i64,
 }
 

@@ -2,6 +2,8 @@
 
 use serde::Deserialize;
 
+use super::payment::Obstacle;
+
 /// `getquoruminfo`
 #[derive(Clone, Default, Deserialize)]
 #[cfg_attr(test, serde(default))]
@@ -38,7 +40,6 @@ pub struct Member {
     pub suspended_by: Vec<String>,
     pub lastseen: Option<i64>,
     pub state: MemberState,
-    pub cause: Option<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -186,6 +187,7 @@ pub struct Session {
     pub started: i64,
     pub expires: i64,
     pub waiting_for: Vec<String>,
+    pub obstacle: Option<Obstacle>,
     pub error: Option<String>,
 }
 

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::member::{chip, prose};
+use super::member::prose;
 use crate::markup::format::{capitalized, count};
 use crate::markup::{Tone, badge, banner};
 use crate::page::Page;
@@ -68,13 +68,4 @@ pub fn obstacle(page: &Page, health: &Health) -> Markup {
         p { (prose(page, &capitalized(&health.summary))) }
     };
     html! { @if !health.can_sign { (banner(Tone::Warn, content)) } }
-}
-
-/// The members that cannot sign now, each with the cause.
-pub fn absentees(page: &Page, quorum: &Quorum) -> Markup {
-    html! {
-        @for member in quorum.members() {
-            @if let Some(cause) = &member.cause { p { (chip(page, &member.peerid)) ": " (prose(page, cause)) } }
-        }
-    }
 }

@@ -154,7 +154,10 @@ fn session_row(page: &Page, session: &Session) -> Markup {
     html! {
         tr id={ "session-" (id) } {
             td { strong { (kind) } }
-            td { (badge(Tone::Plain, &capitalized(&session.state))) }
+            td {
+                (badge(Tone::Plain, &capitalized(&session.state)))
+                @if let Some(obstacle) = &session.obstacle { p.muted { (prose(page, &obstacle.message)) } }
+            }
             td data-label=[(!session.waiting_for.is_empty()).then_some("Waiting for")] {
                 @for member in &session.waiting_for { (chip(page, member)) " " }
             }

@@ -102,6 +102,8 @@ pub enum Absence {
     NoSignedApprovals,
     #[error("its policy needs the approval of {0}")]
     ApprovalDenied(Box<Missing>),
+    #[error("an approval has expired by one member's clock, but not by another's; compare the members' clocks")]
+    ClockDiffers,
     #[error("it has asked the others to sign")]
     Delegates,
     #[error("as the coordinator it reports: {reason}")]

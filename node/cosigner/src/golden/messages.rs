@@ -309,6 +309,7 @@ fn quorum_refusals() {
             "invalid-import" => InvalidImport(text()),
             "awaits-approval" => AwaitsApproval(vec![member(1)]),
             "frozen" => Frozen,
+            "expired" => Expired,
         });
     });
 }

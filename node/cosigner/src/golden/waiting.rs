@@ -13,8 +13,8 @@ use crate::share::changes::{Creation, Goal};
 use crate::share::journal;
 use crate::wire::approval::repeated_id;
 use crate::wire::course::{
-    ANSWER, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OperatorAnswer, PAYMENT,
-    REJECTED, VERSION, Version,
+    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE,
+    ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version,
 };
 
 const NOW: u64 = 1_700_000_000;
@@ -97,6 +97,14 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
         golden.value("endings", &[Ending::Done, rejected, refused, Ending::Expired, Ending::Aborted, failed]);
         golden.value("answer", &OperatorAnswer { rejection: Some("why".to_owned()) });
         golden.value("call", &BlockingCall { request: [9; 32], is_cut_off: true, until: NOW });
+        golden.bytes("rejected-to-and-obstacle-prefixes", &[REJECTED_TO, OBSTACLE].concat());
+        golden.value("amounts", &Amounts { paid: vec![Amount::from_sat(3)], fee: Amount::from_sat(4) });
+        let (frozen, locked, clock) = (ObstacleKind::Frozen, ObstacleKind::Locked, ObstacleKind::Clock);
+        let unavailable = ObstacleKind::Unavailable("why".to_owned());
+        golden.value("obstacle-kinds", &[frozen, locked, clock, ObstacleKind::Approval, unavailable]);
+        golden.value("obstacle", &PaymentObstacle { kind: ObstacleKind::Offline, members: vec![member(2)] });
+        let rejected = Concern::RejectedBy { request: [3; 32], member: member(1), reason: "why".to_owned() };
+        golden.value("rejected-by", &rejected);
     });
 }
 

@@ -1,10 +1,12 @@
 //! The replicated record of each request that involves an operator or is refused (ADR 35).
 //!
 //! This module writes this member's entries, [`record`] reads everyone's, and [`versions`] compares the versions of a payment.
-//! An entry never stands in for an approval.
+//! [`rejections`] and [`obstacles`] say who has said no to a payment, and what it waits for. An entry never stands in for an approval.
 
 mod entries;
+pub mod obstacles;
 pub mod record;
+pub mod rejections;
 pub mod versions;
 
 use tss_wallet::MemberId;
@@ -23,7 +25,7 @@ use crate::share::epoch::EpochState;
 use crate::wire::Message;
 use crate::wire::course::{
     ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCall, CALL, CHANGE, COMMENT, DetailedAsk, Ending, KEY,
-    MAX_REASON, Matter, OperatorAnswer, PAYMENT, REJECTED,
+    MAX_REASON, Matter, OperatorAnswer, PAYMENT,
 };
 use crate::wire::idempotency::digest;
 
@@ -42,13 +44,7 @@ pub fn publish_answer(cx: Publishing<'_>, share_state: &EpochState, request: &[u
         Answer::Approved => None,
         Answer::Rejected(reason) => Some(reason.chars().take(MAX_REASON).collect()),
     };
-    let question = share_state.enforcer().approval(request);
-    if let Some(subject) = question.and_then(|(question, _)| record::rejection_subject(&question.recipients())) {
-        let rejected = rejection.is_some().then_some(*request);
-        if rejected != read_of(share_state, REJECTED, &subject, &cx.me()) {
-            write(cx, share_state, (REJECTED, &subject), rejected);
-        }
-    }
+    rejections::publish(cx, share_state, request, rejection.is_some());
     write_user(cx, share_state, ANSWERING_USER, request);
     write(cx, share_state, (ANSWER, request), Some(OperatorAnswer { rejection }));
     sync(share_state);
@@ -160,7 +156,12 @@ pub(crate) fn withdraw(
 pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, goes_on: impl Fn(&record::Record) -> bool) {
     for record in record::payments(share_state, None) {
         if record.asker == cx.me() && record.state.is_waiting() && !goes_on(&record) {
-            let state = record.state.after(Event::Clock(cx.chain.now())).after(Event::End(node_stopped()));
+            let events = [
+                record::rejection_event(share_state, &record.id),
+                Event::Clock(cx.chain.now()),
+                Event::End(node_stopped()),
+            ];
+            let state = events.into_iter().fold(record.state, State::after);
             publish_state(cx, share_state, &record.id, &state);
         }
     }
@@ -168,7 +169,9 @@ pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, goes_on: impl F
 
 /// Publishes or removes this member's blocking call for these recipients.
 pub fn publish_call(cx: Publishing<'_>, share_state: &EpochState, recipients: &[u8; 32], call: Option<BlockingCall>) {
-    write(cx, share_state, (CALL, recipients), call);
+    if call != read_of(share_state, CALL, recipients, &cx.me()) {
+        write(cx, share_state, (CALL, recipients), call);
+    }
 }
 
 /// Another member's payment to these recipients whose caller has lost its call.

@@ -9,6 +9,7 @@ pub(crate) mod delegate;
 pub mod endings;
 pub mod finished;
 pub mod gate;
+pub mod obstacle;
 pub mod pairs;
 pub mod signer;
 pub mod tracker;

@@ -169,6 +169,15 @@ pub fn outdated_members(peers: &Messenger, share_state: &EpochState) -> BTreeSet
     share_state.others().filter(is_outdated).collect()
 }
 
+/// The connected members that run 0.3.0.
+pub fn members_without_guarantees(peers: &Messenger, share_state: &EpochState) -> BTreeSet<MemberId> {
+    let is_meant = |member: &MemberId| {
+        let speaks = peers.negotiated(member);
+        peers.is_online(member) && speaks.has(Feature::Withdrawals) && !speaks.has(Feature::Guarantees)
+    };
+    share_state.others().filter(is_meant).collect()
+}
+
 /// The other members that report that they cannot write, each with the cause in printable form.
 pub fn failed_disks(share_state: &EpochState) -> BTreeMap<MemberId, String> {
     let mut reported = reports::<DiskFailure>(share_state.facts());

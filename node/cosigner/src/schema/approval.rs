@@ -111,20 +111,34 @@ impl Users {
 pub enum Concern {
     #[error("{0}")]
     Policy(Denial),
-    #[error("an operator has rejected this payment{}", if .reason.is_empty() { String::new() } else { format!(": {}", .reason) })]
+    /// A rejection whose author is unknown: the coordinator reports it, or 0.3.0 has stored it.
+    #[error("{}", rejection_text(.reason))]
     Rejected { request: [u8; 32], reason: String },
     #[error("it does not conflict with every version of this payment, so the recipient may be paid twice")]
     PaysTwice,
     #[error("{} asked for it first, and has withdrawn it or is suspended", peer_name(.0))]
     TakenOver(MemberId),
+    #[error("{}", rejection_text(.reason))]
+    RejectedBy { request: [u8; 32], member: MemberId, reason: String },
+}
+
+fn rejection_text(reason: &str) -> String {
+    format!("an operator has rejected this payment{}{reason}", if reason.is_empty() { "" } else { ": " })
 }
 
 impl Concern {
+    pub(crate) const fn is_rejection(&self) -> bool {
+        matches!(self, Self::Rejected { .. } | Self::RejectedBy { .. })
+    }
+
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             // The count changes as attempts start and end.
             (Self::Policy(Denial::Often(coin, _)), Self::Policy(Denial::Often(other, _))) => coin == other,
             (Self::Rejected { request, .. }, Self::Rejected { request: other, .. }) => request == other,
+            (Self::RejectedBy { request, member, .. }, Self::RejectedBy { request: other, member: by, .. }) => {
+                (request, member) == (other, by)
+            }
             _ => self == other,
         }
     }
@@ -197,9 +211,9 @@ impl Approval {
         }
     }
 
-    /// Adds the concerns of another request for the same transaction.
-    pub(crate) fn cover(&mut self, other: &Self) {
-        let new = Vec::from_iter(other.concerns.iter().flatten().filter(|concern| !self.shows(concern)).cloned());
+    /// Adds concerns that the operator was shown with another request for the same transaction, or in a listing.
+    pub(crate) fn cover<'a>(&mut self, shown: impl IntoIterator<Item = &'a Concern>) {
+        let new = Vec::from_iter(shown.into_iter().filter(|concern| !self.shows(concern)).cloned());
         if let Some(concerns) = &mut self.concerns {
             concerns.extend(new);
         }

@@ -139,6 +139,9 @@ impl Messenger {
             {
                 Some(Message::Sign(SignRequest { provenance: Box::default(), ..request.clone() }))
             }
+            Message::Refuse(Refusal::Expired) if !self.negotiated(&to).has(Feature::Guarantees) => {
+                Some(Message::Refuse(Refusal::NeedsApproval))
+            }
             Message::Refuse(refusal) if !self.negotiated(&to).has(Feature::Withdrawals) => {
                 refusal.before_withdrawals().map(Message::Refuse)
             }

@@ -14,7 +14,7 @@ use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
 use crate::error::state::{GuardError, StateError};
-use crate::schema::approval::{Answer, Approval};
+use crate::schema::approval::{Answer, Approval, Concern};
 use crate::schema::keys::APPROVAL_PREFIX;
 use crate::timeouts::APPROVAL_ABANDONED;
 use crate::wire::consent::Consent;
@@ -66,12 +66,14 @@ pub(crate) struct LastAsked {
 pub(crate) struct Approvals {
     pub(crate) all: BTreeMap<[u8; 32], Approval>,
     pub(crate) last_asked: BTreeMap<[u8; 32], LastAsked>,
+    /// The rejections that each user's latest listing of a request has shown, since process start.
+    pub(crate) listed: BTreeMap<([u8; 32], Option<String>), Vec<Concern>>,
     started: Instant,
 }
 
 impl Default for Approvals {
     fn default() -> Self {
-        Self { all: BTreeMap::new(), last_asked: BTreeMap::new(), started: Instant::now() }
+        Self { all: BTreeMap::new(), last_asked: BTreeMap::new(), listed: BTreeMap::new(), started: Instant::now() }
     }
 }
 
@@ -143,7 +145,7 @@ impl Approvals {
         // Carry over the concerns already approved, so that each new concern does not reopen the earlier ones.
         if let Some(agreed) = self.all.get(&request).filter(|_| self.answer(&request, now) == Some(Ok(()))) {
             ask.rule = format!("{}; agreed before: {}", ask.rule, agreed.rule);
-            ask.cover(agreed);
+            ask.cover(agreed.concerns.iter().flatten());
         }
         let mut askers = self.last_asked.remove(&request).map(|last_asked| last_asked.askers).unwrap_or_default();
         askers.insert(ask.coordinator);

@@ -164,7 +164,7 @@ impl Change {
     /// Its place in the life cycle that it shares with payments.
     pub fn state(&self) -> State {
         match &self.progress {
-            Progress::Waiting(_) => State::Waiting { expires: self.expires, is_released: false },
+            Progress::Waiting(_) => State::waiting(self.expires, false),
             Progress::Done { .. } => State::Ended(Ending::Done),
             Progress::Stopped(ending) => State::Ended(ending.clone()),
         }

@@ -5,6 +5,7 @@
 
 mod backlog;
 mod log;
+mod open_payments;
 mod ranges;
 mod set_hash;
 mod update;
@@ -24,8 +25,10 @@ use crate::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, UNAPPLIED_PREFIX};
 use crate::schema::rows;
 use crate::share::facts::backlog::{Backlog, postponed_row_key, unapplied_row_key};
 use crate::share::facts::log::{FACT, LogHead, read_fact};
+use crate::share::facts::open_payments::{ChangedPayments, payment_id};
 use crate::share::facts::update::{Logs, Update};
 use crate::wire::Blob;
+use crate::wire::course::PAYMENT;
 use crate::wire::facts::{Fact, FactId, LogId, MAX_SUPERSEDED, Position, Topic};
 use crate::wire::replication::{Digest, Head, Page, Range};
 
@@ -58,13 +61,19 @@ pub struct FactStore {
     db: Arc<WalletDb>,
     wallet: WalletId,
     logs: Mutex<Logs>,
+    /// The payment requests that were open when last read. Locked before `logs`.
+    open_payments: Mutex<BTreeSet<[u8; 32]>>,
 }
 
 impl FactStore {
     pub(crate) fn open(db: &Arc<WalletDb>, wallet: WalletId) -> Result<Self, StateError> {
         let heads = rows::all::<LogHead>(db, FACT, LOG_HEAD_PREFIX)?.into_iter().map(|(_, head)| (head.log, head));
-        let logs = Mutex::new(Logs { heads: heads.collect(), backlog: Backlog::open(db)? });
-        Ok(Self { db: Arc::clone(db), wallet, logs })
+        let logs = Mutex::new(Logs {
+            heads: heads.collect(),
+            backlog: Backlog::open(db)?,
+            changed_payments: ChangedPayments::default(),
+        });
+        Ok(Self { db: Arc::clone(db), wallet, logs, open_payments: Mutex::default() })
     }
 
     /// Every author's latest fact on a subject, the last writer first.
@@ -88,6 +97,26 @@ impl FactStore {
         // The prefix may have matched the author, which follows the subject in the row's key.
         facts.retain(|fact| fact.subject.starts_with(subject_prefix));
         Ok(facts)
+    }
+
+    /// Collects what `read` finds open under each id of a payment request. An id with nothing open is skipped until it changes.
+    pub(crate) fn open_payments<T>(&self, read: impl Fn(&[u8; 32]) -> Vec<T>) -> Result<Vec<T>, FactError> {
+        let mut ids = self.open_payments.lock();
+        let changed = self.logs.lock().changed_payments.take();
+        if let Some(changed) = changed {
+            ids.extend(changed);
+        } else {
+            let all = self.with_prefix(Topic::REQUEST, PAYMENT);
+            let all = all.inspect_err(|_| self.logs.lock().changed_payments = ChangedPayments::default())?;
+            *ids = all.iter().filter_map(|fact| payment_id(&fact.subject)).collect();
+        }
+        let mut open = Vec::new();
+        ids.retain(|id| {
+            let before = open.len();
+            open.extend(read(id));
+            open.len() > before
+        });
+        Ok(open)
     }
 
     /// The `count` facts of a topic with the highest subjects, highest first.

@@ -24,7 +24,12 @@ pub const ANSWERING_USER: &[u8] = b"v/";
 /// The id of the author's latest request under an idempotency key, by the key's digest.
 pub const KEY: &[u8] = b"i/";
 /// The id of the latest request for a payment that the author's operator has rejected and not approved since, by [`payment_digest`].
+/// Members of 0.3.0 know only this form.
 pub const REJECTED: &[u8] = b"r/";
+/// The [`Amounts`] of each such request, by the hash of its recipients followed by the request id.
+pub const REJECTED_TO: &[u8] = b"t/";
+/// The [`PaymentObstacle`] of the author's waiting request, by request id.
+pub const OBSTACLE: &[u8] = b"o/";
 /// A [`Version`] that the author's operator has approved, by request id.
 pub const VERSION: &[u8] = b"s/";
 
@@ -123,11 +128,39 @@ pub struct OperatorAnswer {
     pub rejection: Option<String>,
 }
 
+/// What a payment pays, in the order of its recipients' scripts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amounts {
+    pub paid: Vec<Amount>,
+    /// Zero if it is unknown.
+    pub fee: Amount,
+}
+
+/// Why members do not sign a waiting payment. Of equally relevant obstacles, the first kind is shown.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ObstacleKind {
+    Frozen,
+    Locked,
+    /// An approval or the request has expired by one member's clock, but not by another's.
+    Clock,
+    Approval,
+    /// Any other reason that can pass.
+    Unavailable(String),
+    Offline,
+}
+
+/// What a waiting payment needs next, and from which members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PaymentObstacle {
+    pub kind: ObstacleKind,
+    pub members: Vec<MemberId>,
+}
+
 /// A payment without an idempotency key whose caller has not received the result, and may retry on another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockingCall {
     pub request: [u8; 32],
-    /// A restart or an unload has ended the call.
+    /// The caller has hung up, or a restart or an unload has ended the call.
     pub is_cut_off: bool,
     /// Unix time after which the same payment counts as a new one.
     pub until: u64,

@@ -157,6 +157,8 @@ pub enum Refusal {
     AwaitsApproval(Vec<MemberId>),
     #[error("the wallet is frozen on it; getquoruminfo shows why, and its administrator can run unfreezewallet")]
     Frozen,
+    #[error("the request has expired by its clock; compare the members' clocks")]
+    Expired,
 }
 
 impl Refusal {

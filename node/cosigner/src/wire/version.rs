@@ -30,6 +30,8 @@ pub enum Feature {
     Withdrawals = 6,
     /// The member can hold a share of a wallet with fallback keys.
     Fallback = 7,
+    /// The member keeps the guarantees of the manual that 0.3.0 lacks, and understands `Refusal::Expired`.
+    Guarantees = 8,
 }
 
 impl Feature {
@@ -47,7 +49,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         | Feature::Facts.mask()
         | Feature::SignedApprovals.mask()
         | Feature::Withdrawals.mask()
-        | Feature::Fallback.mask(),
+        | Feature::Fallback.mask()
+        | Feature::Guarantees.mask(),
 };
 
 /// What this member and one peer both speak.

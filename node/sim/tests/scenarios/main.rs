@@ -19,9 +19,12 @@ mod approvals {
     pub mod delegation;
     pub mod fee_bumps;
     pub mod gate;
+    pub mod hang_ups;
     pub mod lost_disk;
     pub mod memos;
+    pub mod obstacles;
     pub mod pending_payments;
+    pub mod rejections;
     pub mod required;
     pub mod resumed_changes;
     pub mod resumed_payments;

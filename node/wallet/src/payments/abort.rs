@@ -6,8 +6,9 @@ use keyless_cosigner::wire::course::Ending;
 use tss_wallet::SessionId;
 
 use crate::database::DatabaseError;
+use crate::payments::entry::Entry;
 use crate::payments::stored::StoredPayment;
-use crate::payments::table::{Entry, PaymentTable};
+use crate::payments::table::PaymentTable;
 use crate::quorum::Keys;
 
 /// Aborts the session, payment or request with this id. Returns false if nothing matches.
@@ -20,7 +21,7 @@ pub(crate) fn abort(table: &PaymentTable, keys: &Keys, id: SessionId) -> Result<
             || (session.coordinator == cosigner.me() && session.txid.is_some() && session.txid == payment.txid)
     };
     let named = sessions().find(|session| session.id == id);
-    let payments = table.select(|Entry { payment, is_active }| {
+    let payments = table.select(|Entry { payment, is_active, .. }| {
         let is_meant = payment.id == id
             || payment.request.as_ref().is_some_and(|(request, _)| *request == id.0)
             || named.as_ref().is_some_and(|session| belongs(session, payment));

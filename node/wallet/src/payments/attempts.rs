@@ -1,19 +1,21 @@
 //! Drives one transaction of a payment to its end. Once it has waited for an operator it is asked for again, unchanged, for as long
-//! as its state is open. Members that are down, locked or frozen only delay it.
+//! as its state is open. Members that are down, locked or frozen only delay it, and are published as its obstacle.
 
 use std::time::Duration;
 
 use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::error::MissingList;
+use keyless_cosigner::error::{Missing, MissingList};
 use keyless_cosigner::lifecycle::{Event, State};
-use keyless_cosigner::protocol::requests::{self, record};
+use keyless_cosigner::protocol::requests::{self, record, rejections};
 use keyless_cosigner::protocol::signing::coordinator::Terms;
 use keyless_cosigner::protocol::signing::endings::final_ending;
+use keyless_cosigner::protocol::signing::obstacle;
 use keyless_cosigner::protocol::signing::tracker::Owner;
 use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::idempotency::unsigned_txid;
+use keyless_cosigner::wire::refusal::Refusal;
 use tss_wallet::wallet::record::TxRecord;
 
 use crate::broadcast::Broadcaster;
@@ -56,10 +58,11 @@ impl Owner for Attempts<'_> {
         self.unsigned.comment.as_deref()
     }
 
-    fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError> {
+    fn apply(&self, request: &[u8; 32], rejection: Option<Event>, event: Event) -> Result<State, QuorumError> {
         let lost = self.original_lost().or_else(|| (event == Event::Release).then(|| self.parent_lost()).flatten());
         let event = lost.map(|error| failure(&error)).or_else(|| self.twin_withdrawn()).map_or(event, Event::End);
         let stored = self.payment.edit(|payment| {
+            payment.state = rejection.into_iter().fold(payment.state.clone(), State::after);
             if payment.state.apply(event) && payment.state.is_waiting() {
                 payment.request.get_or_insert_with(|| (*request, self.unsigned.clone()));
             }
@@ -95,6 +98,8 @@ impl Attempts<'_> {
     ) -> Signed {
         let (has_call, session) = (failed.is_some(), self.payment.id);
         let (mut pause, mut not_before, mut missing) = (FIRST_PAUSE, Instant::now(), MissingList(Vec::new()));
+        // The members for whose sake no attempt is made.
+        let mut awaited = Vec::new();
         loop {
             // It was completed before a crash or by another member, and may have been withdrawn since.
             if let Some(tx) = self.completed() {
@@ -102,16 +107,18 @@ impl Attempts<'_> {
                 return self.paid(tx);
             }
             let keys = self.quorum.signing_keys().map_err(SigningError::from)?;
+            self.note_rejections(&keys)?;
             let error = failed
                 .take()
                 .map(|error| self.explained(error))
-                .or_else(|| self.obstacle(&keys, has_call, deadline, &missing));
+                .or_else(|| self.stop_cause(&keys, has_call, deadline, &missing));
             let is_up_to_call =
                 |error: &PaymentError| error.contested_coin().is_some() || error.is_key_leased_elsewhere();
             let ending = error.as_ref().and_then(|error| ending_of(&keys, error));
             // Closing stops the sessions as an abort does, and makes other members look absent.
             let is_closing = self.ledger.is_closed() || keys.quorum.core().is_stopping();
             if is_closing && self.payment.state().is_waiting() && matches!(ending, None | Some(Ending::Aborted)) {
+                self.publish_obstacle(&keys, &[Missing::silent(keys.quorum.core().me())]);
                 return Err(WaitError::Interrupted { session }.into());
             }
             match (error, ending) {
@@ -119,19 +126,39 @@ impl Attempts<'_> {
                     return Err(error);
                 }
                 (Some(error), Some(ending)) => {
-                    let error = error.after(&self.payment.state());
+                    let state = self.payment.state();
+                    let error = match state.clone().after(Event::End(ending.clone())).ending() {
+                        Some(rejected @ Ending::Rejected(_)) if !matches!(ending, Ending::Rejected(_)) => {
+                            WaitError::Ended(rejected.clone()).into()
+                        }
+                        _ => error,
+                    };
+                    let error = error.after(&state);
                     self.payment.end(ending, Some(Failure::from(&error)));
                     return Err(error);
                 }
                 (Some(error), None) => {
                     tracing::info!(wallet = self.ledger.name(), %session, %error, "a payment still waits");
                     missing = missing_of(&error).unwrap_or(missing);
+                    if let PaymentError::Signing(SigningError::Quorum(error)) = &error {
+                        self.publish_obstacle(&keys, &obstacle::behind(keys.quorum.core().me(), error));
+                    }
                     // Between attempts it has no session by which it could be seen or aborted.
                     failed = self.payment.edit(|payment| payment.is_listed = true).err().map(PaymentError::from);
                     (not_before, pause) = (Instant::now() + pause, LONGEST_PAUSE.min(2 * pause));
                 }
-                (None, _) if Instant::now() >= not_before && can_sign(&keys) => {
+                (None, _) => {
+                    let lacking = lacking_members(&keys);
+                    if lacking != awaited {
+                        self.publish_obstacle(&keys, &lacking);
+                        // What the last attempt has failed on is out of date.
+                        (awaited, not_before) = (lacking, Instant::now());
+                    }
                     drop(keys);
+                    if !awaited.is_empty() || Instant::now() < not_before {
+                        sleep(POLL_INTERVAL).await;
+                        continue;
+                    }
                     let approval_seconds = deadline.saturating_duration_since(Instant::now()).as_secs();
                     match attempt(Terms { approval_seconds, payment: Some(session), owner: Some(self), ..terms }).await
                     {
@@ -139,11 +166,23 @@ impl Attempts<'_> {
                         Err(error) => failed = Some(error),
                     }
                 }
-                (None, _) => {
-                    drop(keys);
-                    sleep(POLL_INTERVAL).await;
-                }
             }
+        }
+    }
+
+    /// Feeds the operators' answers into the payment's state.
+    fn note_rejections(&self, keys: &Keys) -> Result<(), PaymentError> {
+        let Some(request) = self.request() else { return Ok(()) };
+        let event = record::rejection_event(&keys.share_state, &request);
+        if self.payment.state().apply(event.clone()) {
+            self.payment.edit(|payment| payment.state = payment.state.clone().after(event))?;
+        }
+        Ok(())
+    }
+
+    fn publish_obstacle(&self, keys: &Keys, missing: &[Missing]) {
+        if let Some(request) = self.request() {
+            obstacle::publish(keys.quorum.core().publishing(), &keys.share_state, &request, missing);
         }
     }
 
@@ -209,11 +248,19 @@ impl Attempts<'_> {
     }
 
     /// Why no further attempt is made, if so.
-    fn obstacle(&self, keys: &Keys, has_call: bool, deadline: Instant, missing: &MissingList) -> Option<PaymentError> {
+    fn stop_cause(
+        &self,
+        keys: &Keys,
+        has_call: bool,
+        deadline: Instant,
+        missing: &MissingList,
+    ) -> Option<PaymentError> {
         // After a restore from a backup, only the other members remember that the payment has ended.
-        let published = record::payment_of(&keys.share_state, &self.request()?, &keys.quorum.core().me());
+        let (request, me) = (self.request()?, keys.quorum.core().me());
+        let published = record::payment_of(&keys.share_state, &request, &me);
         let endings = [
             published.and_then(|record| record.state.ending().cloned()),
+            rejections::veto(me, &keys.share_state, &request),
             (Instant::now() >= deadline).then_some(Ending::Expired),
             self.twin_withdrawn(),
         ];
@@ -265,8 +312,14 @@ fn missing_of(error: &PaymentError) -> Option<MissingList> {
     }
 }
 
-/// Whether an attempt has a chance: this share is unlocked and enough members are connected.
-fn can_sign(Keys { share_state, quorum }: &Keys) -> bool {
-    let online = share_state.others().filter(|member| quorum.core().is_member_online(member)).count();
-    share_state.share().is_some() && online + 1 >= usize::from(share_state.threshold())
+/// The members without which an attempt has no chance: this one if it is frozen or locked, or those that are offline if too few
+/// are connected.
+fn lacking_members(Keys { share_state, quorum }: &Keys) -> Vec<Missing> {
+    let locked = || share_state.share().is_none().then_some(Refusal::Locked);
+    if let Some(refusal) = share_state.check_not_frozen().err().or_else(locked) {
+        return vec![Missing::refused(quorum.core().me(), &refusal)];
+    }
+    let offline = Vec::from_iter(share_state.others().filter(|member| !quorum.core().is_member_online(member)));
+    let are_too_few = share_state.members().len() - offline.len() < usize::from(share_state.threshold());
+    offline.into_iter().filter(|_| are_too_few).map(Missing::silent).collect()
 }

@@ -120,7 +120,8 @@ impl FeeBumper<'_> {
         let spend = self.replacement(request, &original)?;
         let (params, _) = self.payer.funder.spend_params(&spend, &[]).map_err(not_created)?;
         if as_draft {
-            let fund = || draft(&mut self.ledger.lock(), &params, self.options.max_aps_fee);
+            let held = self.payer.held_coins();
+            let fund = || draft(&mut self.ledger.lock(), &params, self.options.max_aps_fee, None, &held);
             let draft = self.payer.funder.with_change(&params, fund).await.map_err(not_created)?;
             let replacement = Replacement::Unsigned(draft.tx);
             return Ok(Bumped { replacement, old_fee: original.fee, fee: draft.fee, errors: Vec::new() });

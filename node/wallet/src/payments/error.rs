@@ -54,7 +54,7 @@ pub enum WaitError {
     StillWaiting { session: SessionId },
     #[error(
         "Error: a call for the same payment was cut off on {}, where the payment continues by itself \
-         (listpaymentrequests shows it as {:.8}). Nothing was paid now. To pay a second time, give an idempotency_key",
+         (listpaymentrequests, or listsigningsessions there, shows it as {:.8}). Nothing was paid now. To pay a second time, give an idempotency_key",
         peer_name(.member),
         .request.to_string()
     )]

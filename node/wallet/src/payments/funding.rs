@@ -211,18 +211,9 @@ impl Funder {
     }
 }
 
-/// Drafts a payment. As in Core, prefers a draft that spends all coins of an address together if its fee is at most
-/// `max_extra` higher.
+/// Drafts a payment from the `preferred` coins if they serve as well, and without the `avoided` ones if possible. As in Core,
+/// prefers a draft that spends all coins of an address together if its fee is at most `max_extra` higher.
 pub(crate) fn draft(
-    wallet: &mut Wallet,
-    params: &SpendParams,
-    max_extra: Option<Amount>,
-) -> Result<Draft, FundingError> {
-    draft_preferring(wallet, params, max_extra, None, &BTreeSet::new())
-}
-
-/// Like [`draft`], from the `preferred` coins if they serve as well, and without the `avoided` ones if possible.
-pub(crate) fn draft_preferring(
     wallet: &mut Wallet,
     params: &SpendParams,
     max_extra: Option<Amount>,

@@ -18,9 +18,8 @@ pub(crate) fn held_by_others(
     now: u64,
 ) -> (BTreeSet<OutPoint>, Amount) {
     let suspended = share_state.suspended();
-    let waiting = record::list(share_state, false, now).into_iter().filter(|record| {
-        record.state.is_waiting()
-            && share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
+    let waiting = record::waiting_payments(share_state, now).into_iter().filter(|record| {
+        share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
             && !suspended.contains(&record.asker)
     });
     let (mut held, mut unnamed) = (BTreeSet::new(), Amount::ZERO);

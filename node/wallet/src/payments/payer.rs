@@ -35,7 +35,7 @@ use crate::options::WalletOptions;
 use crate::payments::attempts::Attempts;
 use crate::payments::coin_wait::CoinWait;
 use crate::payments::error::{PaymentError, Purpose};
-use crate::payments::funding::{Funder, FundingError, draft_preferring};
+use crate::payments::funding::{Funder, FundingError, draft};
 use crate::payments::held::held_by_others;
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::reservation::CoinReservation;
@@ -119,7 +119,7 @@ impl Payer {
         let draft_and_lock = || {
             let held = self.held_coins();
             let mut wallet = self.ledger.lock();
-            let draft = draft_preferring(&mut wallet, &params, self.options.max_aps_fee, None, &held)?;
+            let draft = draft(&mut wallet, &params, self.options.max_aps_fee, None, &held)?;
             if request.lock_unspents {
                 for outpoint in draft.outpoints() {
                     wallet.lock_coin(outpoint, false).map_err(DatabaseError::from)?;
@@ -137,9 +137,9 @@ impl Payer {
         Ok(Funded { tx: draft.tx, fee: draft.fee, change_position })
     }
 
-    /// The coins of other members' waiting payments. A draft avoids them, because it cannot select again after a collision.
-    /// They remain its last resort, so that one member's requests cannot block the wallet. Locks the ledger.
-    fn held_coins(&self) -> BTreeSet<OutPoint> {
+    /// The coins of other members' waiting payments. Every selection takes them last, because spending one voids its approvals.
+    /// They are not reserved, so that one member's requests cannot block the wallet. Locks the ledger.
+    pub(crate) fn held_coins(&self) -> BTreeSet<OutPoint> {
         let keys = self.quorum.keys();
         keys.map(|keys| held_by_others(&self.ledger, &keys.share_state, self.chain.now()).0).unwrap_or_default()
     }
@@ -207,6 +207,7 @@ impl Payer {
                 let coins = CoinChoice::Wallet;
                 let terms = Terms { idempotency_key, coins, last_draw, approval_seconds, ..Terms::default() };
                 let result = self.pay(payment, params, ledger_note, terms, Purpose::Send).await;
+                payment.set_lacks_coins(result.as_ref().is_err_and(PaymentError::lacks_free_coins));
                 let coin = result.as_ref().err().and_then(PaymentError::contested_coin);
                 if coin.is_some() {
                     self.funder.note_collision();
@@ -265,6 +266,7 @@ impl Payer {
             .with_change(params, || self.draft_and_reserve(payment, params, reservation.id, terms.coins))
             .await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
+        payment.set_lacks_coins(false);
         let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
         // It is sent before the coins are released, so that a payment waiting for them finds the change.
         let result = self.sign_or_wait(payment, &self.unsigned(&draft.tx, coins, note), items.as_deref(), terms).await;
@@ -290,7 +292,7 @@ impl Payer {
         reservation: ClaimId,
         coins: CoinChoice,
     ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
-        let preferred = self.preferred_coins();
+        let (preferred, held) = (self.preferred_coins(), self.held_coins());
         let mut wallet = self.ledger.lock();
         let mut params = Cow::Borrowed(params);
         // A fee bump is not a new payment and need not conflict with partially signed ones.
@@ -303,9 +305,7 @@ impl Payer {
             }
         }
         // This member syncs its decision before it releases a partial signature, which covers the change address and the claim.
-        let draft = wallet.without_sync(|wallet| {
-            draft_preferring(wallet, &params, self.options.max_aps_fee, preferred, &BTreeSet::new())
-        })?;
+        let draft = wallet.without_sync(|wallet| draft(wallet, &params, self.options.max_aps_fee, preferred, &held))?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.without_sync(|wallet| wallet.claim(&draft.outpoints(), reservation)) {
             if let Some(change) = &draft.change {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::lifecycle::State;
 use keyless_cosigner::protocol::idempotency;
 use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::wire::CoinChoice;
@@ -15,12 +16,13 @@ use tss_wallet::wallet::signing::SighashChoice;
 use crate::chain_sync::ChainSync;
 use crate::database::DatabaseError;
 use crate::payments::attempts::POLL_INTERVAL;
+use crate::payments::entry::Entry;
 use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::idempotent::IdempotentPayment;
 use crate::payments::payer::Payer;
 use crate::payments::replaceable::outputs_of;
 use crate::payments::stored::{StoredPayment, Unsigned};
-use crate::payments::table::{Active, Entry};
+use crate::payments::table::Active;
 use crate::payments::versions::is_gone;
 use crate::quorum::{Keys, Quorum};
 use crate::signer::SigningError;
@@ -47,7 +49,7 @@ pub(crate) fn reserve_coins(payer: &Payer) -> Result<(), DatabaseError> {
 
 /// Drives one stored payment to its end, or until the wallet is closed again.
 pub(crate) async fn run(payer: &Payer, sync: &ChainSync, payment: &Active, stored: &StoredPayment) {
-    let Some(((_, unsigned), expires)) = stored.request.as_ref().zip(stored.retry_until) else { return };
+    let (Some((_, unsigned)), State::Waiting { expires, .. }) = (&stored.request, &stored.state) else { return };
     let (wallet, session) = (payer.ledger.name(), payment.id);
     tracing::info!(wallet, %session, "resuming a payment that was waiting for approval");
     let terms = Terms {

@@ -1,59 +1,71 @@
 //! Keeps a caller's retry from paying a second time.
 //!
-//! A call that a restart or an unload has cut off is retried by one with the same idempotency key. Without a key, it is retried by
-//! one with the same recipients and amounts, until some caller has received its result. Only the member that holds the payment can
-//! hand that result out once, so the other members refuse such a retry.
+//! A call is cut off if its client hangs up, or by a restart or an unload. It is retried by one with the same idempotency key.
+//! Without a key, it is retried by one with the same recipients and amounts, until some caller has received its result. Only the
+//! member that holds the payment can hand that result out once, so the other members refuse such a retry.
 //!
 //! The retry of a failed payment that other members may still complete spends one of its coins, so that at most one confirms.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::schema::approval::OPEN_SECONDS;
+use keyless_rpc::caller::Reply;
 use tss_wallet::SessionId;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::locks::AlreadyClaimed;
 use tss_wallet::wallet::spend::SpendParams;
 
 use crate::payments::attempts::POLL_INTERVAL;
+use crate::payments::entry::Entry;
 use crate::payments::error::WaitError;
 use crate::payments::stored::Call;
-use crate::payments::table::{Active, Entry, PaymentTable};
-use crate::quorum::QuorumAccess;
+use crate::payments::table::{Active, PaymentTable};
+use crate::quorum::{Keys, QuorumAccess};
 
 /// If a call retries one that was cut off, waits for that payment. Returns its txid if the call has no idempotency key; one
 /// with a key finds the payment as any retry does.
 pub(crate) async fn join(
-    table: &PaymentTable,
+    table: &Arc<PaymentTable>,
     quorum: &QuorumAccess,
     retry: &Active,
-    now: u64,
+    reply: &Reply,
 ) -> Result<Option<Txid>, WaitError> {
-    let (key, digest) = (&retry.call.idempotency_key, retry.call.digest());
-    let is_retried = |Entry { payment, is_active }: &Entry| {
-        payment.retry_until.is_some_and(|until| until > now || *is_active)
-            && if key.is_some() {
-                payment.call.idempotency_key == *key
-            } else {
-                payment.call.retry_id() == Some(digest)
-            }
-    };
-    let Some(session) = table.select(is_retried).first().map(|entry| entry.payment.id) else {
-        let keys = quorum.keys().filter(|_| key.is_none());
-        let other =
-            keys.and_then(|keys| requests::broken_call(keys.quorum.core().transport(), &keys.share_state, &digest));
-        return other.map_or(Ok(None), |call| {
-            Err(WaitError::Elsewhere { member: call.author, request: SessionId(call.value.request) })
-        });
-    };
+    if let Some(session) = table.attach(retry, reply) {
+        tracing::info!(%session, "a call repeats one that was cut off, and joins its payment");
+        reply.note_joined(session.to_string());
+        let result = await_result(table, retry, session).await;
+        if matches!(result, Err(WaitError::StillWaiting { .. })) {
+            table.detach(session, reply);
+        }
+        return result.map(Some);
+    }
+    if retry.call.idempotency_key.is_some() {
+        let is_retried = |entry: &Entry| {
+            entry.has_lost_caller()
+                && entry.payment.state.is_waiting()
+                && entry.payment.call.idempotency_key == retry.call.idempotency_key
+        };
+        if let Some(first) = table.select(is_retried).first() {
+            await_result(table, retry, first.payment.id).await?;
+        }
+        return Ok(None);
+    }
+    let broken_call =
+        |keys: Keys| requests::broken_call(keys.quorum.core().transport(), &keys.share_state, &retry.call.digest());
+    quorum.keys().and_then(broken_call).map_or(Ok(None), |call| {
+        Err(WaitError::Elsewhere { member: call.author, request: SessionId(call.value.request) })
+    })
+}
+
+async fn await_result(table: &PaymentTable, retry: &Active, session: SessionId) -> Result<Txid, WaitError> {
     let deadline = Instant::now() + Duration::from_secs(OPEN_SECONDS);
     loop {
         if let Some(result) = table.select(|entry| entry.payment.id == session).first().and_then(Entry::result) {
-            // The same call is a new payment from now on.
-            table.warn_if_failed(table.edit(session, |payment| payment.retry_until = None));
-            return result.map(|txid| key.is_none().then_some(txid)).map_err(WaitError::Failed);
+            return result.map_err(WaitError::Failed);
         }
         if retry.must_stop() || (!retry.call.is_background && Instant::now() >= deadline) {
             return Err(WaitError::StillWaiting { session });
@@ -64,7 +76,7 @@ pub(crate) async fn join(
 
 /// The coins of each failed payment to the same recipients that other members may still complete.
 pub(crate) fn unsettled_inputs(table: &PaymentTable, call: &Call) -> Vec<Vec<OutPoint>> {
-    let is_same = |Entry { payment, is_active }: &Entry| {
+    let is_same = |Entry { payment, is_active, .. }: &Entry| {
         !is_active && payment.state.is_released() && payment.call.is_plain() && payment.call.digest() == call.digest()
     };
     table.select(is_same).into_iter().map(|entry| entry.payment.inputs).collect()

@@ -98,7 +98,7 @@ pub(crate) struct StoredPayment {
     pub is_listed: bool,
     /// What the caller was told.
     pub failure: Option<Failure>,
-    /// Set if the call was cut off and no caller has its result yet: until when a retry gets this payment.
+    /// Set once it is or may be paid, while no caller has its result: until when a retry gets this payment.
     pub retry_until: Option<u64>,
 }
 

@@ -11,7 +11,8 @@ use keyless_cosigner::env::entropy;
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::session::table::CONCURRENT_SIGNATURES;
-use keyless_cosigner::wire::course::{BlockingCall, Ending};
+use keyless_cosigner::wire::course::Ending;
+use keyless_rpc::caller::{Delivery, Reply};
 use parking_lot::Mutex;
 use tss_wallet::SessionId;
 use tss_wallet::store::{Batch, Sync};
@@ -20,35 +21,17 @@ use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::failure::Failure;
 use crate::ledger::SharedLedger;
-use crate::payments::error::{BackgroundError, PaymentError, WaitError};
+use crate::payments::entry::Entry;
+use crate::payments::error::BackgroundError;
 use crate::payments::stored::{Call, StoredPayment, migration};
 use crate::payments::versions;
 use crate::quorum::QuorumAccess;
 
-/// Limits on running background payments, on ended ones that stay listed, and on those that others may still complete.
+/// Limits on running background payments, on ended ones that stay listed, and on those that others may still complete or that
+/// wait for a retry.
 const MAX_RUNNING: usize = CONCURRENT_SIGNATURES;
 const MAX_LISTED: usize = 256;
 const MAX_UNSETTLED: usize = 1_000;
-
-/// How long after a cut-off payment is made a retry of its call still gets that payment.
-const RETRY_SECONDS: u64 = 60 * 60;
-
-#[derive(Debug, Clone)]
-pub(crate) struct Entry {
-    pub payment: StoredPayment,
-    /// A task works on it, or is about to.
-    pub is_active: bool,
-}
-
-impl Entry {
-    /// What a caller is told, once the payment has ended and its coins are released.
-    pub fn result(&self) -> Option<Result<Txid, Failure>> {
-        let payment = &self.payment;
-        let ending = payment.state.ending().filter(|_| !self.is_active)?;
-        let unreported = || Failure::from(&PaymentError::from(WaitError::Ended(ending.clone())).after(&payment.state));
-        Some(payment.paid().ok_or_else(|| payment.failure.clone().unwrap_or_else(unreported)))
-    }
-}
 
 pub(crate) struct PaymentTable {
     ledger: Arc<SharedLedger>,
@@ -78,20 +61,23 @@ impl PaymentTable {
         let has_signed = |txid: &Txid| Ok(keys.share_state.enforcer().has_signed(txid)?);
         migration::migrate(self.ledger.db(), keys.share_state.db(), self.chain.now(), has_signed)?;
         let (mut entries, mut waiting) = (self.entries.lock(), Vec::new());
-        for mut payment in StoredPayment::all(self.ledger.db())? {
-            self.change(&mut payment, |payment| {
+        for payment in StoredPayment::all(self.ledger.db())? {
+            // A power cut can bring back the row of a payment whose result was delivered, so its time counts from its start.
+            let (started, mut entry) = (payment.started, Entry::loaded(payment));
+            self.change(&mut entry, started, |payment| {
                 payment.state.apply(Event::Restart);
                 if payment.inputs.is_empty() {
                     payment.state.apply(Event::Conflict);
                 }
-                if let State::Waiting { expires, .. } = payment.state {
-                    (payment.is_listed, payment.retry_until) = (true, Some(expires));
+                if payment.state.is_waiting() {
+                    payment.is_listed = true;
                     waiting.extend(payment.request.as_ref().map(|(request, _)| *request));
                 }
             })?;
-            self.publish(&payment);
-            entries.push(Entry { is_active: payment.state.is_waiting(), payment });
+            self.publish(&entry.payment);
+            entries.push(entry);
         }
+        entries.iter().for_each(|entry| self.publish_call(&entries, &entry.payment.call));
         requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, |record| {
             waiting.contains(&record.id)
         });
@@ -114,7 +100,7 @@ impl PaymentTable {
 
     /// The payments that waited when the wallet was closed. Call it once.
     pub fn resumed(self: &Arc<Self>) -> Vec<(Active, StoredPayment)> {
-        let resumed = self.select(|entry| entry.is_active && entry.payment.retry_until.is_some());
+        let resumed = self.select(|entry| entry.is_active && entry.has_lost_caller());
         resumed.into_iter().map(|entry| (self.handle(&entry.payment), entry.payment)).collect()
     }
 
@@ -126,7 +112,7 @@ impl PaymentTable {
     pub fn begin(self: &Arc<Self>, call: Call) -> Active {
         let payment = StoredPayment::new(SessionId(entropy::bytes()), self.chain.now(), call);
         let active = self.handle(&payment);
-        self.entries.lock().push(Entry { payment, is_active: true });
+        self.entries.lock().push(Entry::new(payment));
         active
     }
 
@@ -150,13 +136,65 @@ impl PaymentTable {
         let payment = StoredPayment::new(SessionId(entropy::bytes()), self.chain.now(), call);
         self.write(&payment, Sync::Yes)?;
         let active = self.handle(&payment);
-        entries.push(Entry { payment, is_active: true });
+        entries.push(Entry::new(payment));
         Ok(Begun::New(active))
     }
 
     /// The entries that match, oldest first.
     pub fn select(&self, matches: impl Fn(&Entry) -> bool) -> Vec<Entry> {
         self.entries.lock().iter().filter(|entry| matches(entry)).cloned().collect()
+    }
+
+    /// Gives a blocking call's `reply` to the payment that it retries, and returns that payment. Without one, the reply carries
+    /// the result of the call's own payment.
+    ///
+    /// Two callers that are both connected make two payments. A call whose own caller has gone joins any undelivered payment,
+    /// because its retry may have overtaken it.
+    pub fn attach(self: &Arc<Self>, call: &Active, reply: &Reply) -> Option<SessionId> {
+        let (now, digest) = (self.chain.now(), call.call.is_plain().then(|| call.call.digest()));
+        let mut entries = self.entries.lock();
+        let is_gone = reply.delivery() == Delivery::HungUp;
+        let is_retried = |entry: &&Entry| {
+            (entry.has_lost_caller() || is_gone)
+                && entry.is_undelivered(now)
+                && digest.is_some_and(|digest| entry.payment.call.retry_id() == Some(digest))
+        };
+        let joined = entries.iter().find(is_retried).map(|entry| entry.payment.id);
+        for entry in entries.iter_mut() {
+            if entry.payment.id == call.id {
+                entry.joined = joined;
+                entry.reply = (joined.is_none() && !call.call.is_background).then(|| reply.clone());
+            } else if Some(entry.payment.id) == joined && entry.has_lost_caller() {
+                entry.reply = Some(reply.clone());
+            }
+        }
+        drop(entries);
+        let (table, id) = (Arc::downgrade(self), joined.unwrap_or(call.id));
+        reply.watch(move || table.upgrade().into_iter().for_each(|table| table.follow_caller(id)));
+        if joined.is_some() {
+            self.warn_if_failed(self.edit(id, |payment| payment.is_listed = true));
+        }
+        if reply.delivery() != Delivery::Pending {
+            self.follow_caller(id);
+        }
+        joined
+    }
+
+    /// Takes a payment from a reply that will not carry its result.
+    pub fn detach(&self, id: SessionId, reply: &Reply) {
+        let is_attached =
+            |entry: &&mut Entry| entry.payment.id == id && entry.reply.as_ref().is_some_and(|it| it.is(reply));
+        self.entries.lock().iter_mut().filter(is_attached).for_each(Entry::lose_caller);
+        self.follow_caller(id);
+    }
+
+    /// Stores and publishes that a payment's caller has gone, or has its result. Operators must see a payment without a caller.
+    fn follow_caller(&self, id: SessionId) {
+        let mut entries = self.entries.lock();
+        let Some(index) = entries.iter().position(|entry| entry.payment.id == id) else { return };
+        let is_gone = entries[index].has_lost_caller();
+        self.warn_if_failed(self.edit_at(&mut entries, index, |payment| payment.is_listed |= is_gone));
+        self.prune(&mut entries);
     }
 
     /// Edits a payment. `None` if there is none with this id.
@@ -166,36 +204,46 @@ impl PaymentTable {
         edit: impl FnOnce(&mut StoredPayment) -> T,
     ) -> Result<Option<T>, DatabaseError> {
         let mut entries = self.entries.lock();
-        let entry = entries.iter_mut().find(|entry| entry.payment.id == id);
-        entry.map(|entry| self.change(&mut entry.payment, edit)).transpose()
+        let index = entries.iter().position(|entry| entry.payment.id == id);
+        index.map(|index| self.edit_at(&mut entries, index, edit)).transpose()
+    }
+
+    fn edit_at<T>(
+        &self,
+        entries: &mut [Entry],
+        index: usize,
+        edit: impl FnOnce(&mut StoredPayment) -> T,
+    ) -> Result<T, DatabaseError> {
+        let had_waited = entries[index].payment.request.is_some();
+        let result = self.change(&mut entries[index], self.chain.now(), edit);
+        let payment = &entries[index].payment;
+        if had_waited || payment.request.is_some() || payment.is_listed {
+            self.publish_call(entries, &payment.call);
+        }
+        result
     }
 
     /// The edit stays in memory if the write fails, because that write may have reached the disk.
     fn change<T>(
         &self,
-        payment: &mut StoredPayment,
+        entry: &mut Entry,
+        now: u64,
         edit: impl FnOnce(&mut StoredPayment) -> T,
     ) -> Result<T, DatabaseError> {
-        let before = payment.clone();
-        let result = edit(payment);
-        let has_moved = payment.state != before.state;
-        if has_moved && payment.state.ending().is_some() && payment.retry_until.is_some() {
-            let awaits_retry = payment.paid().is_some() && payment.call.retry_id().is_some();
-            payment.retry_until = awaits_retry.then(|| self.chain.now().saturating_add(RETRY_SECONDS));
-        }
+        let before = entry.payment.clone();
+        let result = edit(&mut entry.payment);
+        entry.payment.retry_until = entry.retry_until(before.state.ending().is_none(), now);
+        let payment = &entry.payment;
         if *payment == before || !(payment.is_needed() || before.is_needed()) {
             return Ok(result);
         }
         // The row of a running payment is synced by the release of a partial signature, which flushes all earlier writes.
         let has_waited = payment.request.is_some() || before.request.is_some();
-        let is_news = payment.retry_until != before.retry_until
-            || (has_moved && (has_waited || (payment.is_listed && payment.state.ending().is_some())));
-        let written = self.write(payment, if is_news { Sync::Yes } else { Sync::No });
-        if is_news {
+        let has_moved = payment.state != before.state || payment.retry_until != before.retry_until;
+        let must_sync = has_moved && (has_waited || (payment.is_listed && payment.state.ending().is_some()));
+        let written = self.write(payment, if must_sync { Sync::Yes } else { Sync::No });
+        if must_sync {
             self.publish(payment);
-            if has_waited {
-                self.publish_call(payment);
-            }
         }
         written.map(|()| result)
     }
@@ -212,17 +260,13 @@ impl PaymentTable {
         }
     }
 
-    /// Tells the other members whether a caller may retry this payment there.
-    fn publish_call(&self, payment: &StoredPayment) {
-        let Some((id, keys)) = payment.call.retry_id().zip(self.quorum.keys()) else { return };
-        let until =
-            if let State::Waiting { expires, .. } = payment.state { Some(expires) } else { payment.retry_until };
-        let is_cut_off = payment.retry_until.is_some();
-        let call = payment.request.as_ref().zip(until).map(|((request, _), until)| BlockingCall {
-            request: *request,
-            is_cut_off,
-            until,
-        });
+    /// Tells the other members whether a caller may retry a payment like this one there.
+    fn publish_call(&self, entries: &[Entry], call: &Call) {
+        let Some((id, keys)) = call.retry_id().zip(self.quorum.keys()) else { return };
+        let calls = entries
+            .iter()
+            .filter_map(|entry| entry.blocking_call().filter(|_| entry.payment.call.retry_id() == Some(id)));
+        let call = calls.max_by_key(|call| (call.is_cut_off, call.until));
         requests::publish_call(keys.quorum.core().publishing(), &keys.share_state, &id, call);
     }
 
@@ -238,23 +282,28 @@ impl PaymentTable {
 
     /// Drops what ended payments no longer need, and the oldest ones beyond the limits.
     fn prune(&self, entries: &mut Vec<Entry>) {
-        let (now, mut listed, mut unsettled) = (self.chain.now(), 0, 0);
-        for Entry { payment, .. } in
-            entries.iter_mut().rev().filter(|entry| !entry.is_active && entry.payment.state.ending().is_some())
+        let (now, mut listed, mut unsettled, mut undelivered) = (self.chain.now(), 0, 0, 0);
+        for entry in entries.iter_mut().rev().filter(|entry| !entry.is_active && entry.payment.state.ending().is_some())
         {
+            let payment = &entry.payment;
             listed += usize::from(payment.is_listed);
             unsettled += usize::from(payment.state.is_released());
+            undelivered += usize::from(payment.retry_until.is_some());
             let unlists = payment.is_listed && listed > MAX_LISTED;
             let drops_coins = !payment.inputs.is_empty() && (!payment.state.is_released() || unsettled > MAX_UNSETTLED);
-            let drops_request = payment.request.is_some() && payment.retry_until.is_none_or(|until| until <= now);
+            let awaits_retry = payment.retry_until.is_some_and(|until| until > now) && undelivered <= MAX_UNSETTLED;
+            let drops_request = !awaits_retry && (payment.request.is_some() || payment.retry_until.is_some());
             if drops_request {
                 // The coordinator may have published a wait just after the end.
                 self.publish(payment);
             }
-            if unlists || drops_coins || drops_request {
-                self.warn_if_failed(self.change(payment, |payment| {
+            // A result that is about to be delivered needs no write of its own.
+            if unlists || drops_request || (drops_coins && !awaits_retry) {
+                self.warn_if_failed(self.change(entry, now, |payment| {
                     payment.is_listed &= !unlists;
-                    payment.inputs.retain(|_| !drops_coins);
+                    if drops_coins {
+                        payment.inputs.clear();
+                    }
                     if drops_request {
                         (payment.request, payment.retry_until) = (None, None);
                     }
@@ -291,6 +340,14 @@ impl Active {
         self.read(|payment| payment.state.clone()).unwrap_or(State::Ended(Ending::Aborted))
     }
 
+    pub fn set_lacks_coins(&self, lacks_coins: bool) {
+        let mut entries = self.table.entries.lock();
+        entries
+            .iter_mut()
+            .filter(|entry| entry.payment.id == self.id)
+            .for_each(|entry| entry.lacks_coins = lacks_coins);
+    }
+
     /// Whether the wallet is closed or the payment has ended.
     pub fn must_stop(&self) -> bool {
         self.table.ledger.is_closed() || self.state().ending().is_some()
@@ -317,11 +374,16 @@ impl Active {
 impl Drop for Active {
     fn drop(&mut self) {
         let mut entries = self.table.entries.lock();
-        if let Some(entry) = entries.iter_mut().find(|entry| entry.payment.id == self.id) {
+        if let Some(index) = entries.iter().position(|entry| entry.payment.id == self.id) {
+            let entry = &mut entries[index];
             entry.is_active = false;
-            self.table.warn_if_failed(self.table.change(&mut entry.payment, |payment| match payment.state {
-                State::Waiting { expires, .. } => payment.retry_until = Some(expires),
-                _ => drop(payment.state.apply(Event::End(Ending::Failed("its call has failed".to_owned())))),
+            if entry.payment.state.is_waiting() {
+                entry.lose_caller();
+            }
+            self.table.warn_if_failed(self.table.edit_at(&mut entries, index, |payment| {
+                if !payment.state.is_waiting() {
+                    payment.state.apply(Event::End(Ending::Failed("its call has failed".to_owned())));
+                }
             }));
         }
         self.table.prune(&mut entries);

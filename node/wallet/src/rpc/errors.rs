@@ -114,6 +114,12 @@ impl From<&PaymentError> for Failure {
     }
 }
 
+impl From<&WithStaleNote<SendError>> for Failure {
+    fn from(error: &WithStaleNote<SendError>) -> Self {
+        failure_of(error)
+    }
+}
+
 impl From<SendError> for Failure {
     fn from(error: SendError) -> Self {
         WithStaleNote { error, stale: None }.into()

@@ -36,12 +36,10 @@ async fn records(handle: &Handle, of_changes: bool, count: u64, skip: u64) -> Re
     let now = handle.node.chain.now();
     handle
         .run(async move |loaded| {
-            let share_state = loaded.quorum.signing_keys()?.share_state;
-            let all = requests::record::list(&share_state, of_changes, now);
+            let keys = loaded.quorum.signing_keys()?;
+            let all = requests::record::list(&keys.share_state, of_changes, now);
             let shown = page(Vec::from_iter(0..all.len()), count, skip).into_iter();
-            Ok::<_, NoKeysError>(
-                shown.map(|position| payment_record(&loaded.ledger, &share_state, &all, position)).collect(),
-            )
+            Ok::<_, NoKeysError>(shown.map(|position| payment_record(&loaded.ledger, &keys, &all, position)).collect())
         })
         .await
 }

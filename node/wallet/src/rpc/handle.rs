@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, ScriptBuf, Transaction, Txid};
-use keyless_rpc::caller;
+use keyless_rpc::caller::{self, Reply};
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{
     Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FallbackExport, FallbackInfo, FeeChoice, FeeRate,
-    FeeReason, Funded, Health, Import, Imports, Ledger, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo,
-    QuorumStatus, Redealt, ReplacementRequest, Rescanned, Result, Reviewed, Scanning, ScriptWallet, SendNote, Sent,
-    SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings, Warning,
+    FeeReason, Funded, Health, Import, Imports, Ledger, Obstacle, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions,
+    QuorumInfo, QuorumStatus, Redealt, ReplacementRequest, Rescanned, Result, Reviewed, Scanning, ScriptWallet,
+    SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle,
+    WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -23,10 +24,11 @@ use crate::chain_sync::warning;
 use crate::database::DatabaseError;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::passphrase::PassphraseError;
+use crate::payments::parse_id;
 use crate::quorum::{Keys, Quorum};
 use crate::replication::confirmations::Confirmations;
 use crate::rpc::errors::abandon_error;
-use crate::rpc::{BoxFuture, blocking, views};
+use crate::rpc::{BoxFuture, blocking, obstacles, views};
 use crate::{fallback, fees, health, imports, status, warnings};
 
 /// The RPC layer's handle to a loaded wallet.
@@ -211,8 +213,8 @@ impl WalletHandle for Handle {
     }
 
     async fn send(&self, request: &SpendRequest, note: &SendNote) -> Result<Sent> {
-        let (request, note) = (request.clone(), note.clone());
-        self.run(async move |loaded| loaded.payments.send(&request, &note).await).await
+        let (request, note, reply) = (request.clone(), note.clone(), Reply::current());
+        self.run(async move |loaded| loaded.payments.send(&request, &note, reply).await).await
     }
 
     async fn send_built(&self, tx: Transaction) -> Result<Txid> {
@@ -459,6 +461,10 @@ impl WalletHandle for Handle {
 
     fn payment_error_reason(&self, session: &str) -> Option<Reason> {
         Reason::named(&self.wallet.payments.failure(session)?.reason?)
+    }
+
+    fn session_obstacle(&self, session: &str) -> Option<Obstacle> {
+        obstacles::of_session(&self.wallet.keys()?, &self.wallet.payments, parse_id(session)?)
     }
 
     fn open_sessions(&self) -> Vec<SigningSession> {

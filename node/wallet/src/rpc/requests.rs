@@ -1,9 +1,12 @@
 //! The records of requests as RPC results: the replicated record, completed by this member's ledger.
 
+use bitcoin::Amount;
 use bitcoin::hex::DisplayHex;
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
+use keyless_cosigner::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
 use keyless_cosigner::protocol::requests::versions::may_pay_twice;
+use keyless_cosigner::wire::approval::user_name;
 use keyless_cosigner::wire::course::{Ending, MAX_RECIPIENTS, Matter};
 use keyless_cosigner::{EpochState, peer_name};
 use keyless_rpc::wallet::backend::{
@@ -14,17 +17,15 @@ use crate::ledger::SharedLedger;
 use crate::payments::versions;
 use crate::policy::local_cosigners;
 use crate::quorum::Keys;
+use crate::rpc::obstacles;
 
 /// The request at one position of [`record::list`].
-pub(crate) fn payment_record(
-    ledger: &SharedLedger,
-    share_state: &EpochState,
-    all: &[Record],
-    position: usize,
-) -> PaymentRecord {
-    let mut record = all[position].clone();
-    let Some((txid, recipients)) = all[position].payment() else { return request_course(share_state, record).into() };
-    let earlier = record::earlier_rejections(share_state, &all[..position], (txid, recipients), record.asked);
+pub(crate) fn payment_record(ledger: &SharedLedger, keys: &Keys, all: &[Record], position: usize) -> PaymentRecord {
+    let (share_state, mut record) = (&keys.share_state, all[position].clone());
+    let Some(((txid, _), invoice)) = all[position].payment().zip(Invoice::of_record(&record)) else {
+        return request_course(share_state, record).into();
+    };
+    let earlier = rejections::earlier(share_state, &all[..position], &invoice, record.asked);
     let wallet = ledger.lock();
     // This member hears nothing from an asker that it has suspended.
     if versions::signed(wallet.ledger(), txid, &record.inputs).is_some_and(|signed| signed.time_received > record.asked)
@@ -45,7 +46,9 @@ pub(crate) fn payment_record(
     let history =
         if let State::Ended(Ending::Paid(txid)) = record.state { versions::history(&wallet, txid) } else { None };
     drop(wallet);
+    let obstacle = obstacles::of_record(keys, &record);
     let mut listed = PaymentRecord::from(request_course(share_state, record));
+    listed.obstacle = obstacle;
     listed.comment = all[position].comment(share_state);
     listed.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
     if let Some((outcome, versions)) = history {
@@ -54,22 +57,36 @@ pub(crate) fn payment_record(
     listed
 }
 
-/// What the record tells the approver of a request.
+/// What the record tells the approver of a request. The current user then counts as knowing of its rejections.
 pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
     let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
         let (question, _) = share_state.enforcer().approval(request)?;
         Some((cosigner, share_state, question))
     })?;
+    // First, so that a rejection that arrives meanwhile is shown without counting as known, and not the reverse.
+    let user = keyless_rpc::caller::user().as_deref().map(user_name);
+    share_state.enforcer().note_listed(
+        request,
+        user,
+        rejections::to_overrule(cosigner.me(), &share_state, request, now),
+    );
     let (version, mut others) = (question.version()?, record::list(&share_state, false, now));
     others.retain(|record| record.id != *request);
     let listed = &version.recipients[..version.recipients.len().min(MAX_RECIPIENTS)];
-    let earlier = record::earlier_rejections(&share_state, &others, (question.txid?, listed), question.asked);
+    let invoice = Invoice::new(question.txid, listed, question.fee_sat.map(Amount::from_sat));
+    let mut earlier = rejections::earlier(&share_state, &others, &invoice, question.asked);
+    for rejection in rejections::known(cosigner.me(), &share_state, request, &Subject::of_question(&question), now) {
+        if rejection.request != *request && !earlier.contains(&rejection) {
+            earlier.push(rejection);
+        }
+    }
     let mut context = ApprovalContext::default();
     context.may_pay_twice = may_pay_twice(cosigner.signer(), &share_state, Some(request), &version);
     context.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
     context.answers = record::answers(&keys.share_state, request).into_iter().map(answer).collect();
     if let Some(asked) = record::payment_of(&keys.share_state, request, &question.coordinator) {
         (context.user, context.comment) = (asked.user(&keys.share_state), asked.comment(&keys.share_state));
+        context.obstacle = obstacles::of_record(keys, &asked);
     }
     Some(context)
 }
@@ -78,7 +95,7 @@ fn answer(GivenAnswer { member, user, time, rejection }: GivenAnswer) -> Request
     RequestAnswer { member: peer_name(&member), user, time, rejection }
 }
 
-fn earlier_answer((request, given): ([u8; 32], GivenAnswer)) -> EarlierAnswer {
+fn earlier_answer(Rejection { request, answer: given }: Rejection) -> EarlierAnswer {
     EarlierAnswer { request: request.to_lower_hex_string(), answer: answer(given) }
 }
 

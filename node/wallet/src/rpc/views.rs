@@ -20,7 +20,7 @@ use crate::chain_view::ChainView;
 use crate::health::absence;
 use crate::health::members::has_share;
 use crate::payments::Payments;
-use crate::payments::table::Entry;
+use crate::payments::entry::Entry;
 use crate::quorum::{Keys, Quorum};
 
 fn last_seen(status: &PeerStatus) -> Option<u64> {

@@ -112,6 +112,10 @@ fn summary(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
             answer.member("reason").as_str().map_or_else(|| "approved".to_owned(), |why| format!("REJECTED: {why:?}"));
         ("Answered", format!("{}{} {verdict}", members.short(text(answer, "member")), user(answer)))
     }));
+    let obstacle = request.member("obstacle");
+    if text(obstacle, "type") != "approval" {
+        facts.push(("Obstacle", text(obstacle, "message").to_owned()));
+    }
     for finding in items(request.member("unusual")) {
         let label = if text(finding, "type") == "first_payment" { "Unusual" } else { "WARNING" };
         facts.extend([(label, text(finding, "message").to_owned()), ("Paid in", text(finding, "txid").to_owned())]);

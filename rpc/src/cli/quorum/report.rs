@@ -184,6 +184,9 @@ impl View<'_> {
         if !txid.is_empty() {
             line.push_str(&format!(", transaction {txid}"));
         }
+        if let Some(obstacle) = session.member("obstacle").member("message").as_str() {
+            line.push_str(&format!(". {obstacle}"));
+        }
         line
     }
 }

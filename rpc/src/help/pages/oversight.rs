@@ -39,6 +39,16 @@ const ANSWERS: Field = list(
         number("time", "When the operator answered (Unix time)."),
     ])],
 );
+pub(super) const OBSTACLE: Field = object(
+    "obstacle",
+    "What a waiting payment needs next.",
+    &[
+        string("type", "\"approval\", \"locked\", \"frozen\", \"offline\", \"clock\", \"coins\" or \"unavailable\"."),
+        strings("members", "The peer IDs of the members on which it can be removed."),
+        string("message", "The cause and the next step."),
+    ],
+)
+.optional();
 const PAYERS_NOTE: Field =
     string("comment", "The payer's note, up to 2000 characters. Nothing verifies it.").optional();
 
@@ -79,6 +89,7 @@ const PENDING: &[Field] = &[
     EARLIER_ANSWERS,
     PAYERS_NOTE,
     ANSWERS.optional(),
+    OBSTACLE,
     string("user", "With review: the RPC user who asked.").optional(),
     amount("total", "With review: the payments and the fee, if that is known, in BTC.").optional(),
     reviewed::UNUSUAL.optional(),
@@ -134,6 +145,7 @@ const PAYMENT_REQUEST: &[Field] = &[
     .optional(),
     REASON,
     AWAITED,
+    OBSTACLE,
     ASKED,
     EXPIRES,
     ENDED,
@@ -208,7 +220,17 @@ pub(super) const PAGES: &[Page] = &[
         .details(&["This also overrides an earlier rejection, as long as the request waits. A request that has ended cannot be \
                     approved, and the error says how it ended."])
         .params(&[REQUEST_ID])
-        .returns(&[record(&[ANSWERED_ID, boolean("approved", "Always true."), WARNINGS])])
+        .returns(&[record(&[
+            ANSWERED_ID,
+            boolean("approved", "Always true."),
+            WARNINGS,
+            boolean(
+                "asked_again",
+                "True if the approval does not count, because this user has not been shown a rejection. The warning quotes \
+                 it, and the request stays open.",
+            )
+            .optional(),
+        ])])
         .examples(&[r#"["<id>"]"#]),
     page("rejectsigning")
         .details(&[

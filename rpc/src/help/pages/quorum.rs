@@ -223,6 +223,7 @@ const SESSION: &[Field] = &[
         "The peer IDs of the members whose answers are outstanding. For a \"change\": those whose operators have yet to \
          approve it, unlock a share or bring a node online and up to the chain tip.",
     ),
+    oversight::OBSTACLE,
     string("error", "Why a \"payment\" or a \"change\" failed.").optional(),
     number("error_code", "For a failed \"payment\": the RPC error code of its error.").optional(),
     string("error_reason", "The stable name of the error, as in error.data. Errors of Bitcoin Core have none.")

@@ -152,12 +152,15 @@ pub(super) const BUMPED: &[Field] = &[
 pub(super) const FUNDED: &[Field] =
     &[amount("fee", "The fee in BTC."), number("changepos", "The index of the change output, or -1 if there is none.")];
 
+const JOINED: Field =
+    boolean("joined", "True if the call repeats one whose caller hung up, and has returned that payment.").optional();
+
 const PAID: &[Field] = &[
     hex("by default", "The transaction ID."),
     object(
         "if verbose is true",
         "",
-        &[hex("txid", "The transaction ID."), string("fee_reason", "Where the fee rate came from.")],
+        &[hex("txid", "The transaction ID."), string("fee_reason", "Where the fee rate came from."), JOINED],
     ),
     object("if wait is false", "", &[hex("session", "The payment's ID in listsigningsessions.")]),
 ];
@@ -167,6 +170,7 @@ const SENT: &[Field] = &[record(&[
     hex("txid", "The transaction ID, if complete.").optional(),
     hex("hex", "The signed transaction, if complete and not broadcast.").optional(),
     boolean("complete", "Whether every input is signed."),
+    JOINED,
 ])];
 
 pub(super) const QUORUM_SIGNS: &str =

@@ -55,6 +55,50 @@ pub struct EarlierAnswer {
     pub answer: RequestAnswer,
 }
 
+/// The `type` of an [`Obstacle`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ObstacleType {
+    Approval,
+    Locked,
+    Frozen,
+    Offline,
+    Clock,
+    Coins,
+    Unavailable,
+}
+
+impl ObstacleType {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Approval => "approval",
+            Self::Locked => "locked",
+            Self::Frozen => "frozen",
+            Self::Offline => "offline",
+            Self::Clock => "clock",
+            Self::Coins => "coins",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// What a waiting payment needs next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Obstacle {
+    pub kind: ObstacleType,
+    /// The peer IDs of the members on which it can be removed.
+    pub members: Vec<String>,
+    /// The cause and the next step.
+    pub message: String,
+}
+
+impl Obstacle {
+    pub const fn new(kind: ObstacleType, members: Vec<String>, message: String) -> Self {
+        Self { kind, members, message }
+    }
+}
+
 /// One entry of `listpaymentrequests`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,11 +111,12 @@ pub struct PaymentRecord {
     pub outcome: Option<PaymentOutcome>,
     /// Oldest first.
     pub versions: Vec<PaymentVersion>,
+    pub obstacle: Option<Obstacle>,
 }
 
 impl From<RequestCourse> for PaymentRecord {
     fn from(course: RequestCourse) -> Self {
-        Self { course, comment: None, earlier_answers: Vec::new(), outcome: None, versions: Vec::new() }
+        Self { course, comment: None, earlier_answers: Vec::new(), outcome: None, versions: Vec::new(), obstacle: None }
     }
 }
 
@@ -87,4 +132,5 @@ pub struct ApprovalContext {
     pub comment: Option<String>,
     pub answers: Vec<RequestAnswer>,
     pub earlier_answers: Vec<EarlierAnswer>,
+    pub obstacle: Option<Obstacle>,
 }

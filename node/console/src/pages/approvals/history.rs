@@ -6,9 +6,7 @@ use serde_json::json;
 use crate::markup::format::{abbreviated, address, btc, capitalized, count, relative_time};
 use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
-use crate::quorum::Quorum;
 use crate::results::payment::{Course, Effect, RECORDED_RECIPIENTS, sum};
-use crate::view::health::absentees;
 use crate::view::member::{chip, person, prose};
 use crate::view::payment::{answers, note};
 
@@ -27,7 +25,7 @@ pub async fn load(page: &Page) -> Vec<Course> {
     courses
 }
 
-pub fn table(page: &Page, courses: &[Course], quorum: Option<&Quorum>) -> Markup {
+pub fn table(page: &Page, courses: &[Course]) -> Markup {
     let rows = html! {
         @for course in courses {
             tr {
@@ -35,9 +33,6 @@ pub fn table(page: &Page, courses: &[Course], quorum: Option<&Quorum>) -> Markup
                 td { (person(page, &course.coordinator, course.user.as_deref())) p.muted { (relative_time(course.asked)) } }
                 td {
                     (state(page, course))
-                    @if let Some(quorum) = quorum.filter(|quorum| course.state == "waiting" && quorum.info.wallet == course.wallet) {
-                        (absentees(page, quorum))
-                    }
                     (answers(page, &course.answers))
                 }
             }
@@ -104,6 +99,9 @@ fn state(page: &Page, course: &Course) -> Markup {
         @if let Some(reason) = reason { p.muted { (prose(page, &capitalized(reason))) } }
         @if !course.waiting_for.is_empty() {
             p.muted { "for " @for member in &course.waiting_for { (chip(page, member)) " " } }
+        }
+        @if let Some(obstacle) = course.obstacle.as_ref().filter(|it| !it.is_approval() || course.waiting_for.is_empty()) {
+            p { (prose(page, &obstacle.message)) }
         }
     }
 }

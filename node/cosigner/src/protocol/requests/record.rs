@@ -9,15 +9,15 @@ use tss_wallet::text::escape_controls;
 
 use crate::lifecycle::{Event, State};
 use crate::protocol::requests::entries::{Published, plausible, read, read_of};
-use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
-use crate::share::approvals::KEEP_SECONDS;
+use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::wire::approval::user_name;
 use crate::wire::course::{
     ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, COMMENT, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON,
-    MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT, REJECTED, payment_digest,
+    MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT,
 };
 use crate::wire::idempotency::digest;
+use crate::wire::refusal::peer_name;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
@@ -47,7 +47,7 @@ pub struct GivenAnswer {
     pub rejection: Option<String>,
 }
 
-fn clean(reason: &mut String) {
+pub(super) fn clean(reason: &mut String) {
     *reason = escape_controls(reason).chars().take(MAX_REASON).collect();
 }
 
@@ -66,7 +66,7 @@ impl Record {
         if let Some(Ending::Rejected(reason) | Ending::Refused(reason) | Ending::Failed(reason)) = &mut ending {
             clean(reason);
         }
-        let waiting = State::Waiting { expires, is_released: details.is_released };
+        let waiting = State::waiting(expires, details.is_released);
         let state = ending.into_iter().map(Event::End).fold(waiting, State::after);
         Self {
             id,
@@ -90,7 +90,8 @@ impl Record {
             let question = share_state.enforcer().approval(&self.id);
             question.is_some_and(|(question, _)| question.asked >= self.expires && question.expires > now)
         };
-        if self.state.is_waiting() && !clocks_differ() && self.state.apply(Event::Clock(now)) {
+        if self.state.is_waiting() && now >= self.expires && !clocks_differ() {
+            self.state = self.state.after(rejection_event(share_state, &self.id)).after(Event::Clock(now));
             self.changed = self.expires;
         }
         self
@@ -118,6 +119,15 @@ impl Record {
 /// The requests for one transaction, or for all, as their askers have published them.
 pub fn payments(share_state: &EpochState, id: Option<&[u8; 32]>) -> Vec<Record> {
     read(share_state, PAYMENT, id).into_iter().map(Record::of).filter(|record| record.payment().is_some()).collect()
+}
+
+/// The requests for transactions that wait at `now`. Unlike [`list`], this reads no history.
+pub fn waiting_payments(share_state: &EpochState, now: u64) -> Vec<Record> {
+    let waiting = share_state.facts().open_payments(|id| {
+        let records = payments(share_state, Some(id)).into_iter().map(|record| record.at(share_state, now));
+        records.filter(|record| record.state.is_waiting()).collect()
+    });
+    rows::or_warn(share_state.db(), waiting).unwrap_or_default()
 }
 
 /// One member's request for a transaction, as published.
@@ -169,49 +179,26 @@ pub fn answers(share_state: &EpochState, request: &[u8; 32]) -> Vec<GivenAnswer>
     all
 }
 
-/// The subject under which the rejections of a payment are found. Paying nobody is like no other payment.
-pub(super) fn rejection_subject(recipients: &[(ScriptBuf, Amount)]) -> Option<[u8; 32]> {
-    (!recipients.is_empty()).then(|| payment_digest(recipients.iter().map(|(script, amount)| (script, *amount))))
+/// The answers that reject a request, of the members that are neither suspended here nor removed.
+pub fn heeded_rejections(share_state: &EpochState, request: &[u8; 32]) -> Vec<GivenAnswer> {
+    let mut rejections = answers(share_state, request);
+    rejections.retain(|answer| answer.rejection.is_some() && is_heeded(share_state, &answer.member));
+    rejections
 }
 
-/// The latest request for these recipients and amounts that each member has rejected, until a day after it would have expired.
-pub(crate) fn recently_rejected(
-    share_state: &EpochState,
-    recipients: &[(ScriptBuf, Amount)],
-    now: u64,
-) -> Vec<[u8; 32]> {
-    let latest =
-        rejection_subject(recipients).into_iter().flat_map(|subject| read(share_state, REJECTED, Some(&subject)));
-    latest.filter(|entry| entry.time + OPEN_SECONDS_UNATTENDED + KEEP_SECONDS > now).map(|entry| entry.value).collect()
+pub(super) fn is_heeded(share_state: &EpochState, member: &MemberId) -> bool {
+    share_state.index_of(member).is_some() && !share_state.excluded().contains(member)
 }
 
-/// Whether two lists pay the same amounts to the same recipients, in any order. Paying nobody is like no other payment.
-pub(crate) fn pay_the_same<T: Ord>(one: &[T], other: &[T]) -> bool {
-    one.len() == other.len() && !one.is_empty() && {
-        let [mut one, mut other] = [one, other].map(Vec::from_iter);
-        one.sort_unstable();
-        other.sort_unstable();
-        one == other
-    }
+/// What the operators' answers mean for the state of a request.
+pub fn rejection_event(share_state: &EpochState, request: &[u8; 32]) -> Event {
+    Event::Rejection(describe(&heeded_rejections(share_state, request)))
 }
 
-/// How many earlier requests for the same payment are searched for rejections.
-const MAX_EARLIER: usize = 16;
-
-/// The rejections of recent requests, among `before`, for the same payment as one made at `asked`. Each comes with its request's id.
-pub fn earlier_rejections(
-    share_state: &EpochState,
-    before: &[Record],
-    (txid, recipients): (Txid, &[(ScriptBuf, Amount)]),
-    asked: u64,
-) -> Vec<([u8; 32], GivenAnswer)> {
-    let is_same = |record: &&Record| {
-        record.expires.saturating_add(KEEP_SECONDS) > asked
-            && record.payment().is_some_and(|(other, paid)| other == txid || pay_the_same(paid, recipients))
+/// Who has rejected a request and why. `None` if nobody has.
+pub(super) fn describe(rejections: &[GivenAnswer]) -> Option<String> {
+    let one = |answer: &GivenAnswer| {
+        format!("{} said \"{}\"", peer_name(&answer.member), answer.rejection.as_deref().unwrap_or_default())
     };
-    let mut ids = Vec::from_iter(before.iter().rev().filter(is_same).take(MAX_EARLIER).map(|record| record.id));
-    ids.dedup();
-    let given =
-        ids.into_iter().rev().flat_map(|id| answers(share_state, &id).into_iter().map(move |answer| (id, answer)));
-    given.filter(|(_, answer)| answer.rejection.is_some()).collect()
+    (!rejections.is_empty()).then(|| Vec::from_iter(rejections.iter().map(one)).join(", "))
 }

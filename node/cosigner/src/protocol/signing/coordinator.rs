@@ -513,9 +513,7 @@ impl Request<'_> {
     /// The request sent to the signers of an attempt, without the nonces.
     fn sign_request(&self, session: SessionId, signers: &[PartyIndex], timeout: Duration) -> SignRequest {
         let asking = self.asking(Some(session));
-        let rejected = gate::published_rejections(self.share_state, &self.checked, self.cx.chain.now())
-            .first()
-            .map(|(request, _)| *request);
+        let rejected = gate::rejected_request(self.cx.signer(), self.share_state, &self.checked);
         SignRequest {
             approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
             agreed: asking.agreed.iter().map(|party| party.get()).collect(),

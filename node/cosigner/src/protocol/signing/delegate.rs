@@ -52,7 +52,9 @@ async fn coordinate(
             let is_final =
                 !matches!(final_ending(&share_state, &error), None | Some(Ending::Expired | Ending::Aborted));
             if cx.peers.negotiated(&from).has(Feature::Withdrawals) {
-                Delegated::Refused { reason: error.to_string(), is_final, refusals: error.refusals() }
+                // Members of 0.3.0 cannot decode `Expired`, and the reason states it too.
+                let refusals = error.refusals().into_iter().filter(|refusal| *refusal != Refusal::Expired).collect();
+                Delegated::Refused { reason: error.to_string(), is_final, refusals }
             } else {
                 Delegated::Failed { reason: error.to_string(), is_final }
             }

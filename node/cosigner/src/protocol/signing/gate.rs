@@ -11,8 +11,8 @@ use tss_wallet::policy::{Denial, Facts};
 
 use crate::context::config::Layout;
 use crate::context::parts::Signer;
-use crate::protocol::requests::record::{self, pay_the_same};
-use crate::protocol::requests::versions;
+use crate::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
+use crate::protocol::requests::{record, versions};
 use crate::schema::approval::{Answer, Approval, Concern};
 use crate::share::enforcer::participants::Participants;
 use crate::share::epoch::EpochState;
@@ -40,8 +40,7 @@ pub(super) fn check_standing(
         return Err(Refusal::Policy(Denial::Rejected(reason)));
     }
     share_state.check_not_frozen()?;
-    // A member of 0.2.0 reuses the id when it asks again, and publishes that only after this answer.
-    if is_withdrawn(share_state, request, &origin, now) { Err(Refusal::NeedsApproval) } else { Ok(()) }
+    withdrawal(share_state, request, &origin, now).map_or(Ok(()), Err)
 }
 
 /// Passes a request on to the policy, with the approvals that count now and the reasons to ask the operator.
@@ -61,12 +60,12 @@ pub(super) fn pass(
         approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
         can_collect: cx.peers.negotiated(&asking.coordinator).has(Feature::SignedApprovals),
         other_approvers: other_approvers(cx, share_state, request),
-        concerns: rejections(cx.me(), share_state, asking, checked, now),
+        concerns: standing_rejections(cx.me(), share_state, asking, checked, now),
         ..Participants::new(cx.me(), origin)
     };
     let first_asker = share_state.enforcer().approval(request).map(|(question, _)| question.coordinator);
     if let Some(asker) = first_asker
-        && (!who.eligible.contains(&asker) || is_withdrawn(share_state, request, &asker, now))
+        && (!who.eligible.contains(&asker) || withdrawal(share_state, request, &asker, now).is_some())
     {
         who.concerns.push(Concern::TakenOver(asker));
     }
@@ -91,20 +90,28 @@ pub(super) fn origin_of(asking: &Requester) -> MemberId {
     asking.provenance.origin.unwrap_or(asking.coordinator)
 }
 
+/// This operator's rejection, by its row or by the replicated record. A restore brings back rows that are older than the record.
 fn own_rejection(me: MemberId, share_state: &EpochState, request: &[u8; 32], now: u64) -> Option<String> {
-    match share_state.enforcer().consent(request, now) {
-        Consent::Rejected(reason) => Some(reason),
-        _ if share_state.enforcer().approval(request).is_some() => None,
-        // After a restore, only the replicated record has the answer.
-        _ => record::answers(share_state, request).into_iter().find(|answer| answer.member == me)?.rejection,
+    if let Consent::Rejected(reason) = share_state.enforcer().consent(request, now) {
+        return Some(reason);
     }
+    let published = record::answers(share_state, request).into_iter().find(|answer| answer.member == me)?;
+    // A rejection that has expired leaves a question, so that the operator can take it back.
+    let is_superseded = |row: &Approval| matches!(row.answer, Some(Answer::Rejected(_))) || row.asked > published.time;
+    let row = share_state.enforcer().approval(request);
+    if row.is_some_and(|(row, _)| is_superseded(&row)) { None } else { published.rejection }
 }
 
-fn is_withdrawn(share_state: &EpochState, request: &[u8; 32], asker: &MemberId, now: u64) -> bool {
-    let Some(record) = record::payment_of(share_state, request, asker) else { return false };
+/// The refusal of a request that its asker has withdrawn, or that has expired.
+fn withdrawal(share_state: &EpochState, request: &[u8; 32], asker: &MemberId, now: u64) -> Option<Refusal> {
+    let record = record::payment_of(share_state, request, asker)?;
+    if record.state.withdrawal().is_some() {
+        // A member of 0.2.0 reuses the id when it asks again, and publishes that only after this answer.
+        return Some(Refusal::NeedsApproval);
+    }
     // Until its own operator is asked, this member cannot tell an expiry from a clock that differs from the asker's.
-    let record = if share_state.enforcer().approval(request).is_some() { record.at(share_state, now) } else { record };
-    record.state.withdrawal().is_some()
+    share_state.enforcer().approval(request)?;
+    record.at(share_state, now).state.withdrawal().map(|_| Refusal::Expired)
 }
 
 /// The members of the roster that are neither suspended here nor removed.
@@ -144,48 +151,53 @@ pub fn other_approvers(cx: Signer<'_>, share_state: &EpochState, request: &[u8; 
     Some(answers.into_iter().filter_map(|answer| answer.user).filter(|user| user != COOKIE_USER).collect())
 }
 
-/// The reason for which an eligible member has rejected a request.
-fn published_rejection(share_state: &EpochState, request: &[u8; 32]) -> Option<String> {
-    let mut answers = record::answers(share_state, request).into_iter();
-    answers.find_map(|answer| answer.rejection.filter(|_| eligible(share_state).contains(&answer.member)))
+fn subject_of(checked: &Checked) -> Subject {
+    match &checked.spend {
+        Some(spend) => Subject::Payment(Invoice::new(checked.txid, &spend.recipients, spend.fee)),
+        None => Subject::Message(checked.text.clone()),
+    }
 }
 
-/// The rejected requests for this payment, this one included, each with a reason.
-pub(super) fn published_rejections(share_state: &EpochState, checked: &Checked, now: u64) -> Vec<([u8; 32], String)> {
-    let earlier = checked.spend.iter().flat_map(|spend| record::recently_rejected(share_state, &spend.recipients, now));
-    earlier
-        .chain([checked.request])
-        .filter_map(|request| Some((request, published_rejection(share_state, &request)?)))
-        .collect()
+/// A rejected request for this payment, which the coordinator names to signers that may not have heard of it.
+pub(super) fn rejected_request(cx: Signer<'_>, share_state: &EpochState, checked: &Checked) -> Option<[u8; 32]> {
+    let subject = checked.spend.is_some().then(|| subject_of(checked))?;
+    let known = rejections::known(cx.me(), share_state, &checked.request, &subject, cx.chain.now());
+    known.iter().find(|rejection| rejection.is_heeded(share_state)).map(|rejection| rejection.request)
 }
 
 /// The rejections of this payment that the operator has not overruled.
-fn rejections(me: MemberId, share_state: &EpochState, asking: &Requester, checked: &Checked, now: u64) -> Vec<Concern> {
-    let is_same = |question: &Approval| match &checked.spend {
-        Some(spend) => question.txid == checked.txid || pay_the_same(&question.recipients(), &spend.recipients),
-        None => Some(&question.text) == checked.text.as_ref(),
-    };
+fn standing_rejections(
+    me: MemberId,
+    share_state: &EpochState,
+    asking: &Requester,
+    checked: &Checked,
+    now: u64,
+) -> Vec<Concern> {
+    let (request, subject) = (&checked.request, subject_of(checked));
     let (approved, others): (Vec<_>, Vec<_>) =
-        share_state.enforcer().recent_questions(now, is_same).into_iter().partition(|(request, question)| {
-            question.answer == Some(Answer::Approved) && !is_withdrawn(share_state, request, &question.coordinator, now)
+        subject.questions(share_state, now).into_iter().partition(|(id, row)| {
+            row.answer == Some(Answer::Approved) && withdrawal(share_state, id, &row.coordinator, now).is_none()
         });
-    let mut rejected = Vec::from_iter(others.into_iter().filter_map(|(request, question)| match question.answer {
-        Some(Answer::Rejected(reason)) => Some((request, reason)),
-        _ => Some((request, published_rejection(share_state, &request)?)),
-    }));
-    // A coordinator whose operator was never asked may have none. Every other signer asks.
-    if asking.coordinator != me {
-        rejected.extend(published_rejections(share_state, checked, now));
-        rejected.extend(asking.provenance.rejected.map(|request| (request, String::new())));
-    }
+    let approval = approved.iter().find(|(id, _)| id == request).map(|(_, row)| row);
+    let known = rejections::known(me, share_state, request, &subject, now);
+    let stands = |rejection: &&Rejection| match approval {
+        // Every payment has a co-signer, which asks. So the coordinator, which may have no operator, asks only about a payment
+        // that was put to its operator and not approved.
+        _ if asking.coordinator == me => approval.is_none() && others.iter().any(|(id, _)| *id == rejection.request),
+        // Rejecting a later duplicate does not take back the approval of the payment that it duplicates.
+        Some(approval) => rejection.request == *request || rejection.answer.time < approval.asked,
+        None => true,
+    };
+    let heeded = known.iter().filter(|rejection| rejection.is_heeded(share_state)).filter(stands);
+    let reported = asking.provenance.rejected.filter(|rejected| {
+        (approval.is_none() || rejected == request) && known.iter().all(|rejection| rejection.request != *rejected)
+    });
+    let reported = reported.map(|request| Concern::Rejected { request, reason: String::new() });
     // A question stays open if the rejection that raised it is forgotten.
-    let shown =
-        share_state.enforcer().question(&checked.request).and_then(|question| question.concerns).into_iter().flatten();
-    let shown = shown.filter(|concern| matches!(concern, Concern::Rejected { .. }));
+    let shown = share_state.enforcer().question(request).and_then(|question| question.concerns).into_iter().flatten();
     let mut concerns: Vec<Concern> = Vec::new();
-    for concern in rejected.into_iter().map(|(request, reason)| Concern::Rejected { request, reason }).chain(shown) {
-        if !concerns.iter().any(|known| known.is_same(&concern))
-            && !approved.iter().any(|(_, question)| question.shows(&concern))
+    for concern in heeded.map(Rejection::concern).chain(reported).chain(shown.filter(Concern::is_rejection)) {
+        if !concerns.iter().any(|known| known.is_same(&concern)) && !approved.iter().any(|(_, row)| row.shows(&concern))
         {
             concerns.push(concern);
         }

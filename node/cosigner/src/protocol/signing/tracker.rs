@@ -8,10 +8,11 @@ use tss_wallet::MemberId;
 
 use crate::context::parts::Signing;
 use crate::env::Chain;
-use crate::error::QuorumError;
+use crate::error::{Missing, QuorumError};
 use crate::lifecycle::{Event, State, node_stopped};
 use crate::protocol::requests::{self, record};
 use crate::protocol::signing::endings::{denial, final_ending};
+use crate::protocol::signing::obstacle;
 use crate::protocol::warnings::outdated_members;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -29,8 +30,8 @@ pub trait Owner {
     fn request(&self) -> Option<[u8; 32]>;
     /// The payer's note, for the approvers.
     fn comment(&self) -> Option<&str>;
-    /// Applies an event and returns the new state, which is durable if the request waits.
-    fn apply(&self, request: &[u8; 32], event: Event) -> Result<State, QuorumError>;
+    /// Applies the operators' answers and then an event. Returns the new state, which is durable if the request waits.
+    fn apply(&self, request: &[u8; 32], rejection: Option<Event>, event: Event) -> Result<State, QuorumError>;
 }
 
 impl fmt::Debug for dyn Owner + '_ {
@@ -90,7 +91,7 @@ impl<'a> Tracker<'a> {
         self.request.replace(Some(Tracked { id: id_of(repeat), repeat, key, entry, has_waited: waiting.is_some() }));
         if unused.is_none() {
             // Publish the request as open again, or the gate would stop it.
-            self.waits_for(&[])?;
+            self.waits_for(&[], &[])?;
         }
         self.check_open().map(|()| repeat)
     }
@@ -102,10 +103,12 @@ impl<'a> Tracker<'a> {
         // A restored backup may hold a payment whose end only the other members remember.
         let published = has_waited.then(|| record::payment_of(self.share_state, id, &self.cx.me())).flatten();
         let event = published.and_then(|record| record.state.withdrawal().cloned()).map_or(event, Event::End);
+        let rejection = has_waited.then(|| record::rejection_event(self.share_state, id));
         let state = match self.owner {
-            Some(owner) => owner.apply(id, event)?,
+            Some(owner) => owner.apply(id, rejection, event)?,
             None => {
                 let mut state = self.state.borrow_mut();
+                *state = rejection.into_iter().fold(state.clone(), State::after);
                 if state.apply(event) && *has_waited {
                     requests::publish_state(self.cx.publishing(), self.share_state, id, &state);
                 }
@@ -129,10 +132,11 @@ impl<'a> Tracker<'a> {
         self.apply(Event::Release).map(drop)
     }
 
-    /// Called before each wait for these members' operators.
-    pub fn waits_for(&self, operators: &[MemberId]) -> Result<(), QuorumError> {
+    /// Called before each wait for these members' operators. `missing` says why members take no part.
+    pub fn waits_for(&self, operators: &[MemberId], missing: &[Missing]) -> Result<(), QuorumError> {
         let Some(Tracked { id, key, entry, has_waited, .. }) = self.request.borrow().clone() else { return Ok(()) };
         let state = self.apply(Event::Wait { expires: entry.ask.expires })?;
+        obstacle::publish(self.cx.publishing(), self.share_state, &id, missing);
         let published = requests::own_entry(self.cx.me(), self.share_state, &id);
         let mut next =
             published.clone().filter(|known| has_waited && known.ask.ending.is_none()).unwrap_or(entry.clone());

@@ -10,7 +10,7 @@ use tss_wallet::{Family, MemberId};
 
 use crate::env::caller;
 use crate::error::state::StateError;
-use crate::schema::approval::{Answer, Approval, OPEN_SECONDS, Users};
+use crate::schema::approval::{Answer, Approval, Concern, OPEN_SECONDS, Users};
 use crate::share::approvals::{AnswerError, Asked, KEEP_SECONDS, OperatorReply, row_key};
 use crate::share::enforcer::{PolicyEnforcer, State};
 use crate::wire::consent::Consent;
@@ -158,8 +158,35 @@ impl PolicyEnforcer {
         Ok(false)
     }
 
+    /// Notes the rejections that a user is shown with a request.
+    pub fn note_listed(&self, request: &[u8; 32], user: Option<String>, rejections: Vec<Concern>) {
+        let approvals = &mut self.state().approvals;
+        approvals.listed.retain(|(request, _), _| approvals.all.contains_key(request));
+        approvals.listed.insert((*request, user), rejections);
+    }
+
+    /// Those of these rejections that the current user has not been shown with an open request. A user who never listed it knows
+    /// what its announcement said.
+    pub fn unseen(&self, request: &[u8; 32], rejections: &[Concern]) -> Vec<Concern> {
+        let Some(question) = self.question(request) else { return Vec::new() };
+        let listed = self.state().approvals.listed.get(&(*request, caller::user())).cloned();
+        let shown = listed.or(question.concerns).unwrap_or_default();
+        rejections.iter().filter(|rejection| !shown.iter().any(|seen| seen.is_same(rejection))).cloned().collect()
+    }
+
     /// Records the operator's answer durably and returns the answered request.
     pub fn answer(&self, request: &[u8; 32], answer: Answer, now: u64) -> Result<Approval, AnswerError> {
+        self.answer_knowing(request, answer, &[], now)
+    }
+
+    /// [`Self::answer`] by an operator who knows of these rejections. An approval overrules them.
+    pub fn answer_knowing(
+        &self,
+        request: &[u8; 32],
+        answer: Answer,
+        rejections: &[Concern],
+        now: u64,
+    ) -> Result<Approval, AnswerError> {
         let mut state = self.state();
         let row = state.approvals.waiting(request, &answer, now)?;
         let users = Users { answered: caller::user(), ..row.users.clone() };
@@ -169,7 +196,8 @@ impl PolicyEnforcer {
         }
         // Extend the expiry, so that a requester that retries shortly afterwards still gets the answer.
         let expires = row.expires.max(now.saturating_add(OPEN_SECONDS));
-        let answered = Approval { answer: Some(answer), expires, users, ..row.clone() };
+        let mut answered = Approval { answer: Some(answer), expires, users, ..row.clone() };
+        answered.cover(rejections);
         self.store_answer(&mut state, request, &answered, now)?;
         Ok(answered)
     }
@@ -181,7 +209,7 @@ impl PolicyEnforcer {
         let known = state.approvals.all.get(request).filter(|known| known.answer == answered.answer);
         let rule = known.map_or_else(|| answered.rule.clone(), |known| format!("{}; {}", known.rule, answered.rule));
         let mut adopted = Approval { rule, ..answered.clone() };
-        known.iter().for_each(|known| adopted.cover(known));
+        known.iter().for_each(|known| adopted.cover(known.concerns.iter().flatten()));
         self.store_answer(&mut state, request, &adopted, now)
     }
 

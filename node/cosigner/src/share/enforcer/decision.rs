@@ -234,14 +234,12 @@ fn with_answer(state: &State, facts: &Facts, who: &Participants, verdict: Verdic
 /// change after the approval.
 fn approval_counts(state: &State, facts: &Facts, who: &Participants, doubt: Option<Denial>) -> bool {
     state.approvals.all.get(&facts.request).is_some_and(|row| {
-        // Rejecting a duplicate does not take back the approval of the payment that it duplicates.
-        let is_covered = |concern: &Concern| matches!(concern, Concern::Rejected { .. }) || row.shows(concern);
         let has_another_part = |user: &String| {
             row.users.asked.contains(user) || who.user_on(&who.me) == Some(user) || who.has_approved_elsewhere(user)
         };
         let is_void =
             state.restrictions.approvals.distinct_approver && row.users.answered.as_ref().is_some_and(has_another_part);
-        !is_void && concerns_of(who, doubt).iter().all(is_covered)
+        !is_void && concerns_of(who, doubt).iter().all(|concern| row.shows(concern))
     })
 }
 

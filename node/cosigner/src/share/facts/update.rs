@@ -9,6 +9,7 @@ use crate::error::facts::FactError;
 use crate::schema::rows;
 use crate::share::facts::backlog::{Backlog, enqueue};
 use crate::share::facts::log::{FactKey, LogHead, fact_row_key, index_row_key, read_fact, read_index};
+use crate::share::facts::open_payments::ChangedPayments;
 use crate::wire::facts::{Fact, LogId, Position};
 
 /// The number of index entries read at a time in search of facts to evict.
@@ -18,6 +19,7 @@ const EVICTION_STEP: usize = 16;
 pub(super) struct Logs {
     pub heads: BTreeMap<LogId, LogHead>,
     pub backlog: Backlog,
+    pub changed_payments: ChangedPayments,
 }
 
 /// Nothing changes, in memory or on disk, before [`Self::commit`] succeeds.
@@ -124,6 +126,7 @@ impl<'a> Update<'a> {
         // A fact that is lost in a crash comes back from another member, or from the ledger's outbox.
         self.db.write(&std::mem::take(&mut self.batch), Sync::No)?;
         self.logs.heads.append(&mut self.heads);
+        self.inserted.keys().for_each(|(key, _)| self.logs.changed_payments.note(key));
         self.logs.backlog.unapplied.end = self.next_unapplied;
         Ok(())
     }

@@ -88,6 +88,8 @@ pub struct Request {
     pub answers: BTreeMap<Member, Answer>,
     /// The members whose operators have rejected it at any time.
     pub rejecters: BTreeSet<Member>,
+    /// When each of them first did.
+    first_rejected: BTreeMap<Member, Act>,
     pub signers: BTreeSet<Member>,
     /// The state that its origin listed last.
     pub state: Option<String>,
@@ -171,6 +173,7 @@ impl Consent {
             asked: BTreeSet::new(),
             answers: BTreeMap::new(),
             rejecters: BTreeSet::new(),
+            first_rejected: BTreeMap::new(),
             signers: BTreeSet::new(),
             state: None,
             withdrawn: None,
@@ -188,7 +191,10 @@ impl Consent {
     pub fn answer(&mut self, id: &str, approves: bool, given: Act) {
         let request = self.requests.get_mut(id).unwrap();
         request.answers.insert(given.on, Answer { approves, given });
-        request.rejecters.extend((!approves).then_some(given.on));
+        if !approves {
+            request.rejecters.insert(given.on);
+            request.first_rejected.entry(given.on).or_insert(given);
+        }
     }
 
     /// The operator's approvals of the suspect's open requests become rejections.
@@ -240,8 +246,16 @@ impl Consent {
             let stands = |answer: &Answer| answer.approves || !knowledge.knows(member, answer.given);
             require(request.answers.get(&approver).is_some_and(stands), "a required approval is missing or revoked")?;
         }
-        if request.is_approved_by(member) {
-            return Ok(());
+        if let Some(approval) = request.answers.get(&member).filter(|answer| answer.approves) {
+            let is_later = |(other, rejection): (&Member, &Act)| {
+                let stands = request.answers.get(other).is_some_and(|answer| !answer.approves);
+                let is_heeded = !self.operators[member].suspended.contains(other);
+                stands && is_heeded && rejection.at > approval.given.at && knowledge.knows(member, *rejection)
+            };
+            // A delegate coordinates, and the model does not know which member that is.
+            let coordinates = member == call.order.origin || call.order.route == Route::Delegated;
+            let is_outdated = !coordinates && request.first_rejected.iter().any(is_later);
+            return require(!is_outdated, "its operator approved before a rejection that it knows of");
         }
         let is_closed = policy == Policy::OfficeHours && !OFFICE_HOURS.contains(&(self.clock % DAY_S));
         require(policy != Policy::Ask && !is_closed, "its policy asks, and its operator has not approved")?;

@@ -216,9 +216,11 @@ fn check_cause(model: &Model, request: &Request, call: &Call, state: &str) -> Ch
         call.aborted.is_some() || model.consent.calls.iter().any(|other| is_twin(other) && other.aborted.is_some());
     let mut twins = model.consent.requests.values().filter(|other| is_twin(&model.consent.calls[other.call]));
     let is_rejected = !request.rejecters.is_empty() || twins.any(|twin| !twin.rejecters.is_empty());
+    let is_time_up = model.consent.clock + 1 >= call.clock + call.lifetime_s();
     match state {
         "aborted" => require(is_aborted, "nobody has aborted it"),
-        "expired" => require(model.consent.clock + 1 >= call.clock + call.lifetime_s(), "its time is not up"),
+        "expired" => require(is_time_up, "its time is not up"),
+        "rejected" if is_rejected && is_time_up => Ok(()),
         "rejected" if !is_rejected && !call.met_obstacle => Err("nobody has rejected it".to_owned()),
         "rejected" | "refused" | "failed" => require(!must_wait, "enough members can still approve it"),
         _ => Err("the manual has no such state".to_owned()),

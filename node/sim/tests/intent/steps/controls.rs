@@ -18,7 +18,9 @@ pub fn questions(run: &Run) -> Vec<(usize, (Member, String))> {
 }
 
 pub async fn answer(run: &mut Run, member: Member, id: &str, approves: bool) -> Option<()> {
-    run.command(member, if approves { "approvesigning" } else { "rejectsigning" }, json!([id])).await?;
+    let method = if approves { "approvesigning" } else { "rejectsigning" };
+    // The warning has shown the operator a rejection.
+    while run.command(member, method, json!([id])).await?["asked_again"] == true {}
     let act = run.referee.act(member);
     run.referee.model.consent.answer(id, approves, act);
     Some(())

@@ -114,9 +114,10 @@ async fn a_withdrawal_stops_the_release_and_another_coordinator_needs_a_new_appr
         let allowed = gate.approved(Provenance::default()).await;
         assert_eq!(gate.refusal(2).await, None);
         let seconds_left = if ending.is_some() { 600 } else { 1 };
+        let refusal = if ending.is_some() { Refusal::NeedsApproval } else { Refusal::Expired };
         gate.publish_request(gate.office.0.chain.now() + seconds_left, ending).await;
-        assert_eq!(gate.release(&allowed).await, Err(Refusal::NeedsApproval));
-        assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
+        assert_eq!(gate.release(&allowed).await, Err(refusal.clone()));
+        assert_eq!(gate.refusal(1).await, Some(refusal));
         assert!(gate.office.list(0, "listpendingapprovals").await.is_empty());
         assert_eq!(gate.refusal(2).await, Some(Refusal::NeedsApproval));
         gate.office.approve(0).await;
@@ -131,7 +132,7 @@ async fn an_asker_whose_clock_is_far_behind_still_gets_an_answer_until_that_expi
     let allowed = gate.approved(Provenance::default()).await;
     assert_eq!(gate.release(&allowed).await, Ok(()));
     gate.office.0.chain.jump_clock(Duration::from_secs(900));
-    assert_eq!(gate.release(&allowed).await, Err(Refusal::NeedsApproval));
+    assert_eq!(gate.release(&allowed).await, Err(Refusal::Expired));
 }
 
 #[keyless_sim::test]
@@ -224,6 +225,7 @@ async fn only_the_same_persons_approval_on_an_eligible_member_voids_an_approval(
             .await;
         assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));
         gate.publish_answer(user, Some(String::new())).await;
+        gate.office.user(0, user).call("listpendingapprovals", json!([])).await.unwrap();
         gate.office
             .user(0, user)
             .call("approvesigning", json!([gate.checked.request.to_lower_hex_string()]))

@@ -137,7 +137,7 @@ fn add_waiting(payment: &mut StoredPayment, row: WaitingPayment, origin: Origin,
     (payment.request, payment.retry_until) = (Some((request, unsigned)), row.paid.map(|_| expires));
     // An error beside a waiting row is an abort that the payment had not acted on yet.
     let ending = row.paid.map(Ending::Paid).or(payment.failure.take().map(|_| Ending::Aborted));
-    payment.state = ending.into_iter().map(Event::End).fold(State::Waiting { expires, is_released }, State::after);
+    payment.state = ending.into_iter().map(Event::End).fold(State::waiting(expires, is_released), State::after);
 }
 
 #[cfg(test)]

@@ -120,6 +120,7 @@ fn of_refusal(refusal: &Refusal) -> Reason {
         Refusal::Frozen => Reason::Frozen,
         Refusal::Policy(Denial::Rejected(_)) => Reason::Rejected,
         Refusal::Policy(Denial::NotCurrent) => Reason::ChainBehind,
+        Refusal::Expired => Reason::Expired,
         Refusal::NeedsApproval | Refusal::NeedsOperator | Refusal::AwaitsApproval(_) => Reason::ApprovalRequired,
         Refusal::Suspended(_) | Refusal::Excluded(_) => Reason::Suspended,
         Refusal::Locked => Reason::Locked,

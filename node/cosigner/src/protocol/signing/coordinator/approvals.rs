@@ -62,15 +62,22 @@ impl Request<'_> {
         let valid = gate::valid_approvals(self.share_state, &all, request, self.cx.chain.now());
         let has_approved = |member: &MemberId| valid.iter().any(|approval| approval.member == *member);
         let lacking = replies.into_iter().filter(|(member, _)| !has_approved(member));
-        let lacking = lacking
-            .map(|(member, reply)| reply.err().unwrap_or_else(|| Missing::refused(member, &Refusal::NeedsApproval)))
-            .collect();
+        let cause = |(member, reply): (MemberId, Result<SignedApproval, Missing>)| match reply {
+            Ok(approval) if approval.expires <= self.cx.chain.now() => Missing { member, why: Absence::ClockDiffers },
+            Ok(_) => Missing::refused(member, &Refusal::NeedsApproval),
+            Err(missing) => missing,
+        };
+        let lacking = lacking.map(cause).collect();
         let has_news = valid.iter().any(|approval| !held.contains(&approval.member));
         if has_news {
             self.deadline.set(Instant::now() + self.time);
         }
         self.approvals.replace(valid);
         Ok(Collected { lacking, has_news })
+    }
+
+    pub(super) fn holds_approval(&self, member: &MemberId) -> bool {
+        self.approvals.borrow().iter().any(|approval| approval.member == *member)
     }
 
     async fn ask_for_approvals(&self, members: &BTreeSet<MemberId>) -> Result<Replies, QuorumError> {

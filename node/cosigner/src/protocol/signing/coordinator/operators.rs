@@ -64,7 +64,7 @@ impl Request<'_> {
         selection: &mut Selection,
         error: QuorumError,
     ) -> Result<(), QuorumError> {
-        let missing = match error {
+        let mut missing = match error {
             // A Byzantine member that uses up the signing timeout must not shorten the time for approval.
             QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } => missing,
             // The operator may be about to unlock the share again.
@@ -84,6 +84,15 @@ impl Request<'_> {
             return Err(self.give_up(self.not_enough(selection)));
         }
         if !collected.has_news {
+            let mut causes = collected.lacking.clone();
+            // A signer that awaits an approval which was sent to it, and which is valid here, sees it as expired.
+            for (member, approvers) in &awaiting {
+                let sent = approvers.iter().filter(|approver| self.holds_approval(approver));
+                let apart = sent.flat_map(|approver| [*member, *approver]);
+                causes.extend(apart.map(|member| Missing { member, why: Absence::ClockDiffers }));
+            }
+            causes.retain(|cause| !missing.0.contains(cause));
+            missing.0.extend(causes);
             let operators = selection.asked().iter().filter(|member| !awaiting.contains_key(member)).copied();
             self.wait(APPROVAL_POLL, operators.chain(collected.awaited()).collect::<BTreeSet<_>>(), &missing).await?;
         }
@@ -108,7 +117,7 @@ impl Request<'_> {
             }
             error => error,
         };
-        self.tracker.waits_for(&asked).map_err(name_missing)?;
+        self.tracker.waits_for(&asked, &missing.0).map_err(name_missing)?;
         let began = Instant::now();
         let result = self.wait_once(poll, asked, missing).await;
         // Rate-limit the polling, so that a member cannot speed it up by repeatedly reporting an answer.

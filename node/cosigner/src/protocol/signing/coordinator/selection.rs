@@ -65,7 +65,7 @@ pub(crate) enum Fault {
 impl Fault {
     pub const fn of(refusal: &Refusal) -> Self {
         match refusal {
-            Refusal::NeedsApproval | Refusal::AwaitsApproval(_) => Self::Asked,
+            Refusal::NeedsApproval | Refusal::AwaitsApproval(_) | Refusal::Expired => Self::Asked,
             Refusal::Busy => Self::Busy,
             Refusal::Locked | Refusal::NotCompared => Self::Closed,
             _ => Self::Refused,

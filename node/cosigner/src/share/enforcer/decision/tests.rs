@@ -142,7 +142,8 @@ async fn an_approval_covers_the_concerns_that_were_shown_until_it_expires() {
     }
     assert_eq!(member.release(&with(Concern::PaysTwice), NOW + OPEN_SECONDS), Some(Refusal::NeedsApproval));
     assert_eq!(member.release(&with(Concern::PaysTwice), NOW), None);
-    assert_eq!(member.release(&with(Concern::Rejected { request: [2; 32], reason: String::new() }), NOW), None);
+    let rejected = Concern::RejectedBy { request: [1; 32], member: THIRD, reason: String::new() };
+    assert_eq!(member.release(&with(rejected), NOW), Some(Refusal::NeedsApproval));
     let signed = |except| member.enforcer.signed_spends(&[OutPoint::null()].into(), except).len();
     assert_eq!([signed(None), signed(Some(&[1; 32])), signed(Some(&[2; 32]))], [1, 0, 1]);
 }

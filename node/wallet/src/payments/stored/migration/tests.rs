@@ -109,7 +109,7 @@ fn the_merged_row_matches_the_golden_bytes() {
     keyless_golden::check("payment-row", |golden| {
         golden.bytes("key", &payment.key());
         golden.value("value", &payment);
-        let waiting = State::Waiting { expires: NOW, is_released: true };
+        let waiting = State::waiting(NOW, true);
         golden
             .value("states", &[State::NEW, waiting, State::Unsettled(Ending::Aborted), State::Ended(Ending::Expired)]);
     });
@@ -119,7 +119,7 @@ fn the_merged_row_matches_the_golden_bytes() {
 fn a_waiting_payment_keeps_its_request_and_its_abort() {
     let coin = OutPoint::new(txid(3), 4);
     for (listed, has_signed, state) in [
-        (background(None, None), false, State::Waiting { expires: NOW, is_released: false }),
+        (background(None, None), false, State::waiting(NOW, false)),
         (failed(Some(-4)), false, State::Ended(Ending::Aborted)),
         (failed(Some(-4)), true, State::Unsettled(Ending::Aborted)),
     ] {

@@ -1,0 +1,125 @@
+//! A retry joins a payment whose caller has gone, and two connected callers make two payments.
+
+use keyless_rpc::caller::{Delivery, Reply};
+use keyless_rpc::error::RpcError;
+use keyless_sim::assert_cause;
+use keyless_wallet::errors::WaitError;
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+
+use crate::approvals::resumed_payments::crash_and_start;
+use crate::support::office::{Office, a_while, supplier};
+
+/// A blocking `sendtoaddress` on a connection.
+struct Call {
+    reply: Reply,
+    task: JoinHandle<Result<Value, RpcError>>,
+}
+
+impl Call {
+    fn start(office: &Office, member: usize) -> Self {
+        let (client, reply) = (office.user(member, "script"), Reply::default());
+        let params = json!({"address": supplier(), "amount": 2, "verbose": true});
+        Self {
+            task: tokio::spawn(reply.clone().scope(async move { client.call("sendtoaddress", params).await })),
+            reply,
+        }
+    }
+
+    async fn hang_up(self) {
+        a_while().await;
+        self.reply.report(Delivery::HungUp);
+        a_while().await;
+    }
+
+    async fn result(self) -> Result<Value, RpcError> {
+        let result = self.task.await.unwrap();
+        self.reply.report(Delivery::Delivered);
+        result
+    }
+}
+
+#[keyless_sim::test]
+async fn calls_that_time_out_while_a_payment_waits_pay_once() {
+    let office = Office::new(["sign", "ask", "ask"]).await;
+    for _ in 0..3 {
+        Call::start(&office, 0).hang_up().await;
+    }
+    assert_eq!(office.list(1, "listpendingapprovals").await.len(), 1);
+    assert_cause!(Call::start(&office, 1).result().await.unwrap_err(), WaitError::Elsewhere { .. });
+    let last = Call::start(&office, 0);
+    let paid = office.listed(&office.approve(1).await, "paid").await;
+    let result = last.result().await.unwrap();
+    assert_eq!((&result["txid"], &result["joined"], office.0.chain.mempool_len()), (&paid["txid"], &json!(true), 1));
+
+    // A caller has the result, so the same call is a new payment on every member.
+    for member in 0..3 {
+        office.set_action(member, "sign").await;
+    }
+    a_while().await;
+    for member in [0, 1] {
+        assert!(Call::start(&office, member).result().await.unwrap()["joined"].is_null());
+    }
+    assert_eq!(office.0.chain.mempool_len(), 3);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_payment_whose_result_was_lost_is_returned_once_also_after_a_crash() {
+    for crashes in [false, true] {
+        let mut office = Office::new(["sign"; 3]).await;
+        Call::start(&office, 0).hang_up().await;
+        if crashes {
+            crash_and_start(&mut office.0, 0).await;
+            a_while().await;
+        }
+        assert_cause!(Call::start(&office, 2).result().await.unwrap_err(), WaitError::Elsewhere { .. });
+        assert_eq!(Call::start(&office, 0).result().await.unwrap()["joined"], true);
+        assert_eq!(office.0.chain.mempool_len(), 1);
+        assert!(Call::start(&office, 0).result().await.unwrap()["joined"].is_null());
+        assert_eq!(office.0.chain.mempool_len(), 2);
+        office.0.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn two_connected_callers_make_two_payments_and_a_retry_joins_only_one() {
+    let office = Office::new(["sign", "ask", "refuse"]).await;
+    let first = Call::start(&office, 0);
+    Call::start(&office, 0).hang_up().await;
+    let (retry, third) = (Call::start(&office, 0), Call::start(&office, 0));
+    a_while().await;
+    assert_eq!(office.list(1, "listpendingapprovals").await.len(), 3);
+    office.set_action(1, "sign").await;
+    let mut txids = std::collections::BTreeSet::new();
+    for call in [first, retry, third] {
+        txids.insert(call.result().await.unwrap()["txid"].to_string());
+    }
+    assert_eq!((txids.len(), office.0.chain.mempool_len()), (3, 3));
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_call_that_its_own_retry_has_overtaken_pays_nothing_more() {
+    let office = Office::new(["sign", "ask", "refuse"]).await;
+    let retry = Call::start(&office, 0);
+    a_while().await;
+    let late = Call::start(&office, 0);
+    late.reply.report(Delivery::HungUp);
+    a_while().await;
+    office.set_action(1, "sign").await;
+    retry.result().await.unwrap();
+    a_while().await;
+    assert_eq!(office.0.chain.mempool_len(), 1);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_lost_result_is_kept_for_an_hour() {
+    let office = Office::new(["sign"; 3]).await;
+    Call::start(&office, 0).hang_up().await;
+    office.0.chain.jump_clock(std::time::Duration::from_secs(3_600));
+    assert!(Call::start(&office, 0).result().await.unwrap()["joined"].is_null());
+    assert_eq!(office.0.chain.mempool_len(), 2);
+    office.0.shutdown().await;
+}

@@ -1,0 +1,62 @@
+//! The obstacles of waiting payments as RPC results.
+
+use keyless_cosigner::peer_name;
+use keyless_cosigner::protocol::requests::obstacles;
+use keyless_cosigner::protocol::requests::record::{self, Record};
+use keyless_cosigner::wire::course::{ObstacleKind, PaymentObstacle};
+use keyless_rpc::wallet::backend::{Obstacle, ObstacleType};
+use tss_wallet::SessionId;
+
+use crate::payments::Payments;
+use crate::quorum::Keys;
+
+pub(crate) fn of_record(Keys { quorum, share_state }: &Keys, record: &Record) -> Option<Obstacle> {
+    let is_asker_online = record.asker == quorum.core().me() || quorum.core().is_member_online(&record.asker);
+    obstacles::of_record(share_state, record, is_asker_online).map(describe)
+}
+
+/// The obstacle of a row of `listsigningsessions`: a payment, or the wait of a request.
+pub(crate) fn of_session(keys: &Keys, payments: &Payments, id: SessionId) -> Option<Obstacle> {
+    let (share_state, me, now) = (&keys.share_state, keys.quorum.core().me(), keys.quorum.core().chain().now());
+    let Some(entry) = payments.open(id) else { return of_record(keys, &record::payment_of(share_state, &id.0, &me)?) };
+    if entry.lacks_coins {
+        let message = "Other payments of this member hold the coins that it needs. Wait for them, or abort them.";
+        return Some(Obstacle::new(ObstacleType::Coins, vec![peer_name(&me)], message.to_owned()));
+    }
+    if let Some((request, _)) = &entry.payment.request {
+        return of_record(keys, &record::payment_of(share_state, request, &me)?);
+    }
+    // A retry shares the obstacle of the payment that it waits for.
+    let joined = entry.joined.and_then(|first| of_session(keys, payments, first));
+    joined.or_else(|| entry.payment.call.requests_under_key(share_state, now).iter().find_map(|it| of_record(keys, it)))
+}
+
+fn describe(PaymentObstacle { kind, members }: PaymentObstacle) -> Obstacle {
+    let members = Vec::from_iter(members.iter().map(peer_name));
+    let names = members.join(", ");
+    let (kind, message) = match kind {
+        ObstacleKind::Approval => {
+            (ObstacleType::Approval, format!("It waits for approval on {names}. Run keyless-cli -approve there."))
+        }
+        ObstacleKind::Locked => {
+            (ObstacleType::Locked, format!("The share is locked on {names}. Unlock it there with walletpassphrase."))
+        }
+        ObstacleKind::Frozen => (
+            ObstacleType::Frozen,
+            format!("The wallet is frozen on {names}. When the danger is over, run unfreezewallet there."),
+        ),
+        ObstacleKind::Offline => (
+            ObstacleType::Offline,
+            format!("No answer comes from {names}. Start and connect each such member, and load its wallet."),
+        ),
+        ObstacleKind::Clock => (
+            ObstacleType::Clock,
+            format!("The clocks of {names} differ so much that an approval looks expired. Set them right."),
+        ),
+        ObstacleKind::Unavailable(reason) => (
+            ObstacleType::Unavailable,
+            format!("Signing is not possible on {names}: {reason}. keyless-cli -quorum there shows the next step."),
+        ),
+    };
+    Obstacle::new(kind, members, message)
+}
