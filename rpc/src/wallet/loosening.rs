@@ -32,7 +32,7 @@ async fn comparesigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let current = wallet.policy_status()?;
     let delay_seconds = wallet.policy_delay()?.seconds;
     let old = FullPolicy::new(current.info.policy.unwrap_or_else(Policy::strict), current.restrictions, delay_seconds);
-    let loosens = old.loosenings(&new, &|member| wallet.peerid_of(member));
+    let loosens = wallet.loosenings(&old, &new)?;
     let delay = (delay_seconds > 0 && !loosens.is_empty()).then_some(delay_seconds);
     Ok(Value::obj().with("version", current.info.version).with("loosens", Value::arr(loosens)).with_opt("delay", delay))
 }

@@ -110,8 +110,10 @@ pub(super) fn info_value(wallet: &dyn WalletHandle) -> RpcResult {
     let in_force =
         info.policy.clone().map(|policy| FullPolicy::new(policy, status.restrictions.clone(), delay.seconds));
     let scheduled = delay.scheduled.zip(in_force.as_ref()).map(|((effective, next), in_force)| {
-        let loosens = Value::arr(in_force.loosenings(&next, &peerid_of));
-        Value::obj().with("effective", effective).with("loosens", loosens).with("policy", write(&next, &peerid_of))
+        wallet.loosenings(in_force, &next).map(|loosens| {
+            let out = Value::obj().with("effective", effective).with("loosens", Value::arr(loosens));
+            out.with("policy", write(&next, &peerid_of))
+        })
     });
     let worth = (0..info.members).map_while(|compromised| {
         let factor = rounded_up(limit_ratio(info.members, info.threshold, compromised)?);
@@ -122,7 +124,7 @@ pub(super) fn info_value(wallet: &dyn WalletHandle) -> RpcResult {
         .with("policy", or_null(in_force.map(|in_force| write(&in_force, &peerid_of))))
         .with("limits_worth", Value::arr(worth))
         .with_opt("limits_used", limits_used(&status))
-        .with_opt("scheduled", scheduled))
+        .with_opt("scheduled", scheduled.transpose()?))
 }
 
 /// A fraction with at most three decimals. It is an upper bound, so it is never rounded down.

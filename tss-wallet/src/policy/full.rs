@@ -8,7 +8,7 @@ use super::{Policy, Restrictions};
 pub struct FullPolicy {
     pub policy: Policy,
     pub restrictions: Restrictions,
-    /// How long a change that [loosens](Self::loosenings) this policy waits. 0 if it does not wait.
+    /// How long a change that [loosens](Self::loosenings_on) this policy waits. 0 if it does not wait.
     pub loosening_delay_seconds: u64,
 }
 

@@ -1,26 +1,38 @@
 //! What a new policy allows that an old one does not.
 //!
-//! The comparison errs toward reporting. A rule is passed over only if one old rule provably allowed all that it does.
+//! A change loosens if a request that was refused becomes possible, or if a request no longer needs some operator. The comparison
+//! errs toward reporting: a rule is passed over only if one old rule provably allowed all that it does.
 
-use std::collections::BTreeSet;
+mod overlap;
 
-use super::{
-    Action, ApprovalRules, Conditions, CrossScheme, FullPolicy, Hours, Limit, MAX_LIMITS, Policy, Restrictions, Rule,
-};
+use self::overlap::{FullRule, implies};
+use super::approvals::UNNAMED;
+use super::{Action, ApprovalRules, Conditions, CrossScheme, FullPolicy, Limit, MAX_LIMITS, Policy, Restrictions};
 use crate::ids::MemberId;
 use crate::wallet::spend::fees::{FeeRate, money};
 
 impl FullPolicy {
-    /// One sentence for each safeguard of this policy that `new` weakens.
-    pub fn loosenings(&self, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
-        [weakened_guards(self, new), widened_rules(self, new, peerid_of)].concat()
+    /// One sentence for each safeguard of this policy that `new` weakens on the member `me`.
+    pub fn loosenings_on(&self, me: MemberId, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
+        [weakened_guards(self, new), widened_rules(me, self, new, peerid_of)].concat()
     }
 
-    /// This policy with the changes of `new` that loosen nothing. Each top-level field is taken by itself. The rules are taken
-    /// together or not at all, because each depends on those before it.
+    /// [`Self::loosenings_on`] a member that no rule names.
+    pub fn loosenings(&self, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
+        self.loosenings_on(UNNAMED, new, peerid_of)
+    }
+
+    /// [`Self::tightened_on`] a member that no rule names.
     #[must_use]
     pub fn tightened_by(&self, new: &Self) -> Self {
-        let ruling = if widened_rules(self, new, &ToString::to_string).is_empty() { new } else { self };
+        self.tightened_on(UNNAMED, new)
+    }
+
+    /// This policy with the changes of `new` that loosen nothing on the member `me`. Each top-level field is taken by itself. The
+    /// rules are taken together or not at all, because each depends on those before it.
+    #[must_use]
+    pub fn tightened_on(&self, me: MemberId, new: &Self) -> Self {
+        let ruling = if widened_rules(me, self, new, &ToString::to_string).is_empty() { new } else { self };
         let both = [&self.policy, &new.policy];
         let policy = Policy {
             max_fee: both.iter().filter_map(|policy| policy.max_fee).min(),
@@ -105,9 +117,40 @@ fn weakened_guards(
     found
 }
 
-fn widened_rules(old: &FullPolicy, new: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
-    let [old, new] = [old, new].map(|full| FullRule::all(&full.policy, &full.restrictions.approvals));
-    new.iter().enumerate().filter_map(|(at, rule)| widened(&old, new.split_at(at).0, rule, peerid_of)).collect()
+/// One sentence for each new rule that may allow more than the old rules did.
+fn widened_rules(
+    me: MemberId,
+    old: &FullPolicy,
+    new: &FullPolicy,
+    peerid_of: &dyn Fn(&MemberId) -> String,
+) -> Vec<String> {
+    let scope = |full: &FullRule<'_>| {
+        // "Asks you" names this member already.
+        let named = full.operators.iter().filter(|member| full.rule.action != Action::Ask || **member != me);
+        let (scope, names) = (scope(&full.rule.conditions), Vec::from_iter(named.map(peerid_of)));
+        if names.is_empty() { scope } else { format!("{scope}, only with the approval of {}", names.join(" and ")) }
+    };
+    let [old, new] = [old, new].map(|full| FullRule::all(full, me));
+    let describe = |(at, rule): (usize, &FullRule<'_>)| {
+        let so_far = match widening(&old, new.split_at(at).0, rule)? {
+            Widening::Uncovered => "no rule allows all of that".to_owned(),
+            Widening::Escapes(before) => {
+                let did = match before.rule.action {
+                    Action::Sign => "signs",
+                    Action::Ask => "asks you about",
+                    Action::Refuse => "refuses",
+                };
+                format!("the rule \"{}\" {did} {}", before.rule.name, scope(before))
+            }
+        };
+        let verb = match rule.rule.action {
+            Action::Ask => "lets you approve",
+            _ if rule.operators.is_empty() => "signs, without asking,",
+            _ => "signs",
+        };
+        Some(format!("The rule \"{}\" {verb} {}. So far, {so_far}.", rule.rule.name, scope(rule)))
+    };
+    new.iter().enumerate().filter_map(describe).collect()
 }
 
 fn raised<T: Ord + Copy>(name: &str, old: Option<T>, new: Option<T>, show: impl Fn(T) -> String) -> Option<String> {
@@ -117,103 +160,35 @@ fn raised<T: Ord + Copy>(name: &str, old: Option<T>, new: Option<T>, show: impl 
     }
 }
 
-/// A rule with the members whose approvals it requires.
-struct FullRule<'a> {
-    rule: &'a Rule,
-    approvers: BTreeSet<MemberId>,
+/// Why a new rule may allow more than the old rules did.
+enum Widening<'a> {
+    /// This old rule refused some of its requests, or needed a further operator for them.
+    Escapes(&'a FullRule<'a>),
+    /// No old rule allowed all of its requests.
+    Uncovered,
 }
 
-impl<'a> FullRule<'a> {
-    fn all(policy: &'a Policy, approvals: &ApprovalRules) -> Vec<Self> {
-        let full =
-            |rule: &'a Rule| Self { rule, approvers: approvals.approvers.get(&rule.name).cloned().unwrap_or_default() };
-        policy.rules.iter().map(full).collect()
+/// Compares a new rule, which follows the rules `earlier`, with the old rules.
+fn widening<'a>(old: &'a [FullRule<'a>], earlier: &[FullRule<'_>], new: &FullRule<'_>) -> Option<Widening<'a>> {
+    if new.refuses() || earlier.iter().any(|first| first.decides_all_of(new)) {
+        return None;
     }
-
-    /// Whether a request that matches this rule needs all that it would need under `other`.
-    fn is_as_strict_as(&self, other: &Self) -> bool {
-        match (self.rule.action, other.rule.action) {
-            (Action::Refuse, _) => true,
-            (_, Action::Refuse) | (Action::Sign, Action::Ask) => false,
-            _ => self.approvers.is_superset(&other.approvers),
-        }
-    }
-
-    fn covers(&self, other: &Self) -> bool {
-        // An empty list is about transactions without payments, which no other list signs.
-        let lists_nobody = |full: &Self| full.rule.conditions.recipients.as_ref().map(Vec::is_empty);
-        let signs_more =
-            other.rule.action == Action::Sign && (lists_nobody(self), lists_nobody(other)) == (Some(false), Some(true));
-        !signs_more && covers(&self.rule.conditions, &other.rule.conditions)
-    }
-
-    fn scope(&self, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
-        let (scope, names) = (scope(&self.rule.conditions), Vec::from_iter(self.approvers.iter().map(peerid_of)));
-        if names.is_empty() { scope } else { format!("{scope}, only with the approval of {}", names.join(" and ")) }
-    }
-}
-
-/// Describes a new rule, which follows the rules `earlier`, if it may allow more than the old rules did.
-fn widened(
-    old: &[FullRule<'_>],
-    earlier: &[FullRule<'_>],
-    new: &FullRule<'_>,
-    peerid_of: &dyn Fn(&MemberId) -> String,
-) -> Option<String> {
-    let verb = match new.rule.action {
-        Action::Refuse => return None,
-        Action::Ask => "lets you approve",
-        Action::Sign if new.approvers.is_empty() => "signs, without asking,",
-        Action::Sign => "signs",
+    // Whether the requests that match an old rule and the new one still meet all that the old one demanded.
+    let is_kept = |before: &FullRule<'_>| {
+        let beside = || earlier.iter().filter(|kept| kept.matches_with(before, new));
+        let is_needed =
+            |member: &MemberId| new.operators.contains(member) || beside().any(|kept| kept.operators.contains(member));
+        (!before.refuses() && before.operators.iter().all(is_needed)) || beside().any(FullRule::refuses)
     };
-    let allows = format!("The rule \"{}\" {verb} {}.", new.rule.name, new.scope(peerid_of));
-    let is_kept = |stricter| earlier.iter().any(|kept| kept.is_as_strict_as(stricter) && kept.covers(stricter));
-    // The first old rule that fits decides, so a stricter one must not come before the one that allowed this.
     for before in old {
-        if new.is_as_strict_as(before) {
-            if before.covers(new) {
-                return None;
-            }
-        } else if !is_kept(before) {
-            let did = match before.rule.action {
-                Action::Sign => "signs",
-                Action::Ask => "asks you about",
-                Action::Refuse => "refuses",
-            };
-            return Some(format!(
-                "{allows} So far, the rule \"{}\" {did} {}.",
-                before.rule.name,
-                before.scope(peerid_of)
-            ));
+        if !before.excludes(new) && !is_kept(before) {
+            return Some(Widening::Escapes(before));
+        }
+        if before.decides_all_of(new) {
+            return None;
         }
     }
-    Some(format!("{allows} So far, no rule allows all of that."))
-}
-
-/// Whether `wide` holds for every request for which `narrow` holds.
-fn covers(wide: &Conditions, narrow: &Conditions) -> bool {
-    fn within<T>(wide: Option<&T>, narrow: Option<&T>, holds: impl Fn(&T, &T) -> bool) -> bool {
-        wide.is_none_or(|wide| narrow.is_some_and(|narrow| holds(wide, narrow)))
-    }
-    let Conditions { max_amount, recipients, coordinators, hours, limit } = wide;
-    within(max_amount.as_ref(), narrow.max_amount.as_ref(), |wide, narrow| narrow <= wide)
-        && within(recipients.as_ref(), narrow.recipients.as_ref(), |wide, narrow| {
-            narrow.iter().all(|to| wide.iter().any(|listed| listed.text == to.text))
-        })
-        && within(coordinators.as_ref(), narrow.coordinators.as_ref(), |wide, narrow| narrow.is_subset(wide))
-        && within(hours.as_ref(), narrow.hours.as_ref(), |wide, narrow| {
-            (0..24 * 60).all(|minute| includes(*wide, minute) || !includes(*narrow, minute))
-        })
-        && within(limit.as_ref(), narrow.limit.as_ref(), |wide, narrow| implies(narrow, wide))
-}
-
-fn includes(Hours { from_minute: from, to_minute: to }: Hours, minute: u16) -> bool {
-    if from < to { (from..to).contains(&minute) } else { !(to..from).contains(&minute) }
-}
-
-/// Whether spending within `strict` is always within `other`.
-fn implies(strict: &Limit, other: &Limit) -> bool {
-    strict.amount <= other.amount && strict.window_seconds >= other.window_seconds
+    Some(Widening::Uncovered)
 }
 
 fn scope(conditions: &Conditions) -> String {
@@ -251,7 +226,7 @@ mod tests {
     use bitcoin::{Amount, Network};
 
     use super::*;
-    use crate::policy::Destination;
+    use crate::policy::{Destination, Hours, Rule};
 
     const SUPPLIER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
 
@@ -368,7 +343,11 @@ mod tests {
         let nobody = Conditions { recipients: Some(Vec::new()), ..any.clone() };
         let cases = [
             (vec![rule(Sign, &listed)], vec![rule(Sign, &nobody)], 1),
-            (vec![rule(Sign, &listed)], vec![rule(Ask, &nobody)], 0),
+            (vec![rule(Sign, &listed)], vec![rule(Ask, &nobody)], 1),
+            (vec![rule(Ask, &listed)], vec![rule(Ask, &nobody)], 0),
+            (vec![rule(Ask, &listed), rule(Sign, &any)], vec![rule(Refuse, &listed), rule(Sign, &any)], 0),
+            (vec![rule(Ask, &nobody), rule(Sign, &any)], vec![rule(Refuse, &nobody), rule(Sign, &any)], 1),
+            (vec![rule(Ask, &during(22, 6)), rule(Sign, &during(6, 22))], vec![rule(Sign, &during(6, 22))], 0),
             (vec![rule(Sign, &nobody)], vec![rule(Sign, &nobody)], 0),
             (vec![rule(Sign, &any)], vec![rule(Sign, &up_to(1)), rule(Ask, &any)], 0),
             (vec![rule(Sign, &up_to(2))], vec![rule(Sign, &up_to(1))], 0),

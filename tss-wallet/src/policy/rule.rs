@@ -35,7 +35,7 @@ impl Hours {
         self.from_minute < MINUTES_OF_DAY && self.to_minute <= MINUTES_OF_DAY && self.from_minute != self.to_minute
     }
 
-    fn hold(self, time_of_day: u32) -> bool {
+    pub(super) fn hold(self, time_of_day: u32) -> bool {
         let minute = time_of_day / 60;
         let (from, to) = (u32::from(self.from_minute), u32::from(self.to_minute));
         if from < to { (from..to).contains(&minute) } else { minute >= from || minute < to }
@@ -65,6 +65,10 @@ impl Destination {
     /// Fails for descriptors whose scripts cannot be derived here.
     pub fn derive(recipient: &Recipient) -> Result<Self, DestinationError> {
         Ok(Self { text: recipient.text().to_owned(), scripts: recipient.scripts()? })
+    }
+
+    pub(super) fn scripts(&self) -> &BTreeSet<ScriptBuf> {
+        &self.scripts
     }
 
     fn covers(&self, script: &Script) -> bool {

@@ -72,6 +72,10 @@ impl Guarded for Handle {
         self.change_policy(FullPolicy::new(policy, restrictions, 0)).await
     }
 
+    fn loosenings(&self, old: &FullPolicy, new: &FullPolicy) -> Result<Vec<String>> {
+        Ok(old.loosenings_on(self.wallet.quorum.signing_keys()?.quorum.core().me(), new, &peer_name))
+    }
+
     async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {
         self.run(async move |loaded| loaded.policy.set_policy(&policy)).await
     }

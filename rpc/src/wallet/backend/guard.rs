@@ -132,6 +132,10 @@ pub trait Guarded: Send + Sync {
     fn policy_delay(&self) -> Result<PolicyDelay> {
         Ok(PolicyDelay::default())
     }
+    /// One sentence for each safeguard of `old` that `new` weakens on this member.
+    fn loosenings(&self, old: &FullPolicy, new: &FullPolicy) -> Result<Vec<String>> {
+        Ok(old.loosenings(new, &|member| self.peerid_of(member)))
+    }
     /// Cancels the scheduled change. Returns whether there was one.
     async fn cancel_policy_change(&self) -> Result<bool> {
         Ok(false)

@@ -194,10 +194,10 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
     let refuse = |denial| (Verdict::Refuse(denial), BTreeSet::new());
     let Some(policy) = &state.policy.policy else { return refuse(Denial::NoPolicy) };
     let mut verdict = policy.judge(facts, &state.book);
-    let mut required = state.restrictions.approvals.required(policy, facts, &state.book);
+    let mut required = state.restrictions.approvals.operators_for(who.me, policy, facts, &state.book);
     if who.origin != facts.coordinator {
         let as_asked = Facts { coordinator: who.origin, ..facts.clone() };
-        required.extend(state.restrictions.approvals.required(policy, &as_asked, &state.book));
+        required.extend(state.restrictions.approvals.operators_for(who.me, policy, &as_asked, &state.book));
         verdict = match (verdict, policy.judge(&as_asked, &state.book)) {
             (doubting @ Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => doubting,
             (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
