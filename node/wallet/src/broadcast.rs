@@ -54,7 +54,7 @@ pub(crate) fn submit(chain: &dyn ChainView, tx: &Transaction, verdict: Verdict, 
         Verdict::Send => chain.submit(tx, relay),
         Verdict::MempoolOnly => chain.submit(tx, false),
         Verdict::Wait => return Offered::Later(Awaited::Facts),
-        Verdict::Withdrawn(_) | Verdict::Settled => return Offered::Refused,
+        Verdict::Withdrawn(_) | Verdict::Unsent | Verdict::Settled => return Offered::Refused,
     };
     let Err(error) = submitted else { return Offered::Accepted };
     tracing::debug!(txid = %tx.compute_txid(), %error, "the mempool did not accept a transaction");
@@ -227,8 +227,15 @@ impl Broadcaster {
         submit(self.chain.as_ref(), tx, verdict, true)
     }
 
-    /// Offers a recorded transaction through the gate: now, or once this member has caught up.
+    /// Offers the recorded result of a call to this member through the gate: now, or once this member has caught up.
     pub(crate) fn volunteer(&self, txid: Txid) {
+        // The member that has completed the payment does not broadcast, but this member's caller has asked to send it.
+        let unsent = self.unconfirmed(|wallet, record| {
+            record.txid == txid && self.verdict(wallet, &record.tx, Initiator::ThisNode) == Verdict::Unsent
+        });
+        if let Some(tx) = unsent.first() {
+            return self.broadcast(tx);
+        }
         if let Err(error) = self.offer_and_announce(|_, record| record.txid == txid, true) {
             tracing::error!(wallet = self.ledger.name(), %txid, %error, "a sent transaction could not be recorded");
         }

@@ -27,6 +27,7 @@
 //! | `imports` | imports of descriptors and proven transactions |
 //! | `address_pool` | address leases and the addresses handed out |
 //! | `lost_leases` | the wider look-ahead after a forced restore |
+//! | `transaction_fact` | what a member publishes about a transaction, and whether that shows it as sent |
 //! | `broadcast` | recording, submission and rebroadcast of signed transactions |
 //! | `replication` | the ledger's changes as replicated facts, and the other members' facts in the ledger |
 //! | `signer` | signing requests for transactions, PSBTs and messages |
@@ -86,6 +87,7 @@ mod rpc;
 mod set_aside;
 mod signer;
 mod status;
+mod transaction_fact;
 mod warnings;
 
 pub use chain_view::ChainView;

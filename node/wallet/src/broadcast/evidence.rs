@@ -7,10 +7,12 @@ use keyless_cosigner::error::facts::FactError;
 use keyless_cosigner::protocol::replication;
 use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::{Cosigner, EpochState};
+use tss_wallet::MemberId;
 use tss_wallet::wallet::Wallet;
 
 use crate::broadcast::abandonment::Abandonment;
 use crate::broadcast::gate::{self, Evidence, Initiator, Verdict, Withdrawal};
+use crate::transaction_fact::{SharedTransaction, withholders};
 
 pub(crate) struct MemberView<'a> {
     pub cosigner: &'a Cosigner,
@@ -27,16 +29,18 @@ impl<'a> MemberView<'a> {
 
     pub fn verdict(&self, tx: &Transaction, initiator: Initiator) -> Verdict {
         let is_unreadable = Cell::new(false);
-        let reported = |txid| {
-            self.reported(txid).unwrap_or_else(|error| {
-                tracing::warn!(wallet = self.share.name(), %txid, %error, "a broadcast waits because the shared records could not be read");
-                is_unreadable.set(true);
-                Vec::new()
-            })
+        let note_failure = |error: &FactError| {
+            tracing::warn!(wallet = self.share.name(), txid = %tx.compute_txid(), %error, "a broadcast waits because the shared records could not be read");
+            is_unreadable.set(true);
+        };
+        let is_withheld = |txid| {
+            let payers = withheld_by(self.share, txid).inspect_err(note_failure).unwrap_or_default();
+            !payers.is_empty() && !payers.contains(&self.cosigner.me())
         };
         let evidence = Evidence {
             wallet: self.wallet,
-            reported: &reported,
+            reported: &|txid| self.reported(txid).inspect_err(note_failure).unwrap_or_default(),
+            is_withheld: &is_withheld,
             mempool: &|txid| self.cosigner.chain().mempool_transaction(&txid),
             // Read before the backlog: a pull stores its facts before it counts as finished.
             contact: replication::contact(self.cosigner.peers(), self.share),
@@ -56,4 +60,12 @@ impl<'a> MemberView<'a> {
             .chain(is_abandoned.then_some(Withdrawal::Abandoned))
             .collect())
     }
+}
+
+/// The members that have made a payment which nobody has sent, by the replicated facts.
+pub(crate) fn withheld_by(share: &EpochState, txid: Txid) -> Result<Vec<MemberId>, FactError> {
+    let versions = share.facts().versions(Topic::TRANSACTION, txid.as_ref())?.into_iter();
+    let reports: Vec<(MemberId, SharedTransaction)> =
+        versions.filter_map(|fact| Some((fact.author, postcard::from_bytes(&fact.value?).ok()?))).collect();
+    Ok(withholders(reports.iter().map(|(author, report)| (*author, report))))
 }

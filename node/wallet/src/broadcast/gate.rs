@@ -1,6 +1,7 @@
 //! The gate before every broadcast that no call asked for (ADR 35).
 //!
 //! A transaction does not pass if it was replaced or abandoned, or descends from one that was. A cancellation is a replacement.
+//! Nor does another member's payment that nobody has sent.
 //! The decision is pure: it reads only its [`Evidence`].
 
 use std::borrow::Cow;
@@ -43,6 +44,8 @@ pub(crate) enum Verdict {
     /// This member may have missed a withdrawal.
     Wait,
     Withdrawn(Withdrawal),
+    /// Another member has made the payment under `-walletbroadcast=0`, and nobody has sent it.
+    Unsent,
     /// The transaction is confirmed, conflicts with a block, or is a coinbase.
     Settled,
 }
@@ -54,6 +57,9 @@ pub(super) struct Evidence<'a> {
     pub wallet: Option<&'a Wallet>,
     /// The withdrawals in the replicated facts, which the ledger follows with a delay.
     pub reported: &'a dyn Fn(Txid) -> Vec<Withdrawal>,
+    /// Whether the replicated facts say that another member has made a payment, and nobody has sent it. This member's own
+    /// payments go by its `-walletbroadcast`, as in Core.
+    pub is_withheld: &'a dyn Fn(Txid) -> bool,
     pub mempool: &'a dyn Fn(Txid) -> Option<Transaction>,
     pub contact: Contact,
     /// Facts have arrived that the ledger has not applied.
@@ -81,6 +87,9 @@ pub(super) fn decide(evidence: &Evidence<'_>, tx: &Transaction, initiator: Initi
         // A new payment arrives together with its own facts, and need not wait for them.
         (Initiator::Member, Contact::Current, _) if record.is_none() => Verdict::Send,
         _ if evidence.has_backlog => Verdict::Wait,
+        (Initiator::ThisNode, ..) if !record.is_some_and(TxRecord::in_mempool) && (evidence.is_withheld)(txid) => {
+            Verdict::Unsent
+        }
         _ => Verdict::Send,
     }
 }
@@ -97,6 +106,7 @@ impl<'a> Evidence<'a> {
         Self {
             wallet: Some(wallet),
             reported: &|_| Vec::new(),
+            is_withheld: &|_| false,
             mempool: &|_| None,
             contact: Contact::Current,
             has_backlog: false,

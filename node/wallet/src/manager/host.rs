@@ -14,7 +14,7 @@ use keyless_cosigner::{EpochState, Host, QuorumError};
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
-use crate::broadcast::evidence::MemberView;
+use crate::broadcast::evidence::{MemberView, withheld_by};
 use crate::broadcast::gate::{Initiator, Verdict};
 use crate::broadcast::{self, Offered};
 use crate::disk::{archive, names};
@@ -123,7 +123,10 @@ impl Host for WalletManager {
     fn payment(&self, wallet: WalletId, claim: &PaymentClaim) -> Option<Transaction> {
         let loaded = self.registry.by_id(wallet)?;
         let (_, current) = find_claimed(&loaded.ledger, claim)?;
-        (!self.is_withdrawn(&loaded.keys()?.share_state, &current)).then_some(current)
+        // The member that asks broadcasts the answer.
+        let share_state = loaded.keys()?.share_state;
+        let is_sent = withheld_by(&share_state, current.compute_txid()).is_ok_and(|payers| payers.is_empty());
+        (is_sent && !self.is_withdrawn(&share_state, &current)).then_some(current)
     }
 
     fn offer(&self, share_state: &EpochState, transaction: &Transaction) -> Option<Awaited> {

@@ -19,7 +19,8 @@ use crate::broadcast::{self, Offered};
 use crate::chain_sync::utxo_check::lacks_foreign_input;
 use crate::replication::notes;
 use crate::replication::step::{Outcome, Result, Step, key_of};
-use crate::replication::values::{Place, Role, SharedTransaction, decode};
+use crate::replication::values::decode;
+use crate::transaction_fact::{Place, Role, SharedTransaction, withholders};
 
 /// A transaction of this size without witnesses could pose as an inner node of a Merkle tree.
 pub(super) const AMBIGUOUS_SIZE: usize = 64;
@@ -77,13 +78,18 @@ pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result
     let needs_witness = is_unconfirmed && !is_adoptable && own.is_none_or(|own| !own.is_unconfirmed);
     // Another author's copy may lack valid witnesses.
     let needs_bytes = own.is_none() && !reports.iter().any(|report| report.tx == *record.tx);
-    if claim.is_some() || needs_witness || needs_bytes {
-        let is_about_to_broadcast = origin == Origin::User && step.broadcaster.is_enabled() && record.is_live();
+    // The payer's word is what the others rebroadcast by, so a reorganization must not take it back.
+    let is_relayed = record.in_mempool()
+        || (origin == Origin::User && step.broadcaster.is_enabled() && record.is_live())
+        || own.is_some_and(|own| own.is_payers() && own.shows_sending());
+    let is_withheld = !withholders(reports.iter().map(|report| (report.author, &report.shared))).is_empty();
+    let ends_withholding = is_withheld && (is_relayed || !is_unconfirmed);
+    if claim.is_some() || needs_witness || needs_bytes || ends_withholding {
         let shared = SharedTransaction {
             bytes: Blob(serialize(record.tx.as_ref())),
             place: claim.or(own.and_then(|own| own.place)),
             is_unconfirmed,
-            is_relayed: is_unconfirmed && (record.in_mempool() || is_about_to_broadcast),
+            is_relayed: is_unconfirmed && is_relayed,
         };
         step.publish(key_of(Topic::TRANSACTION, txid), Some(&shared), Precedence::Default)?;
         place = claim.or(place);

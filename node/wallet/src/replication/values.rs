@@ -64,33 +64,6 @@ pub(super) struct Notes {
     pub replaces: Option<Txid>,
 }
 
-/// The subject is the txid.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SharedTransaction {
-    pub bytes: Blob,
-    /// `None` if another member had already given the transaction its place.
-    pub place: Option<Place>,
-    /// The author holds it outside any block.
-    pub is_unconfirmed: bool,
-    /// The author had it in its mempool, or was about to broadcast it.
-    pub is_relayed: bool,
-}
-
-/// A transaction's place in the history. The least of all authors' places counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
-    pub role: Role,
-    pub order: u64,
-    pub time_received: u64,
-    pub time_smart: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Role {
-    Payer,
-    Observer,
-}
-
 /// The subject is the txid of the wallet's transaction that the rival double-spends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Conflict {
@@ -115,6 +88,7 @@ mod tests {
     use tss_wallet::wallet::requests::ReceiveRequest;
 
     use super::*;
+    use crate::transaction_fact::{Place, Role, SharedTransaction};
 
     #[test]
     fn the_facts_of_scans_match_the_golden_bytes() {

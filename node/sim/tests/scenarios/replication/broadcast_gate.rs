@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::replication::answers::{pay, transaction};
+use crate::support::office::supplier;
 
 /// The member that restarts or is cut off.
 const LAST: usize = 2;
@@ -110,6 +111,23 @@ impl Scene {
         let node = self.cluster.nodes.remove(LAST).restart(&self.chains[LAST], Some(&self.cluster.hub)).await;
         self.cluster.nodes.push(node);
         pause().await;
+    }
+
+    /// Restarts the first member with this `-walletbroadcast`.
+    async fn restart_first(&mut self, broadcast: bool) {
+        let mut node = self.cluster.nodes.remove(0);
+        node.options.broadcast = broadcast;
+        self.cluster.nodes.insert(0, node.restart(&self.chains[0], Some(&self.cluster.hub)).await);
+        pause().await;
+    }
+
+    /// Has the first member make a payment under `-walletbroadcast=0`.
+    async fn withhold(&mut self, note: SendNote) -> (Txid, Transaction) {
+        self.restart_first(false).await;
+        self.submitted().await;
+        let txid = pay(&self.cluster.nodes[0], note).await.unwrap();
+        let recorded = self.call("gettransaction", json!([txid])).await;
+        (txid, deserialize_hex(recorded["hex"].as_str().unwrap()).unwrap())
     }
 
     /// Mines a block, late enough for the periodic rebroadcast.
@@ -279,4 +297,67 @@ async fn payment_stays_cancelled_when_a_reorganization_drops_the_cancellation() 
     scene.pass_two_days().await;
     assert_eq!(scene.submitted().await, [cancellation].into());
     scene.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn unsent_payment_is_not_sent_at_load_at_a_block_on_the_timer_or_at_a_retry() {
+    let mut scene = Scene::new().await;
+    let note = || SendNote { idempotency_key: Some("invoice".to_owned()), ..SendNote::default() };
+    let (txid, _) = scene.withhold(note()).await;
+    pause().await;
+    scene.restart_last().await;
+    scene.pass_two_days().await;
+    for node in &scene.cluster.nodes {
+        assert_eq!(pay(node, note()).await.unwrap(), txid);
+    }
+    assert_eq!(scene.submitted().await, [].into());
+
+    // As in Core, the payer sends it once it runs with broadcasts.
+    scene.restart_first(true).await;
+    assert_eq!(scene.submitted().await, [txid].into());
+    scene.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn unsent_payment_is_rebroadcast_once_any_member_has_seen_it_in_its_mempool_or_a_block() {
+    for seen_by in [Some(0), Some(1), None] {
+        let mut scene = Scene::new().await;
+        let (txid, tx) = scene.withhold(SendNote::default()).await;
+        pause().await;
+        if let Some(member) = seen_by {
+            scene.chains[member].set_relaying(false);
+            scene.chains[member].send_raw(&tx).unwrap();
+        } else {
+            scene.chains[0].mine_only(&[tx]);
+            pause().await;
+            scene.chains[0].disconnect_tip(false);
+        }
+        scene.expire().await;
+        scene.restart_last().await;
+        assert_eq!(scene.submitted().await, [txid].into(), "{seen_by:?}");
+        scene.cluster.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn payment_is_sent_if_its_payer_stops_between_recording_and_sending() {
+    for was_heard in [false, true] {
+        let mut scene = Scene::new().await;
+        let draft = scene.call("walletcreatefundedpsbt", json!([[], [{supplier(): 1}], 0, {"fee_rate": 2}])).await;
+        let signed = scene.call("walletprocesspsbt", json!([draft["psbt"]])).await;
+        let tx: Transaction = deserialize_hex(signed["hex"].as_str().unwrap()).unwrap();
+        scene.submitted().await;
+        if !was_heard {
+            scene.cluster.hub.set_rule(|_, _, _| Fate::Drop);
+        }
+        let payer = scene.cluster.nodes[0].manager.loaded("w").unwrap();
+        let txid = payer.wallet().commit_transaction(&tx, Default::default(), scene.chains[0].now()).unwrap();
+        drop(payer);
+        if !was_heard {
+            scene.restart_first(true).await;
+            scene.cluster.hub.clear_rule();
+        }
+        assert_eq!(scene.submitted().await, [txid].into(), "{was_heard}");
+        scene.cluster.shutdown().await;
+    }
 }

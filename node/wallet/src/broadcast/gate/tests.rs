@@ -202,8 +202,14 @@ fn facts_withdraw_before_the_ledger_follows_them_and_without_a_ledger() {
     for fact in [Withdrawal::Abandoned, replaced_by(&spend(&scene.funding, 20))] {
         let reported = |txid| Vec::from_iter((txid == payment.compute_txid()).then_some(fact));
         for wallet in [None, Some(&scene.wallet)] {
-            let evidence =
-                Evidence { wallet, reported: &reported, mempool: &mempool, contact: Contact::Away, has_backlog: true };
+            let evidence = Evidence {
+                wallet,
+                reported: &reported,
+                mempool: &mempool,
+                contact: Contact::Away,
+                has_backlog: true,
+                is_withheld: &|_| true,
+            };
             assert_eq!(decide(&evidence, &payment, Member), Verdict::Withdrawn(fact));
             assert_eq!(decide(&evidence, &spend(&payment, 10), Member), Verdict::Withdrawn(descends_from(&payment)));
         }
