@@ -33,7 +33,7 @@ impl Topic {
     /// The author vouches that the subject was a member.
     pub const FORMER_MEMBER: Self = Self(0x0a);
     pub const OUTPUT_NOTE: Self = Self(0x10);
-    /// The label that the author's approvers have confirmed. Only the author reads it.
+    /// The label that the author's approvers have confirmed, and the user who has written a label there.
     pub const LABEL_CONFIRMATION: Self = Self(0x18);
     /// The blocks that the author has scanned.
     pub const SCAN: Self = Self(0x1c);

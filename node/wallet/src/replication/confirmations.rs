@@ -2,15 +2,16 @@
 //!
 //! A label that is set on this member counts as confirmed only if an administrator set it. So before any other user writes one,
 //! the address gets a record, which alone decides from then on. The record is a fact, so that a repaired member gets it back
-//! together with its labels.
+//! together with its labels. The other members' records confirm nothing here, and only say who has written a label.
 
 use bitcoin::{Script, ScriptBuf};
 use keyless_cosigner::env::caller;
 use keyless_cosigner::protocol::replication::publish;
+use keyless_cosigner::wire::approval::COOKIE_USER;
 use keyless_cosigner::wire::facts::Topic;
 
 use crate::database::DatabaseError;
-use crate::replication::values::{LabelConfirmation, decode};
+use crate::replication::values::{Label, LabelConfirmation, decode};
 use crate::replication::{BATCH, Replicator};
 
 /// The labels of one wallet, as its users write and confirm them. A wallet without keys has no approvers, and keeps no records.
@@ -75,11 +76,29 @@ impl Confirmations<'_> {
         let writer = self.read(script)?.and_then(|record| record.writer);
         let must_differ =
             self.0.parts.quorum.keys().is_some_and(|keys| keys.share_state.enforcer().wants_distinct_approver());
-        if must_differ && writer.is_some() && writer == caller::user() {
+        if let Some(user) = caller::user().filter(|_| must_differ)
+            && (writer.as_ref() == Some(&user) || self.has_written_elsewhere(&user, script, label)?)
+        {
             return Ok(false);
         }
         self.write(script, &LabelConfirmation { confirmed: Some(label.to_owned()), writer })?;
         Ok(true)
+    }
+
+    /// Whether a user has written this label on another member. Equal names are one person on every member, except for the cookie
+    /// user.
+    fn has_written_elsewhere(&self, user: &str, script: &Script, label: &str) -> Result<bool, DatabaseError> {
+        let Some(keys) = self.0.parts.quorum.keys().filter(|_| user != COOKIE_USER) else { return Ok(false) };
+        let versions = |topic| keys.share_state.facts().versions(topic, script.as_bytes());
+        let mut records = versions(Topic::LABEL_CONFIRMATION)?;
+        records.retain(|fact| {
+            decode::<LabelConfirmation>(fact).is_some_and(|record| record.writer.as_deref() == Some(user))
+        });
+        // A member's record is about the last label that was set there.
+        Ok(versions(Topic::LABEL)?.iter().any(|fact| {
+            records.iter().any(|record| record.author == fact.author)
+                && decode::<Label>(fact).is_some_and(|written| written.text == label)
+        }))
     }
 
     /// An unreadable record confirms nothing.
