@@ -32,6 +32,7 @@ pub mod reservations;
 pub mod retirement;
 pub mod rosters;
 pub mod sealed;
+pub(crate) mod standby;
 pub mod suspensions;
 pub mod wallet;
 pub mod warnings;

@@ -125,9 +125,9 @@ impl Membership {
     /// `suspendcosigner`, `resumecosigner`.
     pub(crate) fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
         let keys = self.quorum.signing_keys()?;
-        // A member that has left can still be resumed: it may rejoin, and its suspension stays in force meanwhile.
+        // A member that has left can still freeze the wallet through a relay. It may also rejoin, so its suspension stays in force.
         let is_suspended = |member: &MemberId| reason.is_none() && keys.share_state.suspended().contains(member);
-        let is_known = |member: &MemberId| keys.share_state.index_of(member).is_some() || is_suspended(member);
+        let is_known = |member: &MemberId| keys.share_state.is_or_was_member(member) || is_suspended(member);
         let member = parse_member(peerid).filter(is_known);
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
         suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)

@@ -58,12 +58,15 @@ pub(crate) fn of_share(keys: &Keys) -> Vec<Warning> {
 pub(crate) fn freezes(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let record = share_state.freezes().record();
     if record.is_frozen() {
-        return record.in_force().map(|(author, freeze)| frozen(author, freeze, quorum.core().me())).collect();
+        return record
+            .in_force()
+            .map(|(author, freeze)| frozen(share_state, author, freeze, quorum.core().me()))
+            .collect();
     }
     frozen_members(share_state).difference(&share_state.suspended()).map(other_frozen).collect()
 }
 
-fn frozen(author: &MemberId, freeze: &Freeze, me: MemberId) -> Warning {
+fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: MemberId) -> Warning {
     let (by, reason) = (peer_name(author), printable(&freeze.reason));
     let message = format!(
         "An operator of {} has frozen the wallet (\"{reason}\"), so this member signs nothing. When the danger is over, \
@@ -72,6 +75,18 @@ fn frozen(author: &MemberId, freeze: &Freeze, me: MemberId) -> Warning {
     );
     let mut warning = Warning::new(WarningKind::WalletFrozen, message);
     (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then_some(by));
+    if share_state.index_of(author).is_none() {
+        let relay = share_state.freezes().relay(author).filter(|relay| ![me, *author].contains(relay));
+        let relay = relay.map(|relay| peer_name(&relay));
+        let origin = relay.as_ref().map_or_else(
+            || "getauditlog shows how its freeze arrived".to_owned(),
+            |relay| format!("{relay} has relayed its freeze"),
+        );
+        warning.message += &format!(
+            " That member has left the quorum, and {origin}. To ignore its later freezes, run suspendcosigner for it."
+        );
+        warning.reported_by = relay.or(warning.reported_by);
+    }
     (warning.reason, warning.id) = (Some(reason), Some(freeze.number.to_string()));
     warning
 }

@@ -21,7 +21,7 @@ pub struct MembershipConfig {
     pub accepts_any: bool,
     /// Repair a stale share automatically.
     pub repairs_itself: bool,
-    /// `-standby`: a share from the disk is not used until the other members confirm its epoch.
+    /// `-standby`: a share is not used until the other members confirm its epoch and their suspensions are answered.
     pub is_standby: bool,
     /// The interval between automatic share refreshes.
     pub refresh_interval: Option<Duration>,

@@ -123,8 +123,8 @@ pub enum Absence {
     #[error("a later epoch has removed it from the quorum")]
     Removed,
     #[error(
-        "it was restored or started with -standby, and waits for other members to confirm its epoch; run keyless-cli \
-         -quorum there"
+        "it was restored or started with -standby, and waits for other members to confirm its epoch, or for its operator \
+         to answer a reported suspension; run keyless-cli -quorum there"
     )]
     Unconfirmed,
     #[error("it was a signer in a failed attempt")]

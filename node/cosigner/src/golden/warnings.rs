@@ -13,6 +13,7 @@ use crate::share::warnings::Observed;
 use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 use crate::wire::warnings::{
     DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies, ShareCopy, SuspensionList,
+    suspension_subject,
 };
 
 #[test]
@@ -20,6 +21,7 @@ fn warning_reports_keep_their_bytes() {
     check("quorum-warnings", |golden| {
         golden.bytes("suspensions/subject", SuspensionList::SUBJECT);
         golden.value("suspensions", &SuspensionList { entries: 200, members: [(member(2), "stolen".into())].into() });
+        golden.bytes("suspension/subject", &suspension_subject(&member(2)));
         golden.bytes("rosters/subject", FormerRosters::SUBJECT);
         golden.value("rosters", &FormerRosters([(Epoch(300), public_keys().roster)].into()));
         golden.bytes("disk/subject", DiskFailure::SUBJECT);

@@ -12,7 +12,7 @@ use crate::share::epoch::EpochState;
 pub(crate) fn take(cx: Custody<'_>, share_state: &Arc<EpochState>) -> Result<(), StateError> {
     if let Some(last) = cx.shares.closed.last_state(&share_state.wallet()) {
         rollback::compare_with_own(cx.chain, share_state, None, last.counter)?;
-        share_state.freezes().recover(last.freezes);
+        share_state.freezes().merge(last.freezes);
         share_state.freezes().store()?;
         let bans = share_state.pair_bans();
         let mut unknown = last.unwritten_bans.into_iter().filter(|ban| !bans.knows_failure(&ban.member, ban.epoch));
@@ -27,10 +27,10 @@ pub(crate) fn take(cx: Custody<'_>, share_state: &Arc<EpochState>) -> Result<(),
     Ok(())
 }
 
-/// [`take`] for a share from the disk, which may have missed any number of epochs.
+/// [`take`] for a share of an existing wallet, which may have missed any number of epochs and suspensions.
 pub(crate) fn take_stored(cx: Custody<'_>, share_state: &Arc<EpochState>) -> Result<(), StateError> {
     if cx.settings.membership().is_standby {
-        share_state.later().hold();
+        share_state.standby().hold();
         tracing::info!(wallet = share_state.name(), "this standby waits for the other members to confirm its epoch");
     }
     take(cx, share_state)

@@ -55,14 +55,39 @@ pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
 /// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer
 /// needed.
 pub async fn is_left_behind(cx: Transport<'_>, share_state: &EpochState) -> bool {
-    let mine = share_state.public();
     let shown =
         survey::ask_keys(cx, share_state.wallet(), share_state.epoch(), &known_members(cx.settings, share_state)).await;
-    let later = later(&shown, mine, Some(mine.epoch));
-    later_epoch(cx.settings, cx.me(), mine, &later, &shown).is_some_and(|keys| {
-        let alive = witnesses(&shown, keys, &keys.roster);
-        keys.roster.index_of(&cx.me()).is_none() && alive >= usize::from(keys.roster.threshold())
-    })
+    proven_successor(cx, share_state, &shown)
+        .is_some_and(|keys| keys.roster.index_of(&cx.me()).is_none() && is_live(share_state, &shown, keys))
+}
+
+/// Whether this member has activated an epoch that removed `member`. An unreadable row counts as yes.
+pub(crate) fn is_former(share_state: &EpochState, member: &MemberId) -> bool {
+    share_state.index_of(member).is_none()
+        && rows::or_warn(share_state.db(), share_state.store().is_former(member)).unwrap_or(true)
+}
+
+/// The part of `shown` whose senders count as witnesses. Suspended and removed members do not. The certificates that they show
+/// still count, because those need no witness.
+pub(crate) fn testimony(share_state: &EpochState, shown: &[(MemberId, PublicKeys)]) -> Vec<(MemberId, PublicKeys)> {
+    let excluded = share_state.excluded();
+    shown.iter().filter(|(from, _)| !excluded.contains(from)).cloned().collect()
+}
+
+/// The latest proven epoch after this member's. Former members are no witnesses of it, even while they are on the allow-list.
+pub(crate) fn proven_successor<'a>(
+    cx: Transport<'_>,
+    share_state: &EpochState,
+    shown: &'a [(MemberId, PublicKeys)],
+) -> Option<&'a PublicKeys> {
+    let (mine, mut reports) = (share_state.public(), testimony(share_state, shown));
+    reports.retain(|(from, _)| !is_former(share_state, from));
+    later_epoch(cx.settings, cx.me(), mine, &later(shown, mine, Some(mine.epoch)), &reports)
+}
+
+/// Whether a threshold of an epoch's own members are witnesses of it.
+pub(crate) fn is_live(share_state: &EpochState, shown: &[(MemberId, PublicKeys)], keys: &PublicKeys) -> bool {
+    succession::is_live(&testimony(share_state, shown), keys)
 }
 
 /// Whether at least t other members were dealt a share of this epoch and do not report having none. Takes at most a

@@ -7,6 +7,7 @@ mod authors;
 pub(crate) mod freezes;
 mod pull;
 pub(crate) mod reports;
+pub(crate) mod suspensions;
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ use crate::share::epoch::EpochState;
 use crate::share::exchange::{Contact, Outgoing, Progress};
 use crate::share::facts::{Draft, FactKey, Precedence};
 use crate::share::registry::Shares;
-use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY};
+use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY, MAINTENANCE_INTERVAL};
 use crate::wire::facts::Topic;
 use crate::wire::replication::{Reply, Request};
 use crate::wire::version::Feature;
@@ -58,6 +59,15 @@ pub fn contact(peers: &Messenger, share_state: &EpochState) -> Contact {
     };
     let others: Vec<_> = share_state.others().filter(|member| !excluded.contains(member)).map(progress).collect();
     Contact::of(share_state.threshold(), &others)
+}
+
+/// Whether this member has had all that another one records, over their present connection.
+pub(crate) fn has_caught_up_with(peers: &Messenger, share_state: &EpochState, member: MemberId) -> bool {
+    if replicates(peers, &member) {
+        return share_state.exchange().progress(member) != Progress::Silent;
+    }
+    // A release without facts sends its state unasked when it connects, and does not mark the end.
+    peers.is_online(&member) && share_state.exchange().connected_for(member) >= MAINTENANCE_INTERVAL / 2
 }
 
 /// Pulls from every member, since a link may be dead without this member knowing yet. [`contact`] is current again once a quorum

@@ -2,12 +2,11 @@
 //! their operators see it: by a replicated fact, or by a message if they are of an earlier release.
 
 use tss_wallet::MemberId;
-use tss_wallet::audit::{self, Entry};
 use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::parts::Replication;
 use crate::error::state::StateError;
-use crate::protocol::reshare::running;
+use crate::protocol::replication::suspensions;
 use crate::protocol::{replication, requests, rollback, warnings};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -22,21 +21,7 @@ pub fn suspend(
     member: MemberId,
     reason: Option<&str>,
 ) -> Result<(), StateError> {
-    share_state.suspend(member, reason)?;
-    if reason.is_some() {
-        running::abort_ceremonies_with(cx.sessions, share_state.wallet(), &member);
-    }
-    cx.limits.reset_aborted_reshares(share_state.wallet());
-    share_state.enforcer().log(&Entry {
-        time: cx.chain.now(),
-        kind: audit::Kind::Suspension,
-        request: None,
-        session: None,
-        member: Some(member),
-        txid: None,
-        outcome: if reason.is_some() { "suspend" } else { "resume" }.to_owned(),
-        detail: reason.unwrap_or_default().to_owned(),
-    })?;
+    suspensions::apply(cx, share_state, member, reason, reason.unwrap_or_default().to_owned())?;
     if reason.is_some() {
         requests::revoke_approvals(cx.publishing(), share_state, &member)?;
     } else {

@@ -10,8 +10,8 @@ use tss_wallet::text::escape_controls;
 
 use crate::context::parts::Publishing;
 use crate::error::facts::FactError;
-use crate::protocol::replication::freezes;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
+use crate::protocol::replication::{freezes, suspensions};
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -21,7 +21,7 @@ use crate::wire::refusal::peer_name;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::warnings::{
     DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, Report, RetiredFor,
-    ShareCopies, SuspensionList, shortened,
+    ShareCopies, shortened,
 };
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
@@ -74,10 +74,7 @@ pub(crate) fn log_suspensions(share_state: &EpochState) {
 }
 
 pub(crate) fn publish_suspensions(cx: Publishing<'_>, share_state: &EpochState) {
-    let members = share_state.suspensions().shared(&share_state.public().roster);
-    if own_report::<SuspensionList>(cx.me(), share_state).map(|list| list.members).unwrap_or_default() != members {
-        publish(cx, share_state, Some(&SuspensionList { entries: share_state.enforcer().head().entries, members }));
-    }
+    warn_if_unpublished(share_state, suspensions::publish_own(cx, share_state));
 }
 
 pub(crate) fn publish_retirement(cx: Publishing<'_>, share_state: &EpochState) {
@@ -106,7 +103,11 @@ pub fn publish_copies(cx: Publishing<'_>, share_state: &EpochState) {
 
 /// `None` withdraws the report.
 fn publish<T: Report>(cx: Publishing<'_>, share_state: &EpochState, report: Option<&T>) {
-    if let Err(error) = publish_report(cx, share_state, report) {
+    warn_if_unpublished(share_state, publish_report(cx, share_state, report));
+}
+
+fn warn_if_unpublished(share_state: &EpochState, published: Result<(), FactError>) {
+    if let Err(error) = published {
         tracing::warn!(
             wallet = share_state.name(),
             %error,

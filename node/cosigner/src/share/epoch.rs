@@ -20,6 +20,7 @@ use crate::share::nonces::Nonces;
 use crate::share::presence::Presence;
 use crate::share::rosters::{self, Departed};
 use crate::share::sealed::SealedShare;
+use crate::share::standby::Standby;
 use crate::share::suspensions::Suspension;
 use crate::share::wallet::WalletState;
 use crate::wire::refusal::{Refusal, peer_name};
@@ -33,6 +34,7 @@ pub struct EpochState {
     secret: SealedShare,
     failures: Failures,
     later: LaterEpochs,
+    standby: Standby,
     presence: Presence,
     /// The share was restored from a backup, and other members have not yet confirmed its epoch.
     unconfirmed: AtomicBool,
@@ -63,6 +65,9 @@ impl EpochState {
         let lasting = Arc::new(WalletState::open(name, dir, db, store, facts, &public)?);
         rosters::note_roster(lasting.db(), &public)?;
         let unconfirmed = lasting.db().get(Family::Claims, RESTORED)?.is_some();
+        if unconfirmed {
+            lasting.freezes().begin_recovery();
+        }
         Ok(Self::new(lasting, public, imported, index, secret, unconfirmed))
     }
 
@@ -83,6 +88,7 @@ impl EpochState {
             secret,
             failures: Failures::default(),
             later,
+            standby: Standby::default(),
             presence: Presence::default(),
             unconfirmed,
         }
@@ -98,7 +104,8 @@ impl EpochState {
             tracing::warn!(wallet = self.name(), %error, "the new epoch is in force, but its records are incomplete");
         }
         self.warn_of_departed(&public.roster);
-        Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false)
+        let next = Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false);
+        Self { standby: self.standby.renewed(), ..next }
     }
 
     /// Logs the former members that a change of membership leaves able to sign.
@@ -129,6 +136,10 @@ impl EpochState {
         &self.later
     }
 
+    pub(crate) fn standby(&self) -> &Standby {
+        &self.standby
+    }
+
     /// The key share, or `None` while it is locked.
     pub fn share(&self) -> Option<Arc<KeyShare>> {
         self.secret.share()
@@ -143,6 +154,7 @@ impl EpochState {
     pub fn suspend(&self, member: MemberId, reason: Option<&str>) -> Result<(), StateError> {
         self.suspensions().set(member, reason)?;
         if reason.is_none() {
+            self.standby.dismiss(&member, self.known_suspensions());
             return Ok(());
         }
         if self.index_of(&member) == Some(self.me) {
@@ -187,10 +199,20 @@ impl EpochState {
         refused.map_or(Ok(()), |member| Err(Refusal::NoMember(peer_name(&member))))
     }
 
-    /// While `-standby` holds this share: the members that have yet to confirm its epoch.
+    /// While `-standby` holds this share: the members that have yet to confirm its epoch and send their facts.
     pub fn standby_awaits(&self) -> Option<BTreeSet<MemberId>> {
-        let confirmed = self.later.confirmations()?;
-        Some(&(&self.other_holders() - &self.excluded()) - &confirmed)
+        let confirmed = self.standby.confirmations()?;
+        Some(&(&self.other_holders() - &self.suspended()) - &confirmed)
+    }
+
+    /// While `-standby` holds this share: the other members' suspensions that the operator has yet to answer.
+    pub fn unanswered_suspensions(&self) -> Vec<Suspension> {
+        self.standby.unanswered(self.known_suspensions(), &self.suspended())
+    }
+
+    /// Whether a peer is a member, or a former one whose facts this member keeps.
+    pub fn is_or_was_member(&self, peer: &MemberId) -> bool {
+        self.index_of(peer).is_some() || self.facts().authors().contains(peer)
     }
 
     /// The members, this one included, whose operators are known to have suspended `member`.
@@ -260,13 +282,13 @@ impl EpochState {
         if self.freezes().is_frozen() { Err(Refusal::Frozen) } else { Ok(()) }
     }
 
-    /// Refuses if this member has signed more than it has a record of, or is a standby that may have missed an epoch.
+    /// Refuses if this member has signed more than it has a record of, or is a standby that may have missed an epoch or a theft.
     pub(crate) fn check_up_to_date(&self) -> Result<(), Refusal> {
         if self.enforcer().awaits_operator(self.epoch()) {
             return Err(Refusal::NeedsOperator);
         }
         // Before the rollback, because a rolled-back member may still deal.
-        if self.later.is_held() {
+        if self.standby.is_held() {
             return Err(Refusal::NotCompared);
         }
         if self.is_rolled_back() { Err(Refusal::RolledBack) } else { Ok(()) }

@@ -90,6 +90,11 @@ impl FactStore {
         Ok(versions)
     }
 
+    /// One author's latest fact on a subject.
+    pub(crate) fn by_author(&self, topic: Topic, subject: &[u8], author: &MemberId) -> Result<Option<Fact>, FactError> {
+        read_fact(&self.db, topic, subject, author)
+    }
+
     /// Every author's latest facts on the subjects that start with a prefix, by subject.
     pub fn with_prefix(&self, topic: Topic, subject_prefix: &[u8]) -> Result<Vec<Fact>, FactError> {
         let prefix = [FACT_PREFIX, &[topic.0], subject_prefix].concat();

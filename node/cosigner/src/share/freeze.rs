@@ -3,6 +3,7 @@
 //! The record has its own row, so no change to another member's facts lifts a freeze. A freeze takes effect even if the row
 //! cannot be written; lifting one does not.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,6 +20,8 @@ use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 struct State {
     current: FreezeRecord,
     stored: FreezeRecord,
+    /// For each author, the member from which its latest freeze arrived. After a restart only the audit log has that.
+    relays: BTreeMap<MemberId, MemberId>,
 }
 
 pub struct Freezes {
@@ -26,6 +29,8 @@ pub struct Freezes {
     state: Mutex<State>,
     /// Follows the current record, so that signing takes no lock.
     is_frozen: AtomicBool,
+    /// This member was just restored or has just joined, and has not caught up with the others.
+    is_recovering: AtomicBool,
 }
 
 impl Freezes {
@@ -34,7 +39,8 @@ impl Freezes {
         Ok(Self {
             enforcer: Arc::clone(enforcer),
             is_frozen: AtomicBool::new(stored.is_frozen()),
-            state: Mutex::new(State { current: stored.clone(), stored }),
+            is_recovering: AtomicBool::new(false),
+            state: Mutex::new(State { current: stored.clone(), stored, relays: BTreeMap::new() }),
         })
     }
 
@@ -54,12 +60,48 @@ impl Freezes {
         result
     }
 
+    /// The member from which an author's latest freeze arrived, if it did since the wallet was opened.
+    pub fn relay(&self, author: &MemberId) -> Option<MemberId> {
+        self.state.lock().relays.get(author).copied()
+    }
+
     /// Puts a freeze in force. Returns false if it, or a later one of its author, is already known.
-    pub(crate) fn obey(&self, author: MemberId, freeze: Freeze) -> bool {
-        self.change(|record| {
-            let is_new = freeze.number > record.latest(&author);
+    pub(crate) fn obey(&self, author: MemberId, freeze: Freeze, relay: MemberId) -> bool {
+        let is_new = self.change(|record| {
+            // Only a local freeze can have the last number, and it holds even if an earlier release has stored that number.
+            let is_new = freeze.number > record.latest(&author) || freeze.number == u64::MAX;
             if is_new {
                 record.obeyed.insert(author, ObeyedFreeze { freeze, is_lifted: false });
+            }
+            is_new
+        });
+        if is_new {
+            self.state.lock().relays.insert(author, relay);
+        }
+        is_new
+    }
+
+    pub(crate) fn begin_recovery(&self) {
+        self.is_recovering.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn end_recovery(&self) {
+        self.is_recovering.store(false, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.is_recovering.load(Ordering::SeqCst)
+    }
+
+    /// Records a freeze that this member had lifted before it lost its disk, so that it does not obey it again. Returns false, and
+    /// does nothing, outside a recovery or while a freeze of that author is in force.
+    pub(crate) fn recover_lifted(&self, author: MemberId, freeze: Freeze) -> bool {
+        self.change(|record| {
+            let is_new = self.is_recovering()
+                && freeze.number > record.latest(&author)
+                && record.obeyed.get(&author).is_none_or(|known| known.is_lifted);
+            if is_new {
+                record.obeyed.insert(author, ObeyedFreeze { freeze, is_lifted: true });
             }
             is_new
         })
@@ -73,12 +115,12 @@ impl Freezes {
         });
     }
 
-    /// Merges a record that this member has published, and may have lost since in a restore.
-    pub(crate) fn recover(&self, published: FreezeRecord) {
-        published.ignored.into_iter().for_each(|(author, number)| self.ignore(author, number));
+    /// Merges the record of another copy of this share, which this process had open.
+    pub(crate) fn merge(&self, other: FreezeRecord) {
+        other.ignored.into_iter().for_each(|(author, number)| self.ignore(author, number));
         let order = |obeyed: &ObeyedFreeze| (obeyed.freeze.number, obeyed.is_lifted);
         self.change(|record| {
-            for (author, obeyed) in published.obeyed {
+            for (author, obeyed) in other.obeyed {
                 if record.obeyed.get(&author).map(order) < Some(order(&obeyed)) {
                     record.obeyed.insert(author, obeyed);
                 }
@@ -98,7 +140,7 @@ impl Freezes {
 
     /// Makes the record durable, if it has changed.
     pub(crate) fn store(&self) -> Result<(), StateError> {
-        let State { current, stored } = &mut *self.state.lock();
+        let State { current, stored, .. } = &mut *self.state.lock();
         self.write(stored, current)
     }
 

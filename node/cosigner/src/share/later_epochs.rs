@@ -1,10 +1,9 @@
 //! What a member has learned about epochs after its own, and which of it the log has already reported.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tss_wallet::{Epoch, MemberId, PublicKeys};
+use tss_wallet::{Epoch, PublicKeys};
 
 pub struct LaterEpochs {
     own: Epoch,
@@ -22,24 +21,12 @@ pub struct LaterEpochs {
     told_later: AtomicU32,
     /// The statement of the keys that were last proven to succeed this epoch.
     successor: Mutex<Option<[u8; 32]>>,
-    /// While `-standby` holds the share: the members that confirmed its epoch when they were last asked.
-    standby: Mutex<Option<BTreeSet<MemberId>>>,
 }
 
 impl LaterEpochs {
     pub(crate) fn new(own: Epoch) -> Self {
         let (claimed, shown_later, out, repair_stalled, told_missed, told_later) = Default::default();
-        Self {
-            own,
-            claimed,
-            shown_later,
-            out,
-            repair_stalled,
-            told_missed,
-            told_later,
-            successor: Mutex::default(),
-            standby: Mutex::default(),
-        }
+        Self { own, claimed, shown_later, out, repair_stalled, told_missed, told_later, successor: Mutex::default() }
     }
 
     pub(crate) fn note_successor(&self, keys: &PublicKeys) {
@@ -48,29 +35,6 @@ impl LaterEpochs {
 
     pub(crate) fn is_successor(&self, keys: &PublicKeys) -> bool {
         *self.successor.lock() == Some(keys.statement())
-    }
-
-    /// Keeps the share out of use until the other members have confirmed that no later epoch exists.
-    pub(crate) fn hold(&self) {
-        *self.standby.lock() = Some(BTreeSet::new());
-    }
-
-    pub(crate) fn release(&self) {
-        *self.standby.lock() = None;
-    }
-
-    pub(crate) fn is_held(&self) -> bool {
-        self.standby.lock().is_some()
-    }
-
-    pub(crate) fn note_confirmations(&self, members: BTreeSet<MemberId>) {
-        if let Some(confirmed) = self.standby.lock().as_mut() {
-            *confirmed = members;
-        }
-    }
-
-    pub(crate) fn confirmations(&self) -> Option<BTreeSet<MemberId>> {
-        self.standby.lock().clone()
     }
 
     /// Records that another member claims to be in `epoch`.

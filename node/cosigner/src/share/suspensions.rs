@@ -1,5 +1,5 @@
 //! Members suspended by operators. Only the local operator's suspensions are enforced. Those reported by other members
-//! are for display only, because a malicious member could otherwise use them to stop everyone.
+//! are warnings, because a malicious member could otherwise use them to stop everyone. Only a standby waits for an answer to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -90,6 +90,11 @@ impl Suspensions {
     /// itself, its own share is not used.
     pub fn suspended(&self) -> BTreeSet<MemberId> {
         self.table.lock().own.keys().copied().collect()
+    }
+
+    /// Why the local operator has suspended a member, if it has.
+    pub(crate) fn reason(&self, member: &MemberId) -> Option<String> {
+        self.table.lock().own.get(member).cloned()
     }
 
     /// The local operator's suspensions with their reasons, as the other members get them. Bounded by the roster.

@@ -115,7 +115,8 @@ pub enum Refusal {
     AddressRate(u32),
     #[error(
         "it has restarted, and its rollback check needs answers from more members; try again when they are online. \
-         If it runs with -standby, see keyless-cli -quorum there"
+         With -standby it also waits for every other member, and for its operator to answer each reported suspension \
+         by suspendcosigner of either party or resumecosigner of the accused; see keyless-cli -quorum there"
     )]
     NotCompared,
     // Keep this text: members of every release look for it in reasons that another member relays.

@@ -36,6 +36,18 @@ impl Report for SuspensionList {
     const SUBJECT: &'static [u8] = b"suspensions";
 }
 
+const SUSPENSION_PREFIX: &[u8] = b"suspended/";
+
+/// The subject of the author's suspension of one member. The value is the reason in UTF-8, and only the author reads it.
+pub(crate) fn suspension_subject(member: &MemberId) -> Vec<u8> {
+    [SUSPENSION_PREFIX, member.as_bytes().as_slice()].concat()
+}
+
+/// The inverse of [`suspension_subject`].
+pub(crate) fn suspended_member(subject: &[u8]) -> Option<MemberId> {
+    subject.strip_prefix(SUSPENSION_PREFIX)?.try_into().ok().map(MemberId)
+}
+
 /// The wallet's earlier rosters that the author knows first-hand, each with an epoch in which it was in force.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerRosters(pub BTreeMap<Epoch, Roster>);

@@ -24,6 +24,13 @@ const STAYER: Set = Set::of(&[1]);
 const LEAVER: Set = Set::of(&[2]);
 const THREE: Roster = Roster { threshold: 2, members: Set::of(&[0, 1, 2]) };
 const REPLACED: Roster = Roster { threshold: 2, members: Set::of(&[0, 1, 3]) };
+/// The fourth node may take the place of any member, also of an honest one or the standby.
+const ANY_REPLACED: &[Roster] = &[
+    THREE,
+    REPLACED,
+    Roster { threshold: 2, members: Set::of(&[0, 2, 3]) },
+    Roster { threshold: 2, members: Set::of(&[1, 2, 3]) },
+];
 const FOUR: Roster = Roster { threshold: 3, members: ANY };
 
 const HONEST: Config = Config {
@@ -36,6 +43,7 @@ const HONEST: Config = Config {
     may_forget: Set::EMPTY,
     sleeper: None,
     has_released_rules: false,
+    standby_skips_removed: false,
 };
 const THIEF: Config = Config { malicious: LEAVER, ..HONEST };
 
@@ -78,6 +86,21 @@ fn a_member_that_meets_the_thief_first_refuses_it_only_as_a_standby() {
     let config = |is_standby| Config { may_be_absent: STAYER, sleeper: Some((1, is_standby)), ..THIEF };
     check(config(true), &STALLED);
     check(config(false), &[&STALLED[..], &[NO_SIGNING_WITH_REMOVED]].concat());
+}
+
+#[test]
+fn a_standby_refuses_the_thief_only_if_it_waits_for_removed_members_too() {
+    let config = Config { rosters: ANY_REPLACED, has_common_dealer: true, sleeper: Some((1, true)), ..THIEF };
+    check(config, &STALLED);
+    check(Config { standby_skips_removed: true, ..config }, &[&STALLED[..], &[NO_SIGNING_WITH_REMOVED]].concat());
+}
+
+#[test]
+fn a_removal_of_any_member_holds_only_if_changes_have_an_honest_dealer_in_common() {
+    let config = Config { rosters: ANY_REPLACED, ..THIEF };
+    check(Config { has_common_dealer: true, ..config }, &STALLED);
+    // The malicious member replaces each honest one with the other's help.
+    check(Config { may_be_absent: Set::EMPTY, ..config }, &[ONE_SUCCESSOR, ONE_QUORUM, NO_SIGNING_WITH_REMOVED]);
 }
 
 #[test]

@@ -95,14 +95,21 @@ impl Disk {
         }
     }
 
+    /// `epochs::testimony`.
+    fn testimony(&self, shown: &Shown) -> Vec<(Member, Keys)> {
+        let removed = self.removals.removed();
+        shown.iter().copied().filter(|(from, _)| !removed.contains_key(from)).collect()
+    }
+
     /// `removal::learn`. Returns the proven successor. Every node stays on every allow-list.
     pub fn learn(&mut self, config: &Config, all: &[Keys], me: Member, shown: &Shown) -> Option<Keys> {
         let mine = &all[self.active?];
         let former = if config.has_released_rules { Set::EMPTY } else { self.former(all, mine) };
-        let witnesses = Vec::from_iter((0..NODES).filter(|node| !former.has(*node)));
-        let proven = succession::later_epoch(mine, &witnesses, &later(shown, mine.epoch), shown)?;
+        let testimony = self.testimony(shown);
+        let reports = Vec::from_iter(testimony.iter().copied().filter(|(from, _)| !former.has(*from)));
+        let proven = succession::later_epoch(mine, &Vec::from_iter(0..NODES), &later(shown, mine.epoch), &reports)?;
         if !config.has_released_rules {
-            self.removals.learn(me, &mine.membership(), &proven.membership(), succession::is_live(shown, proven));
+            self.removals.learn(me, &mine.membership(), &proven.membership(), succession::is_live(&testimony, proven));
         }
         Some(*proven)
     }
@@ -115,7 +122,9 @@ impl Disk {
         if let Some(keys) = succession::to_activate(&promised, &later) {
             return Some(*keys);
         }
-        if succession::to_leave(&me, &all[self.active?], (&promised, &leaving), &later, shown).is_some() {
+        if succession::to_leave(&me, &all[self.active?], (&promised, &leaving), &later, &self.testimony(shown))
+            .is_some()
+        {
             *self = Self { history: self.history, ..Self::default() };
         }
         None

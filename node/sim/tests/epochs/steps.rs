@@ -121,9 +121,11 @@ fn confirmations(config: &Config, world: &World, member: Member, steps: &mut Vec
     if disk.is_unconfirmed && (confirming - removed).with(member).count() >= mine.roster.threshold {
         steps.push(Step::ConfirmBackup(member));
     }
-    let [others, excluded, confirmed] =
-        [mine.holders - Set::of(&[member]), removed, confirming].map(|set| set.list().iter().copied().collect());
-    if world.held.has(member) && ends_standby(&others, &excluded, &confirmed) {
+    // No operator suspends a member here.
+    let skipped = if config.standby_skips_removed { removed } else { Set::EMPTY };
+    let [others, skipped, confirmed] =
+        [mine.holders - Set::of(&[member]), skipped, confirming].map(|set| set.list().iter().copied().collect());
+    if world.held.has(member) && ends_standby(&others, &skipped, &confirmed) {
         steps.push(Step::EndStandby);
     }
 }

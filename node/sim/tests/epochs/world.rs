@@ -23,6 +23,8 @@ pub struct Config {
     pub sleeper: Option<(Member, bool)>,
     /// The rules of release 044eb94, which has no checks for removed members.
     pub has_released_rules: bool,
+    /// The rule of release 0.3.0: a standby does not wait for members that a certificate has removed.
+    pub standby_skips_removed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -170,7 +172,6 @@ impl World {
             self.disks[member].signed = self.disks[member].signed.with(keys.attempt);
         }
         switchers.list().iter().for_each(|member| self.activate(*member, &keys));
-        self.held = self.held - switchers;
         let is_complete = signers == keys.participants() - config.malicious;
         if is_complete && (switchers != Set::EMPTY || signers != keys.participants()) {
             self.certified = self.certified.with(keys.attempt);

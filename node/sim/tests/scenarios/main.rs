@@ -123,12 +123,14 @@ mod reshare {
     pub mod returning_members;
     pub mod share_lifecycle;
     pub mod slow_members;
+    pub mod standby;
     pub mod suspension_during_refresh;
 }
 
 mod rollback {
     pub mod detection;
     pub mod startup;
+    pub mod suspensions;
     pub mod waiting_calls;
 }
 

@@ -7,6 +7,7 @@ use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::freeze;
 use keyless_cosigner::protocol::warnings::failed_disks;
 use keyless_cosigner::share::presence::Reported;
+use keyless_cosigner::share::suspensions::Suspension;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_rpc::wallet::backend::MemberState;
 use tss_wallet::policy::Denial;
@@ -152,8 +153,8 @@ impl Members {
             }
             match self.reported.get(member) {
                 Some(Reported { unready: Some(Absence::Refused(Refusal::Restored)), .. }) => {
-                    let cause =
-                        "its share was restored from a backup or started with -standby, and awaits confirmation";
+                    let cause = "its share was restored from a backup or started with -standby, and awaits confirmation or \
+                         its operator's answer to a reported suspension";
                     Some(refuses(cause.to_owned(), Requirement::Able))
                 }
                 Some(Reported { epoch, unready: Some(why) }) => {
@@ -227,6 +228,9 @@ impl Members {
         if let Some(failure) = failure {
             return Some(refuses(failure.to_string()).advise("Check this node's disk and its free space.", &[]));
         }
+        if let Some(report) = share_state.unanswered_suspensions().first() {
+            return Some(unanswered(report));
+        }
         let awaited = share_state.standby_awaits();
         if let Some(awaited) = awaited.as_ref().filter(|_| !self.is_behind) {
             let step = if awaited.is_empty() {
@@ -273,6 +277,19 @@ impl Members {
             matches!(why.state, MemberState::Suspended | MemberState::Refuses | MemberState::NoShare)
         })
     }
+}
+
+/// Why a standby stays held. It suggests no single command, because the reporter may be the thief.
+fn unanswered(report: &Suspension) -> Unready {
+    let (reporter, accused) = (peer_name(&report.by), peer_name(&report.member));
+    let cause = format!(
+        "it is a standby member, and waits for its operator's answer to the report that {reporter} has suspended {accused}"
+    );
+    let step = format!(
+        "Ask the other operators by voice what happened. If the report is true, run suspendcosigner for {accused}. If the \
+         reporter is stolen, run suspendcosigner for {reporter}. If neither is stolen, run resumecosigner for {accused}."
+    );
+    Unready::new(MemberState::Refuses, cause).advise(&step, &[])
 }
 
 /// Whether a member has a share of the current epoch. A member that was absent from that epoch's ceremony has none

@@ -14,7 +14,7 @@ use crate::share::rosters;
 use crate::wire::facts::Topic;
 
 pub(super) fn is_author(share_state: &EpochState, author: &MemberId) -> Result<bool, FactError> {
-    if share_state.index_of(author).is_some() || share_state.facts().authors().contains(author) {
+    if share_state.is_or_was_member(author) {
         return Ok(true);
     }
     let vouchers = share_state.facts().versions(Topic::FORMER_MEMBER, author.as_bytes())?;

@@ -2,6 +2,8 @@
 //!
 //! Facts are read here before they are stored, because the store refuses them while the disk is full or an unloaded wallet has a
 //! backlog.
+//!
+//! A copy of the identity file can sign this member's own record. So that record can freeze the wallet, but never ends a freeze.
 
 use tss_wallet::MemberId;
 use tss_wallet::audit::{Entry, Kind};
@@ -10,11 +12,12 @@ use tss_wallet::text::escape_controls;
 use crate::context::parts::Publishing;
 use crate::error::state::StateError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
-use crate::protocol::rollback;
+use crate::protocol::{replication, rollback};
 use crate::schema::rows;
 use crate::share::epoch::EpochState;
-use crate::share::rosters;
+use crate::share::exchange::Contact;
 use crate::share::warnings::decode;
+use crate::share::{report, rosters};
 use crate::wire::facts::{Fact, Topic};
 use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 use crate::wire::refusal::peer_name;
@@ -29,6 +32,9 @@ pub(super) fn stored(share_state: &EpochState) -> Vec<Fact> {
 /// The maintenance tick: repeats a failed write, and applies facts that were stored before an upgrade or a reshare.
 pub(crate) fn maintain(cx: Publishing<'_>, share_state: &EpochState) {
     apply(cx, share_state, &stored(share_state), |_| true);
+    if share_state.freezes().is_recovering() && replication::contact(cx.peers, share_state) != Contact::Away {
+        share_state.freezes().end_recovery();
+    }
     commit_or_warn(cx, share_state);
 }
 
@@ -51,13 +57,13 @@ fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authen
     };
     // This member's own record comes first: after a restore, it says which freezes were lifted here.
     if let Some(own) = record_of(cx.me()) {
-        share_state.freezes().recover(own);
+        apply_own(cx, share_state, own);
     }
     for (reporter, record) in share_state.others().filter_map(|member| Some((member, record_of(member)?))) {
         let (known, mut excluded) = (share_state.freezes().record(), share_state.excluded());
         excluded.remove(&cx.me());
         for (author, obeyed) in record.obeyed {
-            if obeyed.freeze.number <= known.latest(&author)
+            if !is_new(cx, &known, &author, &obeyed.freeze)
                 || !concerns_this_member(cx.me(), share_state, &author, &obeyed)
                 || !obeyed.freeze.is_valid(&share_state.wallet(), &author)
             {
@@ -70,6 +76,32 @@ fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authen
             }
         }
     }
+}
+
+fn apply_own(cx: Publishing<'_>, share_state: &EpochState, own: FreezeRecord) {
+    let (freezes, known) = (share_state.freezes(), share_state.freezes().record());
+    for (author, ObeyedFreeze { freeze, is_lifted }) in own.obeyed {
+        // A recovering member may not know the former members yet.
+        if !is_new(cx, &known, &author, &freeze)
+            || !(freezes.is_recovering() || share_state.is_or_was_member(&author))
+            || !freeze.is_valid(&share_state.wallet(), &author)
+        {
+            continue;
+        }
+        if !is_lifted {
+            obey(cx, share_state, author, freeze, cx.me());
+        } else if freezes.recover_lifted(author, freeze) {
+            let detail =
+                format!("this member's published record says that it had lifted the freeze by {}", peer_name(&author));
+            tracing::warn!(wallet = share_state.name(), "{detail}");
+            report::audit(share_state, &audit_entry(cx.chain.now(), cx.me(), "unfreeze", detail));
+        }
+    }
+}
+
+/// The upper limit grows with time, so that a copy of an author's identity cannot use up the numbers of its later freezes.
+fn is_new(cx: Publishing<'_>, known: &FreezeRecord, author: &MemberId, freeze: &Freeze) -> bool {
+    freeze.number > known.latest(author) && freeze.number.saturating_sub(cx.chain.now()) <= u64::MAX / 2
 }
 
 /// A freeze from before this member joined, or by a former member, counts only while it is in force on the reporter.
@@ -88,7 +120,7 @@ pub(crate) fn obey(cx: Publishing<'_>, share_state: &EpochState, author: MemberI
     let is_repeated = share_state.freezes().record().in_force().any(|(known, _)| *known == author);
     let relay = if reporter == author { String::new() } else { format!(" (relayed by {})", peer_name(&reporter)) };
     let detail = format!("{}{relay}", escape_controls(&freeze.reason));
-    if !share_state.freezes().obey(author, freeze) {
+    if !share_state.freezes().obey(author, freeze, reporter) {
         return;
     }
     let (wallet, entry) = (share_state.name(), audit_entry(cx.chain.now(), author, "freeze", detail));

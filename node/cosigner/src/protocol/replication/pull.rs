@@ -13,7 +13,7 @@ use crate::context::parts::{Replication, Transport};
 use crate::env::sleep;
 use crate::error::facts::FactError;
 use crate::protocol::replication::authors::is_author;
-use crate::protocol::replication::freezes;
+use crate::protocol::replication::{freezes, suspensions};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::SessionKind;
@@ -154,7 +154,7 @@ impl Pull<'_> {
             return Err(PullError::Interrupted);
         };
         // Settings come first: they say which transactions were abandoned, and who the former members are.
-        // This member's own lead them: after a restore, they say which freezes it had lifted.
+        // This member's own lead them: after a restore, they say which freezes it had lifted, and whom it had suspended.
         heads.sort_by_key(|head| (head.log.class, head.log.author != self.cx.me(), head.log.author));
         heads.dedup_by_key(|head| head.log);
         loop {
@@ -229,6 +229,7 @@ impl Pull<'_> {
             return Err(PullError::Interrupted);
         }
         freezes::on_facts(self.cx.publishing(), &share_state, &page.facts);
+        suspensions::recover(self.cx, &share_state, &page.facts)?;
         merge(self.cx.host, &share_state, &page.facts)?;
         Ok((range, page.resume_after))
     }

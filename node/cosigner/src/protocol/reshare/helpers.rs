@@ -43,9 +43,10 @@ impl Helpers {
         let mut helpers =
             Self { ready: surveyed.ready.into_keys().collect(), missing: surveyed.missing, keys: Vec::new() };
         let mut seen = BTreeSet::new();
+        let testimony = own.map_or_else(|| shown.clone(), |own| epochs::testimony(own, &shown));
         // A member's current keys come before its earlier ones.
         for (member, keys) in shown.iter().filter(|(member, _)| seen.insert(*member)) {
-            if is_superseded(cx.settings, cx.me(), keys, &shown) {
+            if is_superseded(cx.settings, cx.me(), keys, &testimony) {
                 helpers.ready.remove(member);
                 helpers.missing.insert(*member, Missing { member: *member, why: Absence::NeedsRepair });
             } else {

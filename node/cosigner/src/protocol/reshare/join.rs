@@ -141,6 +141,7 @@ pub(crate) fn activate(cx: Custody<'_>, join: &Join) -> Result<Arc<EpochState>, 
     let detail = format!("joined in epoch {epoch}: {} of {}", roster.threshold(), roster.count());
     note_once(cx.chain, &made, "dealt", detail)?;
     directory::set_complete(&join.dir)?;
-    custody::take(cx, &made)?;
+    made.freezes().begin_recovery();
+    custody::take_stored(cx, &made)?;
     Ok(made)
 }

@@ -207,7 +207,8 @@ pub(crate) async fn reconcile_with(
         }
         return Left::Nothing;
     }
-    if let Some(epoch) = succession::to_leave(&cx.me(), &**mine, (&promised[..], &pending.leaving[..]), &later, shown) {
+    let (signed, testimony) = ((&promised[..], &pending.leaving[..]), epochs::testimony(share_state, shown));
+    if let Some(epoch) = succession::to_leave(&cx.me(), &**mine, signed, &later, &testimony) {
         leave(cx.chain, cx.shares, cx.host, share_state, epoch).await;
         return Left::Out(epoch);
     }
@@ -217,7 +218,7 @@ pub(crate) async fn reconcile_with(
     {
         tracing::error!(wallet = share_state.name(), %error, "an old share could not be erased");
     }
-    let keys = removal::proven_successor(cx.transport(), share_state, shown);
+    let keys = epochs::proven_successor(cx.transport(), share_state, shown);
     share_state.later().set_proven_later(keys.map(|keys| keys.epoch));
     let Some(keys) = keys else { return Left::Nothing };
     if share_state.enforcer().is_forced(mine.epoch) && !restore::lives(cx.gossip(), share_state, keys, shown) {
@@ -282,10 +283,6 @@ fn take_up(cx: Custody<'_>, share_state: &EpochState, keys: &PublicKeys) -> Resu
     note(cx.chain, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
     let share = share_state.store().switch(keys.certificate.clone(), &key, &nonce())?;
     let renewed = Arc::new(share_state.renewed(share));
-    // The certificate may be old, and may come from a member that was removed since.
-    if share_state.later().is_held() {
-        renewed.later().hold();
-    }
     epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&renewed));
     bans::review(cx, &renewed);
     tracing::info!(

@@ -8,36 +8,16 @@ use crate::context::parts::Transport;
 use crate::error::state::StateError;
 use crate::protocol::epochs;
 use crate::protocol::share_log::{note, note_once};
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::removals::rules::revived;
 use crate::wire::refusal::{Refusal, peer_name};
 
-/// Whether this member has activated an epoch that removed `member`. An unreadable row counts as yes.
-fn is_former(share_state: &EpochState, member: &MemberId) -> bool {
-    share_state.index_of(member).is_none()
-        && rows::or_warn(share_state.db(), share_state.store().is_former(member)).unwrap_or(true)
-}
-
-/// The latest proven epoch after this member's. Former members may show certificates, but are no witnesses, even while
-/// they are on the allow-list.
-pub(super) fn proven_successor<'a>(
-    cx: Transport<'_>,
-    share_state: &EpochState,
-    shown: &'a [(MemberId, PublicKeys)],
-) -> Option<&'a PublicKeys> {
-    let mine = share_state.public();
-    let later = epochs::later(shown, mine, Some(mine.epoch));
-    let reports = shown.iter().filter(|(from, keys)| keys.epoch > mine.epoch && !is_former(share_state, from));
-    epochs::later_epoch(cx.settings, cx.me(), mine, &later, &Vec::from_iter(reports.cloned()))
-}
-
 /// Records the members that the latest proven epoch lacks. Needs neither the ceremony lock nor an unlocked share.
 pub(super) fn learn(cx: Transport<'_>, share_state: &EpochState, shown: &[(MemberId, PublicKeys)]) {
     let mine: &PublicKeys = share_state.public();
-    let Some(keys) = proven_successor(cx, share_state, shown) else { return };
+    let Some(keys) = epochs::proven_successor(cx, share_state, shown) else { return };
     share_state.later().note_successor(keys);
-    let is_live = epochs::witnesses(shown, keys, &keys.roster) >= usize::from(keys.roster.threshold());
+    let is_live = epochs::is_live(share_state, shown, keys);
     let (wallet, before) = (share_state.name(), share_state.removed());
     let stored = share_state.removals().update(|removals| removals.learn(cx.me(), &mine.into(), &keys.into(), is_live));
     if let Err(error) = stored {
@@ -58,7 +38,7 @@ pub(super) fn check_change(share_state: &EpochState, params: &RedealParams) -> R
     let refused = refused.or_else(|| {
         let base: &PublicKeys = &params.old;
         let former: BTreeSet<MemberId> =
-            base.roster.members().iter().copied().filter(|member| is_former(share_state, member)).collect();
+            base.roster.members().iter().copied().filter(|member| epochs::is_former(share_state, member)).collect();
         revived(&former, &base.into(), base.follows(share_state.public()) || share_state.later().is_successor(base))
     });
     refused.map_or(Ok(()), |member| Err(Refusal::NoMember(peer_name(&member))))

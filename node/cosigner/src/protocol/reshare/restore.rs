@@ -71,7 +71,7 @@ pub(crate) fn lives(
     later: &PublicKeys,
     shown: &[(MemberId, PublicKeys)],
 ) -> bool {
-    if epochs::witnesses(shown, later, &later.roster) < usize::from(later.roster.threshold()) {
+    if !epochs::is_live(share_state, shown, later) {
         return false;
     }
     if let Err(error) = share_state.enforcer().forget_force() {

@@ -100,11 +100,13 @@ pub fn revived<M: Ord + Copy>(former: &BTreeSet<M>, base: &EpochMembers<M>, is_p
     base.holders.intersection(former).next().copied().filter(|_| !is_proven)
 }
 
-/// Whether a standby may use its share: all `others` that hold one have confirmed its epoch, except the `excluded`.
+/// Whether a standby may use its share: all `others` that hold one have confirmed its epoch, except those that its operator has
+/// `suspended`.
 ///
-/// A threshold of confirmations is not enough, because t−1 of them may come from copies of removed members.
-pub fn ends_standby<M: Ord>(others: &BTreeSet<M>, excluded: &BTreeSet<M>, confirmed: &BTreeSet<M>) -> bool {
-    !others.is_subset(excluded) && others.difference(excluded).all(|member| confirmed.contains(member))
+/// A threshold of confirmations is not enough, because t−1 of them may come from copies of removed members. Nor does a removal end
+/// the wait for a member, because such a copy can show the certificate that replaced an honest one.
+pub fn ends_standby<M: Ord>(others: &BTreeSet<M>, suspended: &BTreeSet<M>, confirmed: &BTreeSet<M>) -> bool {
+    !others.is_subset(suspended) && others.difference(suspended).all(|member| confirmed.contains(member))
 }
 
 #[cfg(test)]
@@ -187,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_needs_every_holder_that_is_not_excluded() {
-        let ends = |excluded: &[u8], confirmed: &[u8]| ends_standby(&set(&[2, 3]), &set(excluded), &set(confirmed));
+    fn a_standby_needs_every_holder_that_is_not_suspended() {
+        let ends = |suspended: &[u8], confirmed: &[u8]| ends_standby(&set(&[2, 3]), &set(suspended), &set(confirmed));
         assert!(ends(&[], &[2, 3]) && ends(&[3], &[2]));
         assert!(!ends(&[], &[3]) && !ends(&[3], &[3]) && !ends(&[2, 3], &[]));
     }

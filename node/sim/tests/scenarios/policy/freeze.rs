@@ -4,19 +4,19 @@ use bitcoin::Amount;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::replication;
 use keyless_cosigner::timeouts::MAINTENANCE_INTERVAL;
-use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::facts::{Fact, Topic};
 use keyless_cosigner::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::replication::Request;
 use keyless_cosigner::wire::warnings::Report;
+use keyless_cosigner::wire::{Blob, Message};
 use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, Wallets, WarningKind};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, payment, send, until};
 use keyless_sim::{assert_cause, assert_missing, links};
 use tokio::time::{Instant, sleep};
-use tss_wallet::Epoch;
+use tss_wallet::{Epoch, MemberId, SigningIdentity};
 
 use crate::approvals::pending_payments::{approve, cluster_requiring_approval, nobody};
 use crate::approvals::required::member;
@@ -24,8 +24,11 @@ use crate::approvals::resumed_payments::{LARGE, agreed, crash, crash_and_start};
 use crate::backup::restore::{back_up, lose, restore};
 use crate::policy::enforcement::{funded, wait_for_approval_request};
 use crate::policy::warnings::{FailedDisk, appears, peer_id, shown};
-use crate::rollback::detection::share_state;
+use crate::rollback::detection::{counter_proving_rollback, share_state};
 use crate::support::scripted_member::ScriptedMember;
+
+/// A freeze number above those that honest members have used.
+const LATE: u64 = 1 << 40;
 
 fn peer(cluster: &Cluster, index: usize) -> PeerId {
     cluster.nodes[index].options.identity.peer_id()
@@ -147,18 +150,105 @@ async fn member_can_neither_lift_nor_freeze_in_the_name_of_another() {
     let mut cluster = Cluster::with_wallet(3).await;
     freeze(&cluster, 2).await;
     unfreeze(&cluster.nodes[1..2]).await;
-    let template = records(&cluster, 0).remove(0);
     let liar = ScriptedMember::replace(&mut cluster, 2).await;
-    let (wallet, honest) = (liar.share_state.wallet(), [member(&cluster, 0), member(&cluster, 1)]);
+    let honest = [member(&cluster, 0), member(&cluster, 1)];
     for (to, reporter, author, is_lifted) in [(0, honest[0], liar.me, true), (1, liar.me, honest[0], false)] {
-        let freeze = Freeze::new(&wallet, &liar.identity, u64::MAX, Epoch(0), "forged");
-        let record = FreezeRecord { obeyed: [(author, ObeyedFreeze { freeze, is_lifted })].into(), ignored: [].into() };
-        let value = postcard::to_allocvec(&record).ok();
-        let fact = Fact { author: reporter, sequence: u64::MAX, value, ..template.clone() };
-        let push = Request::Push(vec![fact.signed(&wallet, &liar.identity)]);
-        liar.send(honest[to], &liar.header(), &Message::Replicate(push));
+        let mut record = record_of(&cluster, &liar.identity, LATE, is_lifted);
+        record.obeyed = record.obeyed.into_values().map(|obeyed| (author, obeyed)).collect();
+        push_record(&liar, honest[to], (reporter, &liar.identity), &record);
     }
     assert_eq!(frozen(&cluster).await, [true, false]);
+    cluster.shutdown().await;
+}
+
+fn identity(cluster: &Cluster, index: usize) -> SigningIdentity {
+    SigningIdentity::from_seed(cluster.nodes[index].options.identity.seed())
+}
+
+/// Sends a member a record of freezes in the name of `author`, signed by `signer`.
+fn push_record(
+    liar: &ScriptedMember,
+    to: MemberId,
+    (author, signer): (MemberId, &SigningIdentity),
+    record: &FreezeRecord,
+) {
+    let fact = Fact {
+        author,
+        sequence: u64::MAX,
+        clock: 1,
+        supersedes: Vec::new(),
+        time: 0,
+        topic: Topic::WARNING,
+        subject: FreezeRecord::SUBJECT.to_vec(),
+        value: postcard::to_allocvec(record).ok(),
+        signature: Blob(Vec::new()),
+    };
+    let push = Request::Push(vec![fact.signed(&liar.share_state.wallet(), signer)]);
+    liar.send(to, &liar.header(), &Message::Replicate(push));
+}
+
+fn record_of(cluster: &Cluster, author: &SigningIdentity, number: u64, is_lifted: bool) -> FreezeRecord {
+    let freeze = Freeze::new(&share_state(cluster, 0).wallet(), author, number, Epoch(0), "forged");
+    FreezeRecord { obeyed: [(author.member_id(), ObeyedFreeze { freeze, is_lifted })].into(), ignored: [].into() }
+}
+
+#[keyless_sim::test]
+async fn copy_of_a_members_identity_does_not_lift_its_freeze() {
+    for fakes_rollback in [false, true] {
+        let mut cluster = Cluster::with_wallet(3).await;
+        freeze(&cluster, 0).await;
+        let (stolen, victim) = (identity(&cluster, 1), share_state(&cluster, 1));
+        let liar = ScriptedMember::replace(&mut cluster, 2).await;
+        if fakes_rollback {
+            let counter = Message::Counter(counter_proving_rollback(&victim, &stolen));
+            liar.send(stolen.member_id(), &liar.header(), &counter);
+            until("it believes in the rollback", || victim.is_rolled_back()).await;
+        }
+        let mut record = victim.freezes().record();
+        record.obeyed.values_mut().for_each(|obeyed| obeyed.is_lifted = true);
+        push_record(&liar, stolen.member_id(), (stolen.member_id(), &stolen), &record);
+        assert_eq!(frozen(&cluster).await, [true, true], "after a faked rollback: {fakes_rollback}");
+        cluster.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
+async fn copy_of_a_members_identity_does_not_disable_later_freezes() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let (honest, stolen) = ([member(&cluster, 0), member(&cluster, 1)], identity(&cluster, 1));
+    let liar = ScriptedMember::replace(&mut cluster, 2).await;
+    let ignoring = FreezeRecord { obeyed: [].into(), ignored: honest.map(|author| (author, u64::MAX)).into() };
+    let using_up_numbers = [LATE, u64::MAX].map(|number| record_of(&cluster, &stolen, number, true));
+    for record in [ignoring].iter().chain(&using_up_numbers) {
+        honest.iter().for_each(|to| push_record(&liar, *to, (honest[1], &stolen), record));
+        for author in [0, 1] {
+            frozen(&cluster).await;
+            unfreeze(&cluster.nodes).await;
+            freeze(&cluster, author).await;
+            assert_eq!(frozen(&cluster).await, [true, true], "by {author}, after {record:?}");
+        }
+    }
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn former_member_that_freezes_through_a_relay_can_be_suspended() {
+    let mut cluster = Cluster::with_wallet_and_spares(FakeChain::new(), 3, 1, |_| {}).await;
+    let (names, former) = (Vec::from_iter(cluster.nodes.iter().map(peer_id)), identity(&cluster, 2));
+    freeze(&cluster, 2).await;
+    unfreeze(&cluster.nodes[..3]).await;
+    cluster.nodes.remove(2).stop(Some(&cluster.hub)).await;
+    cluster.nodes[0].wallet("w").reshare(2, &[0, 1, 3].map(|index| names[index].clone())).await.unwrap();
+    assert_eq!(frozen(&cluster).await, [false; 3]);
+    let (relay, victim) = (ScriptedMember::replace(&mut cluster, 1).await, member(&cluster, 0));
+    push_record(&relay, victim, (relay.me, &relay.identity), &record_of(&cluster, &former, LATE, false));
+    let warning = appears(&cluster.nodes[0], WarningKind::WalletFrozen).await;
+
+    cluster.nodes[0].wallet("w").suspend(&names[2], Some("it has left")).await.unwrap();
+    assert_eq!((&warning.members[..], warning.reported_by.as_ref()), (&names[2..3], Some(&names[1])));
+    unfreeze(&cluster.nodes[..1]).await;
+    push_record(&relay, victim, (relay.me, &relay.identity), &record_of(&cluster, &former, LATE + 1, false));
+    assert_eq!(frozen(&cluster).await, [false, true]);
     cluster.shutdown().await;
 }
 
@@ -216,6 +306,8 @@ async fn restored_or_repaired_member_gets_back_its_freeze_and_its_lifting() {
         }
         cluster.nodes.push(node);
         assert_eq!(frozen(&cluster).await, [true, true, !is_lifted], "with a backup: {has_backup}");
+        let log = cluster.nodes[2].wallet("w").audit_log(100, 0).await.unwrap();
+        assert_eq!(log.iter().any(|entry| entry.outcome == "unfreeze"), is_lifted, "{log:?}");
         cluster.shutdown().await;
     }
 }

@@ -1,6 +1,7 @@
 //! A member that claims a nonexistent epoch or runs another protocol version: the other members continue without it and
 //! identify it in errors.
 
+use std::ops::DerefMut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -16,14 +17,16 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{DownReason, Event, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::assert_missing;
+use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
 use tokio::time::Instant;
 use tss_wallet::keys::Certificate;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SigningIdentity, Split, WalletId};
 
+use crate::reshare::missed_membership_change::{CERTIFICATE, is_of_round, name, three_of_four};
 use crate::reshare::proposal_refusals::certified;
 use crate::reshare::share_lifecycle::lose_a_disk;
-use crate::support::scripted_member::ScriptedMember;
+use crate::support::scripted_member::{ScriptedMember, ScriptedPeer};
 
 pub const FORGED_EPOCH: Epoch = Epoch(9);
 
@@ -66,7 +69,7 @@ pub fn spawn_responder(raw: ScriptedMember, mut answer: impl FnMut(Message) -> O
 
 /// Spawns a task that answers each request to this member with any number of messages.
 pub fn spawn_multi_responder(
-    mut raw: ScriptedMember,
+    mut raw: impl DerefMut<Target = ScriptedPeer> + Send + 'static,
     mut answer: impl FnMut(Message) -> Vec<Message> + Send + 'static,
 ) {
     tokio::spawn(async move {
@@ -118,6 +121,26 @@ pub async fn liar(cluster: &mut Cluster, shows: bool) -> (MemberId, Arc<AtomicUs
     (me, asked)
 }
 
+/// Makes the second and the fourth node report the forged epoch. Returns once the victim has asked both several times.
+pub async fn forge_with_an_outsider(cluster: &mut Cluster, victim: &EpochState) {
+    let (_dir, options) = cluster.nodes.remove(3).stop(Some(&cluster.hub)).await;
+    let (outsider, raw) = (ScriptedPeer::of(&cluster.hub, &options), ScriptedMember::replace(cluster, 1).await);
+    let keys = Blob(postcard::to_allocvec(&forged_epoch_keys(&raw.share_state, &raw.identity)).unwrap());
+    let asked = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
+    let [first, second] = asked.clone().map(|asked| {
+        let keys = keys.clone();
+        move |message: Message| {
+            let is_asked = matches!(message, Message::AskKeys);
+            asked.fetch_add(usize::from(is_asked), Ordering::Relaxed);
+            Vec::from_iter(is_asked.then(|| Message::Keys(Some(keys.clone()))))
+        }
+    });
+    spawn_multi_responder(raw, first);
+    spawn_multi_responder(Box::new(outsider), second);
+    victim.later().note_claimed(FORGED_EPOCH);
+    until("both were asked", || asked.iter().all(|asked| asked.load(Ordering::Relaxed) >= 4)).await;
+}
+
 fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
     cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
 }
@@ -140,6 +163,35 @@ async fn forged_epoch_does_not_block_refresh_or_payments() {
     cluster.hub.detach(&cluster.nodes[1].options.identity.peer_id());
     let error = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap_err();
     assert_missing!(error, peer_name(&liar), Absence::UnprovenEpoch { epoch: Epoch(9), count: 1, needed: 2 });
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn suspended_member_and_an_outsider_cannot_fake_a_removal() {
+    let mut cluster = three_of_four(FakeChain::new()).await;
+    let (victim, thief) = (share_state(&cluster, 0), name(&cluster, 1));
+    cluster.nodes[0].wallet("w").suspend(&thief, Some("stolen")).await.unwrap();
+    forge_with_an_outsider(&mut cluster, &victim).await;
+    assert_eq!((victim.removed(), victim.later().proven_later()), ([].into(), None));
+    // Only the suspension keeps the two reports from counting.
+    cluster.nodes[0].wallet("w").suspend(&thief, None).await.unwrap();
+    until("two allow-listed nodes are believed", || !victim.removed().is_empty()).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn suspended_member_and_an_outsider_cannot_make_a_leaving_member_erase_its_share() {
+    let mut cluster = three_of_four(FakeChain::new()).await;
+    let (victim, staying) = (share_state(&cluster, 0), [1, 2, 3].map(|index| name(&cluster, index)));
+    cluster
+        .hub
+        .set_rule(|from, to, bytes| if is_of_round(CERTIFICATE, from, to, bytes) { Fate::Drop } else { Fate::Deliver });
+    cluster.nodes[0].wallet("w").reshare(2, &staying).await.unwrap_err();
+    cluster.nodes[0].wallet("w").suspend(&staying[0], Some("stolen")).await.unwrap();
+    forge_with_an_outsider(&mut cluster, &victim).await;
+    assert!(victim.store().has_share().unwrap());
+    cluster.nodes[0].wallet("w").suspend(&staying[0], None).await.unwrap();
+    until("two of its successors are believed", || !victim.store().has_share().unwrap()).await;
     cluster.shutdown().await;
 }
 

@@ -14,6 +14,7 @@ use keyless_sim::{assert_cause, assert_missing};
 use tokio::time::sleep;
 use tss_wallet::{Epoch, MemberId};
 
+use crate::reshare::forged_epochs::forge_with_an_outsider;
 use crate::reshare::missed_membership_change::{name, three_of_four};
 use crate::rollback::detection::{reconfigured, replace, share_state, stopped};
 
@@ -23,9 +24,9 @@ const RETURNS: usize = 2;
 const JOINS: usize = 3;
 const SOME: Amount = Amount::from_sat(100_000);
 /// Virtual time for several maintenance ticks.
-const TICKS: Duration = Duration::from_secs(15);
+pub const TICKS: Duration = Duration::from_secs(15);
 
-fn peer(cluster: &Cluster, index: usize) -> PeerId {
+pub fn peer(cluster: &Cluster, index: usize) -> PeerId {
     cluster.nodes[index].options.identity.peer_id()
 }
 
@@ -33,7 +34,7 @@ fn member(cluster: &Cluster, index: usize) -> MemberId {
     MemberId(cluster.nodes[index].options.identity.public_key())
 }
 
-async fn pays(cluster: &Cluster, index: usize) {
+pub async fn pays(cluster: &Cluster, index: usize) {
     wait_for("it pays", async || send(&cluster.nodes[index].wallet("w"), SOME).await.is_ok()).await;
 }
 
@@ -124,6 +125,15 @@ async fn only_readmitcosigner_overrides_a_removal() {
     drop(wallet);
     stopped(&mut cluster, RETURNS, true, |_| {}).await;
     pays(&cluster, COPY).await;
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn removed_member_and_an_outsider_cannot_erase_the_removal() {
+    let mut cluster = informed_and_alone_with_the_copy().await;
+    let (returned, removed) = (share_state(&cluster, RETURNS), member(&cluster, COPY));
+    forge_with_an_outsider(&mut cluster, &returned).await;
+    assert_eq!(returned.removed(), [(removed, Epoch(1))].into());
     cluster.shutdown().await;
 }
 
