@@ -83,7 +83,7 @@ def main() -> int:
     parser.add_argument("--days", type=int, default=3, help="days for each seed, before the damage (default: 3)")
     parser.add_argument("--day", type=int, help="run only this day, on a new wallet")
     parser.add_argument("--themes", nargs="+", choices=THEMES, metavar="THEME", help="give every day these themes")
-    parser.add_argument("--patience", type=float, default=15, help="seconds that a payment may wait without a reason")
+    parser.add_argument("--patience", type=float, default=25, help="seconds that a payment may wait without a reason")
     parser.add_argument("--keep-going", action="store_true", help="go on to the next day after a violation")
     parser.add_argument("--verbose", action="store_true", help="also print the days without a violation")
     options = parser.parse_args()

@@ -7,12 +7,10 @@ from process import RpcError
 from verdicts import Violation
 
 
-def show(company: Company, user: str, text: str) -> bool:
-    """Returns whether the text has told the user of a rejection."""
-    news = [each for each in company.books.rejections if each.reason in text and user not in each.shown_to]
-    for rejection in news:
-        rejection.shown_to.add(user)
-    return bool(news)
+def show(company: Company, user: str, text: str) -> None:
+    for rejection in company.books.rejections:
+        if rejection.reason in text:
+            rejection.shown_to.add(user)
 
 
 def invoice_of(company: Company, request: Request) -> Invoice:
@@ -32,33 +30,37 @@ def answered(company: Company, answers: list[Approval] | list[Rejection]) -> lis
     return [(name, each) for each in waiting for name in company.present if (name, each.txid) in places]
 
 
-def say_yes(company: Company, user: str, name: str, request: Request, looks: bool = True) -> RpcError | None:
-    number = invoice_of(company, request).number if request.address else 0
+def say_yes(company: Company, user: str, name: str, request: Request, looks: bool = True) -> str:
+    """Returns "approved", "asked_again", or the reason of the error."""
+    books, number = company.books, invoice_of(company, request).number if request.address else 0
     what = f"invoice {number}" if number else "the cancellation"
     with company.step(f"{user} approves {what} on {name}" + " without looking at the list" * (not looks)):
         if looks:
             show(company, user, str(company.call_as(user, name, "listpendingapprovals")))
         try:
-            company.call_as(user, name, "approvesigning", id=request.id)
+            result = company.call_as(user, name, "approvesigning", id=request.id)
         except RpcError as error:
-            quotes = ", and quotes the rejection" * show(company, user, str(error))
-            company.story.tell(f"-> {name} does not take the approval ({error.reason or error.code}){quotes}")
-            return error
-        knew = frozenset(each.reason for each in company.books.rejections if user in each.shown_to)
-        company.books.approvals.append(Approval(number, request.txid, name, user, knew))
-        for rejection in company.books.rejections:
+            company.story.tell(f"-> {name} does not take the approval ({error.reason or error.code})")
+            return error.reason or "failed"
+        knew = frozenset(each.reason for each in books.rejections if user in each.shown_to)
+        books.approvals.append(Approval(number, request.txid, name, user, knew))
+        show(company, user, str(result))
+        if result.get("asked_again"):
+            company.story.tell(f"-> {name} asks again: {result.get('warnings')}")
+            return "asked_again"
+        for rejection in books.rejections:
             rejection.is_taken_back |= (rejection.member, rejection.txid) == (name, request.txid)
-    return None
+    return "approved"
 
 
 def insist(company: Company, name: str, request: Request) -> bool:
-    """The operator or else the deputy approves, repeating a call that fails to quote a rejection."""
+    """The operator approves, twice if asked again. The deputy steps in where another user is needed."""
     for user in STAFF[name]:
-        error = say_yes(company, user, name, request)
-        if error and any(each.reason in str(error) for each in company.books.rejections):
-            error = say_yes(company, user, name, request)
-        if not error or error.reason != "other_approver_needed":
-            return not error
+        answer = say_yes(company, user, name, request)
+        if answer == "asked_again":
+            answer = say_yes(company, user, name, request, looks=False)
+        if answer != "other_approver_needed":
+            return answer == "approved"
     return False
 
 

@@ -228,6 +228,7 @@ def send_again(company: Company) -> None:
         name = company.choose([name for name in company.present if name == company.stolen])
     blocks, fee_rate = company.chance(0.5), FEE_RATES[0] if invoice.key else company.choose(FEE_RATES)
     with company.step(f"{invoice.user} again sends {describe(invoice, name, blocks)} at {fee_rate} sat/vB"):
+        invoice.is_held = not company.members[name].broadcasts
         for approval in company.books.approvals:
             approval.is_over |= approval.invoice == invoice.number
         follow(company, invoice, dial(company, invoice, name, blocks, fee_rate), 2 * SIGNING_S)
