@@ -2,11 +2,12 @@
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
-//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`. `anchor` notices when its
-//! files are taken away, and `logs` when an older copy was written over them.
+//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`, and stops it at any `damage`. `anchor`
+//! notices when its files are taken away, and `logs` when writes are missing between them.
 
 mod anchor;
 mod connection;
+mod damage;
 mod failure;
 mod fallback;
 mod lock;
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 use rocksdb::{ErrorKind, IteratorMode};
 use thiserror::Error;
 
+pub use damage::DAMAGE_REMEDY;
 pub use failure::{WriteFailure, reports_full_disk};
 pub use fallback::FALLBACK_KEY;
 pub use recovery::is_in_use;
@@ -119,10 +121,10 @@ pub enum StoreError {
     #[error("{}", recovery::describe_refusal(.0))]
     Format(PathBuf),
     /// Its files were changed by something else, or the disk has failed.
-    #[error("the wallet database {0} is damaged: {1}. Restore a backup, or have the share repaired (repairshare)")]
+    #[error("the wallet database {0} is damaged: {1}. {remedy}", remedy = DAMAGE_REMEDY)]
     Damaged(PathBuf, rocksdb::Error),
     /// The same, found when it was read: RocksDB names the file.
-    #[error("the wallet database is damaged: {0}")]
+    #[error("the wallet database is damaged: {0}. {remedy}", remedy = DAMAGE_REMEDY)]
     Corrupt(rocksdb::Error),
     /// RocksDB failed.
     #[error("the wallet database failed: {0}")]
@@ -182,7 +184,7 @@ impl Batch {
 /// A wallet's database. Share it in an `Arc`: it is safe to use from several threads.
 ///
 /// After a write has failed, as on a full disk, it can still be read. The next write or [`Self::recover`] that finds the
-/// disk usable reopens it.
+/// disk usable reopens it. Once a read or write has met damage, it takes no more writes and deletes no file.
 pub struct WalletDb {
     connection: Connection,
     /// Something was written that is not synced yet and should be.
@@ -213,7 +215,7 @@ impl WalletDb {
     /// Opens the database in a directory, making it (mode 0700) when there is none.
     ///
     /// # Errors
-    /// Fails if it is in use, has a newer format, or has lost writes that were synced. It is unchanged then.
+    /// Fails if it is in use, has a newer format, is damaged, or has lost writes that were synced. It is unchanged then.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_with(path, schema::MIGRATIONS)
     }
@@ -264,18 +266,21 @@ impl WalletDb {
         self.connection.path()
     }
 
-    /// Why the database takes no writes, from a failed write until it has recovered. Does not touch the disk.
+    /// Why the database takes no writes, from a failed write until it has recovered, or since it was found damaged. Does not
+    /// touch the disk.
     #[must_use]
     pub fn write_failure(&self) -> Option<WriteFailure> {
         self.connection.failure()
     }
 
-    /// Reopens the database if a write has failed and the disk takes writes again.
+    /// Reopens the database if a write has failed and the disk takes writes again. Also notices damage that background work
+    /// has met.
     ///
     /// # Errors
     /// Fails while the database cannot be written.
     pub fn recover(&self) -> Result<(), StoreError> {
         self.connection.check_anchor();
+        self.connection.check_background_work();
         self.connection.recover()
     }
 

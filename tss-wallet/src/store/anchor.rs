@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::logs::logs;
+use super::logs::{logs, set_aside};
 use super::watermark::Watermark;
 
 /// A file that RocksDB only appends to.
@@ -95,7 +95,7 @@ impl Anchor {
         let Self::Files { seen: Some(Files { log, log_number, .. }), are_changed: true } = self else { return Ok(()) };
         let is_left = Appended::read(log.path.clone()).is_ok_and(|now| now == *log);
         if is_left && watermark.is_overwritten() && logs(dir)?.any(|(number, _)| number < *log_number) {
-            fs::rename(&log.path, log.path.with_extension("replaced"))?;
+            set_aside(&log.path)?;
         }
         Ok(())
     }

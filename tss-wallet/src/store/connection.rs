@@ -3,9 +3,12 @@
 //! After an I/O error, RocksDB may refuse all writes until it is reopened. Reopening happens in place, so the database's
 //! users keep their state. That state stays valid because the reopened database holds exactly the writes that were
 //! reported as successful.
+//!
+//! Damage is final: every operation passes [`Connection::with`], and after one that meets damage, no write is taken.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use rocksdb::{ColumnFamily, DB, ErrorKind, FlushOptions, WaitForCompactOptions, WriteBatch, WriteOptions};
@@ -16,7 +19,7 @@ use super::lock::{ProcessLock, RecoveryLock};
 use super::recovery::{self, Creation};
 use super::schema::Migration;
 use super::watermark::Watermark;
-use super::{Batch, Family, StoreError, Sync};
+use super::{Batch, Family, StoreError, Sync, damage};
 
 const DISPLACED: &str = "its directory was moved or deleted, or its files were replaced";
 const COMPACTION_TIMEOUT_MICROS: u64 = 10_000_000;
@@ -81,6 +84,7 @@ pub(super) struct Connection {
     watermark: Watermark,
     path: PathBuf,
     outage: Mutex<Option<Outage>>,
+    is_damaged: AtomicBool,
     /// Locked during a recovery.
     accepted: Mutex<Option<Accepted>>,
 }
@@ -100,7 +104,16 @@ impl Connection {
         let handle = RwLock::new(Some(Handle { db, path: path.to_owned() }));
         let (outage, accepted) = (Mutex::default(), Mutex::default());
         let (lock, anchor) = (Mutex::new(Some(lock)), Mutex::new(Anchor::None));
-        Ok(Self { handle, lock, anchor, watermark, path: path.to_owned(), outage, accepted })
+        Ok(Self {
+            handle,
+            lock,
+            anchor,
+            watermark,
+            path: path.to_owned(),
+            outage,
+            is_damaged: AtomicBool::new(false),
+            accepted,
+        })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -146,9 +159,21 @@ impl Connection {
         }
     }
 
+    /// Notices damage that a compaction has met, which RocksDB would report only to the next write.
+    pub(super) fn check_background_work(&self) {
+        if self.failure().is_none() {
+            // Any other error is a timeout, or the disk's, which the next write handles.
+            let _ = self.wait_for_background_work(1);
+        }
+    }
+
     pub(super) fn wait_for_compaction(&self) -> Result<(), StoreError> {
+        self.wait_for_background_work(COMPACTION_TIMEOUT_MICROS)
+    }
+
+    fn wait_for_background_work(&self, timeout_micros: u64) -> Result<(), StoreError> {
         let mut options = WaitForCompactOptions::default();
-        options.set_timeout(COMPACTION_TIMEOUT_MICROS);
+        options.set_timeout(timeout_micros);
         self.with(|handle| Ok(handle.db.wait_for_compact(&options)?))
     }
 
@@ -169,9 +194,23 @@ impl Connection {
 
     /// `work` must not use the connection: a recovery that waits for the handle would block it.
     pub(super) fn with<T>(&self, work: impl FnOnce(&Handle) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        match &*self.handle.read().unwrap_or_else(PoisonError::into_inner) {
+        let result = match &*self.handle.read().unwrap_or_else(PoisonError::into_inner) {
             Some(handle) => work(handle),
             None => self.check().and(Err(self.io_error(io::Error::other("the wallet database is closed")))),
+        };
+        result.inspect_err(|error| self.note_damage(error))
+    }
+
+    /// Stops the database for good if the error shows damage. Files that were moved or replaced are not its own.
+    fn note_damage(&self, error: &StoreError) {
+        if !damage::is_reported_by(error) || !self.is_in_place() || self.is_damaged.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        tracing::error!(database = %self.path.display(), %error, "the wallet database takes no more writes");
+        // A compaction that is under way would delete its inputs. This fails only for a read-only handle, which deletes nothing.
+        let _ = self.with(|handle| Ok(handle.db.disable_file_deletions()?));
+        if let Err(error) = damage::remember(&self.path) {
+            tracing::warn!(database = %self.path.display(), %error, "the damaged wallet database could not be marked");
         }
     }
 
@@ -191,7 +230,12 @@ impl Connection {
     pub(super) fn flush(&self) -> Result<(), StoreError> {
         self.change(&Batch::new(), Sync::Yes, |handle| {
             let all = Family::ALL.into_iter().map(|family| handle.family(family)).collect::<Result<Vec<_>, _>>()?;
-            Ok(handle.db.flush_cfs_opt(&all, &FlushOptions::default())?)
+            let sequence = handle.db.latest_sequence_number();
+            handle.db.flush_cfs_opt(&all, &FlushOptions::default())?;
+            // The log is deleted now, so only the watermark would show that the manifest has lost this flush.
+            self.watermark.advance(sequence);
+            self.watermark.sync();
+            Ok(())
         })
     }
 
@@ -243,6 +287,9 @@ impl Connection {
     }
 
     pub(super) fn failure(&self) -> Option<WriteFailure> {
+        if self.is_damaged.load(Ordering::Acquire) {
+            return Some(WriteFailure::damage());
+        }
         locked(&self.outage).as_ref().map(|outage| outage.failure.clone())
     }
 
@@ -250,21 +297,28 @@ impl Connection {
         self.failure().map_or(Ok(()), |failure| Err(failure.into_error(&self.path)))
     }
 
+    fn check_damage(&self) -> Result<(), StoreError> {
+        if self.is_damaged.load(Ordering::Acquire) { self.check() } else { Ok(()) }
+    }
+
     /// Ends an outage if the disk takes writes again.
     pub(super) fn recover(&self) -> Result<(), StoreError> {
-        if self.failure().is_none() {
-            return Ok(());
+        let is_outage = || self.failure().is_some_and(|failure| !failure.is_damage());
+        if !is_outage() {
+            return self.check_damage();
         }
         let mut accepted = locked(&self.accepted);
         // Another thread may have recovered meanwhile.
-        if self.failure().is_none() {
-            return Ok(());
+        if !is_outage() {
+            return self.check_damage();
         }
         let Err(error) = self.probe().and_then(|()| self.reopen(&mut accepted)) else {
             (*accepted, *locked(&self.outage)) = (None, None);
             tracing::info!(database = %self.path.display(), "the wallet database can be written again");
             return Ok(());
         };
+        self.note_damage(&error);
+        self.check_damage()?;
         let failure = WriteFailure::new(&error);
         if let Some(outage) = locked(&self.outage).as_mut().filter(|outage| outage.failure != failure) {
             tracing::error!(database = %self.path.display(), %error, "the wallet database cannot be reopened yet");

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::StoreError;
+use super::damage::DAMAGE_REMEDY;
 
 /// The system's texts for `ENOSPC` and `EDQUOT`. RocksDB reports them as text only.
 const DISK_FULL: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
@@ -18,11 +19,12 @@ pub fn reports_full_disk(message: &str) -> bool {
     DISK_FULL.iter().any(|text| message.contains(text))
 }
 
-/// Why a database takes no writes for now. The message names the next step.
+/// Why a database takes no writes. The message names the next step.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the wallet database cannot be written: {cause}. {}", self.next_step())]
 pub struct WriteFailure {
     cause: String,
+    is_damage: bool,
 }
 
 impl WriteFailure {
@@ -30,7 +32,18 @@ impl WriteFailure {
     pub(super) fn new(error: &impl ToString) -> Self {
         let message = error.to_string();
         let last = message.rsplit(": ").next().unwrap_or_default();
-        Self { cause: last.split(" (os error").next().unwrap_or_default().trim_end_matches('.').to_owned() }
+        let cause = last.split(" (os error").next().unwrap_or_default().trim_end_matches('.').to_owned();
+        Self { cause, is_damage: false }
+    }
+
+    pub(super) fn damage() -> Self {
+        Self { cause: "its files are damaged".to_owned(), is_damage: true }
+    }
+
+    /// Whether the files are damaged. The database then never recovers by itself.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        self.is_damage
     }
 
     /// The system's description, such as "No space left on device".
@@ -40,7 +53,9 @@ impl WriteFailure {
     }
 
     fn next_step(&self) -> &'static str {
-        if reports_full_disk(&self.cause) {
+        if self.is_damage {
+            DAMAGE_REMEDY
+        } else if reports_full_disk(&self.cause) {
             "Free space on its disk; the wallet then recovers by itself"
         } else {
             "Check its disk and the node's log; the wallet recovers by itself once it can write"
@@ -48,7 +63,13 @@ impl WriteFailure {
     }
 
     pub(super) fn into_error(self, path: &Path) -> StoreError {
-        let kind = if reports_full_disk(&self.cause) { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
+        let kind = if self.is_damage {
+            io::ErrorKind::InvalidData
+        } else if reports_full_disk(&self.cause) {
+            io::ErrorKind::StorageFull
+        } else {
+            io::ErrorKind::Other
+        };
         StoreError::Io { path: path.to_owned(), error: io::Error::new(kind, self) }
     }
 }

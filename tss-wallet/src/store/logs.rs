@@ -1,7 +1,8 @@
-//! Finds the write-ahead logs that stay behind when an older copy is written over a database that was not closed.
+//! Follows the sequence numbers of a database's writes from its table files through its write-ahead logs.
 //!
-//! RocksDB replays such a log without noticing that the writes before it are missing. Its signing counter would then hide the
-//! rollback from the other members. The file format is in RocksDB's `db/log_format.h`.
+//! RocksDB replays a log without noticing that the writes before it are missing, as after a truncated manifest or log, or when an
+//! older copy was written over the database. The log's signing counter would then hide the loss from the other members. The file
+//! format is in RocksDB's `db/log_format.h`.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -20,33 +21,57 @@ pub(super) fn logs(dir: &Path) -> io::Result<impl Iterator<Item = (u64, PathBuf)
     Ok(fs::read_dir(dir)?.flatten().filter_map(numbered))
 }
 
-/// Renames the later logs that continue neither an earlier log nor the `synced` writes. Returns whether there were any.
-pub(super) fn set_aside_after_gap(dir: &Path, synced: u64) -> io::Result<bool> {
-    let mut found: Vec<(u64, PathBuf)> = logs(dir)?.collect();
-    if found.len() < 2 {
-        return Ok(false);
-    }
-    found.sort();
-    let (mut next, mut has_gap) = (synced.saturating_add(1), false);
-    for (index, (_, log)) in found.iter().enumerate() {
-        let bytes = match fs::read(log) {
-            // Another process has the database open, and has flushed it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            read => read?,
-        };
-        let Some(held) = sequences(&bytes) else { continue };
-        if index > 0 && held.start > next {
-            tracing::warn!(log = %log.display(), "the writes before this log are missing, so it is renamed to *.replaced");
-            fs::rename(log, log.with_extension("replaced"))?;
-            has_gap = true;
-        } else {
-            next = next.max(held.end);
-        }
-    }
-    Ok(has_gap)
+/// The logs that hold writes, oldest first, with the sequence numbers of those.
+pub(super) struct Logs(Vec<(PathBuf, Range<u64>)>);
+
+/// How far a database's writes follow each other without a gap.
+pub(super) struct Unbroken {
+    /// The sequence number of the last write before any gap.
+    pub last: u64,
+    /// The logs that begin after a gap.
+    pub stray: Vec<PathBuf>,
 }
 
-/// The sequence numbers of a log's writes, or `None` if it has none. RocksDB verifies the checksums.
+impl Logs {
+    pub(super) fn read(dir: &Path) -> io::Result<Self> {
+        let mut found: Vec<(u64, PathBuf)> = logs(dir)?.collect();
+        found.sort();
+        let mut held = Vec::new();
+        for (_, log) in found {
+            match fs::read(&log) {
+                // Another process has the database open, and has flushed it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                read => held.extend(sequences(&read?).map(|sequences| (log, sequences))),
+            }
+        }
+        Ok(Self(held))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Continues table files that hold the writes up to `flushed`.
+    pub(super) fn follow(self, flushed: u64) -> Unbroken {
+        let mut unbroken = Unbroken { last: flushed, stray: Vec::new() };
+        for (log, held) in self.0 {
+            if held.start > unbroken.last.saturating_add(1) {
+                unbroken.stray.push(log);
+            } else {
+                unbroken.last = unbroken.last.max(held.end.saturating_sub(1));
+            }
+        }
+        unbroken
+    }
+}
+
+/// Keeps a log from being replayed.
+pub(super) fn set_aside(log: &Path) -> io::Result<()> {
+    tracing::warn!(log = %log.display(), "the writes before this log are missing, so it is renamed to *.replaced");
+    fs::rename(log, log.with_extension("replaced"))
+}
+
+/// The sequence numbers of a log's writes up to its first gap, or `None` if it has none. RocksDB verifies the checksums.
 fn sequences(log: &[u8]) -> Option<Range<u64>> {
     let mut held: Option<Range<u64>> = None;
     let mut batch: Vec<u8> = Vec::new();
@@ -65,7 +90,11 @@ fn sequences(log: &[u8]) -> Option<Range<u64>> {
             {
                 let first = u64::from_le_bytes(*first);
                 let end = first.saturating_add(u64::from(u32::from_le_bytes(*count)));
-                held.get_or_insert(first..end).end = end;
+                let run = held.get_or_insert(first..end);
+                if first > run.end {
+                    return held;
+                }
+                run.end = run.end.max(end);
             }
         }
     }

@@ -47,6 +47,17 @@ pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, roc
 pub(super) fn column_family() -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&BLOCK_CACHE);
+    column_family_with(table)
+}
+
+/// For checking the files. The cache keeps a file's blocks after its database has closed, also for copies of the file.
+pub(super) fn uncached_column_family() -> Options {
+    let mut table = BlockBasedOptions::default();
+    table.disable_cache();
+    column_family_with(table)
+}
+
+fn column_family_with(mut table: BlockBasedOptions) -> Options {
     table.set_format_version(TABLE_FORMAT_VERSION);
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);

@@ -1,21 +1,24 @@
 //! Opens RocksDB after checking, read-only, that opening loses no synced write (ADR 19).
 //!
-//! RocksDB cannot tell a torn tail of its write-ahead log from damage to synced records, and it does not notice a
-//! missing log. The [`Watermark`] can: recovery must reach its sequence number. A refused database is left unchanged,
-//! so that the operator can still put a missing log back.
+//! RocksDB cannot tell a torn tail of its write-ahead log or manifest from damage to synced records, and it does not notice a
+//! missing log. So the table files and the logs must hold one unbroken sequence of writes that reaches the [`Watermark`]. A refused
+//! database is left unchanged, so that the operator can still put a missing file back.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, InfoLogger, LogLevel};
+use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, ErrorKind, InfoLogger, LogLevel, Options};
 
 use super::lock::ProcessLock;
+use super::logs::{self, Logs, Unbroken};
 use super::schema::{self, FORMAT_KEY, Migration};
 use super::watermark::Watermark;
-use super::{Family, StoreError, logs, options};
+use super::{Family, StoreError, damage, options};
 
 /// An operator creates this file in the database's directory to open it once without its lost writes.
 const ACCEPT_LOSS_FILE: &str = "ACCEPT_LOSS";
+/// A directory that exists and has no logs. RocksDB has no option to open only the table files.
+const NO_LOGS: &str = "/dev";
 
 /// Drops the first bad record and everything after it.
 const LENIENT: DBRecoveryMode = DBRecoveryMode::PointInTime;
@@ -41,14 +44,23 @@ pub(super) fn open(
     let accept_loss = path.join(ACCEPT_LOSS_FILE);
     let accepts_loss = accept_loss.exists();
     let mode = if path.join("CURRENT").exists() {
-        let synced = if accepts_loss { Some(0) } else { watermark.read().map_err(io_error)? };
-        // The check takes no lock. If another process has the database open, it may replace the log meanwhile.
-        let check = || check(path, synced, migrations);
-        let mode = check().or_else(|_| check()).or_else(|_| check())?;
-        match synced {
-            Some(synced) if !accepts_loss && logs::set_aside_after_gap(path, synced).map_err(io_error)? => check()?,
-            _ => mode,
-        }
+        let check = || {
+            let synced = if accepts_loss { Some(0) } else { watermark.read().map_err(io_error)? };
+            let db = open_read_only(path, LENIENT)?;
+            check_format(path, &db, migrations)?;
+            if !accepts_loss {
+                damage::check_tables(path, &db)?;
+            }
+            check_sequence(path, &db, synced)
+        };
+        // The check takes no lock. If another process has the database open, it may replace files meanwhile.
+        let (mode, stray) = check()
+            .or_else(|_| if is_locked_elsewhere(path) { Err(StoreError::InUse(path.to_owned())) } else { check() })?;
+        stray.iter().try_for_each(|log| logs::set_aside(log)).map_err(io_error)?;
+        mode
+    } else if has_file(path, "sst") || has_file(path, "log") {
+        // RocksDB would create a new database, and delete these files.
+        return Err(damage::incomplete(path, "its file CURRENT is missing"));
     } else {
         watermark.reset(0).map_err(io_error)?;
         if creation == Creation::Reopen {
@@ -56,11 +68,24 @@ pub(super) fn open(
         }
         STRICT
     };
+    let db = replay(path, watermark, mode)?;
+    if accepts_loss { std::fs::remove_file(accept_loss) } else { damage::forget(path) }.map_err(io_error)?;
+    Ok(db)
+}
+
+/// Opens a checked database for writing, which moves the records of its logs into table files.
+fn replay(path: &Path, watermark: &Watermark, mode: DBRecoveryMode) -> Result<DB, StoreError> {
+    let io_error = |error| StoreError::Io { path: path.to_owned(), error };
+    let has_records = logs::logs(path).map_err(io_error)?.any(|(_, log)| log.metadata().is_ok_and(|log| log.len() > 0));
     let db = open_writable(path, mode).map_err(|error| open_error(error, path))?;
-    // Recovery has moved the log's records into table files.
+    if has_records {
+        // Unlike a flush, a replay enters each family's table into the manifest by itself. A manifest that is cut between two of
+        // them may still have the highest sequence number. So one more write, to the unused default family, comes after them.
+        db.delete(b"replayed").and_then(|()| db.flush())?;
+    }
     watermark.reset(db.latest_sequence_number()).map_err(io_error)?;
-    if accepts_loss {
-        std::fs::remove_file(accept_loss).map_err(io_error)?;
+    if has_records {
+        watermark.sync();
     }
     Ok(db)
 }
@@ -72,6 +97,11 @@ pub fn is_in_use(path: &Path) -> bool {
         Ok(lock) => lock,
         Err(error) => return matches!(error, StoreError::InUse(_)),
     };
+    is_locked_elsewhere(path)
+}
+
+/// The caller holds the [`ProcessLock`].
+fn is_locked_elsewhere(path: &Path) -> bool {
     // RocksDB takes its lock first. With these options it then fails, whether or not the database exists.
     let opened = options::database(path, STRICT).and_then(|mut options| {
         options.set_error_if_exists(true);
@@ -84,35 +114,51 @@ pub fn is_in_use(path: &Path) -> bool {
 /// Opens a database again that this process has closed after a failed write, at the sequence number `accepted`.
 pub(super) fn reopen(path: &Path, watermark: &Watermark, accepted: u64) -> Result<DB, StoreError> {
     drop(reopen_read_only(path, accepted)?);
-    let db = open_writable(path, LENIENT).map_err(|error| open_error(error, path))?;
-    watermark.reset(db.latest_sequence_number()).map_err(|error| StoreError::Io { path: path.to_owned(), error })?;
-    Ok(db)
+    replay(path, watermark, LENIENT)
 }
 
 /// The same without writing. The process relies on every accepted write, synced or not, so none may be missing.
 pub(super) fn reopen_read_only(path: &Path, accepted: u64) -> Result<DB, StoreError> {
     let db = open_read_only(path, LENIENT)?;
-    if db.latest_sequence_number() < accepted {
+    if unbroken(path, &db)?.last < accepted {
         let error = io::Error::other("the disk has lost its latest changes, so restart the node");
         return Err(StoreError::Io { path: path.to_owned(), error });
     }
     Ok(db)
 }
 
-/// Checks the format and the log of an existing database, and returns the recovery mode that is safe for it.
-fn check(path: &Path, synced: Option<u64>, migrations: &[Migration]) -> Result<DBRecoveryMode, StoreError> {
-    let db = open_read_only(path, LENIENT)?;
-    if format_tag(&db)?.is_some_and(|tag| schema::pending(&tag, migrations).is_none()) {
-        return Err(StoreError::Format(path.to_owned()));
+fn check_format(path: &Path, db: &DB, migrations: &[Migration]) -> Result<(), StoreError> {
+    let is_unknown = format_tag(db)?.is_some_and(|tag| schema::pending(&tag, migrations).is_none());
+    if is_unknown { Err(StoreError::Format(path.to_owned())) } else { Ok(()) }
+}
+
+/// Checks that no synced write is missing. Returns the recovery mode that is safe, and the logs that must not be replayed.
+fn check_sequence(path: &Path, db: &DB, synced: Option<u64>) -> Result<(DBRecoveryMode, Vec<PathBuf>), StoreError> {
+    let Unbroken { last, stray } = unbroken(path, db)?;
+    if synced.is_some_and(|synced| last >= synced) {
+        return Ok((LENIENT, stray));
     }
-    match synced {
-        Some(synced) if db.latest_sequence_number() >= synced => Ok(LENIENT),
-        // A bad checksum has a more exact error than a missing or truncated log.
-        Some(_) => open_read_only(path, STRICT).and(Err(lost_writes(path))),
-        // The first release kept no watermark. It always left a log, and any record in it may have been synced.
-        None if has_log(path) => Ok(STRICT),
-        None => Err(lost_writes(path)),
-    }
+    // A bad checksum has a more exact error than a missing or truncated file.
+    open_read_only(path, STRICT)?;
+    // The first release kept no watermark. It always left a log, and any record in it may have been synced.
+    let is_whole = synced.is_none() && has_file(path, "log") && stray.is_empty();
+    if is_whole { Ok((STRICT, stray)) } else { Err(lost_writes(path)) }
+}
+
+/// How far the writes that `db` has replayed follow each other without a gap.
+fn unbroken(path: &Path, db: &DB) -> Result<Unbroken, StoreError> {
+    let replayed = db.latest_sequence_number();
+    // The logs come first, so that a flush by another process cannot look like a gap.
+    let logs = Logs::read(path).map_err(|error| StoreError::Io { path: path.to_owned(), error })?;
+    let flushed = if logs.is_empty() {
+        replayed
+    } else {
+        let mut tables_only = options::database(path, LENIENT)?;
+        tables_only.set_wal_dir(NO_LOGS);
+        open_read_only_with(path, &tables_only)?.latest_sequence_number()
+    };
+    let Unbroken { last, stray } = logs.follow(flushed);
+    Ok(Unbroken { last: last.min(replayed), stray })
 }
 
 /// The text of [`StoreError::Format`]. That released variant carries only the path, so the tag is read again here.
@@ -141,9 +187,13 @@ fn format_tag(db: &DB) -> Result<Option<Vec<u8>>, StoreError> {
 
 /// Opens all column families that exist, also those of a newer release.
 fn open_read_only(path: &Path, mode: DBRecoveryMode) -> Result<DB, StoreError> {
-    let options = options::database(path, mode)?;
-    DB::list_cf(&options, path)
-        .and_then(|names| DB::open_cf_descriptors_read_only(&options, path, descriptors(names), false))
+    open_read_only_with(path, &options::database(path, mode)?)
+}
+
+fn open_read_only_with(path: &Path, options: &Options) -> Result<DB, StoreError> {
+    let families = |names: Vec<String>| descriptors(names, options::uncached_column_family());
+    DB::list_cf(options, path)
+        .and_then(|names| DB::open_cf_descriptors_read_only(options, path, families(names), false))
         .map_err(|error| open_error(error, path))
 }
 
@@ -153,34 +203,37 @@ fn open_writable(path: &Path, mode: DBRecoveryMode) -> Result<DB, rocksdb::Error
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     let names = Family::ALL.into_iter().map(Family::name).chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
-    DB::open_cf_descriptors(&options, path, descriptors(names))
+    DB::open_cf_descriptors(&options, path, descriptors(names, options::column_family()))
 }
 
-fn descriptors(names: impl IntoIterator<Item = impl Into<String>>) -> impl Iterator<Item = ColumnFamilyDescriptor> {
-    let options = options::column_family();
+fn descriptors(
+    names: impl IntoIterator<Item = impl Into<String>>,
+    options: Options,
+) -> impl Iterator<Item = ColumnFamilyDescriptor> {
     names.into_iter().map(move |name| ColumnFamilyDescriptor::new(name, options.clone()))
 }
 
-fn has_log(path: &Path) -> bool {
+fn has_file(path: &Path, extension: &str) -> bool {
     let mut files = std::fs::read_dir(path).into_iter().flatten().flatten();
-    files.any(|file| file.path().extension().is_some_and(|extension| extension == "log"))
+    files.any(|file| file.path().extension().is_some_and(|found| found == extension))
 }
 
 fn lost_writes(path: &Path) -> StoreError {
-    let text = format!(
-        "the write-ahead log (*.log) of this wallet database is missing or truncated, so its latest changes are lost. \
-         Copy the *.log files back into that directory. Or move the wallet's directory out of the data directory, then \
-         run restorewallet or repairshare. Or, to open the wallet without those changes, create an empty file \
-         {ACCEPT_LOSS_FILE} where the logs were"
+    let what = format!(
+        "its write-ahead log (*.log) or its MANIFEST is missing or truncated, so its latest changes are lost. Copy those \
+         files back if you have them. To open the wallet without those changes, which may bring back an older policy, \
+         create an empty file {ACCEPT_LOSS_FILE} in that directory. Otherwise recover the wallet"
     );
-    StoreError::Io { path: path.to_owned(), error: io::Error::new(io::ErrorKind::InvalidData, text) }
+    damage::incomplete(path, &what)
 }
 
 fn open_error(error: rocksdb::Error, path: &Path) -> StoreError {
-    match error.kind() {
-        _ if is_locked(&error) => StoreError::InUse(path.to_owned()),
-        ErrorKind::Corruption => StoreError::Damaged(path.to_owned(), error),
-        _ => error.into(),
+    if is_locked(&error) {
+        StoreError::InUse(path.to_owned())
+    } else if damage::is_shown_by(&error) {
+        StoreError::Damaged(path.to_owned(), error)
+    } else {
+        error.into()
     }
 }
 

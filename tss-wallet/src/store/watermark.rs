@@ -1,7 +1,7 @@
 //! The file `SYNCED` in a database's directory: the highest RocksDB sequence number known to be on disk (ADR 19).
 //!
-//! The file is updated after each sync of the write-ahead log and is not synced itself, so it costs no second wait for
-//! the disk. After a power cut it may be lower than the truth, but never higher. It is opened for each update, which
+//! The file is updated after each sync of the write-ahead log, and is synced itself only after a flush, so a payment has no
+//! second wait for the disk. After a power cut it may be lower than the truth, but never higher. It is opened for each update, which
 //! takes microseconds and saves a file descriptor for each wallet.
 
 use std::fs::File;
@@ -80,6 +80,11 @@ impl Watermark {
         if file.is_some_and(|file| file.write_all_at(&encode(sequence), 0).is_ok()) {
             *current = sequence;
         }
+    }
+
+    /// Makes the number durable. If that fails, the older number is still a valid lower bound.
+    pub(super) fn sync(&self) {
+        let _ = self.open().and_then(|file| file.sync_data());
     }
 }
 
