@@ -17,6 +17,7 @@ mod last_version;
 pub(crate) mod load;
 pub(crate) mod member;
 pub(crate) mod migrate;
+mod readiness;
 pub(crate) mod registry;
 pub(crate) mod repair;
 pub(crate) mod restore;
@@ -48,6 +49,7 @@ use crate::disk::archive;
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::loaded_wallet::{LoadedWallet, NodeServices, REFILL_TIMEOUT};
 use crate::manager::allowlist::Allowlist;
+use crate::manager::checks::UnusableCause;
 use crate::manager::create::Creator;
 use crate::manager::delete::ShareDeletion;
 use crate::manager::load::{LoadError, Loader};
@@ -177,7 +179,9 @@ impl WalletManager {
         for name in &self.node.options.load {
             let warnings = match self.loader().load_at_start(name).await {
                 Ok(warnings) => warnings.iter().map(|warning| format!("Wallet \"{name}\": {warning}")).collect(),
-                Err(LoadError::Unusable(error)) if matches!(*error.cause, checks::UnusableCause::AlreadyHeld(_)) => {
+                Err(LoadError::Unusable(error))
+                    if matches!(*error.cause, UnusableCause::AlreadyHeld(_) | UnusableCause::Share(_)) =>
+                {
                     vec![format!("Skipping -wallet \"{name}\". {error}")]
                 }
                 // The node must run for the operator to migrate or restore such a wallet.
@@ -246,7 +250,7 @@ impl WalletManager {
     async fn join_network(&self, carrier: Arc<dyn Carrier>, events: cosigners::Events, mut directories: Vec<String>) {
         directories.retain(|name| {
             let dir = self.node.options.wallet_dir(name);
-            let is_share = keygen::is_safe_name(name) && !archive::is_self_contained(&dir) && directory::is_ours(&dir);
+            let is_share = keygen::is_safe_name(name) && !archive::is_self_contained(&dir);
             is_share && self.registry.get(name).is_none() && !self.registry.is_reserved(name)
         });
         self.member.join_network(Weak::clone(&self.this) as _, carrier, events, &directories).await;
@@ -364,8 +368,7 @@ impl WalletManager {
 
     /// Why one of this node's wallets cannot sign now, or `None` if all can.
     pub fn not_ready(&self) -> Option<String> {
-        let loaded = self.registry.all();
-        loaded.iter().find_map(|wallet| status::not_ready(&wallet.ledger, wallet.keys().as_ref()))
+        readiness::obstacle(&self.node.options, &self.registry, self.member.core().map(Arc::as_ref))
     }
 
     /// Collects the metrics of all loaded wallets.

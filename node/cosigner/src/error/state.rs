@@ -53,8 +53,7 @@ pub enum GuardError {
 }
 
 /// Recovery instructions for the operator of a damaged wallet.
-pub const RECOVERY: &str = "Stop the node and move the wallet's directory out of the wallets folder. Then start the node \
-                            and restore a backup (restorewallet) or, in a quorum of nodes, get a new share (repairshare)";
+pub const RECOVERY: &str = tss_wallet::store::DAMAGE_REMEDY;
 
 /// A row whose bytes do not decode.
 #[derive(Debug, thiserror::Error)]

@@ -13,6 +13,7 @@ use tss_wallet::WalletId;
 
 use crate::context::locks::LockKey;
 use crate::context::parts::ShareChanges;
+use crate::error::state::StateError;
 use crate::protocol::{gossip, keygen, rollback, warnings};
 use crate::session::table::Sessions;
 use crate::share::closed::LastState;
@@ -111,6 +112,9 @@ pub fn reopen<'a>(cx: ShareChanges<'a>, name: &'a str, dir: &'a Path) -> LocalBo
             return;
         }
         if let Err(error) = keygen::open_one(cx.custody(), name, dir).await {
+            if !matches!(error, StateError::CopyInUse { .. }) {
+                cx.shares.note_unopened(name);
+            }
             tracing::error!(wallet = name, %error, "a share cannot be opened again; loadwallet makes another attempt");
         } else if let Some(share_state) = cx.shares.by_name(name) {
             tracing::info!(wallet = name, "the share of this unloaded wallet is open again");

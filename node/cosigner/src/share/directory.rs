@@ -34,6 +34,14 @@ pub fn is_ours(dir: &Path) -> bool {
     dir.join("db").join("CURRENT").is_file()
 }
 
+/// Fails for an active wallet whose database has lost the file by which [`is_ours`] knows it.
+pub fn check_database(dir: &Path) -> Result<(), StateError> {
+    if is_complete(dir) && !is_ours(dir) {
+        return Err(StateError::Damaged(dir.to_owned(), "its file db/CURRENT is missing"));
+    }
+    Ok(())
+}
+
 /// Whether a wallet's directory is missing or empty, apart from what a crash during database creation leaves behind.
 pub fn is_vacant(dir: &Path) -> bool {
     let is_first = |name: &str| FIRST_FILES.iter().any(|first| name.starts_with(first)) || name.ends_with(".dbtmp");

@@ -268,6 +268,10 @@ impl EpochState {
 
     /// Why this member refuses to take part in anything, if it does.
     pub fn own_refusal(&self, me: &MemberId) -> Option<Refusal> {
+        // A partial signature needs a write, which would fail. An approval that is already stored needs none.
+        if let Some(damage) = self.db().write_failure().filter(|failure| failure.is_damage()) {
+            return Some(Refusal::Storage(damage.to_string()));
+        }
         if self.suspended().contains(me) {
             return Some(Refusal::Suspended("its own share".to_owned()));
         }

@@ -17,7 +17,7 @@ pub struct Shares {
     pending: Mutex<Vec<Arc<Pending>>>,
     /// By wallet name.
     joins: Mutex<BTreeMap<String, Arc<Join>>>,
-    /// The names of wallets whose share could not be opened at startup.
+    /// The names of wallets whose share could not be opened.
     unopened: Mutex<BTreeSet<String>>,
     /// Wallets that have not been loaded since they became active here.
     unloaded: Mutex<Vec<WalletId>>,
@@ -60,6 +60,14 @@ impl Shares {
 
     pub(crate) fn note_opened(&self, name: &str) {
         self.unopened.lock().remove(name);
+    }
+
+    /// The names of the wallets whose share could not be opened, or was closed because its files changed.
+    pub fn out_of_service(&self) -> Vec<String> {
+        let mut names = Vec::from_iter(self.unopened.lock().iter().cloned());
+        names.extend(self.closed.awaited().into_keys());
+        names.retain(|name| self.by_name(name).is_none());
+        names
     }
 
     /// Schedules a wallet's first load for when another member is online.

@@ -161,6 +161,7 @@ mod wallets {
     pub mod basic_operations;
     pub mod busy_node;
     pub mod copied_directories;
+    pub mod damaged_files;
     pub mod fresh_key;
     pub mod passphrase_files;
     pub mod prune_locks;

@@ -11,7 +11,7 @@ use keyless_cosigner::share::suspensions::Suspension;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_rpc::wallet::backend::MemberState;
 use tss_wallet::policy::Denial;
-use tss_wallet::store::WriteFailure;
+use tss_wallet::store::{DAMAGE_REMEDY, WriteFailure};
 use tss_wallet::{Epoch, MemberId};
 
 use crate::quorum::{Keys, Quorum, stale_share_error};
@@ -225,6 +225,9 @@ impl Members {
                 unready.advise(step, &["repairshare", wallet])
             }
         };
+        if let Some(damage) = failure.filter(|failure| failure.is_damage()) {
+            return Some(refuses(damage.cause().to_owned()).advise(&format!("{DAMAGE_REMEDY}."), &[]));
+        }
         if let Some(failure) = failure {
             return Some(refuses(failure.to_string()).advise("Check this node's disk and its free space.", &[]));
         }

@@ -268,7 +268,8 @@ impl Loader<'_> {
             other => LoadError::Unverified(other.into()),
         })?;
         let store = Arc::new(Preopened::new(Arc::clone(&self.node.env.store), unpacked));
-        if !directory::is_ours(&dir) || !directory::is_complete(&dir) {
+        directory::check_database(&dir).map_err(|error| missing(error.into()))?;
+        if !directory::is_complete(&dir) {
             return Err(missing(UnusableCause::UnknownFormat));
         }
         if !has_no_keys(&dir) && archive::is_self_contained(&dir) {

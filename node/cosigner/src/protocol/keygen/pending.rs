@@ -183,10 +183,12 @@ pub(crate) async fn decide(cx: Transport<'_>, pending: &Pending) -> Option<Fate>
 pub async fn open_all(cx: Custody<'_>, names: &[String]) {
     for name in names {
         let dir = cx.settings.layout.wallet_dir(name);
-        if !directory::is_ours(&dir) {
-            continue;
-        }
-        match open(cx, name, &dir, true).await {
+        let opened = match directory::check_database(&dir) {
+            Ok(()) if !directory::is_ours(&dir) => continue,
+            Ok(()) => open(cx, name, &dir, true).await,
+            Err(error) => Err(error),
+        };
+        match opened {
             Ok(()) => {}
             Err(StateError::CopyInUse { name: used, .. }) => log_unused_copy(name, &used),
             Err(error) => {

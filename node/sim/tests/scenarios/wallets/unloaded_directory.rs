@@ -20,7 +20,7 @@ use crate::rollback::detection::{replace, share_state};
 const SOME: Amount = Amount::from_sat(100_000);
 
 /// A funded quorum, and the directory of its first member's wallet.
-async fn funded() -> (Cluster, PathBuf) {
+pub async fn funded() -> (Cluster, PathBuf) {
     let cluster = Cluster::with_wallet(3).await;
     fund(&cluster.chain, &cluster.nodes[1].wallet("w")).await;
     let dir = cluster.nodes[0].options.wallets_dir.join("w");
@@ -35,7 +35,7 @@ async fn unloaded() -> (Cluster, PathBuf) {
 }
 
 /// A payment of the second member that only the first can co-sign.
-async fn cosign(cluster: &Cluster) -> Result<(), RpcError> {
+pub async fn cosign(cluster: &Cluster) -> Result<(), RpcError> {
     let third = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.detach(&third);
     let sent = send(&cluster.nodes[1].wallet("w"), SOME).await;
@@ -48,12 +48,12 @@ async fn is_ready(cluster: &Cluster) -> bool {
     !unready.contains_key(&cluster.nodes[0].options.identity.peer_id().to_string())
 }
 
-async fn cosigns_again(cluster: &Cluster) {
+pub async fn cosigns_again(cluster: &Cluster) {
     wait_for("the first member is ready", async || is_ready(cluster).await).await;
     cosign(cluster).await.unwrap();
 }
 
-async fn restore(node: &Node, name: &str, file: &Path) -> Result<Loaded, RpcError> {
+pub async fn restore(node: &Node, name: &str, file: &Path) -> Result<Loaded, RpcError> {
     node.manager
         .restore(RestoreWallet { name: name.to_owned(), file: file.to_owned(), ..RestoreWallet::default() })
         .await
