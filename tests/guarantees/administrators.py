@@ -33,7 +33,7 @@ def set_policy(company: Company, name: str, policy: Policy, who: str = "the admi
         check_policy(company, name, "loosening-never-applied")
         company.call(name, "setsigningpolicy", policy.document(company.quorum.peer_ids))
         old, member.must_ask = member.policy, False
-        member.policy = policy.meanwhile(old)
+        member.policy = policy.meanwhile(old, name)
         if member.policy == policy:
             member.scheduled = None
         elif not member.scheduled or member.scheduled[0] != policy:

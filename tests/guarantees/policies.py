@@ -52,11 +52,15 @@ class Policy(NamedTuple):
             return False
         return not (self.kind in ("ask", "capped") and old.kind in ("small", "hours", "ask"))
 
-    def meanwhile(self, old: "Policy") -> "Policy":
-        """What is in force after this policy is set, until the delay of `old` has passed."""
+    def on(self, name: str) -> "Policy":
+        """A rule that needs only the approval of its own member is a rule that asks."""
+        return self._replace(kind="ask", approver="") if self.approver == name else self
+
+    def meanwhile(self, old: "Policy", name: str) -> "Policy":
+        """What is in force after this policy is set on a member, until the delay of `old` has passed."""
         if not old.delay_s:
             return self
-        rules = old if self.rules_loosen(old) else self
+        rules = old if self.on(name).rules_loosen(old.on(name)) else self
         distinct = self.distinct_approver or old.distinct_approver
         return Policy(rules.kind, rules.approver, distinct, max(self.delay_s, old.delay_s))
 

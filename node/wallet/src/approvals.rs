@@ -3,6 +3,7 @@
 use bitcoin::hex::FromHex;
 use keyless_cosigner::env::caller;
 use keyless_cosigner::protocol::requests::{self, record, rejections, versions};
+use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::gate;
 use keyless_cosigner::schema::approval::{Answer, Concern};
 use keyless_cosigner::share::approvals::AnswerError;
@@ -66,6 +67,7 @@ pub(crate) fn answer(
         for (cosigner, share_state) in local_cosigners(&keys) {
             if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? {
                 requests::withdraw_answer(cosigner.publishing(), &share_state, &request);
+                rollback::announce(cosigner.peers(), &share_state);
                 is_withdrawn = true;
             }
         }
@@ -97,6 +99,7 @@ pub(crate) fn answer(
                 if approval.txid.is_some() {
                     requests::publish_answer(cosigner.publishing(), &share_state, &request, answer);
                 }
+                rollback::announce(cosigner.peers(), &share_state);
                 prompt_coordinator(&cosigner, &share_state, request, approval.coordinator);
                 applied.push((share_state, approval));
             }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Psbt, ScriptBuf};
-use keyless_cosigner::protocol::policy_change;
 use keyless_cosigner::protocol::signing::authorize;
+use keyless_cosigner::protocol::{policy_change, rollback};
 use keyless_cosigner::validate::{facts, request};
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::{Cosigner, EpochState};
@@ -130,7 +130,9 @@ impl PolicyControl {
             Err(refusal) => ("refuse", None, Some(refusal)),
         };
         decision.clone_into(&mut answer.decision);
-        (answer.rule, answer.reason) = (rule, reason.map(|reason| reason.to_string()));
+        let unconfirmed =
+            || rollback::policy_concern(cosigner.me(), &keys.share_state).map(|concern| concern.to_string());
+        (answer.rule, answer.reason) = (rule, reason.map(|reason| reason.to_string()).or_else(unconfirmed));
         Ok((answer, approvers))
     }
 

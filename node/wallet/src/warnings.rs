@@ -2,6 +2,7 @@
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::freeze::frozen_members;
+use keyless_cosigner::protocol::rollback::policy_concern;
 use keyless_cosigner::protocol::warnings::{
     failed_disks, members_without_guarantees, outdated_members, recent_loosenings,
 };
@@ -38,6 +39,7 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
     warnings.extend(loosenings(keys));
+    warnings.extend(unconfirmed_policy(me, share_state));
     warnings.extend(rules::warnings(share_state));
     warnings.extend(absence::warnings(keys));
     warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
@@ -121,6 +123,13 @@ fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loose
     let mut warning = self_reported(WarningKind::PolicyLoosened, member, &predicate);
     (warning.reason, warning.id) = (Some(changes), Some(format!("{version}-{effective}")));
     warning
+}
+
+fn unconfirmed_policy(me: MemberId, share_state: &EpochState) -> Option<Warning> {
+    const UNCONFIRMED: &str = "This member has lost recent changes, so its signing policy may be outdated, and it asks its \
+                               operator about every request. Check the policy with getsigningpolicy. Then confirm or correct \
+                               it with setsigningpolicy.";
+    policy_concern(me, share_state).map(|_| Warning::new(WarningKind::PolicyUnconfirmed, UNCONFIRMED.to_owned()))
 }
 
 /// Names the guarantees that wait for a member's upgrade.

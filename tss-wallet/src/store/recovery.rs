@@ -17,6 +17,8 @@ use super::{Family, StoreError, damage, options};
 
 /// An operator creates this file in the database's directory to open it once without its lost writes.
 const ACCEPT_LOSS_FILE: &str = "ACCEPT_LOSS";
+/// A row of [`Family::Keys`] which says that the database was opened so. The owner of the affected rows deletes it.
+pub const LOSS_ACCEPTED_KEY: &[u8] = b"loss-accepted";
 /// A directory that exists and has no logs. RocksDB has no option to open only the table files.
 const NO_LOGS: &str = "/dev";
 
@@ -69,6 +71,11 @@ pub(super) fn open(
         STRICT
     };
     let db = replay(path, watermark, mode)?;
+    if let Some(family) = db.cf_handle(Family::Keys.name()).filter(|_| accepts_loss) {
+        db.put_cf(family, LOSS_ACCEPTED_KEY, b"").and_then(|()| db.flush_cf(family))?;
+        watermark.reset(db.latest_sequence_number()).map_err(io_error)?;
+        watermark.sync();
+    }
     if accepts_loss { std::fs::remove_file(accept_loss) } else { damage::forget(path) }.map_err(io_error)?;
     Ok(db)
 }

@@ -41,7 +41,7 @@ fn remedy(warning: &Warning) -> Option<(&'static str, &'static str)> {
     match warning.kind.as_str() {
         "departed_members" | "retired_elsewhere" | "retired_has_coins" => Some(("/move", "Move to a fresh key")),
         "fallback_near" | "fallback_open" | "fallback_unexported" => Some(("/fallback", "Open Fallback key")),
-        "rule_unmeetable" => Some(("/policy", "Open the policy")),
+        "rule_unmeetable" | "policy_unconfirmed" => Some(("/policy", "Open the policy")),
         _ => None,
     }
 }

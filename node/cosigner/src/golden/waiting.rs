@@ -109,6 +109,17 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
 }
 
 #[test]
+fn an_unconfirmed_policy_matches_the_golden_bytes() {
+    use crate::wire::warnings::{PolicyReplaced, Report};
+    check("policy-unconfirmed", |golden| {
+        golden.bytes("key", crate::schema::keys::POLICY_UNCONFIRMED);
+        golden.bytes("loss-accepted-key", tss_wallet::store::LOSS_ACCEPTED_KEY);
+        golden.value("concern", &Concern::PolicyUnconfirmed);
+        golden.bytes("replaced-subject", PolicyReplaced::SUBJECT);
+    });
+}
+
+#[test]
 fn an_approval_with_concerns_matches_the_golden_bytes() {
     let rejected = Concern::Rejected { request: [3; 32], reason: "why".to_owned() };
     let concerns =

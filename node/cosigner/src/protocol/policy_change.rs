@@ -11,7 +11,7 @@ use crate::env::Chain;
 use crate::error::facts::FactError;
 use crate::error::state::StateError;
 use crate::protocol::rollback;
-use crate::protocol::warnings::publish_loosening;
+use crate::protocol::warnings::{publish_loosening, publish_policy_replaced};
 use crate::share::epoch::EpochState;
 
 /// How far the clock is believed beyond the time of the last block.
@@ -27,7 +27,8 @@ pub fn set(
     let now = cx.chain.now().max(clock_bounds(cx.chain).0);
     let changed = share_state
         .enforcer()
-        .change_policy(policy, now, describe, &|loosening| publish_loosening(cx, share_state, loosening));
+        .change_policy(cx.me(), policy, now, describe, &|loosening| publish_loosening(cx, share_state, loosening));
+    publish_policy_replaced(cx, share_state);
     rollback::announce(cx.peers, share_state);
     changed
 }
@@ -45,7 +46,7 @@ pub fn cancel(cx: Publishing<'_>, share_state: &EpochState) -> Result<bool, Stat
 pub(crate) fn maintain(cx: Publishing<'_>) {
     for share_state in cx.shares.all() {
         let wallet = share_state.name();
-        match share_state.enforcer().apply_scheduled_policy(|| cx.chain.now().min(clock_bounds(cx.chain).1)) {
+        match share_state.enforcer().apply_scheduled_policy(cx.me(), || cx.chain.now().min(clock_bounds(cx.chain).1)) {
             Ok(None) => {}
             Ok(Some(version)) => {
                 rollback::announce(cx.peers, &share_state);

@@ -2,13 +2,16 @@
 //! themselves.
 //!
 //! A member counts every event that it must not forget: requests that it agrees to sign, payments that it releases a
-//! partial signature for, bans, and its operator's policies and suspensions. Before releasing a partial signature it
+//! partial signature for, bans, and its operator's answers, policies and suspensions. Before releasing a partial signature it
 //! signs the count and its epoch and sends this signing counter to every other member. Peers return a member's latest
 //! counter when it connects. A counter above the member's own count, or from a later epoch, proves that the member has
 //! lost state. It then stops signing, leasing and dealing in this epoch. Only a new epoch, with a fresh share and
 //! pairwise state, ends that, so the share is repaired like a lost one. Peers cannot fake a rollback, because only the
 //! member's own signature counts. A counter also identifies the process run that produced it. This exposes a member
 //! that counted back up to the same value while the only witness was offline.
+//!
+//! The policy enforcer drops its approvals at a detected rollback, and asks about every request until the operator confirms
+//! the policy.
 //!
 //! If too few members remain that were not rolled back, rolled-back members also deal for the repair. A new epoch
 //! invalidates nonces and pairwise state, and the other side of a ban reports the ban again. Lost records of spending
@@ -30,6 +33,7 @@ use crate::context::config::Layout;
 use crate::context::parts::Transport;
 use crate::env::Chain;
 use crate::error::state::StateError;
+use crate::schema::approval::Concern;
 use crate::schema::keys::{PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
 use crate::schema::rows;
 use crate::session::channel::Session;
@@ -39,9 +43,11 @@ use crate::session::table::SessionKind;
 use crate::share::enforcer::counter::PEER_COUNTER;
 use crate::share::epoch::EpochState;
 use crate::share::report;
+use crate::share::warnings::reports;
 use crate::timeouts::COUNTER_REPLY;
 use crate::wire::counter::{CounterValue, SignedCounter};
 use crate::wire::refusal::Refusal;
+use crate::wire::warnings::PolicyReplaced;
 use crate::wire::{Message, NO_WALLET};
 
 fn mark_key(prefix: &[u8], member: &MemberId) -> Vec<u8> {
@@ -250,6 +256,15 @@ pub(crate) fn compare_with_own(
         note(chain, share_state, from, "shut", detail);
     }
     Ok(is_news)
+}
+
+/// The reason to ask the operator about every request, while the policy may be outdated. A member that has never been given a policy
+/// has lost none, so a regtest script can put its snapshot back and pay.
+pub fn policy_concern(me: MemberId, share_state: &EpochState) -> Option<Concern> {
+    let enforcer = share_state.enforcer();
+    let had_policy =
+        || enforcer.policy_version() > 0 || reports::<PolicyReplaced>(share_state.facts()).contains_key(&me);
+    (enforcer.is_policy_unconfirmed() && had_policy()).then_some(Concern::PolicyUnconfirmed)
 }
 
 /// Enables a rolled-back member again once it has received a new share.

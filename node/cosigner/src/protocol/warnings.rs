@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bitcoin::Network;
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 
@@ -20,8 +21,8 @@ use crate::share::{copies, rosters};
 use crate::wire::refusal::peer_name;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::warnings::{
-    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, Report, RetiredFor,
-    ShareCopies, shortened,
+    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, PolicyReplaced, Report,
+    RetiredFor, ShareCopies, shortened,
 };
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
@@ -44,6 +45,7 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         publish_copies(cx, &share_state);
         publish_suspensions(cx, &share_state);
         publish_retirement(cx, &share_state);
+        publish_policy_replaced(cx, &share_state);
         if own_report::<DiskFailure>(cx.me(), &share_state).is_some() {
             publish::<DiskFailure>(cx, &share_state, None);
         }
@@ -81,6 +83,16 @@ pub(crate) fn publish_retirement(cx: Publishing<'_>, share_state: &EpochState) {
     let report = share_state.retirement().successor().map(|stored| RetiredFor { successor: stored.wallet });
     if own_report::<RetiredFor>(cx.me(), share_state) != report {
         publish(cx, share_state, report.as_ref());
+    }
+}
+
+/// Never withdrawn: a member that has returned to the built-in policy must learn that it had another.
+pub(crate) fn publish_policy_replaced(cx: Publishing<'_>, share_state: &EpochState) {
+    if cx.chain.network() == Network::Regtest
+        && share_state.enforcer().policy_version() > 0
+        && own_report::<PolicyReplaced>(cx.me(), share_state).is_none()
+    {
+        publish(cx, share_state, Some(&PolicyReplaced));
     }
 }
 

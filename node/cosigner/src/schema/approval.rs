@@ -120,6 +120,11 @@ pub enum Concern {
     TakenOver(MemberId),
     #[error("{}", rejection_text(.reason))]
     RejectedBy { request: [u8; 32], member: MemberId, reason: String },
+    #[error(
+        "this member has lost recent changes, so its policy may be outdated; check it with getsigningpolicy, and confirm or \
+         correct it with setsigningpolicy"
+    )]
+    PolicyUnconfirmed,
 }
 
 fn rejection_text(reason: &str) -> String {

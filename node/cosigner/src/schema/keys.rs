@@ -51,6 +51,8 @@ pub const DELAYED_POLICY: &[u8] = b"policy-with-delay";
 pub const SCHEDULED_POLICY: &[u8] = b"policy-scheduled";
 /// The version of the last policy that tightened the one before it.
 pub const POLICY_TIGHTENED: &[u8] = b"policy-tightened";
+/// Present while the policy may be outdated, until the operator confirms it.
+pub const POLICY_UNCONFIRMED: &[u8] = b"policy-unconfirmed";
 pub const SPEND_PREFIX: &[u8] = b"spend/";
 pub const AUDIT_HEAD: &[u8] = b"audit-head";
 pub const APPROVAL_PREFIX: &[u8] = b"approval/";

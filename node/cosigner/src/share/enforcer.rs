@@ -10,6 +10,7 @@ pub mod counter;
 pub mod decision;
 mod initial_policy;
 mod log_limits;
+pub mod old_state;
 pub mod participants;
 pub mod policy_change;
 mod policy_rows;
@@ -37,6 +38,7 @@ use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
 use crate::share::enforcer::decision::check_still_allowed;
 use crate::share::enforcer::log_limits::{Decided, LogLimits};
+use crate::share::enforcer::old_state::PolicyTrust;
 use crate::share::enforcer::participants::Participants;
 use crate::wire::refusal::Refusal;
 
@@ -63,6 +65,7 @@ pub(crate) struct State {
     pub restrictions: Restrictions,
     loosening_delay_seconds: u64,
     scheduled: Option<ScheduledPolicy>,
+    policy_trust: PolicyTrust,
     pub book: SpendBook,
     pub head: Head,
     pub approvals: Approvals,
@@ -133,6 +136,7 @@ impl PolicyEnforcer {
             restrictions,
             loosening_delay_seconds,
             scheduled,
+            policy_trust: PolicyTrust::read(&db)?,
             book,
             head,
             approvals,
@@ -142,7 +146,9 @@ impl PolicyEnforcer {
             refusals,
             awaiting,
         };
-        Ok(Self { db, state: Mutex::new(state), changing_policy: Mutex::default() })
+        let enforcer = Self { db, state: Mutex::new(state), changing_policy: Mutex::default() };
+        enforcer.follow_accepted_loss()?;
+        Ok(enforcer)
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -155,6 +161,11 @@ impl PolicyEnforcer {
 
     pub fn policy(&self) -> VersionedPolicy {
         self.state().policy.clone()
+    }
+
+    /// 0 until the operator sets a policy.
+    pub(crate) fn policy_version(&self) -> u64 {
+        self.state().policy.version
     }
 
     /// The policy with its restrictions, and what counts against each of its limits' windows at a block time.
@@ -295,8 +306,17 @@ impl PolicyEnforcer {
         if admitted { self.log(&entry) } else { Ok(()) }
     }
 
-    /// Durably writes an operator's answer together with its audit entry.
+    /// Durably writes a decision of the operator together with its audit entry. The signing counter counts it, so that a rollback
+    /// to before the decision is detectable.
     pub(crate) fn write_answer(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
+        let head = self.append_to(&mut batch, &state.head, entry)?;
+        self.write_counted_in(state, batch)?;
+        state.head = head;
+        Ok(())
+    }
+
+    /// Durably writes a question for the operator together with its audit entry.
+    fn write_question(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
         let head = self.append_to(&mut batch, &state.head, entry)?;
         self.db.write(&batch, Sync::Yes)?;
         state.head = head;

@@ -66,6 +66,14 @@ impl Report for RetiredFor {
     const SUBJECT: &'static [u8] = b"retired";
 }
 
+/// The author's operator has replaced the built-in policy of regtest. Only the author reads it, after a rollback.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyReplaced;
+
+impl Report for PolicyReplaced {
+    const SUBJECT: &'static [u8] = b"policy-replaced";
+}
+
 /// The author cannot write its database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskFailure {

@@ -129,6 +129,7 @@ mod reshare {
 
 mod rollback {
     pub mod detection;
+    pub mod old_state;
     pub mod startup;
     pub mod suspensions;
     pub mod waiting_calls;

@@ -23,7 +23,7 @@ use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
-use keyless_cosigner::share::enforcer::PolicyEnforcer;
+use keyless_cosigner::share::enforcer::{PolicyEnforcer, old_state};
 use keyless_cosigner::share::names::is_path;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{EpochState, Host};
@@ -60,8 +60,9 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const OUTDATED_SETTINGS_WARNING: &str = "\
     This member's signing policy and suspensions are those of the backup: redo any later changes (getsigningpolicy, \
-    getquoruminfo). It does not know idempotency keys used since the backup: while a member is offline, check \
-    listtransactions before you repeat such a payment";
+    getquoruminfo). If it has done anything since the backup, its rules may only ask until you run setsigningpolicy. It \
+    does not know idempotency keys used since the backup: while a member is offline, check listtransactions before you \
+    repeat such a payment";
 
 const UNCONFIRMED_WARNING: &str = "\
     This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \
@@ -185,7 +186,9 @@ impl Restorer<'_> {
             return self.restore_core_wallet(dir, reservation, request).await;
         }
         archive::begin_restore(dir).map_err(|error| unusable(dir, error))?;
-        archive::unpack(&request.file, dir, Unpack::Restore).map_err(|error| unusable(dir, error))?;
+        for db in archive::unpack(&request.file, dir, Unpack::Restore).map_err(|error| unusable(dir, error))? {
+            old_state::drop_approvals(&db).map_err(|error| unusable(dir, error))?;
+        }
         if archive::is_self_contained(dir) {
             archive::end_restore(dir).map_err(|error| unusable(dir, error))?;
             let mut loaded = self.load_restored(reservation, None).await?;

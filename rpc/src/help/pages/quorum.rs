@@ -137,7 +137,8 @@ const WARNING: &[Field] = &[
          \"disk_unwritable\", \"member_suspended\", \"backup_failed\" (-backupdir), \"backup_outdated\", \
          \"backup_unverified\", \"paper_outdated\", \"backups_incomplete\" and \"papers_incomplete\" (too few members \
          have one of the same epoch), \"wallet_frozen\" (on this member), \"member_frozen\" (on \
-         another), \"balance_uncertain\", \"policy_loosened\", \"member_outdated\", \"member_absent\" (for 30 days), \
+         another), \"balance_uncertain\", \"policy_loosened\", \"policy_unconfirmed\" (after a rollback), \
+         \"member_outdated\", \"member_absent\" (for 30 days), \
          \"member_without_share\", \"refresh_overdue\", \"rule_unmeetable\", \"retired_has_coins\", \"retired_elsewhere\", \
          \"fallback_open\", \"fallback_near\" or \"fallback_unexported\". Later releases may add types.",
     ),

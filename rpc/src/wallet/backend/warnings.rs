@@ -48,6 +48,8 @@ pub enum WarningKind {
     FallbackNear,
     /// This member has made no export for the fallback keys' holders that covers all addresses.
     FallbackUnexported,
+    /// This member's policy may be outdated, so it asks its operator about every request.
+    PolicyUnconfirmed,
 }
 
 impl WarningKind {
@@ -62,6 +64,7 @@ impl WarningKind {
         Self::WalletFrozen,
         Self::MemberFrozen,
         Self::PolicyLoosened,
+        Self::PolicyUnconfirmed,
         Self::MemberOutdated,
         Self::BackupsIncomplete,
         Self::PapersIncomplete,
@@ -93,6 +96,7 @@ impl WarningKind {
             Self::WalletFrozen => "wallet_frozen",
             Self::MemberFrozen => "member_frozen",
             Self::PolicyLoosened => "policy_loosened",
+            Self::PolicyUnconfirmed => "policy_unconfirmed",
             Self::MemberOutdated => "member_outdated",
             Self::BackupsIncomplete => "backups_incomplete",
             Self::PapersIncomplete => "papers_incomplete",

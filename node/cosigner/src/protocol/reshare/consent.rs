@@ -20,6 +20,10 @@ pub(crate) const FORGETS: &str = " This member was rolled back and will sign aga
                                   neither toward its limits nor against a second payment with the same idempotency key, \
                                   and its policy and suspensions are the old ones: redo any later changes to them.";
 
+/// What the approval of a repair means on a rolled-back member.
+const CONFIRMS_POLICY: &str = " Your approval also confirms the policy that getsigningpolicy shows, so its rules sign again \
+                               without asking. If it is outdated, run setsigningpolicy first.";
+
 /// Refuses a reshare while an earlier attempt that this member signed for may have taken effect among non-participants.
 /// If t of that attempt's share holders are absent, two quorums could sign independently. Only the operator can know
 /// that those members are gone for good, so it is asked on every network.
@@ -144,9 +148,19 @@ pub(crate) fn consents(
     if is_granted(cx.chain, cx.settings, cx.me(), change, share_state) {
         return Ok(());
     }
+    // Read before the question is worded: a rollback that is detected in between is not confirmed unseen.
+    let is_confirmation = confirms_policy(change.kind, share_state);
     let (request, question) = question(cx.chain, from, change, share_state);
     note_latest(cx.latest_requests, change.kind.for_whom().unwrap_or(*from), share_state, request);
-    operator::asked(cx.env, cx.me(), share_state, request, question)
+    operator::asked(cx.env, cx.me(), share_state, request, question)?;
+    if is_confirmation {
+        share_state.enforcer().confirm_policy(cx.chain.now()).map_err(|error| Refusal::Storage(error.to_string()))?;
+    }
+    Ok(())
+}
+
+fn confirms_policy(kind: ReshareKind, share_state: &EpochState) -> bool {
+    matches!(kind, ReshareKind::Repair(_)) && share_state.is_rolled_back()
 }
 
 /// Lets the member that wants a change poll for the answer to this request.
@@ -197,6 +211,9 @@ pub(super) fn question(
     }
     if share_state.is_rolled_back() {
         text.push_str(FORGETS);
+    }
+    if confirms_policy(*kind, share_state) {
+        text.push_str(CONFIRMS_POLICY);
     }
     // Members that leave one at a time can add up to an old epoch's threshold.
     if **roster != old.roster

@@ -13,6 +13,7 @@ use crate::context::config::Layout;
 use crate::context::parts::Signer;
 use crate::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
 use crate::protocol::requests::{record, versions};
+use crate::protocol::rollback;
 use crate::schema::approval::{Answer, Approval, Concern};
 use crate::share::enforcer::participants::Participants;
 use crate::share::epoch::EpochState;
@@ -63,6 +64,7 @@ pub(super) fn pass(
         concerns: standing_rejections(cx.me(), share_state, asking, checked, now),
         ..Participants::new(cx.me(), origin)
     };
+    who.concerns.extend(rollback::policy_concern(cx.me(), share_state));
     let first_asker = share_state.enforcer().approval(request).map(|(question, _)| question.coordinator);
     if let Some(asker) = first_asker
         && (!who.eligible.contains(&asker) || withdrawal(share_state, request, &asker, now).is_some())

@@ -40,7 +40,7 @@ impl PolicyEnforcer {
         let asked = state.approvals.ask(&mut batch, request, ask);
         let asked = asked.map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
         let Some(asked) = asked else { return Ok(OperatorReply::Crowded) };
-        self.write_answer(&mut state, batch, &entry)?;
+        self.write_question(&mut state, batch, &entry)?;
         Ok(OperatorReply::Waits(asked))
     }
 

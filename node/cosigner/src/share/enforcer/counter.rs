@@ -120,7 +120,12 @@ impl PolicyEnforcer {
             let mut batch = Batch::new();
             let stored = encode(&counter).map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
             batch.put(Family::Claims, OWN_COUNTER, stored);
-            self.db.write(&batch, Sync::Yes)?;
+            let behind = |counter: &OwnCounter| counter.behind.map(|known| known.epoch);
+            if behind(&counter) > behind(&state.counter) {
+                self.write_with_loss(&mut state, batch)?;
+            } else {
+                self.db.write(&batch, Sync::Yes)?;
+            }
             state.counter = counter;
         }
         Ok(result)

@@ -6,7 +6,7 @@
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 use tss_wallet::store::Batch;
-use tss_wallet::{Family, WalletDb};
+use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::error::facts::FactError;
 use crate::error::state::StateError;
@@ -44,7 +44,7 @@ impl PolicyEnforcer {
         )
     }
 
-    /// Stores a policy without a delay or an announcement, to set up a test. Returns its version.
+    /// Stores a policy without a delay or an announcement, to set up a test. No rule counts as naming this member. Returns its version.
     pub fn set_policy(
         &self,
         policy: Policy,
@@ -52,19 +52,37 @@ impl PolicyEnforcer {
         description: &str,
         now: u64,
     ) -> Result<u64, StateError> {
-        self.put_in_force(&FullPolicy::new(policy, restrictions, 0), description, now)
+        self.put_in_force(MemberId([0; 32]), &FullPolicy::new(policy, restrictions, 0), description, now)
     }
 
     /// Applies or schedules the operator's new policy, and returns the version in force. It replaces a scheduled policy, which
     /// would otherwise undo it later. `describe` writes a policy for the audit log.
     pub(crate) fn change_policy(
         &self,
+        me: MemberId,
         new: &FullPolicy,
         now: u64,
         describe: &dyn Fn(&FullPolicy) -> String,
         announce: Announce<'_>,
     ) -> Result<u64, FactError> {
         let _changing = self.changing_policy.lock();
+        let version = self.apply_or_schedule(me, new, now, describe, announce)?;
+        // While new rules wait for the delay, the old ones may allow what the operator no longer wants.
+        let current = in_force(&self.state());
+        if current.is_some_and(|current| new.loosenings_on(me, &current, &peer_name).is_empty()) {
+            self.confirm_policy(now)?;
+        }
+        Ok(version)
+    }
+
+    fn apply_or_schedule(
+        &self,
+        me: MemberId,
+        new: &FullPolicy,
+        now: u64,
+        describe: &dyn Fn(&FullPolicy) -> String,
+        announce: Announce<'_>,
+    ) -> Result<u64, FactError> {
         let mut version = self.state().policy.version;
         // A script that keeps applying its configuration must not restart the delay.
         if self.policy_delay().1.is_some_and(|(_, scheduled)| scheduled == *new) {
@@ -73,17 +91,17 @@ impl PolicyEnforcer {
         self.unschedule(now, announce)?;
         let old = in_force(&self.state());
         // A member's first policy is part of its setup.
-        let changes = old.as_ref().map(|old| old.loosenings(new, &peer_name)).unwrap_or_default();
+        let changes = old.as_ref().map(|old| old.loosenings_on(me, new, &peer_name)).unwrap_or_default();
         let Some(old) = old.filter(|_| !changes.is_empty()) else {
-            return Ok(self.put_in_force(new, &describe(new), now)?);
+            return Ok(self.put_in_force(me, new, &describe(new), now)?);
         };
         if old.loosening_delay_seconds == 0 {
             announce(Some(&Loosening { version: version.saturating_add(1), effective: now, changes }))?;
-            return Ok(self.put_in_force(new, &describe(new), now)?);
+            return Ok(self.put_in_force(me, new, &describe(new), now)?);
         }
-        let tightened = old.tightened_by(new);
+        let tightened = old.tightened_on(me, new);
         if tightened != old {
-            version = self.put_in_force(&tightened, &describe(&tightened), now)?;
+            version = self.put_in_force(me, &tightened, &describe(&tightened), now)?;
         }
         let next = PolicyRow::new(version.saturating_add(1), new.clone());
         let effective = now.saturating_add(old.loosening_delay_seconds);
@@ -99,14 +117,18 @@ impl PolicyEnforcer {
     }
 
     /// Puts the scheduled policy in force if its time has come, and returns its version. `clock` is read only if there is one.
-    pub(crate) fn apply_scheduled_policy(&self, clock: impl FnOnce() -> u64) -> Result<Option<u64>, StateError> {
+    pub(crate) fn apply_scheduled_policy(
+        &self,
+        me: MemberId,
+        clock: impl FnOnce() -> u64,
+    ) -> Result<Option<u64>, StateError> {
         let _changing = self.changing_policy.lock();
         let effective = self.state().scheduled.as_ref().map(|scheduled| scheduled.effective);
         let Some(now) = effective.and_then(|effective| Some(clock()).filter(|now| *now >= effective)) else {
             return Ok(None);
         };
         let due = self.state().scheduled.clone();
-        due.map(|due| self.put_in_force(&due.next.full(), &due.description, now)).transpose()
+        due.map(|due| self.put_in_force(me, &due.next.full(), &due.description, now)).transpose()
     }
 
     /// Stores another setting that changes what the policy allows, in one write with its audit entry.
@@ -120,11 +142,11 @@ impl PolicyEnforcer {
         self.write_policy(&mut self.state(), batch, &entry(now, outcome, detail))
     }
 
-    fn put_in_force(&self, new: &FullPolicy, description: &str, now: u64) -> Result<u64, StateError> {
+    fn put_in_force(&self, me: MemberId, new: &FullPolicy, description: &str, now: u64) -> Result<u64, StateError> {
         let mut state = self.state();
         let version = state.policy.version.saturating_add(1);
         let mut batch = policy_rows::writes(&self.db, version, new)?;
-        if in_force(&state).is_some_and(|old| !new.loosenings(&old, &peer_name).is_empty()) {
+        if in_force(&state).is_some_and(|old| !new.loosenings_on(me, &old, &peer_name).is_empty()) {
             batch.put(Family::Claims, POLICY_TIGHTENED, encoded(&self.db, &version)?);
         }
         self.write_policy(&mut state, batch, &entry(now, "set", format!("version {version}: {description}")))?;
@@ -162,11 +184,8 @@ impl PolicyEnforcer {
         Ok(true)
     }
 
-    fn write_policy(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
-        let head = self.append_to(&mut batch, &state.head, entry)?;
-        // Increment the signing counter, so that a rollback to an older policy is detectable.
-        self.write_counted_in(state, batch)?;
-        state.head = head;
+    fn write_policy(&self, state: &mut State, batch: Batch, entry: &Entry) -> Result<(), StateError> {
+        self.write_answer(state, batch, entry)?;
         // The change holds either way. The flush keeps it even if the write-ahead log is lost.
         if let Err(error) = self.db.flush() {
             tracing::warn!(%error, "the change of policy is only in the write-ahead log");

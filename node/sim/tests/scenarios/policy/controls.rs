@@ -119,6 +119,55 @@ async fn a_label_that_a_payer_writes_needs_another_users_confirmation() {
 }
 
 #[keyless_sim::test]
+async fn a_labels_writer_cannot_confirm_it_on_another_member() {
+    let cluster = Cluster::with_wallet(3).await;
+    call(&cluster, 1, "setsigningpolicy", json!([{"distinct_approver": true}])).await;
+    let limited = async |member, user: &str, method: &str, address: &str, label: &str| {
+        let result = caller::limited(true, client(&cluster, member, user).call(method, json!([address, label]))).await;
+        sleep(SETTLED).await;
+        result.map(drop).map_err(|error| error.code)
+    };
+    let (address, barred) = (payee(1), Err(code::RPC_WALLET_ERROR));
+    limited(0, "clerk", "setlabel", &address, "Supplier").await.unwrap();
+    assert_eq!(limited(1, "clerk", "confirmlabel", &address, "Supplier").await, barred);
+    // Neither a repetition here nor a confirmation there makes the label another user's.
+    limited(1, "clerk", "setlabel", &address, "Supplier").await.unwrap();
+    limited(0, "manager", "confirmlabel", &address, "Supplier").await.unwrap();
+    assert_eq!(limited(1, "clerk", "confirmlabel", &address, "Supplier").await, barred);
+    assert_eq!(limited(1, "manager", "confirmlabel", &address, "Supplier").await, Ok(()));
+
+    limited(2, "manager", "setlabel", &address, "Landlord").await.unwrap();
+    assert_eq!(limited(1, "manager", "confirmlabel", &address, "Landlord").await, barred);
+    assert_eq!(limited(1, "clerk", "confirmlabel", &address, "Landlord").await, Ok(()));
+
+    limited(0, "__cookie__", "setlabel", &payee(2), "Baker").await.unwrap();
+    assert_eq!(limited(1, "__cookie__", "confirmlabel", &payee(2), "Baker").await, Ok(()));
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn needing_more_approvals_applies_at_once_and_dropping_this_members_waits() {
+    let cluster = Cluster::with_wallet(3).await;
+    let all = Vec::from_iter(cluster.nodes.iter().map(|node| node.options.identity.peer_id().to_string()));
+    let policy = |most: u32, approvers: &[String]| {
+        let medium = json!({"name": "medium", "action": "ask", "max_amount": most});
+        let large = json!({"name": "large", "action": "sign", "approvals": approvers});
+        json!([{"loosening_delay": DAY.as_secs(), "rules": [medium, large]}])
+    };
+    call(&cluster, 0, "setsigningpolicy", policy(5, &all)).await;
+    assert_eq!(call(&cluster, 0, "comparesigningpolicy", policy(1, &all)).await["loosens"], json!([]));
+    let result = call(&cluster, 0, "setsigningpolicy", policy(1, &all)).await;
+    assert_eq!((result["policy"]["rules"][0]["max_amount"].as_f64(), &result["scheduled"]), (Some(1.0), &Value::Null));
+    assert!(!warns(&cluster, 2, "policy_loosened").await);
+
+    call(&cluster, 1, "setsigningpolicy", policy(5, &all[2..])).await;
+    let result = call(&cluster, 1, "setsigningpolicy", policy(1, &all[2..])).await;
+    assert_eq!(result["scheduled"]["loosens"].as_array().unwrap().len(), 1);
+    assert!(warns(&cluster, 2, "policy_loosened").await);
+    cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn only_a_tightening_outdates_the_backup() {
     let (cluster, dir) = (Cluster::with_wallet(3).await, tempfile::tempdir().unwrap());
     let [old, new] = ["old", "new"].map(|name| json!([dir.path().join(name)]));

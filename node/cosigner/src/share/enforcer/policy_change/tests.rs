@@ -10,6 +10,7 @@ use crate::error::state::GuardError;
 use crate::schema::keys::{DELAYED_POLICY, POLICY, RESTRICTED_POLICY};
 use crate::share::enforcer::scratch::Scratch;
 
+const ME: MemberId = MemberId([1; 32]);
 const NOW: u64 = 1_000;
 const DELAY: u64 = 60;
 const DUE: u64 = NOW + DELAY;
@@ -62,11 +63,11 @@ impl Member {
     }
 
     fn change(&self, new: &FullPolicy, now: u64) -> (u64, Announced) {
-        announcing(|announce| self.enforcer.change_policy(new, now, &describe, announce).unwrap())
+        announcing(|announce| self.enforcer.change_policy(ME, new, now, &describe, announce).unwrap())
     }
 
     fn tick(&self, now: u64) -> Option<u64> {
-        self.enforcer.apply_scheduled_policy(|| now).unwrap()
+        self.enforcer.apply_scheduled_policy(ME, || now).unwrap()
     }
 
     /// Checks the policies in memory and on disk.
@@ -143,7 +144,7 @@ fn a_cancelled_loosening_is_withdrawn_and_never_applies() {
 #[test]
 fn a_member_that_cannot_announce_can_only_tighten() {
     let unannounced =
-        |member: &Member, new| member.enforcer.change_policy(&new, NOW, &describe, &|_| Err(FactError::QuotaUsed));
+        |member: &Member, new| member.enforcer.change_policy(ME, &new, NOW, &describe, &|_| Err(FactError::QuotaUsed));
     for delay in [0, DELAY] {
         let member = Member::with(&capped(2, delay));
         assert!(matches!(unannounced(&member, capped(3, delay)), Err(FactError::QuotaUsed)));
