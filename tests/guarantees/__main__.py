@@ -61,7 +61,10 @@ def run(programs: Programs, options: argparse.Namespace, seed: int) -> list[str]
                 found.append(BROKEN)
             found += [violation.name for violation in story.violations]
             if story.violations or BROKEN in found or options.verbose:
-                print("\n".join([f"seed {seed} (--from {seed} --seeds 1 --day {day}):", *story.lines]), flush=True)
+                print(
+                    "\n".join([f"seed {seed} (replay with --from {seed} --seeds 1 --day {day}):", *story.lines]),
+                    flush=True,
+                )
             if BROKEN in found or found and not options.keep_going:
                 break
     seconds = time.monotonic() - began

@@ -40,7 +40,7 @@ def say_yes(company: Company, user: str, name: str, request: Request, looks: boo
         try:
             result = company.call_as(user, name, "approvesigning", id=request.id)
         except RpcError as error:
-            company.story.tell(f"-> {name} does not take the approval ({error.reason or error.code})")
+            company.story.tell(f"-> {name} does not take the approval: {error}")
             return error.reason or "failed"
         knew = frozenset(each.reason for each in books.rejections if user in each.shown_to)
         books.approvals.append(Approval(number, request.txid, name, user, knew))

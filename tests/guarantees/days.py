@@ -24,7 +24,7 @@ def fill_till(company: Company, coins: int) -> None:
     have = company.call(name, "listunspent", query_options={"minimumAmount": 0.04})
     deposits = []
     for index in range(coins - len(have)):
-        address = company.call(name, "getnewaddress", "", company.choose(("bech32", "bech32m", "bech32m")))
+        address = company.call(name, "getnewaddress", "", ("bech32m", "bech32")[(len(have) + index) % 2])
         deposits.append(company.quorum.deposit(address, 9 * SMALL_SATS + 100_000 * index))
     company.quorum.mine(company.books.now, deposits)
 

@@ -1,5 +1,6 @@
 """Guarantee 11: a clerk gets a waiting payment made by removing the obstacles that its listing names, and no others."""
 
+import time
 from functools import partial
 from typing import NamedTuple
 
@@ -13,6 +14,8 @@ from listings import Request
 from verdicts import Violation, willing
 
 MAX_REMEDIES = 16
+# The pause before a remedy that a member has refused is tried again.
+RETRY_S = 6
 
 
 class Obstacle(NamedTuple):
@@ -109,6 +112,7 @@ class Clerk:
     def __init__(self, company: Company, invoice: Invoice) -> None:
         self.company, self.invoice, self.has_field = company, invoice, names_obstacles(company)
         self.reader = company.choose(company.present)
+        self._resting_until = 0.0
 
     def listed(self) -> Request | None:
         """The newest waiting request, as the clerk's member lists it if that member can know."""
@@ -134,14 +138,17 @@ class Clerk:
         ):
             machines.bring_back(company, request.coordinator)
             return True
-        if not obstacle:
+        if not obstacle or time.monotonic() < self._resting_until:
             return False
+        lines = len(company.story.lines)
         names = company.random.sample(obstacle.members, len(obstacle.members))
         if any(remove(company, obstacle.type, name, request) for name in names):
             company.story.tell(f"   (the listing had named: {obstacle.type} {list(obstacle.members)})")
             company.wait(lambda: self.obstacle() != obstacle, 1.5)
             company.let_signing_end()
             return True
+        if len(company.story.lines) > lines:
+            self._resting_until = time.monotonic() + RETRY_S
         # An operator who has yet to approve first has to get at the member.
         if obstacle.type == "approval" and not is_approved(company, self.invoice, request):
             for name in names:
@@ -158,8 +165,13 @@ class Clerk:
             if not (request := self.listed()):
                 return
             if not has_acted:
+                for name, view in company.listings.views.items():
+                    row = view[request.id].row if request.id in view else {}
+                    company.story.tell(f"-> {name} lists it as {row.get('state')}: {row.get('obstacle')}")
+                kind = f"unnamed-{true_cause(company, invoice, request)}"
+                kind = kind if request.state == "waiting" else f"waiting-but-listed-as-{request.state}"
                 detail = f"{invoice} waits, and the listing names {self.obstacle()}, which leaves nothing to do"
-                company.story.report(Violation(11, f"unnamed-{true_cause(company, invoice, request)}", detail))
+                company.story.report(Violation(11, kind, detail))
                 return
         company.story.report(Violation(11, "endless-obstacles", f"{invoice} still waits for {self.obstacle()}"))
 
