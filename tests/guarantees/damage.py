@@ -2,13 +2,13 @@
 
 import http.client
 import re
+from contextlib import suppress
 from pathlib import Path
 
 import machines
 import payers
 from administrators import PASSPHRASE
 from books import NAMES, SHOP
-from calls import WALLET
 from company import Company
 from process import DEADLINE_S, Failure, Process, RpcError
 from verdicts import Violation
@@ -92,7 +92,7 @@ def damage(company: Company) -> None:
         if status == 200:
             report(Violation(15, "damaged-but-ready", f"{name} has lost data, and /ready answers 200"))
             return
-        if WALLET in node.call("listwallets"):
+        with suppress(RpcError):
             said += str(company.call(name, "getquoruminfo")["health"])
         check_signs_nothing(company, name)
     company.story.tell(f"-> {said.strip()[:400]}")

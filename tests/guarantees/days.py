@@ -114,7 +114,7 @@ def tidy_up(company: Company) -> None:
     end_requests(company)
     for invoice, txid in withdrawals.held(company):
         if txid not in company.auditor.withdrawn and not invoice.restored:
-            withdrawals.release(company, invoice, txid, invoice.calls[0].member)
+            withdrawals.release(company, invoice, txid, invoice.calls[-1].member)
     for invoice in company.today:
         invoice.is_held &= any(txid in company.auditor.withdrawn for txid in invoice.signed)
     for name, member in company.members.items():

@@ -57,6 +57,10 @@ def remove_unavailability(company: Company, name: str) -> bool:
         if member.is_standby and not company.members[absent].is_running:
             machines.start_on(company, absent)
             return True
+    if member.is_present and member.undecided:
+        _, accused = min(member.undecided)
+        administrators.resume_on(company, name, accused)
+        return True
     for author in company.present:
         for accused in sorted(company.members[author].suspends):
             if member.is_standby or name in (author, accused):

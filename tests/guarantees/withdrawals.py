@@ -1,5 +1,7 @@
 """Payments that must stay off the network: those of -walletbroadcast=0, and replaced, cancelled or abandoned ones."""
 
+from contextlib import suppress
+
 import approvers
 import machines
 from blocks import Tx
@@ -24,14 +26,16 @@ def held(company: Company) -> list[tuple[Invoice, str]]:
 def release(company: Company, invoice: Invoice, txid: str, name: str) -> None:
     with company.step(f"{SHOP} sends the transaction of {invoice} to bitcoind"):
         invoice.is_held = False
-        company.quorum.send([Tx.decode(company.call(name, "gettransaction", txid)["hex"])], company.quorum.core)
+        # A coordinator that was killed while signing has no such transaction.
+        with suppress(RpcError):
+            company.quorum.send([Tx.decode(company.call(name, "gettransaction", txid)["hex"])], company.quorum.core)
 
 
 def send_by_hand(company: Company) -> None:
-    invoice, txid = company.choose([each for each in held(company) if each[0].calls[0].member in company.present])
+    invoice, txid = company.choose([each for each in held(company) if each[0].calls[-1].member in company.present])
     if txid in company.auditor.withdrawn or invoice.restored:
         raise NothingToDo
-    release(company, invoice, txid, invoice.calls[0].member)
+    release(company, invoice, txid, invoice.calls[-1].member)
 
 
 def note_withdrawal(company: Company, txid: str, how: str) -> None:
