@@ -143,7 +143,7 @@ pub(crate) fn outdated(member: &MemberId) -> Warning {
 
 /// Names the guarantees that wait for the upgrade of a member of 0.3.0.
 fn without_guarantees(member: &MemberId) -> Warning {
-    let predicate = "runs Keyless 0.3.0, so guarantees 2, 4 to 7 and 9 to 15 of the manual wait for its upgrade. It may sign a \
+    let predicate = "runs Keyless 0.3.0, so guarantees 2 to 7 and 9 to 15 of the manual wait for its upgrade. It may sign a \
                      rejected payment by an earlier approval, pay a repeated call twice, take the coins of a waiting payment, \
                      send a payment made with -walletbroadcast=0, and sign by an old policy after a restore or damage. Its own \
                      waiting payments name no obstacle. Upgrade Keyless there.";
