@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
 use crate::protocol::gossip::{self, payments, without_facts};
+use crate::protocol::requests::obstacles;
 use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::signing::{approver, delegate, finished};
 use crate::protocol::{
@@ -53,6 +54,7 @@ impl Router {
         warnings::maintain(cx.publishing());
         displaced::maintain(cx.share_changes()).await;
         policy_change::maintain(cx.publishing());
+        obstacles::maintain(cx.publishing(), &cx.host);
         reshare::change::resume_all(cx.share_changes());
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);
         replication::maintain(cx.replication(), compares);

@@ -118,7 +118,6 @@ impl Attempts<'_> {
             // Closing stops the sessions as an abort does, and makes other members look absent.
             let is_closing = self.ledger.is_closed() || keys.quorum.core().is_stopping();
             if is_closing && self.payment.state().is_waiting() && matches!(ending, None | Some(Ending::Aborted)) {
-                self.publish_obstacle(&keys, &[Missing::silent(keys.quorum.core().me())]);
                 return Err(WaitError::Interrupted { session }.into());
             }
             match (error, ending) {
@@ -149,8 +148,8 @@ impl Attempts<'_> {
                 }
                 (None, _) => {
                     let lacking = lacking_members(&keys);
+                    self.publish_obstacle(&keys, &lacking);
                     if lacking != awaited {
-                        self.publish_obstacle(&keys, &lacking);
                         // What the last attempt has failed on is out of date.
                         (awaited, not_before) = (lacking, Instant::now());
                     }
@@ -181,7 +180,7 @@ impl Attempts<'_> {
     }
 
     fn publish_obstacle(&self, keys: &Keys, missing: &[Missing]) {
-        if let Some(request) = self.request() {
+        if let Some(request) = self.request().filter(|_| !missing.is_empty()) {
             obstacle::publish(keys.quorum.core().publishing(), &keys.share_state, &request, missing);
         }
     }

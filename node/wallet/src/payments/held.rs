@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use bitcoin::{Amount, OutPoint};
-use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests::record;
 use keyless_cosigner::wire::course::Matter;
 
 use crate::ledger::SharedLedger;
 use crate::payments::versions;
+use crate::quorum::Keys;
 
 /// The coins that other members' waiting payments spend, and the least that they need from further coins. A record names only a
 /// payment's first coins; a member that is asked to approve it knows all.
 pub(crate) fn held_by_others(
     ledger: &SharedLedger,
-    share_state: &EpochState,
+    Keys { quorum, share_state }: &Keys,
     now: u64,
 ) -> (BTreeSet<OutPoint>, Amount) {
     let suspended = share_state.suspended();
-    let waiting = record::waiting_payments(share_state, now).into_iter().filter(|record| {
+    let waiting = record::waiting_payments(quorum.core().peers(), share_state, now).into_iter().filter(|record| {
         share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
             && !suspended.contains(&record.asker)
     });

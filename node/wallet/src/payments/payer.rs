@@ -141,7 +141,7 @@ impl Payer {
     /// They are not reserved, so that one member's requests cannot block the wallet. Locks the ledger.
     pub(crate) fn held_coins(&self) -> BTreeSet<OutPoint> {
         let keys = self.quorum.keys();
-        keys.map(|keys| held_by_others(&self.ledger, &keys.share_state, self.chain.now()).0).unwrap_or_default()
+        keys.map(|keys| held_by_others(&self.ledger, &keys, self.chain.now()).0).unwrap_or_default()
     }
 
     /// Makes a payment whose inputs include the `required` coins.

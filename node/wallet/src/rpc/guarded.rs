@@ -37,7 +37,7 @@ async fn records(handle: &Handle, of_changes: bool, count: u64, skip: u64) -> Re
     handle
         .run(async move |loaded| {
             let keys = loaded.quorum.signing_keys()?;
-            let all = requests::record::list(&keys.share_state, of_changes, now);
+            let all = requests::record::list(keys.quorum.core().peers(), &keys.share_state, of_changes, now);
             let shown = page(Vec::from_iter(0..all.len()), count, skip).into_iter();
             Ok::<_, NoKeysError>(shown.map(|position| payment_record(&loaded.ledger, &keys, &all, position)).collect())
         })

@@ -70,7 +70,7 @@ pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> Opt
         user,
         rejections::to_overrule(cosigner.me(), &share_state, request, now),
     );
-    let (version, mut others) = (question.version()?, record::list(&share_state, false, now));
+    let (version, mut others) = (question.version()?, record::list(cosigner.peers(), &share_state, false, now));
     others.retain(|record| record.id != *request);
     let listed = &version.recipients[..version.recipients.len().min(MAX_RECIPIENTS)];
     let invoice = Invoice::new(question.txid, listed, question.fee_sat.map(Amount::from_sat));

@@ -61,8 +61,7 @@ impl SharedWallet for Handle {
 
     fn held_by_others(&self) -> (BTreeSet<OutPoint>, Amount) {
         let keys = self.wallet.keys();
-        keys.map(|keys| held_by_others(&self.wallet.ledger, &keys.share_state, self.node.chain.now()))
-            .unwrap_or_default()
+        keys.map(|keys| held_by_others(&self.wallet.ledger, &keys, self.node.chain.now())).unwrap_or_default()
     }
 
     fn receive_requests(&self) -> Vec<(ScriptBuf, ReceiveRequest)> {

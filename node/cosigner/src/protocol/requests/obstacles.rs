@@ -3,6 +3,7 @@
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
+use crate::context::host::HostSlot;
 use crate::context::parts::Publishing;
 use crate::protocol::requests::entries::{read_of, write};
 use crate::protocol::requests::record::{self, Record};
@@ -12,6 +13,19 @@ use crate::wire::course::{OBSTACLE, ObstacleKind, PaymentObstacle};
 pub fn publish(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], obstacle: &PaymentObstacle) {
     if read_of::<PaymentObstacle>(share_state, OBSTACLE, request, &cx.me()).as_ref() != Some(obstacle) {
         write(cx, share_state, (OBSTACLE, request), Some(obstacle));
+    }
+}
+
+/// The maintenance tick. A share co-signs while its wallet is not loaded, but this member's own payments do not go on.
+pub(crate) fn maintain(cx: Publishing<'_>, host: &HostSlot) {
+    let Some(host) = host.get() else { return };
+    let unloaded = PaymentObstacle { kind: ObstacleKind::Offline, members: vec![cx.me()] };
+    let is_idle = |state: &EpochState| !host.is_loaded(state.wallet()) && !state.db().is_displaced();
+    for share_state in cx.shares.all().into_iter().filter(|share_state| is_idle(share_state)) {
+        let waiting = record::waiting_payments(cx.peers, &share_state, cx.chain.now());
+        for record in waiting.iter().filter(|record| record.asker == cx.me()) {
+            publish(cx, &share_state, &record.id, &unloaded);
+        }
     }
 }
 

@@ -10,14 +10,18 @@ use tss_wallet::text::escape_controls;
 use crate::lifecycle::{Event, State};
 use crate::protocol::requests::entries::{Published, plausible, read, read_of};
 use crate::schema::rows;
+use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::wire::approval::user_name;
 use crate::wire::course::{
     ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, COMMENT, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON,
-    MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT,
+    MAX_RECIPIENTS, Matter, OBSTACLE, ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle,
 };
 use crate::wire::idempotency::digest;
 use crate::wire::refusal::peer_name;
+
+/// How long a connected asker may take to publish that its request has expired.
+const EXPIRY_LAG_SECONDS: u64 = 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
@@ -97,6 +101,18 @@ impl Record {
         self
     }
 
+    /// [`Self::at`], unless the asker is still at work on a payment well after its deadline. The clocks differ then, and a payment
+    /// that is listed as expired would be sent again.
+    fn as_listed(self, peers: &Messenger, share_state: &EpochState, now: u64) -> Self {
+        let is_at_work = || {
+            let obstacle = read_of::<PaymentObstacle>(share_state, OBSTACLE, &self.id, &self.asker);
+            obstacle.is_some_and(|it| it.kind != ObstacleKind::Offline || it.members != [self.asker])
+        };
+        let is_overdue = self.state.is_waiting() && now > self.expires + EXPIRY_LAG_SECONDS;
+        let is_connected = self.asker != peers.me() && peers.is_online(&self.asker);
+        if is_overdue && is_connected && is_at_work() { self } else { self.at(share_state, now) }
+    }
+
     /// The unsigned txid and the recipients of a payment.
     pub fn payment(&self) -> Option<(Txid, &[(ScriptBuf, Amount)])> {
         let Matter::Payment { txid, recipients, .. } = &self.matter else { return None };
@@ -122,12 +138,12 @@ pub fn payments(share_state: &EpochState, id: Option<&[u8; 32]>) -> Vec<Record> 
 }
 
 /// The requests for transactions that wait at `now`. Unlike [`list`], this reads no history.
-pub fn waiting_payments(share_state: &EpochState, now: u64) -> Vec<Record> {
-    let waiting = share_state.facts().open_payments(|id| {
-        let records = payments(share_state, Some(id)).into_iter().map(|record| record.at(share_state, now));
-        records.filter(|record| record.state.is_waiting()).collect()
+pub fn waiting_payments(peers: &Messenger, share_state: &EpochState, now: u64) -> Vec<Record> {
+    let open = share_state.facts().open_payments(|id| {
+        payments(share_state, Some(id)).into_iter().filter(|record| record.state.is_waiting()).collect()
     });
-    rows::or_warn(share_state.db(), waiting).unwrap_or_default()
+    let open = rows::or_warn(share_state.db(), open).into_iter().flatten();
+    open.map(|record| record.as_listed(peers, share_state, now)).filter(|record| record.state.is_waiting()).collect()
 }
 
 /// One member's request for a transaction, as published.
@@ -158,9 +174,9 @@ pub(super) fn changes(share_state: &EpochState) -> Vec<Record> {
 }
 
 /// All requests for payments, or all for changes of shares, oldest first.
-pub fn list(share_state: &EpochState, of_changes: bool, now: u64) -> Vec<Record> {
+pub fn list(peers: &Messenger, share_state: &EpochState, of_changes: bool, now: u64) -> Vec<Record> {
     let all = if of_changes { changes(share_state) } else { payments(share_state, None) };
-    let mut all = Vec::from_iter(all.into_iter().map(|record| record.at(share_state, now)));
+    let mut all = Vec::from_iter(all.into_iter().map(|record| record.as_listed(peers, share_state, now)));
     // A request that is sent again within a second follows the one that it repeats. Those of 0.2.0 keep their order.
     let may_repeat = |record: &Record| !record.inputs.is_empty() && record.state.withdrawal().is_none();
     all.sort_by_key(|record| (record.asked, may_repeat(record), record.id, record.asker));

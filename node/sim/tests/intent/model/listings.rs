@@ -1,6 +1,7 @@
 //! Whether what a member shows its operator is true. A member may lag only as far as `knowledge` allows.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bitcoin::Txid;
 use serde_json::Value;
@@ -9,6 +10,9 @@ use super::consent::{Call, Order, Request, Route};
 use super::knowledge::Act;
 use super::money::{Abandonment, Version};
 use super::{Checked, MEMBERS, Member, Model, THRESHOLD, require};
+
+/// How long the origin may take to notice that its clock has passed a deadline.
+const EXPIRY_LAG: Duration = Duration::from_secs(10);
 
 pub const WITHDRAWN: [&str; 3] = ["rejected", "aborted", "expired"];
 
@@ -86,7 +90,10 @@ impl Listings {
         self.check_answers(model, request, row)?;
         match state {
             "waiting" => {
-                require(row["expires"].as_u64() >= Some(model.consent.clock), "it has expired")?;
+                // Another member cannot tell a jump of all clocks from one of its own, until the origin says so.
+                let said = request.withdrawn.map(|act| Act { at: act.at + EXPIRY_LAG, ..act });
+                let trusts_origin = self.member != call.order.origin && !self.has_digested(model, said);
+                require(row["expires"].as_u64() >= Some(model.consent.clock) || trusts_origin, "it has expired")?;
                 require(!self.has_digested(model, call.aborted.or(call.returned)), "its call has ended")
             }
             "paid" | "signed" => {

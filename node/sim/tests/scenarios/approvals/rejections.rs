@@ -134,6 +134,29 @@ async fn enough_rejections_end_a_payment_that_is_frozen() {
 }
 
 #[keyless_sim::test]
+async fn a_rejection_counts_while_its_member_is_cut_off() {
+    for is_named in [false, true] {
+        let office = Office::new(["sign", "ask", "ask"]).await;
+        if is_named {
+            let rule = json!({"name": "all", "action": "sign", "approvals": [name(&office.0, 2)]});
+            office.set_policy(0, json!({"rules": [rule]})).await;
+        }
+        office.send(0, &office.draft(&[], 2).await).await;
+        a_while().await;
+        // The coordinator hears of the rejection only through the second member.
+        let [payer, rejecter] = [0, 2].map(|member| office.0.nodes[member].options.identity.peer_id());
+        office.0.hub.cut(&payer, &rejecter);
+        let id = office.reject(2).await;
+        if !is_named {
+            office.reject(1).await;
+        }
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        office.listed(&id, "rejected").await;
+        office.0.shutdown().await;
+    }
+}
+
+#[keyless_sim::test]
 async fn a_rejected_invoice_is_recognized_whatever_fee_its_recipient_bears() {
     let office = Office::new(["ask", "sign", "sign"]).await;
     let pay = |amount, fee_rate| json!({"address": supplier(), "amount": amount, "subtractfeefromamount": true, "fee_rate": fee_rate, "wait": false});

@@ -91,7 +91,8 @@ async fn member_that_meets_damage_signs_nothing_and_is_not_ready_until_the_remed
 async fn share_that_does_not_open_at_start_is_kept_and_fails_readiness() {
     let ((mut cluster, dir), whole) = (funded().await, tempfile::tempdir().unwrap());
     restart(&mut cluster, false, |dir| copy(dir, whole.path())).await;
-    let (delete, halve): (fn(&Path), fn(&Path)) = (
+    type Damage = fn(&Path);
+    let (delete, halve): (Damage, Damage) = (
         |file| fs::remove_file(file).unwrap(),
         |file| fs::write(file, &fs::read(file).unwrap()[..file.metadata().unwrap().len() as usize / 2]).unwrap(),
     );

@@ -65,7 +65,8 @@ impl Request<'_> {
         let cause = |(member, reply): (MemberId, Result<SignedApproval, Missing>)| match reply {
             Ok(approval) if approval.expires <= self.cx.chain.now() => Missing { member, why: Absence::ClockDiffers },
             Ok(_) => Missing::refused(member, &Refusal::NeedsApproval),
-            Err(missing) => missing,
+            Err(missing) if missing.awaits_operator() => missing,
+            Err(missing) => self.rejections().find(|rejection| rejection.member == member).unwrap_or(missing),
         };
         let lacking = lacking.map(cause).collect();
         let has_news = valid.iter().any(|approval| !held.contains(&approval.member));

@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
-use crate::protocol::requests;
+use crate::protocol::requests::{self, record};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
@@ -71,6 +72,12 @@ impl Request<'_> {
             QuorumError::Locked => MissingList(vec![Missing::refused(self.cx.me(), &Refusal::Locked)]),
             error => return Err(error),
         };
+        // A rejection holds while its member is offline or locked.
+        for rejection in self.rejections() {
+            if selection.out.get(&rejection.member).is_none_or(|(_, fault)| *fault != Fault::Asked) {
+                selection.leave_out(rejection, Fault::Refused);
+            }
+        }
         let awaiting = selection.awaiting();
         let named = awaiting.values().flatten().filter(|member| self.share_state.index_of(member).is_some());
         let collected = self.collect(&named.copied().collect()).await?;
@@ -100,6 +107,14 @@ impl Request<'_> {
         self.last_taken.set(None);
         self.later.set(false);
         Ok(())
+    }
+
+    /// The other members whose published answers reject this request.
+    pub(super) fn rejections(&self) -> impl Iterator<Item = Missing> {
+        let answers = record::heeded_rejections(self.share_state, &self.checked.request).into_iter();
+        answers.filter(|answer| answer.member != self.cx.me()).map(|answer| {
+            Missing::refused(answer.member, &Refusal::Policy(Denial::Rejected(answer.rejection.unwrap_or_default())))
+        })
     }
 
     pub(super) async fn wait(
