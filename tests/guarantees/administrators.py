@@ -122,8 +122,7 @@ def suspend_on(company: Company, name: str, accused: str, who: str = "the admini
         company.call(name, "suspendcosigner", company.quorum.peer_ids[accused], "stolen")
         member.suspends.add(accused)
         member.awaited.discard(accused)
-        member.decided |= {(one, other) for one in NAMES for other in NAMES if accused in (one, other)}
-        member.undecided -= member.decided
+        member.undecided = {report for report in member.undecided if accused not in report}
         for freeze in books.freezes:
             if freeze.author == accused:
                 freeze.ignored_by.add(name)
@@ -153,8 +152,7 @@ def resume_on(company: Company, name: str, accused: str) -> None:
                 raise
             company.story.tell(f"-> {error}")
         member.suspends.discard(accused)
-        member.decided |= {(reporter, accused) for reporter in NAMES}
-        member.undecided -= member.decided
+        member.undecided -= {(reporter, accused) for reporter in NAMES}
         for other in company.members.values():
             other.undecided.discard((name, accused))
 

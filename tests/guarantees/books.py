@@ -35,7 +35,6 @@ class Member:
     # A standby's hold: the members that have not answered, and the (reporter, accused) without a decision.
     awaited: set[str] = field(default_factory=set)
     undecided: set[tuple[str, str]] = field(default_factory=set)
-    decided: set[tuple[str, str]] = field(default_factory=set)
 
     @property
     def is_present(self) -> bool:

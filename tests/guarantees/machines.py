@@ -36,8 +36,8 @@ def start_on(company: Company, name: str, unlocks: bool = True) -> None:
     if member.is_standby:
         trusted = [company.members[each] for each in others_than(name) if each not in member.suspends]
         member.awaited = {each.name for each in trusted if not each.is_running}
-        reports = {(each.name, accused) for each in trusted for accused in each.suspends - member.suspends - {name}}
-        member.undecided = reports - member.decided
+        settled = member.suspends | {name}
+        member.undecided = {(each.name, accused) for each in trusted for accused in each.suspends - settled}
     traits = " as a standby" * member.is_standby + " with -walletbroadcast=0" * (not member.broadcasts)
     with company.step(f"{name} starts{traits}"):
         launch(company, name)

@@ -4,7 +4,7 @@ import shutil
 from copy import deepcopy
 
 import machines
-from administrators import PASSPHRASE, unlock_on
+from administrators import PASSPHRASE, check_policy, unlock_on
 from books import NAMES
 from calls import WALLET
 from company import Backup, Company, NothingToDo
@@ -14,6 +14,8 @@ from process import DEADLINE_S, Failure
 def back_up(company: Company) -> None:
     with company.step(f"backups are made of {company.present}"):
         for name in company.present:
+            # A loosening whose delay has just ended is in the backup only once it is in force.
+            check_policy(company, name, "loosening-never-applied")
             path = company.quorum.nodes[name].directory / f"backup{len(company.backups)}"
             company.call(name, "backupwallet", str(path))
             epoch = company.call(name, "getquoruminfo")["epoch"]
